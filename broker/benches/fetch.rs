@@ -10,10 +10,10 @@ use kafka_protocol::protocol::StrBytes;
 use std::hint::black_box;
 use std::time::Duration;
 use tidelog_broker::protocols::kafka::api::records::fetch_encode::{
-    FetchAnswer, PartitionAnswer, TopicAnswer, encode,
+    FetchResult, PartitionResult, TopicResult, encode,
 };
-use tidelog_broker::protocols::kafka::wire::reply::Head;
-use tidelog_broker::protocols::kafka::wire::reply::Reply;
+use tidelog_broker::protocols::kafka::wire::response::EncodedResponse;
+use tidelog_broker::protocols::kafka::wire::response::Head;
 use tidelog_storage::batch::BatchBuilder;
 use tidelog_storage::log::{AppendBatch, BatchOrigin, LogConfig, PartitionLog};
 
@@ -25,7 +25,7 @@ const BATCHES: usize = 16;
 const BATCH_RECORDS: usize = 16;
 const MAX_PARTITION_BYTES: usize = 1 << 20;
 
-fn filled(log: &PartitionLog) {
+fn fill(log: &PartitionLog) {
     let mut builder = BatchBuilder::new(0, -1, 1_700_000_000_000, None);
     for _ in 0..BATCH_RECORDS {
         builder.push(b"", Some(&[7; 1000]));
@@ -39,31 +39,31 @@ fn filled(log: &PartitionLog) {
     log.append(&vec![batch; BATCHES]).expect("applied");
 }
 
-fn answer(logs: &[PartitionLog]) -> Reply {
+fn build_response(logs: &[PartitionLog]) -> EncodedResponse {
     let partitions = logs.iter().enumerate().map(|(index, log)| {
         let end = log.log_end_offset();
         let read = log
             .read(0, end, MAX_PARTITION_BYTES, true)
             .expect("batches");
-        PartitionAnswer {
+        PartitionResult {
             index: index as i32,
             high_watermark: end,
             last_stable_offset: end,
             log_start_offset: 0,
             records: read.slices,
-            ..PartitionAnswer::default()
+            ..PartitionResult::default()
         }
     });
-    let topic = TopicAnswer {
+    let topic = TopicResult {
         name: TopicName(StrBytes::from_static_str("topic")),
         partitions: partitions.collect(),
-        ..TopicAnswer::default()
+        ..TopicResult::default()
     };
-    let answer = FetchAnswer {
+    let response = FetchResult {
         topics: vec![topic],
-        ..FetchAnswer::default()
+        ..FetchResult::default()
     };
-    encode(HEAD, answer).expect("a response")
+    encode(HEAD, response).expect("a response")
 }
 
 fn assemble(criterion: &mut Criterion) {
@@ -71,16 +71,18 @@ fn assemble(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("fetch assembly");
     for count in [1, 6, 100] {
         let open = |partition: i32| {
-            let folder = dir.path().join(format!("{count}-{partition}"));
+            let log_dir = dir.path().join(format!("{count}-{partition}"));
             let config = LogConfig::default();
-            let log = PartitionLog::open(&folder, [1; 16], config, None);
+            let log = PartitionLog::open(&log_dir, [1; 16], config, None);
             let log = log.expect("a log");
-            filled(&log);
+            fill(&log);
             log
         };
         let logs: Vec<PartitionLog> = (0..count).map(open).collect();
         let id = BenchmarkId::from_parameter(format!("{count} partitions of 256 KB"));
-        group.bench_function(id, |bencher| bencher.iter(|| black_box(answer(&logs))));
+        group.bench_function(id, |bencher| {
+            bencher.iter(|| black_box(build_response(&logs)))
+        });
     }
     group.finish();
 }

@@ -57,21 +57,21 @@ fn fetch(partitions: i32) -> Bytes {
             .with_fetch_offset(1_000_000)
             .with_partition_max_bytes(1 << 20)
     };
-    let asked = FetchTopic::default()
+    let fetch_topic = FetchTopic::default()
         .with_topic(topic())
         .with_partitions((0..partitions).map(partition).collect());
-    let request = FetchRequest::default().with_topics(vec![asked]);
+    let request = FetchRequest::default().with_topics(vec![fetch_topic]);
     frame(ApiKey::Fetch, FETCH_VERSION, &request)
 }
 
 fn decode(criterion: &mut Criterion) {
-    for (name, make) in [
+    for (name, build) in [
         ("produce", produce as fn(i32) -> Bytes),
         ("fetch", fetch as fn(i32) -> Bytes),
     ] {
         let mut group = criterion.benchmark_group(format!("decode {name}"));
         for partitions in [1, 1000] {
-            let frame = make(partitions);
+            let frame = build(partitions);
             let id = BenchmarkId::from_parameter(format!("{partitions} partitions"));
             group.bench_function(id, |bencher| {
                 bencher.iter(|| black_box(decode_frame(frame.clone())).expect("a valid frame"));

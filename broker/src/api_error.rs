@@ -4,14 +4,14 @@ use kafka_protocol::error::ResponseError;
 
 /// An error for a client: a Kafka error code and a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refused {
+pub struct ApiError {
     pub error: ResponseError,
     pub message: String,
 }
 
-impl Refused {
-    pub fn new(error: ResponseError, message: impl Into<String>) -> Refused {
-        Refused {
+impl ApiError {
+    pub fn new(error: ResponseError, message: impl Into<String>) -> ApiError {
+        ApiError {
             error,
             message: message.into(),
         }

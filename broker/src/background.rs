@@ -21,7 +21,7 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     let runtime = Builder::new_multi_thread()
         .worker_threads(available_parallelism().map_or(1, usize::from))
         .thread_name("background")
-        .on_thread_start(give_way)
+        .on_thread_start(lower_priority)
         .enable_all()
         .build();
     runtime
@@ -29,7 +29,7 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
         .ok()
 });
 
-fn give_way() {
+fn lower_priority() {
     // On Linux, this call sets the priority of the calling thread only.
     if let Err(error) = setpriority_process(None, NICENESS) {
         tracing::debug!("cannot lower the priority of a background thread: {error}");
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn it_gives_way_and_nobody_else_does() {
+    async fn only_background_threads_have_lower_priority() {
         let usual = niceness();
         let here = tokio::spawn(async { niceness() });
         assert_eq!(here.await.expect("it runs"), usual);
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn it_ends_with_who_waits_for_it() {
+    async fn dropping_the_future_cancels_the_work() {
         let held = Arc::new(());
         let lent = held.clone();
         let work = in_background(async move {
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_runtime_with_one_thread_keeps_it() {
+    async fn a_single_threaded_runtime_runs_the_work_itself() {
         let here = std::thread::current().id();
         let there = in_background(async { std::thread::current().id() });
         assert_eq!(there.await, here);

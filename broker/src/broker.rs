@@ -10,19 +10,19 @@ use crate::coordinator::Coordinator;
 use crate::coordinator::group::GroupShard;
 use crate::coordinator::transaction::TransactionShard;
 use crate::coordinator::transaction::markers::MarkerWriter;
-use crate::figures::Collector;
+use crate::housekeeping::cleaner::CleanerStatus;
 use crate::listeners::admission::Limits;
-use crate::listeners::login::Gate;
+use crate::listeners::authentication::SaslListener;
 use crate::listeners::tls::Tls;
 use crate::metrics::Metrics;
 use crate::produce::Appender;
-use crate::quotas::Ledger;
-use crate::security::AccessControl;
+use crate::quotas::QuotaTracker;
+use crate::security::Authorizer;
 use crate::security::sasl::Passwords;
 use crate::shares::Shares;
+use crate::stats::Collector;
 use crate::telemetry::Telemetry;
 use crate::traces::Traces;
-use crate::upkeep::cleaner::CleanerStatus;
 use std::sync::Arc;
 
 /// Shared by all connections of one broker.
@@ -40,30 +40,30 @@ pub struct Broker {
     /// The share partitions of share groups.
     pub shares: Arc<Shares>,
     /// The authorizer.
-    pub access: Arc<AccessControl>,
+    pub access: Arc<Authorizer>,
     pub audit: Audit,
     /// Quota usage of clients.
-    pub quotas: Arc<Ledger>,
+    pub quotas: Arc<QuotaTracker>,
     pub appender: Arc<Appender>,
     pub markers: Arc<MarkerWriter>,
     /// TLS state of the listeners that use TLS.
     pub tls: Vec<Arc<Tls>>,
     /// The listeners that require SASL authentication.
-    pub gates: Vec<Arc<Gate>>,
+    pub sasl_listeners: Vec<Arc<SaslListener>>,
     pub passwords: Passwords,
     /// Client metrics.
     pub telemetry: Arc<Telemetry>,
     /// Record tracing, if enabled.
     pub traces: Option<Arc<Traces>>,
     /// Statistics of the last hour.
-    pub figures: Arc<Collector>,
+    pub stats: Arc<Collector>,
 }
 
 impl Broker {
     /// Whether the broker can authorize `principal`. After a start, its ACLs may be stale until it
     /// has caught up with the metadata quorum.
-    pub fn can_judge(&self, principal: &Principal) -> bool {
-        !self.access.is_on() || self.has_caught_up() || self.access.is_super_user(principal)
+    pub fn can_authorize(&self, principal: &Principal) -> bool {
+        !self.access.is_enabled() || self.has_caught_up() || self.access.is_super_user(principal)
     }
 
     /// Whether the broker has caught up with the metadata since it started. Until then it may

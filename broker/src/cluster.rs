@@ -55,7 +55,7 @@ impl Cluster {
     /// Waits until this broker has registered since its start, and has therefore applied everything
     /// that the metadata group had committed before. Until then, a topic may appear to be missing.
     /// Returns `false` after `limit`; without a quorum, the broker serves the metadata that it has.
-    pub async fn knows_the_metadata(&self, limit: Duration) -> bool {
+    pub async fn wait_for_metadata(&self, limit: Duration) -> bool {
         let mut registered = self.registered.subscribe();
         let registered = tokio::time::timeout(limit, registered.wait_for(|r| *r)).await;
         matches!(registered, Ok(Ok(_)))

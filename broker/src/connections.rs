@@ -5,7 +5,7 @@ mod connection;
 pub mod limits;
 pub mod memory;
 
-pub use connection::{Connection, Credential, Held};
+pub use connection::{Connection, Credential, HeldMemory};
 
 use crate::metadata::MetadataImage;
 use crate::metadata::access::Access;
@@ -61,7 +61,7 @@ impl OpenConnections {
 
     /// Receives each new metadata image before it is published. Checking here, and not only
     /// periodically, also catches a user that is removed and recreated a moment later.
-    pub fn follow(&self, image: &MetadataImage) {
+    pub fn on_metadata_update(&self, image: &MetadataImage) {
         let mut registry = self.0.lock();
         let (old, new) = (&registry.access, &image.access);
         let is_same = Arc::ptr_eq(&old.users, &new.users) && Arc::ptr_eq(&old.tokens, &new.tokens);

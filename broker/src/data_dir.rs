@@ -45,7 +45,7 @@ pub enum DataDirError {
          \"Coming from Kafka\", docs/from-kafka.md",
         .0.display()
     )]
-    Kafkas(PathBuf),
+    KafkaLogDir(PathBuf),
 }
 
 /// Contents of `broker.json`.
@@ -77,7 +77,7 @@ impl DataDir {
             path: path.to_owned(),
             source,
         };
-        refuse_kafkas(path)?;
+        reject_kafka_log_dir(path)?;
         std::fs::create_dir_all(path).map_err(|e| io_error(path, e))?;
         if let Err(error) = hide_from_others(path) {
             let path = path.display();
@@ -92,7 +92,7 @@ impl DataDir {
             .map_err(|e| io_error(&lock_path, e))?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive)
             .map_err(|_| DataDirError::Locked(path.to_owned()))?;
-        let identity = read_or_make(path, broker)?;
+        let identity = read_or_create(path, broker)?;
         let pid = path.join("broker.pid");
         std::fs::write(&pid, format!("{}\n", std::process::id())).map_err(|e| io_error(&pid, e))?;
         Ok(DataDir {
@@ -151,18 +151,18 @@ impl DataDir {
 ///
 /// # Errors
 /// Names the Kafka log directory.
-pub fn refuse_kafkas(path: &Path) -> Result<(), DataDirError> {
+pub fn reject_kafka_log_dir(path: &Path) -> Result<(), DataDirError> {
     if path.join("broker.json").exists() {
         return Ok(());
     }
     let mut nearest = path.ancestors().take(2);
-    match nearest.find(|folder| folder.join("meta.properties").exists()) {
-        Some(kafkas) => Err(DataDirError::Kafkas(kafkas.to_owned())),
+    match nearest.find(|data_dir| data_dir.join("meta.properties").exists()) {
+        Some(kafka_dir) => Err(DataDirError::KafkaLogDir(kafka_dir.to_owned())),
         None => Ok(()),
     }
 }
 
-fn read_or_make(path: &Path, broker: BrokerId) -> Result<Identity, DataDirError> {
+fn read_or_create(path: &Path, broker: BrokerId) -> Result<Identity, DataDirError> {
     let file = path.join("broker.json");
     match std::fs::read(&file) {
         Ok(bytes) => {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_keeps_its_owner() {
+    fn a_data_directory_keeps_its_owner() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let first = DataDir::open(dir.path(), BrokerId(1)).expect("new directory");
         let incarnation = first.incarnation;
@@ -273,15 +273,15 @@ mod tests {
     }
 
     #[test]
-    fn folders_of_kafkas_are_left_alone() {
+    fn kafka_log_directories_are_not_modified() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let ours = dir.path().join("ours");
         drop(DataDir::open(&ours, BrokerId(1)).expect("new directory"));
         std::fs::write(dir.path().join("meta.properties"), "node.id=1\n").expect("written");
         for path in [dir.path().to_owned(), dir.path().join("new")] {
-            let refused = DataDir::open(&path, BrokerId(1)).map(|_| ());
-            let said = refused.expect_err("Kafka's").to_string();
-            assert!(said.contains("MirrorMaker 2"), "{said}");
+            let result = DataDir::open(&path, BrokerId(1)).map(|_| ());
+            let message = result.expect_err("Kafka's").to_string();
+            assert!(message.contains("MirrorMaker 2"), "{message}");
         }
         let left = std::fs::read_dir(dir.path()).expect("readable").count();
         assert_eq!(left, 2, "the Kafka directory was modified");
@@ -289,24 +289,24 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_of_a_version_that_is_not_known_is_refused() {
+    fn a_directory_with_an_unknown_format_version_is_rejected() {
         let dir = tempfile::tempdir().expect("temporary directory");
-        let folder = DataDir::open(dir.path(), BrokerId(1)).expect("new directory");
-        folder.raise_format(NEWEST).expect("raised");
+        let data_dir = DataDir::open(dir.path(), BrokerId(1)).expect("new directory");
+        data_dir.raise_format(NEWEST).expect("raised");
         // The version never decreases.
-        folder.raise_format(FIRST).expect("nothing to do");
-        folder.join_cluster("a").expect("first cluster");
-        drop(folder);
+        data_dir.raise_format(FIRST).expect("nothing to do");
+        data_dir.join_cluster("a").expect("first cluster");
+        drop(data_dir);
         let file = dir.path().join("broker.json");
         let text = std::fs::read_to_string(&file).expect("readable");
-        let noted = format!("\"format_version\": {NEWEST}");
-        assert!(text.contains(&noted), "{text}");
+        let stored = format!("\"format_version\": {NEWEST}");
+        assert!(text.contains(&stored), "{text}");
         drop(DataDir::open(dir.path(), BrokerId(1)).expect("known"));
 
         let newer = format!("\"format_version\": {}", NEWEST + 1);
-        std::fs::write(&file, text.replace(&noted, &newer)).expect("written");
-        let refused = DataDir::open(dir.path(), BrokerId(1)).map(|_| ());
-        let message = refused.expect_err("unsupported version").to_string();
+        std::fs::write(&file, text.replace(&stored, &newer)).expect("written");
+        let result = DataDir::open(dir.path(), BrokerId(1)).map(|_| ());
+        let message = result.expect_err("unsupported version").to_string();
         assert!(
             message.contains("the build of the other brokers"),
             "{message}"

@@ -24,7 +24,7 @@ use std::sync::atomic::Ordering;
 use tidelog_replication::{BrokerId, METADATA_GROUP};
 
 /// The most partitions listed by name in one line.
-const NAMED_MAX: usize = 5;
+const MAX_LISTED: usize = 5;
 
 /// Whether a report may name partitions. Topic names are confidential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,10 +52,10 @@ impl Health {
     /// As [`Health::of`], with `detail` in the reasons and notes.
     pub fn with_detail(cluster: &Cluster, detail: Detail) -> Health {
         let image = cluster.metadata.load();
-        let mut reasons = without_metadata(cluster);
+        let mut reasons = metadata_problems(cluster);
         if reasons.is_empty() && !*cluster.registered.borrow() {
-            let waits = "waiting for the leader of the metadata group to register this broker";
-            reasons.push(waits.to_owned());
+            let message = "waiting for the leader of the metadata group to register this broker";
+            reasons.push(message.to_owned());
         }
         if reasons.is_empty() {
             let seeds = cluster.config.seeds().into_iter().map(|seed| seed.broker);
@@ -65,22 +65,25 @@ impl Health {
             if !missing.is_empty() {
                 reasons.push(format!(
                     "waiting for {} of seed.brokers to register for the first time",
-                    named(&missing)
+                    format_brokers(&missing)
                 ));
-                reasons.extend(troubles(cluster, &missing));
+                reasons.extend(connection_errors(cluster, &missing));
             }
         }
         if cluster.opened_index.load(Ordering::Acquire) == 0 {
-            reasons.push(not_open(cluster, &image, detail));
+            reasons.push(unopened_replicas_reason(cluster, &image, detail));
         }
         let partitions = Partitions::of(cluster, &image);
-        let mut notes: Vec<String> = full_disk(cluster).into_iter().collect();
+        let mut notes: Vec<String> = full_disk_note(cluster).into_iter().collect();
         let pending = cluster.catch_up.pending(cluster).unwrap_or_default();
         if !pending.is_empty() {
-            let line = format!("replicas are catching up: {}", listed(&pending, detail));
+            let line = format!(
+                "replicas are catching up: {}",
+                format_names(&pending, detail)
+            );
             // Replicas cannot catch up on a full disk, and freeing space may need this broker in
             // service.
-            match cluster.node.disk_has_room() {
+            match cluster.node.disk_has_free_space() {
                 true => reasons.push(line),
                 false => notes.push(line),
             }
@@ -119,7 +122,7 @@ impl Health {
 
 /// Explains why this broker knows no metadata leader that is backed by a majority, one line per
 /// reason. Empty if it knows one.
-pub fn without_metadata(cluster: &Cluster) -> Vec<String> {
+pub fn metadata_problems(cluster: &Cluster) -> Vec<String> {
     let node = &cluster.node;
     let seeds: Vec<_> = cluster.config.seeds().iter().map(|s| s.broker).collect();
     let group = MetadataGroup {
@@ -128,11 +131,13 @@ pub fn without_metadata(cluster: &Cluster) -> Vec<String> {
         seeds,
         has_leader: node.metadata_leader().is_some(),
     };
-    let Some((reason, away)) = group.lacks(|other| node.trouble_with(other).is_none()) else {
+    let Some((reason, unreachable)) =
+        group.unavailability(|other| node.peer_error(other).is_none())
+    else {
         return Vec::new();
     };
     let mut reasons = vec![reason];
-    reasons.extend(troubles(cluster, &away));
+    reasons.extend(connection_errors(cluster, &unreachable));
     reasons
 }
 
@@ -148,59 +153,65 @@ struct MetadataGroup {
 
 impl MetadataGroup {
     /// Returns why the group is unavailable, and the brokers that it is waiting for.
-    fn lacks(&self, is_there: impl Fn(BrokerId) -> bool) -> Option<(String, Vec<BrokerId>)> {
-        let away = |brokers: Vec<BrokerId>| -> Vec<BrokerId> {
-            let away = brokers.into_iter().filter(|b| !is_there(*b));
-            away.collect()
+    fn unavailability(
+        &self,
+        is_reachable: impl Fn(BrokerId) -> bool,
+    ) -> Option<(String, Vec<BrokerId>)> {
+        let unreachable = |brokers: Vec<BrokerId>| -> Vec<BrokerId> {
+            let unreachable = brokers.into_iter().filter(|b| !is_reachable(*b));
+            unreachable.collect()
         };
         let formed = self.voters.iter().any(|voters| !voters.is_empty());
         for voters in self.voters.iter().filter(|voters| !voters.is_empty()) {
-            let away = away(voters.iter().copied().collect());
-            if away.len() * 2 >= voters.len() {
-                let waits = format!(
+            let unreachable = unreachable(voters.iter().copied().collect());
+            if unreachable.len() * 2 >= voters.len() {
+                let message = format!(
                     "no majority of the metadata group is reachable, so metadata cannot \
                      change: waiting for {}",
-                    named(&away)
+                    format_brokers(&unreachable)
                 );
-                return Some((waits, away));
+                return Some((message, unreachable));
             }
         }
         if self.has_leader {
             return None;
         }
         if formed {
-            let elects = "the metadata group has no leader yet: one is being elected";
-            return Some((elects.to_owned(), Vec::new()));
+            let election = "the metadata group has no leader yet: one is being elected";
+            return Some((election.to_owned(), Vec::new()));
         }
-        let begun = if self.joins {
+        let phase = if self.joins {
             "this broker has not joined the cluster yet"
         } else {
             "the cluster is not formed yet, which requires all of seed.brokers"
         };
-        let away = away(self.seeds.clone());
-        if away.is_empty() {
-            return Some((format!("{begun}: in progress"), away));
+        let unreachable = unreachable(self.seeds.clone());
+        if unreachable.is_empty() {
+            return Some((format!("{phase}: in progress"), unreachable));
         }
-        Some((format!("{begun}: waiting for {}", named(&away)), away))
+        Some((
+            format!("{phase}: waiting for {}", format_brokers(&unreachable)),
+            unreachable,
+        ))
     }
 }
 
 /// Returns the connection error of each unreachable broker in `others`.
-fn troubles(cluster: &Cluster, others: &[BrokerId]) -> Vec<String> {
-    let trouble = |other: &BrokerId| {
-        let trouble = cluster.node.trouble_with(*other)?;
-        Some(format!("broker {other}: {}", printable(&trouble)))
+fn connection_errors(cluster: &Cluster, others: &[BrokerId]) -> Vec<String> {
+    let error = |other: &BrokerId| {
+        let error = cluster.node.peer_error(*other)?;
+        Some(format!("broker {other}: {}", printable(&error)))
     };
-    others.iter().filter_map(trouble).collect()
+    others.iter().filter_map(error).collect()
 }
 
-fn not_open(cluster: &Cluster, image: &MetadataImage, detail: Detail) -> String {
+fn unopened_replicas_reason(cluster: &Cluster, image: &MetadataImage, detail: Detail) -> String {
     let mut closed = Vec::new();
     for topic in image.topics.values() {
         for (index, partition) in topic.partitions.iter().enumerate() {
             let is_here = partition.replicas.contains(&cluster.id);
             if is_here && cluster.node.partition(partition.group).is_none() {
-                closed.push(MetadataImage::folder(&topic.name, index));
+                closed.push(MetadataImage::partition_dir_name(&topic.name, index));
             }
         }
     }
@@ -209,14 +220,14 @@ fn not_open(cluster: &Cluster, image: &MetadataImage, detail: Detail) -> String 
     }
     format!(
         "replicas are not open yet: {}; see the broker log for errors",
-        listed(&closed, detail)
+        format_names(&closed, detail)
     )
 }
 
 /// The note for a full disk, with which the broker keeps serving.
-fn full_disk(cluster: &Cluster) -> Option<String> {
+fn full_disk_note(cluster: &Cluster) -> Option<String> {
     let node = &cluster.node;
-    (!node.disk_has_room()).then(|| {
+    (!node.disk_has_free_space()).then(|| {
         format!(
             "the data disk is nearly full, so produce requests are rejected: {} bytes are \
              free, and disk.reserve.bytes is {}; free disk space, delete topics or reduce their \
@@ -228,18 +239,18 @@ fn full_disk(cluster: &Cluster) -> Option<String> {
 }
 
 /// `broker 2`, or `brokers 2, 3`.
-fn named(brokers: &[BrokerId]) -> String {
+fn format_brokers(brokers: &[BrokerId]) -> String {
     let ids: Vec<String> = brokers.iter().map(ToString::to_string).collect();
     let noun = if ids.len() == 1 { "broker" } else { "brokers" };
     format!("{noun} {}", ids.join(", "))
 }
 
 /// Formats the count and the first few names.
-fn listed(names: &[String], detail: Detail) -> String {
+fn format_names(names: &[String], detail: Detail) -> String {
     if detail == Detail::Counts {
         return names.len().to_string();
     }
-    let shown = names.len().min(NAMED_MAX);
+    let shown = names.len().min(MAX_LISTED);
     let more = if names.len() > shown { ", ..." } else { "" };
     format!("{} ({}{more})", names.len(), names[..shown].join(", "))
 }
@@ -253,50 +264,57 @@ mod tests {
     }
 
     /// Why a group with these voters is unavailable if only the given brokers are reachable.
-    fn lacks(voters: &[&[i32]], there: &[i32], has_leader: bool) -> Option<String> {
+    fn unavailability(voters: &[&[i32]], reachable: &[i32], has_leader: bool) -> Option<String> {
         let group = MetadataGroup {
             voters: voters.iter().map(|set| ids(set)).collect(),
             seeds: ids(&[1, 2, 3]),
             joins: false,
             has_leader,
         };
-        let lacks = group.lacks(|b| there.contains(&b.0));
-        lacks.map(|(reason, _)| reason)
+        let unavailability = group.unavailability(|b| reachable.contains(&b.0));
+        unavailability.map(|(reason, _)| reason)
     }
 
     #[test]
-    fn a_leader_without_a_majority_is_none() {
-        assert_eq!(lacks(&[&[1, 2, 3]], &[1, 2], true), None);
+    fn a_leader_without_a_majority_does_not_count() {
+        assert_eq!(unavailability(&[&[1, 2, 3]], &[1, 2], true), None);
         for has_leader in [true, false] {
-            let alone = lacks(&[&[1, 2, 3]], &[1], has_leader).unwrap();
+            let alone = unavailability(&[&[1, 2, 3]], &[1], has_leader).unwrap();
             assert!(alone.starts_with("no majority"), "{alone}");
             assert!(alone.ends_with("waiting for brokers 2, 3"), "{alone}");
         }
         // Half is not a majority, and joint consensus needs a majority of both sets.
-        assert!(lacks(&[&[1, 2]], &[1], true).unwrap().ends_with("broker 2"));
-        assert_eq!(lacks(&[&[1]], &[1], true), None);
-        assert_eq!(lacks(&[&[1, 2, 3], &[3, 4, 5]], &[1, 3, 4], true), None);
-        let half = lacks(&[&[1, 2, 3], &[3, 4, 5]], &[1, 2, 3], true).unwrap();
+        assert!(
+            unavailability(&[&[1, 2]], &[1], true)
+                .unwrap()
+                .ends_with("broker 2")
+        );
+        assert_eq!(unavailability(&[&[1]], &[1], true), None);
+        assert_eq!(
+            unavailability(&[&[1, 2, 3], &[3, 4, 5]], &[1, 3, 4], true),
+            None
+        );
+        let half = unavailability(&[&[1, 2, 3], &[3, 4, 5]], &[1, 2, 3], true).unwrap();
         assert!(half.ends_with("waiting for brokers 4, 5"), "{half}");
-        let elects = lacks(&[&[1, 2, 3]], &[1, 2], false).unwrap();
-        assert!(elects.contains("being elected"), "{elects}");
+        let election = unavailability(&[&[1, 2, 3]], &[1, 2], false).unwrap();
+        assert!(election.contains("being elected"), "{election}");
     }
 
     #[test]
-    fn a_cluster_is_formed_by_all_first_brokers() {
+    fn forming_a_cluster_needs_all_seed_brokers() {
         for unformed in [&[][..], &[&[][..]][..]] {
-            let waits = lacks(unformed, &[1, 3], false).unwrap();
-            assert!(waits.contains("not formed yet"), "{waits}");
-            assert!(waits.ends_with("waiting for broker 2"), "{waits}");
-            let all = lacks(unformed, &[1, 2, 3], false).unwrap();
+            let message = unavailability(unformed, &[1, 3], false).unwrap();
+            assert!(message.contains("not formed yet"), "{message}");
+            assert!(message.ends_with("waiting for broker 2"), "{message}");
+            let all = unavailability(unformed, &[1, 2, 3], false).unwrap();
             assert!(all.ends_with("in progress"), "{all}");
             // A broker can learn of the leader before it becomes a member.
-            assert_eq!(lacks(unformed, &[1, 2, 3], true), None);
+            assert_eq!(unavailability(unformed, &[1, 2, 3], true), None);
         }
     }
 
     #[test]
-    fn notes_do_not_make_it_unready() {
+    fn notes_do_not_affect_readiness() {
         let mut health = Health {
             reasons: Vec::new(),
             notes: vec!["the disk".to_owned()],

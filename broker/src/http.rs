@@ -4,8 +4,8 @@
 //! and plaintext clients, and [`connection`] serves each within limits. The code that starts the
 //! broker supplies any other pages.
 
+mod accept;
 mod access;
-mod callers;
 mod connection;
 
 use crate::acl::Principal;
@@ -15,20 +15,20 @@ use crate::config::HTTP;
 use crate::exposition::page;
 use crate::health::{Detail, Health};
 use crate::listeners::listener::Listener;
+pub use accept::Caller;
 use access::{Access, Denied};
 use axum::Router;
 use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-pub use callers::Caller;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 /// The delay before a wrong password is rejected.
-const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(100);
+const WRONG_PASSWORD_DELAY: Duration = Duration::from_millis(100);
 
 struct Server {
     broker: Arc<Broker>,
@@ -71,13 +71,15 @@ pub async fn serve(
 
 impl Server {
     /// Checks access to `/metrics`. A wrong password is audited, and reported after a delay.
-    async fn check(&self, caller: &Caller, asked: &HeaderMap) -> Result<(), Denied> {
-        let checked = self.access.check(caller, asked);
+    async fn check(&self, caller: &Caller, headers: &HeaderMap) -> Result<(), Denied> {
+        let checked = self.access.check(caller, headers);
         if let Err(Denied::Password(Some(user))) = &checked {
-            let (who, from) = (Principal::named(user), (caller.address, &self.listener));
+            let (principal, from) = (Principal::named(user), (caller.address, &self.listener));
             let reason = Err("wrong user or password for /metrics");
-            self.broker.audit.login(&who, from, "BASIC", reason);
-            tokio::time::sleep(WRONG_PASSWORD_PAUSE).await;
+            self.broker
+                .audit
+                .record_authentication(&principal, from, "BASIC", reason);
+            tokio::time::sleep(WRONG_PASSWORD_DELAY).await;
         }
         checked
     }
@@ -86,29 +88,29 @@ impl Server {
 async fn readyz(
     State(server): State<Arc<Server>>,
     ConnectInfo(caller): ConnectInfo<Caller>,
-    asked: HeaderMap,
+    headers: HeaderMap,
 ) -> impl IntoResponse {
     // Only callers that can read topic names in /metrics get them here.
-    let detail = match server.check(&caller, &asked).await {
+    let detail = match server.check(&caller, &headers).await {
         Ok(()) => Detail::Names,
         Err(_) => Detail::Counts,
     };
     // Slow with thousands of partitions.
     let health = blocking(|| Health::with_detail(&server.broker.cluster, detail));
-    tell(&health, &asked)
+    health_response(&health, &headers)
 }
 
 /// Formats the health as plain text, or as JSON if the client accepts it.
-fn tell(
+fn health_response(
     health: &Health,
-    asked: &HeaderMap,
+    headers: &HeaderMap,
 ) -> (StatusCode, [(HeaderName, &'static str); 1], String) {
     let status = if health.is_ready() {
         StatusCode::OK
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
-    let accepts = asked.get(header::ACCEPT).and_then(|a| a.to_str().ok());
+    let accepts = headers.get(header::ACCEPT).and_then(|a| a.to_str().ok());
     let (kind, body) = if accepts.is_some_and(|a| a.contains("application/json")) {
         ("application/json", health.json())
     } else {
@@ -120,9 +122,9 @@ fn tell(
 async fn metrics(
     State(server): State<Arc<Server>>,
     ConnectInfo(caller): ConnectInfo<Caller>,
-    asked: HeaderMap,
+    headers: HeaderMap,
 ) -> Response {
-    if let Err(denied) = server.check(&caller, &asked).await {
+    if let Err(denied) = server.check(&caller, &headers).await {
         return denied.into_response();
     }
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -136,22 +138,25 @@ mod tests {
     use axum::http::HeaderValue;
 
     #[test]
-    fn who_asks_for_json_gets_it() {
-        let alone = Health {
+    fn the_accept_header_selects_json() {
+        let unready = Health {
             reasons: vec!["alone".to_owned()],
             notes: Vec::new(),
             ..Health::default()
         };
-        let mut asked = HeaderMap::new();
-        let (status, _, body) = tell(&alone, &asked);
+        let mut headers = HeaderMap::new();
+        let (status, _, body) = health_response(&unready, &headers);
         assert_eq!((status.as_u16(), &*body), (503, "not ready\nalone\n"));
-        asked.insert(header::ACCEPT, HeaderValue::from_static("application/json"));
-        let (_, [(_, kind)], body) = tell(&alone, &asked);
+        headers.insert(header::ACCEPT, HeaderValue::from_static("application/json"));
+        let (_, [(_, kind)], body) = health_response(&unready, &headers);
         assert_eq!(kind, "application/json");
         assert_eq!(
             body,
             "{\"notes\":[],\"ready\":false,\"reasons\":[\"alone\"]}\n"
         );
-        assert_eq!(tell(&Health::default(), &asked).0, StatusCode::OK);
+        assert_eq!(
+            health_response(&Health::default(), &headers).0,
+            StatusCode::OK
+        );
     }
 }

@@ -14,15 +14,15 @@
 //!   broker's replicas with it.
 //! - [`coordinator`] runs state machines on internal topics: groups and transactions.
 //! - [`shares`] implements queues, which deliver records to the members of share groups.
-//! - [`upkeep`] runs the periodic tasks: retention, compaction and balancing.
+//! - [`housekeeping`] runs the periodic tasks: retention, compaction and balancing.
 //! - [`config`] holds the settings and their sources; [`data_dir`] manages the data directory and
 //!   its identity.
 //! - `background` runs low-priority work that must yield to requests.
 //! - [`sorted`] has the collections for data that is copied on every metadata change.
-//! - [`peer_calls`] are the inter-broker requests other than replication.
-//! - [`front_end`] supports the web console: it authenticates users and gives each an authorized
+//! - [`rpc`] are the inter-broker requests other than replication.
+//! - [`frontend`] supports the web console: it authenticates users and gives each an authorized
 //!   view of the cluster.
-//! - [`figures`] keeps the last hour of statistics for the console.
+//! - [`stats`] keeps the last hour of statistics for the console.
 //! - Observability: [`http`] serves [`health`] and [`metrics`], [`telemetry`] receives client
 //!   metrics, [`traces`] exports record traces to a collector, and [`log_levels`] controls logging.
 
@@ -41,30 +41,30 @@ pub mod data_dir;
 pub mod dead_letters;
 pub mod escape;
 pub mod exposition;
-pub mod figures;
-pub mod front_end;
+pub mod frontend;
 pub mod health;
+pub mod housekeeping;
 pub mod http;
 pub mod listeners;
 pub mod log_levels;
 pub mod metadata;
 pub mod metrics;
 pub mod partitions;
-pub mod peer_calls;
 pub mod produce;
 pub mod protocols;
 pub mod quotas;
 mod re2;
+pub mod rpc;
 pub mod rpc_handlers;
 pub mod security;
 pub mod shares;
 pub mod sorted;
 pub mod start;
 mod start_error;
+pub mod stats;
 pub mod telemetry;
 pub mod topic_name;
 pub mod traces;
-pub mod upkeep;
 
 /// Attribute that makes an async function return a boxed future. The function is then compiled once
 /// in this crate, instead of again in each crate that awaits it.

@@ -89,21 +89,21 @@ pub struct LogLevels {
     /// The filter that the process started with.
     filter: String,
     /// Levels changed since startup, by logger.
-    set: Mutex<BTreeMap<String, LevelFilter>>,
+    overrides: Mutex<BTreeMap<String, LevelFilter>>,
     apply: Box<Apply>,
 }
 
 /// Logging is process-wide, even if the process runs several brokers.
-static OF_PROCESS: OnceLock<LogLevels> = OnceLock::new();
+static GLOBAL: OnceLock<LogLevels> = OnceLock::new();
 
 /// Makes the log levels of this process adjustable. Call it at startup.
 pub fn install(levels: LogLevels) {
-    let _ = OF_PROCESS.set(levels);
+    let _ = GLOBAL.set(levels);
 }
 
 /// The log levels of this process, if they are adjustable.
-pub fn of_process() -> Option<&'static LogLevels> {
-    OF_PROCESS.get()
+pub fn global() -> Option<&'static LogLevels> {
+    GLOBAL.get()
 }
 
 impl LogLevels {
@@ -114,7 +114,7 @@ impl LogLevels {
     ) -> LogLevels {
         LogLevels {
             filter: filter.to_owned(),
-            set: Mutex::default(),
+            overrides: Mutex::default(),
             apply: Box::new(apply),
         }
     }
@@ -132,7 +132,7 @@ impl LogLevels {
 
     /// Lists every logger with its effective level.
     pub fn all(&self) -> Vec<(String, LevelFilter)> {
-        let set = self.set.lock();
+        let set = self.overrides.lock();
         let mut levels = levels_of(&self.filter);
         levels.extend(set.iter().map(|(l, level)| (l.clone(), *level)));
         let mut loggers: Vec<String> = LOGGERS.iter().map(|l| (*l).to_owned()).collect();
@@ -160,7 +160,7 @@ impl LogLevels {
         &self,
         changes: impl IntoIterator<Item = (String, Option<LevelFilter>)>,
     ) -> Result<(), String> {
-        let mut set = self.set.lock();
+        let mut set = self.overrides.lock();
         let mut next = set.clone();
         for (logger, level) in changes {
             match level {
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_set_and_taken_back() {
+    fn levels_are_set_and_reset() {
         let applied = Arc::new(Mutex::new(String::new()));
         let seen = applied.clone();
         let levels = LogLevels::new("info,openraft=off,tidelog_broker=warn", move |filter| {
@@ -243,8 +243,8 @@ mod tests {
             Some(LevelFilter::WARN)
         );
 
-        let refused = levels.change([("tidelog".to_owned(), Some(LevelFilter::TRACE))]);
-        assert_eq!(refused, Err("not that much".to_owned()));
+        let result = levels.change([("tidelog".to_owned(), Some(LevelFilter::TRACE))]);
+        assert_eq!(result, Err("not that much".to_owned()));
         levels.change([(deep.to_owned(), None)]).expect("reset");
         assert_eq!(level(&levels, deep), None);
         assert_eq!(level(&levels, ROOT), Some(LevelFilter::ERROR));
@@ -252,7 +252,7 @@ mod tests {
 
     /// Logger names date from the first release and must match today's modules.
     #[test]
-    fn names_stand_for_modules_wherever_they_are() {
+    fn logger_names_map_to_moved_modules() {
         for (filter, modules) in [
             ("info,openraft=off", "info,openraft=off"),
             (
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn loggers_are_modules_of_ours() {
+    fn only_tidelog_modules_are_loggers() {
         for logger in ["root", "tidelog", "openraft", "tidelog_storage::log::mod"] {
             assert!(LogLevels::exists(logger), "{logger}");
         }

@@ -12,12 +12,14 @@ use crate::cluster::Cluster;
 use crate::config::TopicConfig;
 use crate::coordinator::Coordinator;
 use crate::coordinator::transaction::TransactionShard;
-use crate::coordinator::transaction::verify::{self, Admitted, Question, Unconfirmed, Verifier};
+use crate::coordinator::transaction::verify::{
+    self, Admitted, Verification, VerificationError, Verifier,
+};
 use crate::metadata::Topic;
 use crate::partitions::find::{PartitionError, find_replica};
 use crate::shares::Shares;
 use crate::topic_name::is_internal;
-use crate::traces::{Failure, Request};
+use crate::traces::{Failure, RequestTrace};
 use bytes::Bytes;
 use decompression::{InlineAllowance, Slot, USUAL_BYTES_MAX};
 use ordering::{ProducerKey, ProducerTicket, Ticket, TicketQueue};
@@ -27,7 +29,7 @@ use tidelog_storage::batch::{self, BatchError, BatchHeader};
 use tidelog_storage::compression::Compression;
 use tidelog_values::clock::now_ms;
 use tokio::task::JoinSet;
-pub use validation::WrongRecord;
+pub use validation::InvalidRecord;
 use validation::{Validated, ValidationError, decompressed_bytes_max, inspect, prepare};
 
 /// Why a partition rejects records.
@@ -48,12 +50,12 @@ pub enum ProduceError {
     #[error("no records")]
     NoRecords,
     /// The reason for the batch, and the index and reason of each invalid record.
-    #[error("{}", .0.text())]
-    Records(WrongRecord, Vec<(i32, WrongRecord)>),
+    #[error("{}", .0.batch_message())]
+    Records(InvalidRecord, Vec<(i32, InvalidRecord)>),
     #[error("a transactional batch without a transactional id")]
     NoTransaction,
     #[error(transparent)]
-    Unconfirmed(#[from] Unconfirmed),
+    Verification(#[from] VerificationError),
     #[error(transparent)]
     Proposal(#[from] ProposeError),
 }
@@ -77,16 +79,16 @@ pub struct Appender {
 }
 
 /// The state of one produce request, shared by its batches.
-pub struct Producing<'a> {
+pub struct ProduceContext<'a> {
     pub appender: &'a Arc<Appender>,
     /// Whether `min.insync.replicas` is enforced.
-    pub in_sync: bool,
+    pub enforce_min_insync: bool,
     /// A codec that the client's protocol version does not support.
-    pub without_codec: Option<Compression>,
+    pub unsupported_codec: Option<Compression>,
     /// The transaction that the batches belong to.
-    pub transaction: Option<Question>,
+    pub transaction: Option<Verification>,
     /// The trace that records the proposed batches.
-    pub trace: Option<&'a Request>,
+    pub trace: Option<&'a RequestTrace>,
     pub budget: RequestBudget,
 }
 
@@ -99,34 +101,34 @@ pub struct RequestBudget {
 }
 
 /// A batch in flight.
-pub struct Appending {
+pub struct PendingAppend {
     /// −1 if the records keep the producer's timestamps.
     pub append_time_ms: i64,
-    deciding: Deciding,
+    pending: PendingOutcome,
 }
 
-enum Deciding {
+enum PendingOutcome {
     Admitted(Admitted),
     /// One task, which ends when the caller stops waiting, and so releases the batch's memory.
     Task(JoinSet<Result<Appended, ProduceError>>),
 }
 
-impl Appending {
+impl PendingAppend {
     /// Waits until a majority has the batch, or it is rejected.
     pub async fn outcome(self) -> Result<Appended, ProduceError> {
-        self.deciding.outcome().await
+        self.pending.outcome().await
     }
 }
 
-impl Deciding {
+impl PendingOutcome {
     fn spawn(task: impl Future<Output = Result<Appended, ProduceError>> + Send + 'static) -> Self {
-        Deciding::Task(JoinSet::from_iter([task]))
+        PendingOutcome::Task(JoinSet::from_iter([task]))
     }
 
     async fn outcome(self) -> Result<Appended, ProduceError> {
         match self {
-            Deciding::Admitted(admitted) => Ok(admitted.proposed().await?.await?),
-            Deciding::Task(mut task) => match task.join_next().await {
+            PendingOutcome::Admitted(admitted) => Ok(admitted.proposed().await?.await?),
+            PendingOutcome::Task(mut task) => match task.join_next().await {
                 Some(Ok(outcome)) => outcome,
                 // Only a panic ends the task early.
                 _ => Err(ProposeError::OutcomeUnknown.into()),
@@ -135,7 +137,7 @@ impl Deciding {
     }
 }
 
-impl Producing<'_> {
+impl ProduceContext<'_> {
     /// Proposes `records` to a partition of `topic`.
     ///
     /// # Errors
@@ -146,21 +148,21 @@ impl Producing<'_> {
         config: &Arc<TopicConfig>,
         index: i32,
         records: Option<Bytes>,
-    ) -> Result<Appending, ProduceError> {
+    ) -> Result<PendingAppend, ProduceError> {
         let cluster = &self.appender.cluster;
         if is_internal(&topic.name) {
             return Err(ProduceError::Internal(topic.name.clone()));
         }
-        if self.in_sync && lacks_replicas(cluster, topic, index, config) {
+        if self.enforce_min_insync && lacks_replicas(cluster, topic, index, config) {
             return Err(ProduceError::TooFewInSync);
         }
         let partition = find_elected(cluster, topic, index)?;
-        if !cluster.node.disk_has_room() {
+        if !cluster.node.disk_has_free_space() {
             return Err(ProduceError::DiskFull);
         }
         let records = records.ok_or(ProduceError::NoRecords)?;
         let header = batch::validate_produced(&records, config.max_message_bytes)?;
-        if let Some(codec) = self.without_codec
+        if let Some(codec) = self.unsupported_codec
             && header.compression() == Ok(codec)
         {
             return Err(ProduceError::CodecTooNew(codec));
@@ -177,10 +179,10 @@ impl Producing<'_> {
             self.validate_inline(&header, &records, config, now_ms)?
         };
         let traced = self.trace.map(|trace| (trace, records.clone()));
-        let mut deciding = match validated {
+        let mut pending = match validated {
             Some(batch) => {
-                let question = self.transaction.as_mut();
-                Deciding::Admitted(admit(self.appender, &partition, batch, question)?)
+                let verification = self.transaction.as_mut();
+                PendingOutcome::Admitted(admit(self.appender, &partition, batch, verification)?)
             }
             None => {
                 let deferred = Deferred {
@@ -189,28 +191,30 @@ impl Producing<'_> {
                     config: config.clone(),
                     now_ms,
                     partition,
-                    question: self
+                    verification: self
                         .transaction
                         .as_ref()
-                        .map(Question::for_same_transaction),
+                        .map(Verification::for_same_transaction),
                     in_request: self.budget.deferred.get_or_insert_default().take(),
                     in_producer: producer.take_ticket(),
                     appender: self.appender.clone(),
                 };
-                Deciding::spawn(deferred.append())
+                PendingOutcome::spawn(deferred.append())
             }
         };
-        if let Some(decision) = traced.and_then(|(trace, sent)| trace.writes(topic, index, sent)) {
+        if let Some(decision) =
+            traced.and_then(|(trace, sent)| trace.record_write(topic, index, sent))
+        {
             // The trace records when the outcome was known, not when the caller asked for it.
-            deciding = Deciding::spawn(async move {
-                let outcome = deciding.outcome().await;
-                decision.note(outcome.as_ref().map(|a| a.base_offset).map_err(failure));
+            pending = PendingOutcome::spawn(async move {
+                let outcome = pending.outcome().await;
+                decision.set(outcome.as_ref().map(|a| a.base_offset).map_err(failure));
                 outcome
             });
         }
-        Ok(Appending {
+        Ok(PendingAppend {
             append_time_ms: if config.log_append_time { now_ms } else { -1 },
-            deciding,
+            pending,
         })
     }
 
@@ -241,7 +245,7 @@ impl Producing<'_> {
     /// Call this after the last batch. Starts verifying the waiting batches with the transaction
     /// coordinator. Verification has its own timeout, and the batches' outcomes wait for it.
     pub fn verify(self) {
-        ask_coordinator(self.appender, self.transaction);
+        start_verification(self.appender, self.transaction);
     }
 }
 
@@ -252,7 +256,7 @@ struct Deferred {
     config: Arc<TopicConfig>,
     now_ms: i64,
     partition: Arc<Partition>,
-    question: Option<Question>,
+    verification: Option<Verification>,
     in_request: Ticket,
     in_producer: ProducerTicket,
     appender: Arc<Appender>,
@@ -271,10 +275,10 @@ impl Deferred {
         let has_grown = batch.records.len() > 2 * self.records.len();
         let _in_request = has_grown.then_some(self.in_request);
         self.in_producer.turn().await;
-        let question = self.question.as_mut();
-        let admitted = admit(&self.appender, &self.partition, batch, question)?;
+        let verification = self.verification.as_mut();
+        let admitted = admit(&self.appender, &self.partition, batch, verification)?;
         drop(self.in_producer);
-        ask_coordinator(&self.appender, self.question);
+        start_verification(&self.appender, self.verification);
         Ok(admitted.proposed().await?.await?)
     }
 
@@ -316,7 +320,7 @@ fn class(error: &ProduceError) -> &'static str {
             ProposeError::Storage(_) => "storage",
             ProposeError::Stopped => "stopped",
         },
-        ProduceError::Unconfirmed(_) => "transaction_unconfirmed",
+        ProduceError::Verification(_) => "transaction_unconfirmed",
         _ => "_OTHER",
     }
 }
@@ -335,7 +339,7 @@ fn admit(
     appender: &Appender,
     partition: &Arc<Partition>,
     batch: Validated,
-    question: Option<&mut Question>,
+    verification: Option<&mut Verification>,
 ) -> Result<Admitted, ProduceError> {
     let Validated { header, records } = batch;
     if !header.is_transactional() {
@@ -345,20 +349,20 @@ fn admit(
     }
     // The state of the transaction is read from the log, which must be fully applied.
     if !matches!(partition.role(), Role::Leader { ready: true, .. }) {
-        return Err(PartitionError::NotHere.into());
+        return Err(PartitionError::NotLeaderOrFollower.into());
     }
-    let question = question.ok_or(ProduceError::NoTransaction)?;
+    let verification = verification.ok_or(ProduceError::NoTransaction)?;
     Ok(appender
         .verifier
-        .admit(partition, &header, records, question)?)
+        .admit(partition, &header, records, verification)?)
 }
 
-fn ask_coordinator(appender: &Appender, question: Option<Question>) {
-    if let Some(question) = question.filter(|question| !question.is_empty()) {
-        tokio::spawn(verify::ask(
+fn start_verification(appender: &Appender, verification: Option<Verification>) {
+    if let Some(verification) = verification.filter(|verification| !verification.is_empty()) {
+        tokio::spawn(verify::verify_with_coordinator(
             appender.verifier.clone(),
             appender.transactions.clone(),
-            question,
+            verification,
         ));
     }
 }
@@ -372,9 +376,9 @@ fn lacks_replicas(cluster: &Cluster, topic: &Topic, index: i32, config: &TopicCo
     let Some(partition) = partition else {
         return false;
     };
-    let replicas = partition.least_replicas();
-    let wanted = config.min_insync_replicas.min(replicas);
-    if wanted <= replicas / 2 + 1 {
+    let replicas = partition.min_replica_count();
+    let required = config.min_insync_replicas.min(replicas);
+    if required <= replicas / 2 + 1 {
         return false;
     }
     // A follower fails later, with the error for not being the leader.
@@ -383,7 +387,7 @@ fn lacks_replicas(cluster: &Cluster, topic: &Topic, index: i32, config: &TopicCo
         .partition(partition.group)
         .is_some_and(|replica| {
             matches!(replica.role(), Role::Leader { .. })
-                && replica.in_sync_replicas().len() < wanted
+                && replica.in_sync_replicas().len() < required
         })
 }
 
@@ -397,6 +401,6 @@ fn find_elected(
     let partition = find_replica(cluster, topic, index)?;
     match partition.role() {
         Role::Leader { .. } => Ok(partition),
-        Role::Follower { .. } => Err(PartitionError::NotHere),
+        Role::Follower { .. } => Err(PartitionError::NotLeaderOrFollower),
     }
 }

@@ -5,40 +5,40 @@ use crate::controller::quorum;
 use crate::coordinator::group::share;
 use crate::coordinator::transaction::{markers, remote};
 use crate::dead_letters::send;
-use crate::figures;
-use crate::peer_calls::{PeerCall, PeerReply, PeerRequest};
-use crate::protocols::kafka::in_name::{self, Unfetched};
+use crate::housekeeping::{balance, preferred};
+use crate::protocols::kafka::forwarding::{self, PendingResponses};
+use crate::rpc::{PeerCall, PeerReply, PeerRequest};
 use crate::shares::leaders;
-use crate::upkeep::{balance, preferred};
+use crate::stats;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 use std::sync::{Arc, Weak};
-use tidelog_replication::{BrokerId, Calls};
+use tidelog_replication::{BrokerId, RpcHandler};
 
 /// The RPC handler of a broker.
-pub struct Answers {
+pub struct PeerRequestHandler {
     broker: Weak<Broker>,
-    unfetched: Arc<Unfetched>,
+    unfetched: Arc<PendingResponses>,
 }
 
-impl Answers {
-    pub fn new(broker: &Arc<Broker>) -> Answers {
-        Answers {
+impl PeerRequestHandler {
+    pub fn new(broker: &Arc<Broker>) -> PeerRequestHandler {
+        PeerRequestHandler {
             broker: Arc::downgrade(broker),
             unfetched: Arc::default(),
         }
     }
 }
 
-impl Calls for Answers {
+impl RpcHandler for PeerRequestHandler {
     fn handle(&self, _from: BrokerId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let (broker, unfetched) = (self.broker.upgrade(), self.unfetched.clone());
         async move {
             let reply = match (broker, PeerRequest::decode(request)) {
                 (Some(broker), Ok(PeerRequest { call: Some(call) })) => {
-                    answer(&broker, &unfetched, call).await
+                    dispatch(&broker, &unfetched, call).await
                 }
                 // The request is from another version, or this broker is stopping. The caller
                 // treats the empty reply as an error.
@@ -50,11 +50,11 @@ impl Calls for Answers {
     }
 }
 
-async fn answer(broker: &Arc<Broker>, unfetched: &Unfetched, call: PeerCall) -> PeerReply {
+async fn dispatch(broker: &Arc<Broker>, unfetched: &PendingResponses, call: PeerCall) -> PeerReply {
     let outcomes = match call {
         PeerCall::DescribeQuorum(_) => {
             return PeerReply {
-                quorum: quorum::here(&broker.cluster).await,
+                quorum: quorum::describe_local(&broker.cluster).await,
                 ..PeerReply::default()
             };
         }
@@ -64,44 +64,44 @@ async fn answer(broker: &Arc<Broker>, unfetched: &Unfetched, call: PeerCall) -> 
                 ..PeerReply::default()
             };
         }
-        PeerCall::AskAsClient(asked) => {
+        PeerCall::Forward(request) => {
             return PeerReply {
-                told: Some(in_name::answer(broker, unfetched, asked).await),
+                forwarded: Some(forwarding::handle(broker, unfetched, request).await),
                 ..PeerReply::default()
             };
         }
-        PeerCall::AskRest(asked) => {
+        PeerCall::NextPart(request) => {
             return PeerReply {
-                told: Some(in_name::answer_rest(unfetched, &asked)),
+                forwarded: Some(forwarding::handle_next_part(unfetched, &request)),
                 ..PeerReply::default()
             };
         }
-        PeerCall::AskQueues(asked) => {
+        PeerCall::SharePartitions(request) => {
             return PeerReply {
-                queues: leaders::answer(&broker.shares, asked).await,
+                queues: leaders::handle(&broker.shares, request).await,
                 ..PeerReply::default()
             };
         }
         PeerCall::UseTopic(used) => {
             return PeerReply {
-                topic: Some(share::remote::answer(&broker.groups, used).await),
+                topic: Some(share::remote::handle(&broker.groups, used).await),
                 ..PeerReply::default()
             };
         }
-        PeerCall::AppendLetters(letters) => {
+        PeerCall::AppendDeadLetters(dead_letters) => {
             return PeerReply {
-                told: Some(send::append_here(&broker.appender, letters).await),
+                forwarded: Some(send::append_local(&broker.appender, dead_letters).await),
                 ..PeerReply::default()
             };
         }
-        PeerCall::AskFigures(asked) => {
+        PeerCall::Stats(request) => {
             return PeerReply {
-                figures: Some(figures::told::answer(&broker.figures, asked)),
+                stats: Some(stats::report::handle(&broker.stats, request)),
                 ..PeerReply::default()
             };
         }
-        PeerCall::ElectPreferred(elect) => preferred::hand_over_here(&broker.cluster, elect).await,
-        PeerCall::AddPartitions(add) => remote::add_here(&broker.transactions, add).await,
+        PeerCall::ElectPreferred(elect) => preferred::transfer_local(&broker.cluster, elect).await,
+        PeerCall::AddPartitions(add) => remote::handle_add(&broker.transactions, add).await,
         PeerCall::WriteMarkers(write) => {
             let marker = markers::TxnMarker {
                 producer_id: write.producer_id,

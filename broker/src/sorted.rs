@@ -5,24 +5,24 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// A part is split when it exceeds this many entries.
-const PART_MAX: usize = 128;
+const MAX_PART_LEN: usize = 128;
 
 type Part<K, V> = Arc<Vec<(K, V)>>;
 
 /// Clones share every part that has not been modified.
 #[derive(Debug, Clone)]
-pub struct Sorted<K, V> {
+pub struct SortedMap<K, V> {
     /// No part is empty, and all keys of a part sort before those of the next.
     parts: Vec<Part<K, V>>,
 }
 
-impl<K, V> Default for Sorted<K, V> {
-    fn default() -> Sorted<K, V> {
-        Sorted { parts: Vec::new() }
+impl<K, V> Default for SortedMap<K, V> {
+    fn default() -> SortedMap<K, V> {
+        SortedMap { parts: Vec::new() }
     }
 }
 
-impl<K: Ord, V> Sorted<K, V> {
+impl<K: Ord, V> SortedMap<K, V> {
     /// The part for a key, and the key's index or insertion point in it.
     fn find<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
     where
@@ -31,18 +31,18 @@ impl<K: Ord, V> Sorted<K, V> {
         let begins_before = |part: &Part<K, V>| part.first().is_some_and(|f| f.0.borrow() <= key);
         let part = self.parts.partition_point(begins_before).saturating_sub(1);
         let of_part = self.parts.get(part);
-        let place = of_part.map_or(Err(0), |own| {
+        let index = of_part.map_or(Err(0), |own| {
             own.binary_search_by(|o| o.0.borrow().cmp(key))
         });
-        (part, place)
+        (part, index)
     }
 
     pub fn get_key_value<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&(K, V)>
     where
         K: Borrow<Q>,
     {
-        let (part, place) = self.find(key);
-        self.parts.get(part)?.get(place.ok()?)
+        let (part, index) = self.find(key);
+        self.parts.get(part)?.get(index.ok()?)
     }
 
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
@@ -82,9 +82,9 @@ impl<K: Ord, V> Sorted<K, V> {
     }
 
     /// The entries of the parts that are not shared with `other`.
-    pub fn outside<'a>(
+    pub fn unshared<'a>(
         &'a self,
-        other: &Sorted<K, V>,
+        other: &SortedMap<K, V>,
     ) -> impl Iterator<Item = &'a (K, V)> + use<'a, K, V> {
         let shared: HashSet<_> = other.parts.iter().map(Arc::as_ptr).collect();
         let parts = self.parts.iter();
@@ -93,24 +93,24 @@ impl<K: Ord, V> Sorted<K, V> {
     }
 }
 
-impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
+impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
     /// Returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let (part, place) = self.find(&key);
+        let (part, index) = self.find(&key);
         let Some(own) = self.parts.get_mut(part).map(Arc::make_mut) else {
             self.parts.push(Arc::new(vec![(key, value)]));
             return None;
         };
-        let place = match place {
-            Ok(place) => {
-                let present = own.get_mut(place)?;
-                return Some(std::mem::replace(&mut present.1, value));
+        let index = match index {
+            Ok(index) => {
+                let entry = own.get_mut(index)?;
+                return Some(std::mem::replace(&mut entry.1, value));
             }
-            Err(place) => place,
+            Err(index) => index,
         };
-        own.insert(place, (key, value));
-        if own.len() > PART_MAX {
-            let rest = own.split_off(PART_MAX / 2);
+        own.insert(index, (key, value));
+        if own.len() > MAX_PART_LEN {
+            let rest = own.split_off(MAX_PART_LEN / 2);
             self.parts.insert(part + 1, Arc::new(rest));
         }
         None
@@ -121,11 +121,11 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (part, Ok(place)) = self.find(key) else {
+        let (part, Ok(index)) = self.find(key) else {
             return None;
         };
         let own = self.parts.get_mut(part).map(Arc::make_mut)?;
-        let (_, value) = own.remove(place);
+        let (_, value) = own.remove(index);
         if own.is_empty() {
             self.parts.remove(part);
         }
@@ -133,15 +133,15 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
     }
 }
 
-impl<K: Ord, V: PartialEq> PartialEq for Sorted<K, V> {
-    fn eq(&self, other: &Sorted<K, V>) -> bool {
+impl<K: Ord, V: PartialEq> PartialEq for SortedMap<K, V> {
+    fn eq(&self, other: &SortedMap<K, V>) -> bool {
         // Shared parts are equal, so only the rest is compared, regardless of where it is split.
-        self.outside(other).eq(other.outside(self))
+        self.unshared(other).eq(other.unshared(self))
     }
 }
 
 #[cfg(test)]
-impl<K: Ord + Borrow<Q>, V, Q: Ord + ?Sized> std::ops::Index<&Q> for Sorted<K, V> {
+impl<K: Ord + Borrow<Q>, V, Q: Ord + ?Sized> std::ops::Index<&Q> for SortedMap<K, V> {
     type Output = V;
 
     fn index(&self, key: &Q) -> &V {
@@ -149,9 +149,9 @@ impl<K: Ord + Borrow<Q>, V, Q: Ord + ?Sized> std::ops::Index<&Q> for Sorted<K, V
     }
 }
 
-impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for Sorted<K, V> {
-    fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Sorted<K, V> {
-        let mut map = Sorted::default();
+impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SortedMap<K, V> {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> SortedMap<K, V> {
+        let mut map = SortedMap::default();
         for (key, value) in entries {
             map.insert(key, value);
         }
@@ -167,10 +167,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_map_and_copies_stay_as_they_were(
+        fn behaves_like_a_map_and_clones_are_unaffected(
             changes in prop::collection::vec((any::<bool>(), 0..600_u16, 1..200_u16, 0..3_u8), 0..20),
         ) {
-            let (mut map, mut model) = (Sorted::default(), BTreeMap::new());
+            let (mut map, mut model) = (SortedMap::default(), BTreeMap::new());
             for (adds, from, count, value) in changes {
                 let (before, model_before) = (map.clone(), model.clone());
                 for key in from..from + count {
@@ -184,17 +184,17 @@ mod tests {
                 prop_assert_eq!((map.len(), map.is_empty()), (model.len(), model.is_empty()));
                 prop_assert_eq!(map.get(&from), model.get(&from));
                 prop_assert_eq!(before == map, model_before == model);
-                let anew: Sorted<_, _> = model.iter().map(|(key, value)| (*key, *value)).collect();
-                prop_assert!(anew == map);
+                let rebuilt: SortedMap<_, _> = model.iter().map(|(key, value)| (*key, *value)).collect();
+                prop_assert!(rebuilt == map);
             }
         }
     }
 
     #[test]
     fn a_change_copies_one_part() {
-        let before: Sorted<u32, u32> = (0..10_000).map(|n| (n, n)).collect();
+        let before: SortedMap<u32, u32> = (0..10_000).map(|n| (n, n)).collect();
         let mut after = before.clone();
         after.insert(5_000, 0);
-        assert!(after.outside(&before).count() <= PART_MAX);
+        assert!(after.unshared(&before).count() <= MAX_PART_LEN);
     }
 }

@@ -11,37 +11,37 @@ use crate::config::{Address, BrokerConfig};
 use crate::connections::OpenConnections;
 use crate::connections::memory::RequestMemory;
 use crate::controller::changes::ProducerIds;
-use crate::controller::{first_user, members, reconcile, registration};
+use crate::controller::{bootstrap_user, members, reconcile, registration};
 use crate::coordinator::Coordinator;
 use crate::coordinator::group::{GroupConfig, GroupShard};
 use crate::coordinator::transaction::{TransactionConfig, TransactionShard, markers};
 use crate::data_dir::DataDir;
 use crate::dead_letters;
-use crate::figures::{self, Collector, Figures};
-use crate::front_end::FrontEnd;
+use crate::frontend::FrontEnd;
+use crate::housekeeping::cleaner::{Cleaner, CleanerStatus};
+use crate::housekeeping::{balance, producer_expiry, retention, token_expiry};
 use crate::http;
 use crate::listeners::accept;
 use crate::listeners::admission::Limits;
 use crate::listeners::listener;
-use crate::listeners::tls::{Tls, TlsError, follow_files};
+use crate::listeners::tls::{Tls, TlsError, watch_files};
 use crate::metadata::MetadataImage;
-use crate::metadata::machine::{Hooks, Machine};
+use crate::metadata::state_machine::{Hooks, StateMachine};
 use crate::metadata::version::NEWEST;
 use crate::metrics::Metrics;
 use crate::produce::Appender;
 use crate::protocols::kafka::api::records::fetch_session::FetchSessions;
 use crate::protocols::kafka::connection::{self, Clients};
-use crate::quotas::Ledger;
-use crate::rpc_handlers::Answers;
-use crate::security::AccessControl;
+use crate::quotas::QuotaTracker;
+use crate::rpc_handlers::PeerRequestHandler;
+use crate::security::Authorizer;
 use crate::security::sasl::Passwords;
 use crate::shares::Shares;
 use crate::start_error::StartError;
+use crate::stats::{self, Collector, Stats};
 use crate::telemetry::Telemetry;
 use crate::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use crate::traces::Traces;
-use crate::upkeep::cleaner::{Cleaner, CleanerStatus};
-use crate::upkeep::{balance, producer_expiry, retention, token_expiry};
 use arc_swap::ArcSwap;
 use axum::Router;
 use std::path::Path;
@@ -54,9 +54,9 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 /// How long a graceful shutdown tries to transfer leadership.
-const HAND_OVER_MS: u64 = 5_000;
+const LEADER_TRANSFER_TIMEOUT_MS: u64 = 5_000;
 /// How long shutdown waits for the audit log to be flushed.
-const AUDIT_CLOSE_LIMIT: Duration = Duration::from_secs(2);
+const AUDIT_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A broker and its listeners.
 pub struct RunningBroker {
@@ -87,8 +87,8 @@ impl RunningBroker {
         let stopped = running.stop.subscribe();
         let front_end = FrontEnd::new(running.clients.clone(), stopped.clone());
         let pages = pages(front_end);
-        tokio::spawn(figures::sample::run(
-            running.broker.figures.clone(),
+        tokio::spawn(stats::sample::run(
+            running.broker.stats.clone(),
             stopped.clone(),
         ));
         let served = http::serve(http, running.broker.clone(), pages, stopped);
@@ -100,35 +100,37 @@ impl RunningBroker {
     #[boxed]
     pub async fn start_on(host: Host, config: BrokerConfig) -> Result<RunningBroker, StartError> {
         let (listeners, endpoints) = listener::bind(&host.network(), &config).await?;
-        let (ports_tls, peer_tls) = tls_of_ports(&config)?;
+        let (ports_tls, peer_tls) = internal_tls(&config)?;
         let data_dir = DataDir::open(Path::new(&config.fixed.data_dir), config.broker_id())?;
         let data_dir = Arc::new(data_dir);
-        let audit = Audit::of(&config).map_err(StartError::Refused)?;
+        let audit = Audit::of(&config).map_err(StartError::InvalidConfig)?;
         let config = Arc::new(config);
 
         let metadata = Arc::new(ArcSwap::from_pointee(MetadataImage::default()));
         let (changed, changes) = watch::channel(0);
         let (fail, failed) = watch::channel(None);
-        let folder = data_dir.clone();
+        let versioned_dir = data_dir.clone();
         let settings = Arc::new(LiveSettings::new(config.clone()));
-        let access = Arc::new(AccessControl::of(&config));
-        let quotas = Ledger::of(&config);
-        let following = (settings.clone(), access.clone(), quotas.clone());
+        let access = Arc::new(Authorizer::of(&config));
+        let quotas = QuotaTracker::of(&config);
+        let observers = (settings.clone(), access.clone(), quotas.clone());
         let connections = Arc::new(OpenConnections::default());
         let revoked = connections.clone();
         let hooks = Hooks {
-            note_version: Box::new(move |version| {
-                folder.raise_format(version).map_err(|e| e.to_string())
+            persist_version: Box::new(move |version| {
+                versioned_dir
+                    .raise_format(version)
+                    .map_err(|e| e.to_string())
             }),
-            follow: Box::new(move |image| {
-                following.0.follow(image);
-                following.1.follow(image);
-                following.2.follow(image);
-                revoked.follow(image);
+            on_image: Box::new(move |image| {
+                observers.0.update(image);
+                observers.1.on_metadata_update(image);
+                observers.2.on_metadata_update(image);
+                revoked.on_metadata_update(image);
             }),
             failed: fail.clone(),
         };
-        let machine = Machine::new(metadata.clone(), changed, hooks);
+        let machine = StateMachine::new(metadata.clone(), changed, hooks);
         let node_config = node_config(&config, &data_dir, peer_tls);
         let node = Node::start_on(host, node_config, Box::new(machine)).await?;
         let cluster = Arc::new(Cluster {
@@ -153,22 +155,22 @@ impl RunningBroker {
         let shares = Shares::new(&cluster, &groups);
         let tls = listeners.iter().filter_map(|l| l.tls.clone());
         let tls: Vec<Arc<Tls>> = tls.chain(ports_tls).collect();
-        let gates = listeners.iter().filter_map(|l| l.listener.login.clone());
+        let sasl_listeners = listeners.iter().filter_map(|l| l.listener.sasl.clone());
         let (stop, stopped) = watch::channel(false);
         let collector = config.collector();
-        let collector = collector.map_err(|(_, reason)| StartError::Refused(reason))?;
+        let collector = collector.map_err(|(_, reason)| StartError::InvalidConfig(reason))?;
         let metrics = Arc::new(Metrics::new());
         let broker = Arc::new(Broker {
             cluster: cluster.clone(),
 
             telemetry: Arc::new(Telemetry::new(&config, metadata)),
             traces: collector.map(|to| Traces::start(to, cluster.id, stopped.clone())),
-            figures: Arc::new(Collector {
+            stats: Arc::new(Collector {
                 cluster: cluster.clone(),
                 groups: groups.clone(),
                 shares: shares.clone(),
-                counts: metrics.counts.clone(),
-                history: Figures::default(),
+                counts: metrics.counters.clone(),
+                history: Stats::default(),
             }),
             metrics,
             appender: Arc::new(Appender {
@@ -194,11 +196,11 @@ impl RunningBroker {
             access,
             audit,
             tls: tls.clone(),
-            gates: gates.collect(),
+            sasl_listeners: sasl_listeners.collect(),
             passwords: Passwords::default(),
         });
-        let answers = Answers::new(&broker);
-        cluster.node.answer_calls(Arc::new(answers));
+        let handlers = PeerRequestHandler::new(&broker);
+        cluster.node.set_rpc_handler(Arc::new(handlers));
 
         let groups = broker.groups.clone();
         tokio::spawn(groups.run(changes.clone(), stopped.clone()));
@@ -211,9 +213,9 @@ impl RunningBroker {
             stopped.clone(),
         ));
         tokio::spawn(connections.run(broker.request_memory.clone(), stopped.clone()));
-        tokio::spawn(follow_files(tls, stopped.clone()));
+        tokio::spawn(watch_files(tls, stopped.clone()));
         tokio::spawn(broker.telemetry.clone().run(stopped.clone()));
-        tokio::spawn(quotas.clone().forget_unused(stopped.clone()));
+        tokio::spawn(quotas.clone().evict_unused(stopped.clone()));
         tokio::spawn(members::run(
             cluster.clone(),
             changes.clone(),
@@ -229,24 +231,24 @@ impl RunningBroker {
         tokio::spawn(retention::run(cluster.clone(), stopped.clone()));
         tokio::spawn(producer_expiry::run(cluster.clone(), stopped.clone()));
         tokio::spawn(token_expiry::run(cluster.clone(), stopped.clone()));
-        tokio::spawn(end_if_unwelcome(
+        tokio::spawn(fail_if_rejected(
             cluster.clone(),
             fail.clone(),
             stopped.clone(),
         ));
-        tokio::spawn(end_if_retired(
+        tokio::spawn(fail_if_unregistered(
             cluster.clone(),
             changes.clone(),
             fail.clone(),
             stopped.clone(),
         ));
-        tokio::spawn(first_user::keep_trying(
+        tokio::spawn(bootstrap_user::create_with_retries(
             cluster.clone(),
             changes.clone(),
             stopped.clone(),
         ));
-        let registration = registration::of(&cluster, &endpoints, config.peer_address());
-        tokio::spawn(registration::keep(
+        let registration = registration::build(&cluster, &endpoints, config.peer_address());
+        tokio::spawn(registration::maintain(
             cluster.clone(),
             registration,
             changes.clone(),
@@ -291,35 +293,39 @@ impl RunningBroker {
     pub async fn stop(self) {
         // Transfer leadership first, while clients can still learn the new leaders from this
         // broker.
-        self.broker.cluster.node.hand_over(HAND_OVER_MS).await;
+        self.broker
+            .cluster
+            .node
+            .transfer_all_leadership(LEADER_TRANSFER_TIMEOUT_MS)
+            .await;
         let _ = self.stop.send(true);
         // This also unblocks the cleaner threads.
-        self.broker.cluster.node.stop_waiting();
+        self.broker.cluster.node.cancel_disk_waits();
         let cleaner = self.cleaner;
         let _ = self
             .broker
             .cluster
             .node
             .host()
-            .disk_work(move || cleaner.stop())
+            .spawn_blocking(move || cleaner.stop())
             .await;
         let broker = self.broker.clone();
         let host = self.broker.cluster.node.host();
-        let last_events = host.disk_work(move || broker.audit.close(AUDIT_CLOSE_LIMIT));
+        let last_events = host.spawn_blocking(move || broker.audit.close(AUDIT_CLOSE_TIMEOUT));
         self.broker.cluster.node.shutdown().await;
         let _ = last_events.await;
     }
 }
 
 /// The TLS contexts of the peer and HTTP listeners, and the TLS settings for peer connections.
-fn tls_of_ports(config: &BrokerConfig) -> Result<(Vec<Arc<Tls>>, Option<PeerTls>), StartError> {
-    let refused = |error: TlsError| StartError::Refused(error.to_string());
-    let (peers, peer_tls) = Tls::of_peers(config).map_err(refused)?.unzip();
-    let http = config.fixed.http_tls.then(|| Tls::of_http(config));
-    let http = http.transpose().map_err(refused)?;
+fn internal_tls(config: &BrokerConfig) -> Result<(Vec<Arc<Tls>>, Option<PeerTls>), StartError> {
+    let rejected = |error: TlsError| StartError::InvalidConfig(error.to_string());
+    let (peers, peer_tls) = Tls::for_peers(config).map_err(rejected)?.unzip();
+    let http = config.fixed.http_tls.then(|| Tls::for_http(config));
+    let http = http.transpose().map_err(rejected)?;
     let peer = config.fixed.peer_listener.parse::<Address>();
-    let is_open = peer_tls.as_ref().is_none_or(|tls| tls.takes_plain_text);
-    if is_open && peer.is_ok_and(|address| !address.is_loopback()) {
+    let is_unsecured = peer_tls.as_ref().is_none_or(|tls| tls.accepts_plaintext);
+    if is_unsecured && peer.is_ok_and(|address| !address.is_loopback()) {
         tracing::warn!(
             "peer.listener {} is unauthenticated, so any host that reaches it can act as a \
              broker: restrict it to a trusted network, or set peer.tls to require",
@@ -355,7 +361,7 @@ fn node_config(config: &BrokerConfig, data_dir: &DataDir, tls: Option<PeerTls>) 
         suspicion_timeout_ms: fixed.peer_suspicion_timeout_ms,
         propose_timeout_ms: fixed.request_timeout_ms,
         disk_reserve_bytes: fixed.disk_reserve_bytes,
-        rest_after_ms: fixed.replica_idle_after_ms,
+        idle_after_ms: fixed.replica_idle_after_ms,
         rebalance_after_ms: fixed
             .auto_leader_rebalance_enable
             .then_some(fixed.leader_imbalance_check_interval_seconds * 1000),
@@ -364,14 +370,14 @@ fn node_config(config: &BrokerConfig, data_dir: &DataDir, tls: Option<PeerTls>) 
 }
 
 /// Shuts down a broker that its peers have permanently rejected.
-async fn end_if_unwelcome(
+async fn fail_if_rejected(
     cluster: Arc<Cluster>,
     fail: watch::Sender<Option<String>>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let mut unwelcome = cluster.node.unwelcome();
+    let mut rejection = cluster.node.watch_rejection();
     tokio::select! {
-        refused = unwelcome.wait_for(Option::is_some) => if let Ok(reason) = refused {
+        rejected = rejection.wait_for(Option::is_some) => if let Ok(reason) = rejected {
             let _ = fail.send(reason.clone());
         },
         _ = stop.wait_for(|s| *s) => {}
@@ -379,7 +385,7 @@ async fn end_if_unwelcome(
 }
 
 /// Shuts down a broker that has been unregistered from the cluster.
-async fn end_if_retired(
+async fn fail_if_unregistered(
     cluster: Arc<Cluster>,
     mut changed: watch::Receiver<u64>,
     fail: watch::Sender<Option<String>>,

@@ -20,5 +20,5 @@ pub enum StartError {
     #[error("cannot start a cleaner thread: {0}")]
     Thread(std::io::Error),
     #[error("{0}")]
-    Refused(String),
+    InvalidConfig(String),
 }

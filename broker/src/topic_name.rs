@@ -1,6 +1,6 @@
 //! Which topic names are valid, and which belong to internal topics.
 
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use kafka_protocol::error::ResponseError;
 
 /// Consumer groups and committed offsets.
@@ -14,7 +14,7 @@ pub fn is_internal(name: &str) -> bool {
 }
 
 /// Kafka's rules for topic names (`Topic.validate`).
-pub fn check_topic_name(name: &str) -> Result<(), Refused> {
+pub fn check_topic_name(name: &str) -> Result<(), ApiError> {
     let reason = if name.is_empty() {
         "the empty string is not allowed".to_owned()
     } else if name == "." || name == ".." {
@@ -31,7 +31,7 @@ pub fn check_topic_name(name: &str) -> Result<(), Refused> {
     } else {
         return Ok(());
     };
-    Err(Refused::new(
+    Err(ApiError::new(
         ResponseError::InvalidTopicException,
         format!("Topic name is invalid: {reason}"),
     ))

@@ -5,11 +5,11 @@ use kafka_protocol::messages::{DescribeClusterRequest, DescribeTopicPartitionsRe
 use proptest::prelude::*;
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
-use tidelog_broker::protocols::kafka::api::served;
+use tidelog_broker::protocols::kafka::api::supported;
 use tidelog_broker::protocols::kafka::api::table::Api;
 use tidelog_broker::protocols::kafka::dispatch::decode_frame;
+use tidelog_broker::protocols::kafka::wire::bounds_check::{self, Malformed};
 use tidelog_broker::protocols::kafka::wire::layout::{Field, Kind, Layout as _};
-use tidelog_broker::protocols::kafka::wire::shape::{self, Malformed};
 
 thread_local! {
     static ALLOCATED_BYTES: Cell<usize> = const { Cell::new(0) };
@@ -41,8 +41,8 @@ static ALLOCATOR: Counting = Counting;
 fn decode(frame: &[u8]) -> (Result<usize, String>, usize) {
     let frame = Bytes::copy_from_slice(frame);
     let before = ALLOCATED_BYTES.get();
-    let verdict = decode_frame(frame);
-    (verdict, ALLOCATED_BYTES.get() - before)
+    let result = decode_frame(frame);
+    (result, ALLOCATED_BYTES.get() - before)
 }
 
 /// Allows for error messages plus a constant factor of the frame size. Far below what an unchecked
@@ -214,7 +214,7 @@ fn frame(api: &Api, version: i16, seed: u64) -> (Vec<u8>, usize) {
 }
 
 fn all_versions() -> impl Iterator<Item = (&'static Api, i16)> {
-    served::all().iter().flat_map(|api| {
+    supported::all().iter().flat_map(|api| {
         let (lowest, newest) = api.versions;
         (lowest..=newest).map(move |version| (*api, version))
     })
@@ -228,24 +228,24 @@ proptest! {
     fn layouts_agree_with_the_decoder(seed: u64) {
         for (api, version) in all_versions() {
             let (frame, header) = frame(api, version, seed);
-            let taken = shape::check(api.layout, version, &frame[header..]);
+            let taken = bounds_check::check(api.layout, version, &frame[header..]);
             prop_assert_eq!(taken, Ok(frame.len() - header), "{} v{}", api.name(), version);
-            let (verdict, bytes) = decode(&frame);
-            prop_assert_eq!(verdict, Ok(0), "{} v{}", api.name(), version);
+            let (result, bytes) = decode(&frame);
+            prop_assert_eq!(result, Ok(0), "{} v{}", api.name(), version);
             prop_assert!(bytes <= allowed_bytes(&frame), "{} v{}: {} bytes", api.name(), version, bytes);
             if frame.len() > header {
                 let short = &frame[..frame.len() - 1];
-                prop_assert!(shape::check(api.layout, version, &short[header..]).is_err());
+                prop_assert!(bounds_check::check(api.layout, version, &short[header..]).is_err());
             }
         }
     }
 
     /// Corrupt requests are decoded or rejected without a panic or a large allocation.
     #[test]
-    fn damage_takes_little_memory(seed: u64, damage in prop::collection::vec((any::<u16>(), any::<u8>()), 1..4)) {
+    fn corrupt_requests_allocate_little(seed: u64, corruption in prop::collection::vec((any::<u16>(), any::<u8>()), 1..4)) {
         for (api, version) in all_versions() {
             let (mut frame, _) = frame(api, version, seed);
-            for (at, byte) in &damage {
+            for (at, byte) in &corruption {
                 // The first eight bytes select the API and version, and are left intact.
                 let at = 8 + usize::from(*at) % (frame.len() - 8);
                 frame[at] = *byte;
@@ -256,7 +256,7 @@ proptest! {
     }
 
     #[test]
-    fn noise_takes_little_memory(noise in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_allocate_little(noise in prop::collection::vec(any::<u8>(), 0..300)) {
         for (api, version) in all_versions() {
             let mut frame = Vec::new();
             frame.put_i16(api.key);
@@ -276,7 +276,7 @@ proptest! {
 
 /// Replaces every count and length of every request with very large values.
 #[test]
-fn enormous_counts_are_refused() {
+fn enormous_counts_are_rejected() {
     for (api, version) in all_versions() {
         for seed in 0..seeds() {
             let (valid, header) = frame(api, version, seed);
@@ -286,13 +286,13 @@ fn enormous_counts_are_refused() {
                     &[0x00, 0xff, 0xff, 0xff],
                     &[0xff, 0xff, 0xff, 0xff, 0x07],
                 ] {
-                    let mut damaged = valid.clone();
+                    let mut corrupted = valid.clone();
                     let end = valid.len().min(at + enormous.len());
-                    damaged.splice(at..end, enormous.iter().copied());
-                    let (_, bytes) = decode(&damaged);
+                    corrupted.splice(at..end, enormous.iter().copied());
+                    let (_, bytes) = decode(&corrupted);
                     assert!(
-                        bytes <= allowed_bytes(&damaged),
-                        "{} v{version}: {bytes} bytes for {damaged:02x?}",
+                        bytes <= allowed_bytes(&corrupted),
+                        "{} v{version}: {bytes} bytes for {corrupted:02x?}",
                         api.name()
                     );
                 }
@@ -304,7 +304,7 @@ fn enormous_counts_are_refused() {
 /// The counts are consistent with the frame, but the decoded elements would be far larger than
 /// their encoding.
 #[test]
-fn a_frame_of_tiny_elements_is_refused() {
+fn a_frame_of_tiny_elements_is_rejected() {
     const ELEMENTS: usize = 1 << 20;
     // Topics with an empty name and no tags: two bytes each.
     let mut body = Vec::new();
@@ -320,10 +320,10 @@ fn a_frame_of_tiny_elements_is_refused() {
         body[end - 1] = 0;
     }
     body.extend([0, 0, 0, 1, 0xff, 0]);
-    let refused = shape::check(&DescribeTopicPartitionsRequest::LAYOUT, 0, &body);
+    let rejected = bounds_check::check(&DescribeTopicPartitionsRequest::LAYOUT, 0, &body);
     assert!(
-        matches!(refused, Err(Malformed::TooCostly(_))),
-        "{refused:?}"
+        matches!(rejected, Err(Malformed::LimitExceeded(_))),
+        "{rejected:?}"
     );
 
     // One struct with a million empty tags: four bytes each.
@@ -338,29 +338,30 @@ fn a_frame_of_tiny_elements_is_refused() {
             0,
         ]);
     }
-    let refused = shape::check(&DescribeClusterRequest::LAYOUT, 0, &tags[5..]);
+    let rejected = bounds_check::check(&DescribeClusterRequest::LAYOUT, 0, &tags[5..]);
     assert!(
-        matches!(refused, Err(Malformed::TooCostly(_))),
-        "{refused:?}"
+        matches!(rejected, Err(Malformed::LimitExceeded(_))),
+        "{rejected:?}"
     );
 }
 
 /// A string of the maximum length, and one that is a byte longer.
 #[test]
-fn strings_are_no_longer_than_their_stored_length_can_say() {
+fn strings_are_limited_to_32767_bytes() {
     let request = |length: usize| {
         let mut body = vec![2];
-        let said = length + 1;
+        let encoded = length + 1;
         body.extend([
-            said as u8 | 0x80,
-            (said >> 7) as u8 | 0x80,
-            (said >> 14) as u8,
+            encoded as u8 | 0x80,
+            (encoded >> 7) as u8 | 0x80,
+            (encoded >> 14) as u8,
         ]);
         body.resize(body.len() + length, b'x');
         body.extend([0, 0, 0, 0, 1, 0xff, 0]);
         body
     };
-    let check = |length| shape::check(&DescribeTopicPartitionsRequest::LAYOUT, 0, &request(length));
+    let check =
+        |length| bounds_check::check(&DescribeTopicPartitionsRequest::LAYOUT, 0, &request(length));
     assert_eq!(check(32_767), Ok(request(32_767).len()));
     assert_eq!(check(32_768), Err(Malformed::Length(32_768)));
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use tidelog_broker::config::table::{
     BROKER, CLIENT_METRICS, GROUP, Kind, Scope, TOPIC, TopicSetting,
 };
-use tidelog_broker::protocols::kafka::api::served;
+use tidelog_broker::protocols::kafka::api::supported;
 
 /// The APIs of a Kafka 4.4 broker listener: key, name, lowest and highest version (checked by
 /// [`definitions`]), and a remark on Tidelog's implementation.
@@ -276,7 +276,7 @@ fn protocol() -> String {
          |\n|---|---|---|---|---|---|\n"
             .to_owned();
     for (key, name, min, max, remark) in KAFKA {
-        let ours = served::find(*key);
+        let ours = supported::find(*key);
         let needs = ours.map_or(String::new(), |api| {
             let needs = api.needs.iter().map(ToString::to_string);
             needs.collect::<Vec<_>>().join(", ")
@@ -284,10 +284,10 @@ fn protocol() -> String {
         let ours = ours.map_or("—".to_owned(), |api| {
             versions(api.versions.0, api.versions.1)
         });
-        let kafkas = versions(*min, *max);
+        let kafka_versions = versions(*min, *max);
         let _ = writeln!(
             text,
-            "| {name} | {key} | {ours} | {kafkas} | {needs} | {remark} |"
+            "| {name} | {key} | {ours} | {kafka_versions} | {needs} | {remark} |"
         );
     }
     text
@@ -316,7 +316,7 @@ fn values(kind: Kind) -> String {
         Kind::List => "comma-separated list, or none".to_owned(),
         Kind::Replicas => "list of PARTITION:BROKER, `*`, or none".to_owned(),
         Kind::Topic => "topic name, or none".to_owned(),
-        Kind::Beginning => "earliest, latest, by_duration:PnDTnHnMn.nS".to_owned(),
+        Kind::OffsetReset => "earliest, latest, by_duration:PnDTnHnMn.nS".to_owned(),
         Kind::Only(_, only, _) => only.to_owned(),
     }
 }
@@ -400,9 +400,9 @@ fn check(name: &str, expected: &str) {
         std::fs::write(&path, expected).expect("written");
         return;
     }
-    let present = std::fs::read_to_string(&path).unwrap_or_default();
+    let actual = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
-        present == expected,
+        actual == expected,
         "docs/{name} is out of date: run UPDATE_DOCS=1 cargo test -p tidelog-broker --test \
          documents"
     );
@@ -415,12 +415,12 @@ fn the_protocol_document_is_current() {
 
 #[test]
 fn every_served_api_is_in_the_document_and_no_newer_than_kafkas() {
-    for api in served::all() {
+    for api in supported::all() {
         let (name, (min, max)) = (api.name(), api.versions);
         let kafka = KAFKA.iter().find(|(key, ..)| *key == api.key);
-        let (_, theirs, lowest, highest, _) =
+        let (_, kafka_name, lowest, highest, _) =
             kafka.unwrap_or_else(|| panic!("{name} is not in the table"));
-        assert_eq!(name, *theirs);
+        assert_eq!(name, *kafka_name);
         assert!(min >= *lowest && max <= *highest, "{name} {min}–{max}");
     }
 }

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use tidelog_broker::RunningBroker;
 use tidelog_broker::acl::Principal;
 use tidelog_broker::config::BrokerConfig;
-use tidelog_broker::protocols::kafka::in_name::{Client, MESSAGE_BYTES_MAX};
+use tidelog_broker::protocols::kafka::forwarding::{ForwardedClient, MESSAGE_BYTES_MAX};
 use tidelog_replication::BrokerId;
 use tidelog_replication::host::Host;
 
@@ -33,13 +33,13 @@ fn peers() -> Result<[SocketAddr; 2], Box<dyn Error>> {
 
 /// Starts one of two brokers, with authorization enabled and no ACLs.
 async fn start(
-    folder: &Path,
+    dir: &Path,
     (id, peers): (usize, [SocketAddr; 2]),
     more: &[&str],
 ) -> Result<RunningBroker, Box<dyn Error>> {
     let set = [
         format!("broker.id={id}"),
-        format!("data.dir={}", folder.join(id.to_string()).display()),
+        format!("data.dir={}", dir.join(id.to_string()).display()),
         "listeners=127.0.0.1:0".to_owned(),
         format!("peer.listener={}", peers[id - 1]),
         format!("seed.brokers=1@{},2@{}", peers[0], peers[1]),
@@ -53,14 +53,14 @@ async fn start(
     Ok(RunningBroker::start_on(Host::System, config).await?)
 }
 
-async fn brokers(folder: &Path, more: &[&str]) -> Result<[RunningBroker; 2], Box<dyn Error>> {
+async fn brokers(dir: &Path, more: &[&str]) -> Result<[RunningBroker; 2], Box<dyn Error>> {
     let peers = peers()?;
-    let one = start(folder, (1, peers), more).await?;
-    Ok([one, start(folder, (2, peers), more).await?])
+    let one = start(dir, (1, peers), more).await?;
+    Ok([one, start(dir, (2, peers), more).await?])
 }
 
-fn client(user: &str) -> Result<Client, Box<dyn Error>> {
-    Ok(Client {
+fn client(user: &str) -> Result<ForwardedClient, Box<dyn Error>> {
+    Ok(ForwardedClient {
         principal: Principal::named(user),
         peer: "10.0.0.7:4000".parse()?,
         listener: "PLAINTEXT".to_owned(),
@@ -73,10 +73,9 @@ fn name(text: impl Into<String>) -> TopicName {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_right_that_the_client_lacks_is_missing_at_the_other_broker() -> Result<(), Box<dyn Error>>
-{
-    let folder = tempfile::tempdir()?;
-    let [one, two] = brokers(folder.path(), &[]).await?;
+async fn a_forwarded_request_is_authorized_as_the_client() -> Result<(), Box<dyn Error>> {
+    let dir = tempfile::tempdir()?;
+    let [one, two] = brokers(dir.path(), &[]).await?;
     let cluster = &one.broker.cluster;
     let at_two = CreatableReplicaAssignment::default().with_broker_ids(vec![2.into()]);
     let topic = CreatableTopic::default()
@@ -89,16 +88,18 @@ async fn a_right_that_the_client_lacks_is_missing_at_the_other_broker() -> Resul
         .with_topics(vec![topic]);
     let (root, ann) = (client("root")?, client("ann")?);
     let deadline = Instant::now() + LIMIT;
-    let asked = loop {
+    let result = loop {
         // Retry until the brokers have found each other.
-        let asked = root.ask(cluster, BrokerId(2), (&create, 7), LIMIT).await;
-        let code = asked.as_ref().map(|told| told.topics[0].error_code);
+        let result = root.send(cluster, BrokerId(2), (&create, 7), LIMIT).await;
+        let code = result
+            .as_ref()
+            .map(|response| response.topics[0].error_code);
         if code == Ok(0) || Instant::now() > deadline {
-            break asked;
+            break result;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     };
-    assert_eq!(asked.map(|told| told.topics[0].error_code), Ok(0));
+    assert_eq!(result.map(|response| response.topics[0].error_code), Ok(0));
 
     // A fetch that waits for records that are never produced.
     let partition = FetchPartition::default().with_partition_max_bytes(1);
@@ -111,14 +112,14 @@ async fn a_right_that_the_client_lacks_is_missing_at_the_other_broker() -> Resul
         .with_max_bytes(1)
         .with_topics(vec![topic]);
     let limit = Duration::from_millis(100);
-    let refused = loop {
-        match root.ask(cluster, BrokerId(2), (&wait, 12), limit).await {
-            Err(refused) => break refused,
+    let rejection = loop {
+        match root.send(cluster, BrokerId(2), (&wait, 12), limit).await {
+            Err(rejection) => break rejection,
             // The partition may not be open yet.
-            Ok(told) => assert!(Instant::now() < deadline, "{told:?}"),
+            Ok(response) => assert!(Instant::now() < deadline, "{response:?}"),
         }
     };
-    assert_eq!(refused.error, ResponseError::RequestTimedOut);
+    assert_eq!(rejection.error, ResponseError::RequestTimedOut);
 
     let delete = DeleteTopicState::default().with_name(Some(name("t")));
     let delete = DeleteTopicsRequest::default()
@@ -128,55 +129,62 @@ async fn a_right_that_the_client_lacks_is_missing_at_the_other_broker() -> Resul
         (&ann, ResponseError::TopicAuthorizationFailed.code()),
         (&root, 0),
     ] {
-        let told = client.ask(cluster, BrokerId(2), (&delete, 6), LIMIT).await;
-        let code = told.map(|told| told.responses[0].error_code);
+        let response = client.send(cluster, BrokerId(2), (&delete, 6), LIMIT).await;
+        let code = response.map(|response| response.responses[0].error_code);
         assert_eq!(code, Ok(expected), "{}", client.principal);
     }
 
     // APIs that cannot be forwarded are rejected promptly, with their name in the error.
-    let login = SaslHandshakeRequest::default();
-    let refused = ann.ask(cluster, BrokerId(2), (&login, 1), LIMIT).await;
-    let refused = refused
+    let handshake = SaslHandshakeRequest::default();
+    let rejection = ann.send(cluster, BrokerId(2), (&handshake, 1), LIMIT).await;
+    let rejection = rejection
         .map(drop)
         .expect_err("authentication cannot be forwarded");
-    assert!(refused.message.contains("SaslHandshake"), "{refused:?}");
+    assert!(rejection.message.contains("SaslHandshake"), "{rejection:?}");
     let token = CreateDelegationTokenRequest::default();
-    let refused = ann.ask(cluster, BrokerId(2), (&token, 3), LIMIT).await;
-    let refused = refused
+    let rejection = ann.send(cluster, BrokerId(2), (&token, 3), LIMIT).await;
+    let rejection = rejection
         .map(drop)
         .expect_err("token creation cannot be forwarded");
-    assert!(refused.message.contains("DelegationToken"), "{refused:?}");
+    assert!(
+        rejection.message.contains("DelegationToken"),
+        "{rejection:?}"
+    );
     let frame = vec![0; MESSAGE_BYTES_MAX + 1].into();
-    let refused = root.ask_frame(cluster, BrokerId(2), frame, LIMIT).await;
-    let refused = refused.expect_err("too large");
-    assert_eq!(refused.error, ResponseError::MessageTooLarge);
-    let nobody = root.ask(cluster, BrokerId(7), (&delete, 6), LIMIT).await;
-    let refused = nobody.map(drop).expect_err("there is no such broker");
-    assert_eq!(refused.error, ResponseError::NetworkException);
+    let rejection = root.send_frame(cluster, BrokerId(2), frame, LIMIT).await;
+    let rejection = rejection.expect_err("too large");
+    assert_eq!(rejection.error, ResponseError::MessageTooLarge);
+    let unknown_broker = root.send(cluster, BrokerId(7), (&delete, 6), LIMIT).await;
+    let rejection = unknown_broker
+        .map(drop)
+        .expect_err("there is no such broker");
+    assert_eq!(rejection.error, ResponseError::NetworkException);
     tokio::join!(one.stop(), two.stop());
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_the_audit_log_is_required_and_full_nobody_is_served() -> Result<(), Box<dyn Error>> {
-    let folder = tempfile::tempdir()?;
+async fn requests_fail_if_a_required_audit_log_is_full() -> Result<(), Box<dyn Error>> {
+    let dir = tempfile::tempdir()?;
     // Writes to `/dev/full` fail as on a full disk.
     let full = ["audit.log.file=/dev/full", "audit.log.required=true"];
-    let [one, two] = brokers(folder.path(), &full).await?;
+    let [one, two] = brokers(dir.path(), &full).await?;
     let topics = (0..1_000).map(|number| {
         let name = name(format!("secret-{number}"));
         MetadataRequestTopic::default().with_name(Some(name))
     });
-    let ask = MetadataRequest::default().with_topics(Some(topics.collect()));
+    let request = MetadataRequest::default().with_topics(Some(topics.collect()));
     let deadline = Instant::now() + LIMIT;
     let mut users = 0;
-    let refused = loop {
+    let rejection = loop {
         // The denials of one user are summarized, so they cannot fill the log's queue.
         users += 1;
         let user = client(&format!("user-{users}"))?;
-        let asked = user.ask(&one.broker.cluster, BrokerId(1), (&ask, 12), LIMIT);
-        match asked.await {
-            Err(refused) if refused.error == ResponseError::KafkaStorageError => break refused,
+        let result = user.send(&one.broker.cluster, BrokerId(1), (&request, 12), LIMIT);
+        match result.await {
+            Err(rejection) if rejection.error == ResponseError::KafkaStorageError => {
+                break rejection;
+            }
             _ => assert!(
                 Instant::now() < deadline,
                 "requests are still served without the audit log"
@@ -184,27 +192,27 @@ async fn where_the_audit_log_is_required_and_full_nobody_is_served() -> Result<(
         }
     };
     let reason = "audit.log.required = true, and the audit log cannot be written";
-    assert!(refused.message.contains(reason), "{}", refused.message);
+    assert!(rejection.message.contains(reason), "{}", rejection.message);
     tokio::join!(one.stop(), two.stop());
     Ok(())
 }
 
 /// ACLs may have changed while the broker was down.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_finds_no_majority_serves_super_users_only() -> Result<(), Box<dyn Error>> {
-    let folder = tempfile::tempdir()?;
-    let one = start(folder.path(), (1, peers()?), &[]).await?;
+async fn a_broker_without_a_majority_serves_only_super_users() -> Result<(), Box<dyn Error>> {
+    let dir = tempfile::tempdir()?;
+    let one = start(dir.path(), (1, peers()?), &[]).await?;
     let cluster = &one.broker.cluster;
-    let ask = MetadataRequest::default().with_topics(None);
+    let request = MetadataRequest::default().with_topics(None);
     let (ann, root) = (client("ann")?, client("root")?);
-    let refused = ann.ask(cluster, BrokerId(1), (&ask, 12), LIMIT);
-    let refused = refused
+    let rejection = ann.send(cluster, BrokerId(1), (&request, 12), LIMIT);
+    let rejection = rejection
         .await
         .map(drop)
         .expect_err("the broker has not loaded the ACLs");
-    assert!(refused.message.contains("rules"), "{}", refused.message);
-    let told = root.ask(cluster, BrokerId(1), (&ask, 12), LIMIT);
-    assert!(told.await.is_ok());
+    assert!(rejection.message.contains("rules"), "{}", rejection.message);
+    let response = root.send(cluster, BrokerId(1), (&request, 12), LIMIT);
+    assert!(response.await.is_ok());
     one.stop().await;
     Ok(())
 }

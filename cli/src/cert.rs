@@ -4,8 +4,8 @@
 mod authority;
 mod new_files;
 
-pub use authority::{Authority, CERTIFICATE};
-pub use new_files::{SECRET, make};
+pub use authority::{CERTIFICATE, CertificateAuthority};
+pub use new_files::{SECRET, create_all};
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
@@ -13,7 +13,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 /// Ten years.
-pub const AUTHORITY_DAYS: u32 = 3650;
+pub const CA_DAYS: u32 = 3650;
 /// One year, so that renewal is due while operators still remember how to do it.
 pub const DAYS: u32 = 365;
 
@@ -49,9 +49,9 @@ pub struct NewAuthority {
     #[arg(long, default_value = "Tidelog", value_parser = name)]
     name: String,
     #[command(flatten)]
-    place: Place,
+    place: OutputDir,
     /// Validity in days
-    #[arg(long, default_value_t = AUTHORITY_DAYS, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    #[arg(long, default_value_t = CA_DAYS, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
 
@@ -62,7 +62,7 @@ pub struct NewBroker {
     #[arg(required = true, value_name = "HOST", value_parser = host)]
     hosts: Vec<String>,
     #[command(flatten)]
-    place: Place,
+    place: OutputDir,
     /// Validity in days, limited to that of the CA
     #[arg(long, default_value_t = DAYS, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
@@ -74,14 +74,14 @@ pub struct NewClient {
     #[arg(value_parser = name)]
     name: String,
     #[command(flatten)]
-    place: Place,
+    place: OutputDir,
     /// Validity in days, limited to that of the CA
     #[arg(long, default_value_t = DAYS, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
 
 #[derive(Debug, Args)]
-struct Place {
+struct OutputDir {
     /// Directory of the CA and the new files
     #[arg(long, default_value = ".", value_name = "DIR")]
     dir: PathBuf,
@@ -89,8 +89,8 @@ struct Place {
 
 /// Validates a name that is also used as a file name.
 fn name(text: &str) -> Result<String, String> {
-    let is_odd = |c: char| c == '/' || c.is_control();
-    if text.trim().is_empty() || text.starts_with('.') || text.contains(is_odd) {
+    let is_invalid = |c: char| c == '/' || c.is_control();
+    if text.trim().is_empty() || text.starts_with('.') || text.contains(is_invalid) {
         return Err("the name must not be empty, contain / or start with .".to_owned());
     }
     Ok(text.to_owned())
@@ -109,27 +109,27 @@ impl Cert {
     /// # Errors
     /// Fails if a file already exists or cannot be written, or if there is no CA.
     pub fn run(self) -> Result<()> {
-        let made = match self {
+        let created = match self {
             Cert::Authority(new) => {
                 let dir = &new.place.dir;
-                Authority::make(dir, &new.name, new.days)?;
+                CertificateAuthority::create(dir, &new.name, new.days)?;
                 vec![dir.join(authority::CERTIFICATE), dir.join(authority::KEY)]
             }
             Cert::Broker(new) => {
-                let authority = Authority::read(&new.place.dir)?;
+                let authority = CertificateAuthority::read(&new.place.dir)?;
                 let text = authority.certify_broker(&new.hosts, new.days)?;
                 let first = new.hosts.first().map_or("", String::as_str);
                 // Avoid `*` in the file name, which shells would expand.
                 vec![write(&new.place.dir, &first.replace('*', "any"), &text)?]
             }
             Cert::Client(new) => {
-                let authority = Authority::read(&new.place.dir)?;
+                let authority = CertificateAuthority::read(&new.place.dir)?;
                 let text = authority.certify_client(&new.name, new.days)?;
                 vec![write(&new.place.dir, &new.name, &text)?]
             }
         };
         let mut out = std::io::stdout().lock();
-        for path in made {
+        for path in created {
             writeln!(out, "{}", path.display())?;
         }
         Ok(())
@@ -144,7 +144,7 @@ fn write(dir: &Path, name: &str, text: &str) -> Result<PathBuf> {
             path.display()
         );
     }
-    make(&[(&path, text, SECRET)])?;
+    create_all(&[(&path, text, SECRET)])?;
     Ok(path)
 }
 

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use std::io::Write;
 use std::path::PathBuf;
-use tidelog_broker::config::kafka::{Became, Line};
+use tidelog_broker::config::kafka::{Line, Translation};
 use tidelog_broker::config::{BrokerConfig, cluster};
 use tidelog_commands::color;
 use tidelog_commands::output::Table;
@@ -78,10 +78,10 @@ fn check(files: &[PathBuf]) -> Result<()> {
         let shown = file.display().to_string();
         let mut out = std::io::stdout().lock();
         writeln!(out, "{shown}: broker {}", config.broker_id())?;
-        print_kafkas(config.kafkas.iter(), &mut out)?;
+        print_kafka_lines(config.kafka_lines.iter(), &mut out)?;
         brokers.push((shown, config));
     }
-    let disagreements = cluster::disagreements(&brokers);
+    let disagreements = cluster::conflicts(&brokers);
     if !disagreements.is_empty() {
         bail!(disagreements.join("\n"));
     }
@@ -89,7 +89,7 @@ fn check(files: &[PathBuf]) -> Result<()> {
 }
 
 /// Prints how the lines of a Kafka properties file were translated.
-fn print_kafkas<'a>(
+fn print_kafka_lines<'a>(
     lines: impl Iterator<Item = &'a Line>,
     out: &mut impl Write,
 ) -> std::io::Result<()> {
@@ -99,8 +99,8 @@ fn print_kafkas<'a>(
     }
     let mut table = Table::new(["LINE", "APACHE KAFKA", "TIDELOG"]);
     for line in lines {
-        let became = color::plain(&line.became.to_string());
-        table.row([line.number.to_string(), line.name.clone(), became]);
+        let translation = color::plain(&line.translation.to_string());
+        table.row([line.number.to_string(), line.name.clone(), translation]);
     }
     table.print(out)
 }
@@ -111,8 +111,8 @@ fn print_text(config: &BrokerConfig, out: &mut impl Write) -> std::io::Result<()
         let value = if value.is_empty() { "\"\"" } else { value };
         writeln!(out, "{name:width$} = {value}  ({source})")?;
     }
-    let is_unseen = |line: &&Line| !matches!(line.became, Became::Settings(_));
-    print_kafkas(config.kafkas.iter().filter(is_unseen), out)
+    let is_unseen = |line: &&Line| !matches!(line.translation, Translation::Settings(_));
+    print_kafka_lines(config.kafka_lines.iter().filter(is_unseen), out)
 }
 
 fn print_json(config: &BrokerConfig, out: &mut impl Write) -> std::io::Result<()> {

@@ -8,22 +8,22 @@ pub mod temporary;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use member::{Member, WhenLeft};
+use member::{Member, OnParentExit};
 use ports::{FreePorts, Ports};
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::Signal;
-use secure::Secure;
+use secure::SecureSetup;
 use serde_json::{Value, json};
 use settings::{Kind, Prepared};
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use temporary::Folder;
-use tidelog_broker::data_dir::refuse_kafkas;
+use temporary::TempDir;
+use tidelog_broker::data_dir::reject_kafka_log_dir;
 use tokio::signal::unix::{SignalKind, signal};
 
-const READY_LIMIT: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 #[command(
@@ -76,9 +76,9 @@ impl Dev {
             }
         };
         if self.temporary {
-            let free = FreePorts::take(self.brokers)?;
-            let folder = Folder::make()?;
-            let mut members = members(&free.ports, folder.path());
+            let free = FreePorts::reserve(self.brokers)?;
+            let root = TempDir::create()?;
+            let mut members = members(&free.ports, root.path());
             let prepared = settings::prepare(&members, &self.set, Kind::Temporary)?;
             return self.run_all(&mut members, &prepared, None, stop).await;
         }
@@ -86,40 +86,40 @@ impl Dev {
         let ports = ports::from(self.base_port, self.brokers)?;
         let data = std::path::absolute(&self.data).context("resolve the data directory")?;
         let mut members = members(&ports, &data);
-        let secure = self.secure.then(|| Secure::of(&data)).transpose()?;
-        let kind = secure.as_ref().map_or(Kind::Open, Kind::Secure);
+        let secure = self.secure.then(|| SecureSetup::load(&data)).transpose()?;
+        let kind = secure.as_ref().map_or(Kind::Unsecured, Kind::Secure);
         let prepared = settings::prepare(&members, &self.set, kind)?;
         self.check_data()?;
         let _lock = self.lock()?;
         self.check_ports(&members)?;
         if let Some(secure) = &secure {
-            secure.make(&bootstrap(&members))?;
+            secure.create_files(&bootstrap(&members))?;
         }
         self.run_all(&mut members, &prepared, secure, stop).await
     }
 
     /// The data directory must be new or hold a cluster with the same number of brokers.
     fn check_data(&self) -> Result<()> {
-        refuse_kafkas(&self.data.join("1"))?;
-        let held = (1..=99)
+        reject_kafka_log_dir(&self.data.join("1"))?;
+        let existing = (1..=99)
             .take_while(|id| self.data.join(id.to_string()).join("broker.json").exists())
             .count();
-        if held != 0 && held != usize::from(self.brokers) {
+        if existing != 0 && existing != usize::from(self.brokers) {
             bail!(
-                "{} holds a cluster of {held} brokers: use --brokers {held}, or another --data \
+                "{} holds a cluster of {existing} brokers: use --brokers {existing}, or another --data \
                  directory",
                 self.data.display()
             );
         }
         let shown = self.data.display();
-        match (self.secure, Secure::is_in(&self.data)) {
+        match (self.secure, SecureSetup::exists_in(&self.data)) {
             // The cluster would be unsecured for anyone who can reach its ports.
             (false, true) => bail!("{shown} holds a secure cluster: add --secure"),
-            (true, false) if held != 0 => bail!(
+            (true, false) if existing != 0 => bail!(
                 "{shown} holds an unsecured cluster: omit --secure, or use another --data \
                  directory"
             ),
-            (true, true) if held != 0 => Secure::check_admin(&self.data),
+            (true, true) if existing != 0 => SecureSetup::check_admin(&self.data),
             _ => Ok(()),
         }
     }
@@ -166,26 +166,26 @@ impl Dev {
         &self,
         members: &mut [Member],
         prepared: &Prepared,
-        secure: Option<Secure>,
+        secure: Option<SecureSetup>,
         stop: impl Future<Output = ()>,
     ) -> Result<()> {
-        let (when_left, end) = if self.temporary {
-            (WhenLeft::StopAndRemove, Signal::KILL)
+        let (on_parent_exit, end) = if self.temporary {
+            (OnParentExit::StopAndRemove, Signal::KILL)
         } else {
-            (WhenLeft::Stop, Signal::TERM)
+            (OnParentExit::Stop, Signal::TERM)
         };
         let run = async {
             for (member, file) in members.iter_mut().zip(&prepared.files) {
-                member.start(file, &self.set, when_left)?;
+                member.start(file, &self.set, on_parent_exit)?;
             }
-            let deadline = Instant::now() + READY_LIMIT;
+            let deadline = Instant::now() + READY_TIMEOUT;
             for member in members.iter_mut() {
                 member.wait_ready(deadline).await?;
             }
             if let Some(secure) = &secure {
-                secure.make_user(&bootstrap(members)).await?;
+                secure.create_user(&bootstrap(members)).await?;
             }
-            self.greet(members, prepared, secure.as_ref());
+            self.print_banner(members, prepared, secure.as_ref());
             self.watch(members).await
         };
         let done = tokio::select! {
@@ -196,31 +196,31 @@ impl Dev {
             member.signal(end);
         }
         for member in members.iter_mut() {
-            member.end().await;
+            member.wait_stopped().await;
         }
         done
     }
 
-    fn greet(&self, members: &[Member], prepared: &Prepared, secure: Option<&Secure>) {
+    fn print_banner(&self, members: &[Member], prepared: &Prepared, secure: Option<&SecureSetup>) {
         let mut out = std::io::stdout().lock();
         // Standard output may be closed; the brokers keep running regardless.
         let console = prepared.console.as_deref();
         let _ = if self.temporary {
             writeln!(out, "{}", addresses(members, console))
         } else {
-            writeln!(out, "{}", self.greeting(members, console, secure))
+            writeln!(out, "{}", self.banner(members, console, secure))
         };
         let _ = out.flush();
     }
 
-    fn greeting(
+    fn banner(
         &self,
         members: &[Member],
         console: Option<&str>,
-        secure: Option<&Secure>,
+        secure: Option<&SecureSetup>,
     ) -> String {
         let console = console.map_or_else(String::new, |address| {
-            let login = secure.map_or_else(String::new, Secure::login);
+            let login = secure.map_or_else(String::new, SecureSetup::login_hint);
             format!("In your browser: {address}{login}\n\n")
         });
         let first = members.first().map(Member::address).unwrap_or_default();
@@ -233,7 +233,7 @@ impl Dev {
                      tidelog consume numbers --from-beginning --bootstrap {first}"
                 )
             },
-            Secure::greeting,
+            SecureSetup::banner,
         );
         format!(
             "ready: bootstrap {}\n\n{console}{hints}\n\n\
@@ -246,8 +246,8 @@ impl Dev {
     /// Reports brokers that exit, until all have.
     async fn watch(&self, members: &mut [Member]) -> Result<()> {
         loop {
-            let ended = ended_member(members).await;
-            let member = &mut members[ended];
+            let exited = wait_for_exit(members).await;
+            let member = &mut members[exited];
             let status = match member.process.take() {
                 Some(mut process) => process.wait().await?,
                 None => continue,
@@ -257,12 +257,12 @@ impl Dev {
                 member.id,
                 member.config().display()
             );
-            let last_words = member.log_tail();
+            let log_tail = member.log_tail();
             if members.iter().any(|m| m.process.is_some()) {
                 continue;
             }
             if self.temporary {
-                bail!("all brokers have exited; log of the last one:\n{last_words}");
+                bail!("all brokers have exited; log of the last one:\n{log_tail}");
             }
             bail!(
                 "all brokers have exited; start again with the same --data directory to continue"
@@ -271,8 +271,8 @@ impl Dev {
     }
 }
 
-fn members(ports: &[Ports], folder: &Path) -> Vec<Member> {
-    let member = |(id, ports): (u16, &Ports)| Member::new(id, *ports, folder.join(id.to_string()));
+fn members(ports: &[Ports], root: &Path) -> Vec<Member> {
+    let member = |(id, ports): (u16, &Ports)| Member::new(id, *ports, root.join(id.to_string()));
     (1..).zip(ports).map(member).collect()
 }
 
@@ -301,11 +301,11 @@ fn addresses(members: &[Member], console: Option<&str>) -> Value {
 }
 
 /// Waits until a broker exits and returns its index.
-async fn ended_member(members: &mut [Member]) -> usize {
+async fn wait_for_exit(members: &mut [Member]) -> usize {
     loop {
         for (index, member) in members.iter_mut().enumerate() {
-            let ended = member.process.as_mut().map(|p| p.try_wait());
-            if matches!(ended, Some(Ok(Some(_)) | Err(_))) {
+            let exited = member.process.as_mut().map(|p| p.try_wait());
+            if matches!(exited, Some(Ok(Some(_)) | Err(_))) {
                 return index;
             }
         }

@@ -2,7 +2,7 @@
 
 use axum::Router;
 use tidelog_broker::config::BrokerConfig;
-use tidelog_broker::front_end::FrontEnd;
+use tidelog_broker::frontend::FrontEnd;
 
 /// The console's URL, if this build has the console and it is enabled.
 pub fn console_address(config: &BrokerConfig) -> Option<String> {

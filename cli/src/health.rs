@@ -1,21 +1,21 @@
 //! `tidelog health`: probes the local broker's HTTP endpoint, for container images without a shell.
 
-use crate::reasons::{self, Reasons};
 use crate::start::Settings;
+use crate::wait_notice::{self, WaitNotice};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 use tidelog_broker::config::Address;
-use tidelog_commands::{amounts, color};
+use tidelog_commands::{color, units};
 
 /// Timeout for one request.
-const LIMIT: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between probes.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum response size.
-const ANSWER_BYTES_MAX: u64 = 64 * 1024;
+const RESPONSE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Succeeds if the broker responds at the address in its settings.
 #[derive(Debug, Args)]
@@ -34,7 +34,7 @@ pub struct Health {
     #[arg(
         long,
         value_name = "SECONDS",
-        value_parser = amounts::seconds,
+        value_parser = units::seconds,
         default_value_t = 0,
         hide_default_value = true
     )]
@@ -47,7 +47,7 @@ impl Health {
         let listener = &config.fixed.http_listener;
         let path = if self.ready { "/readyz" } else { "/healthz" };
         let limit = Duration::from_secs(self.wait);
-        let body = wait(|| look(listener, path), limit)?;
+        let body = wait(|| probe(listener, path), limit)?;
         if self.ready {
             print!("{body}");
         } else {
@@ -58,11 +58,11 @@ impl Health {
 }
 
 /// Probes until the broker is healthy, printing the reason for waiting to standard error.
-fn wait(look: impl Fn() -> Result<String>, limit: Duration) -> Result<String> {
+fn wait(probe: impl Fn() -> Result<String>, limit: Duration) -> Result<String> {
     let began = Instant::now();
-    let mut reasons = Reasons::default();
+    let mut reasons = WaitNotice::default();
     loop {
-        let error = match look() {
+        let error = match probe() {
             Ok(body) => return Ok(body),
             Err(error) => error,
         };
@@ -70,13 +70,13 @@ fn wait(look: impl Fn() -> Result<String>, limit: Duration) -> Result<String> {
         if waited >= limit {
             return Err(error);
         }
-        reasons.tell(waited, &format!("{error:#}"));
-        std::thread::sleep(LOOK_INTERVAL.min(limit - waited));
+        reasons.report(waited, &format!("{error:#}"));
+        std::thread::sleep(POLL_INTERVAL.min(limit - waited));
     }
 }
 
 /// Returns the response body if the broker is healthy.
-fn look(listener: &str, path: &str) -> Result<String> {
+fn probe(listener: &str, path: &str) -> Result<String> {
     let url = format!("http://{listener}{path}");
     let (status, body) = get(listener, path).map_err(|error| {
         let cause = error.downcast_ref::<std::io::Error>();
@@ -90,7 +90,10 @@ fn look(listener: &str, path: &str) -> Result<String> {
         }
     })?;
     if status != 200 {
-        bail!("{url} returned {status}: {}", reasons::of_answer(&body));
+        bail!(
+            "{url} returned {status}: {}",
+            wait_notice::summarize_response(&body)
+        );
     }
     Ok(body)
 }
@@ -109,15 +112,15 @@ fn get(listener: &str, path: &str) -> Result<(u16, String)> {
             IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
         });
     }
-    let mut stream = TcpStream::connect_timeout(&address, LIMIT)?;
-    stream.set_read_timeout(Some(LIMIT))?;
-    stream.set_write_timeout(Some(LIMIT))?;
+    let mut stream = TcpStream::connect_timeout(&address, REQUEST_TIMEOUT)?;
+    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+    stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
     write!(stream, "GET {path} HTTP/1.0\r\nHost: {listener}\r\n\r\n")?;
-    answer(BufReader::new(stream.take(ANSWER_BYTES_MAX)))
+    read_response(BufReader::new(stream.take(RESPONSE_BYTES_MAX)))
 }
 
 /// Reads a complete HTTP response.
-fn answer(mut stream: impl BufRead) -> Result<(u16, String)> {
+fn read_response(mut stream: impl BufRead) -> Result<(u16, String)> {
     let mut line = String::new();
     stream.read_line(&mut line)?;
     let status = line.strip_prefix("HTTP/").and_then(|rest| {
@@ -140,30 +143,30 @@ mod tests {
     use std::cell::Cell;
 
     #[test]
-    fn the_body_of_an_answer_has_the_reasons() {
+    fn the_response_body_has_the_reasons() {
         let text = "HTTP/1.0 503 Unavailable\r\nx: y\r\n\r\nnot ready\nalone\n\x1b[2Jfull\n";
-        let (status, body) = answer(text.as_bytes()).unwrap();
+        let (status, body) = read_response(text.as_bytes()).unwrap();
         assert_eq!(
-            (status, &*reasons::of_answer(&body)),
+            (status, &*wait_notice::summarize_response(&body)),
             (503, "alone; \\u{1b}[2Jfull")
         );
         for wrong in ["", "SSH-2.0-x 200\r\n", "HTTP/1.1\r\n", "HTTP/1.1 ok\r\n"] {
-            answer(wrong.as_bytes()).unwrap_err();
+            read_response(wrong.as_bytes()).unwrap_err();
         }
     }
 
     #[test]
-    fn it_looks_again_until_it_is_well_or_time_is_up() {
-        let looks = Cell::new(0);
+    fn probes_repeat_until_healthy_or_timeout() {
+        let probes = Cell::new(0);
         let third = || {
-            looks.set(looks.get() + 1);
-            if looks.get() == 3 {
+            probes.set(probes.get() + 1);
+            if probes.get() == 3 {
                 return Ok("ready\n".to_owned());
             }
             bail!("alone")
         };
         assert!(wait(third, Duration::ZERO).is_err());
-        assert_eq!(looks.get(), 1);
+        assert_eq!(probes.get(), 1);
         assert_eq!(wait(third, Duration::from_secs(60)).unwrap(), "ready\n");
     }
 }

@@ -7,15 +7,15 @@ mod frontends;
 mod health;
 mod log;
 #[cfg(target_env = "gnu")]
-mod names;
-mod reasons;
+mod resolver;
 mod start;
+mod wait_notice;
 
 use clap::{ColorChoice, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::process::ExitCode;
 use tidelog_commands::{
     acl, arguments, bench, broker, cluster, color, completion, consume, group, help, produce,
-    profile, queue, quota, token, topic, txn, unknown, user,
+    profile, queue, quota, suggestions, token, topic, txn, user,
 };
 
 // Thousands of partitions mean millions of small allocations, which take a third less memory with
@@ -115,15 +115,15 @@ fn command() -> clap::Command {
 }
 
 fn main() -> ExitCode {
-    let typed = arguments::in_order(std::env::args_os());
+    let typed = arguments::reorder(std::env::args_os());
     let matches = command().try_get_matches_from(&typed);
-    let matches = matches.unwrap_or_else(|e| unknown::explain(e, &command(), &typed).exit());
+    let matches = matches.unwrap_or_else(|e| suggestions::explain(e, &command(), &typed).exit());
     let parsed = Cli::from_arg_matches(&matches);
     let cli = parsed.unwrap_or_else(|error| error.format(&mut command()).exit());
     color::choose(cli.color);
     #[cfg(target_env = "gnu")]
     if cfg!(target_feature = "crt-static") {
-        names::look_up_hosts_without_libraries();
+        resolver::use_builtin_resolver();
     }
     let done = match cli.command {
         Command::Start(start) => start.run(),
@@ -157,8 +157,8 @@ fn main() -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            let said = color::plain(&format!("{error:#}"));
-            eprintln!("{} {said}", color::error("tidelog:"));
+            let message = color::plain(&format!("{error:#}"));
+            eprintln!("{} {message}", color::error("tidelog:"));
             ExitCode::FAILURE
         }
     }
@@ -193,22 +193,22 @@ mod tests {
     }
 
     fn arguments_without_help(command: &clap::Command, path: &str, missing: &mut Vec<String>) {
-        let silent = command.get_arguments().filter(|a| a.get_help().is_none());
-        missing.extend(silent.map(|argument| format!("{path}: {}", argument.get_id())));
+        let undocumented = command.get_arguments().filter(|a| a.get_help().is_none());
+        missing.extend(undocumented.map(|argument| format!("{path}: {}", argument.get_id())));
         for inner in command.get_subcommands() {
             arguments_without_help(inner, &format!("{path} {}", inner.get_name()), missing);
         }
     }
 
     #[test]
-    fn every_argument_says_what_it_is() {
+    fn every_argument_has_help() {
         let mut missing = Vec::new();
         arguments_without_help(&command(), "tidelog", &mut missing);
         assert_eq!(missing, Vec::<String>::new());
     }
 
     #[test]
-    fn help_begins_with_examples_and_ends_with_what_commands_share() {
+    fn help_begins_with_examples_and_ends_with_shared_options() {
         let mut root = command();
         root.build();
         let produce = root.find_subcommand_mut("produce").unwrap();
@@ -221,8 +221,8 @@ mod tests {
             help::SHARED,
             "--bootstrap",
         ];
-        let places: Vec<_> = order.iter().map(|part| help.find(part)).collect();
-        assert!(places.is_sorted() && places[0].is_some(), "{help}");
+        let positions: Vec<_> = order.iter().map(|part| help.find(part)).collect();
+        assert!(positions.is_sorted() && positions[0].is_some(), "{help}");
         assert!(
             help.lines().all(|line| line.chars().count() <= 100),
             "{help}"

@@ -3,7 +3,7 @@
 mod log_fields;
 mod remedy;
 
-use crate::dev::temporary::Lifeline;
+use crate::dev::temporary::ParentPipe;
 use crate::frontends;
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -53,7 +53,7 @@ impl Start {
     pub fn run(self) -> Result<()> {
         let config = self.settings.load()?;
         start_logging();
-        tell_of_kafkas(&config.kafkas);
+        log_ignored_kafka_settings(&config.kafka_lines);
         if self.stop_with_parent {
             stop_with_parent()?;
         }
@@ -70,18 +70,18 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
     // Install the handlers first, so that a signal during startup stops the broker right after it.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut lifeline = temporary.map(Lifeline::hold).transpose()?;
-    let mut is_left = false;
-    let left = async {
-        match &mut lifeline {
-            Some(lifeline) => lifeline.cut().await,
+    let mut parent_pipe = temporary.map(ParentPipe::open).transpose()?;
+    let mut is_orphaned = false;
+    let orphaned = async {
+        match &mut parent_pipe {
+            Some(parent_pipe) => parent_pipe.closed().await,
             None => std::future::pending().await,
         }
     };
     let listener = config.fixed.listeners.clone();
     let console = frontends::console_address(&config);
     let started = RunningBroker::start(config, frontends::routes).await;
-    let mut running = started.map_err(|error| remedy::explained(&error))?;
+    let mut running = started.map_err(|error| remedy::explain(&error))?;
     tracing::info!(
         "broker {} listens for clients on {listener}",
         running.broker.cluster.id
@@ -92,8 +92,8 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
     let failure = tokio::select! {
         _ = terminate.recv() => None,
         _ = interrupt.recv() => None,
-        () = left => {
-            is_left = true;
+        () = orphaned => {
+            is_orphaned = true;
             None
         }
         reason = running.failed() => Some(reason),
@@ -101,8 +101,8 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
     tracing::info!("stopping");
     running.stop().await;
     tracing::info!("stopped");
-    if let Some(lifeline) = lifeline.filter(|_| is_left) {
-        lifeline.remove_folder()?;
+    if let Some(parent_pipe) = parent_pipe.filter(|_| is_orphaned) {
+        parent_pipe.remove_dir()?;
     }
     match failure {
         Some(reason) => bail!(reason),
@@ -111,20 +111,20 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
 }
 
 /// Logs once which settings of a Kafka properties file are ignored.
-fn tell_of_kafkas(lines: &[kafka::Line]) {
-    if let Some(names) = kafka::left_out(lines) {
+fn log_ignored_kafka_settings(lines: &[kafka::Line]) {
+    if let Some(names) = kafka::ignored_names(lines) {
         tracing::info!("ignoring Apache Kafka settings that have no equivalent: {names}");
     }
-    if let Some(slips) = kafka::slips(lines) {
+    if let Some(slips) = kafka::likely_mistakes(lines) {
         tracing::warn!("in the configuration file, {slips}");
     }
 }
 
 /// `TIDELOG_LOG` accepts `tracing` filters, such as `debug` or `tidelog_broker=debug`.
 fn start_logging() {
-    let given = std::env::var("TIDELOG_LOG").ok();
-    let given = given.filter(|filter| EnvFilter::try_new(filter).is_ok());
-    let filter = match given.as_deref() {
+    let configured = std::env::var("TIDELOG_LOG").ok();
+    let configured = configured.filter(|filter| EnvFilter::try_new(filter).is_ok());
+    let filter = match configured.as_deref() {
         None => "info",
         Some("") => "error",
         Some(filter) => filter,

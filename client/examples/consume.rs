@@ -12,10 +12,10 @@ pub async fn run(bootstrap: &str, topic: &str) -> Result<Vec<String>, Box<dyn Er
     let mut consumer = Consumer::new(client, ConsumerConfig::default()).await?;
     let partitions = consumer.partitions(topic).await?;
     let mut open: HashSet<i32> = partitions.iter().copied().collect();
-    let places = partitions
+    let positions = partitions
         .into_iter()
         .map(|p| (topic, p, StartPosition::Earliest));
-    consumer.assign(places).await?;
+    consumer.assign(positions).await?;
 
     let mut values = Vec::new();
     while !open.is_empty() {

@@ -45,15 +45,15 @@ pub async fn run(bootstrap: &str, topic: &str) -> Result<Outcome, Box<dyn Error>
     let consumer = ShareConsumer::new(client, ShareConfig::new(group), [topic]).await?;
     let outcome = Arc::new(Mutex::new(Outcome::new()));
     let all_done = Arc::new(Notify::new());
-    let (noted, done) = (outcome.clone(), all_done.clone());
+    let (results, done) = (outcome.clone(), all_done.clone());
     let worker = Worker::new(consumer, 8, move |job| {
-        let (noted, done) = (noted.clone(), done.clone());
+        let (results, done) = (results.clone(), done.clone());
         async move {
             let verdict = resize(&job).await?;
             let image = String::from_utf8_lossy(job.value.as_deref().unwrap_or_default());
-            let mut noted = noted.lock().unwrap_or_else(PoisonError::into_inner);
-            noted.insert(image.into_owned(), (verdict, job.deliveries()));
-            if noted.len() == 4 {
+            let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
+            results.insert(image.into_owned(), (verdict, job.deliveries()));
+            if results.len() == 4 {
                 done.notify_one();
             }
             Ok::<_, String>(verdict)

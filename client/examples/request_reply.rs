@@ -37,7 +37,7 @@ async fn serve(client: ClientConfig, requests: &str, count: usize) -> tidelog_cl
 }
 
 /// Sends one request per word, and returns the replies in the same order.
-async fn ask(
+async fn call(
     client: ClientConfig,
     requests: &str,
     replies: &str,
@@ -45,8 +45,8 @@ async fn ask(
 ) -> tidelog_client::Result<Vec<String>> {
     // Read the reply topic from its current end.
     let mut consumer = Consumer::new(client.clone(), ConsumerConfig::default()).await?;
-    let place = (replies.to_owned(), 0, StartPosition::Latest);
-    let end = consumer.offsets([place]).await?[0].2;
+    let position = (replies.to_owned(), 0, StartPosition::Latest);
+    let end = consumer.offsets([position]).await?[0].2;
     consumer
         .assign([(replies, 0, StartPosition::Offset(end))])
         .await?;
@@ -58,17 +58,17 @@ async fn ask(
         producer.send(request).await?;
     }
     producer.flush().await?;
-    let mut answers = vec![String::new(); words.len()];
+    let mut responses = vec![String::new(); words.len()];
     let mut open = words.len();
     while open > 0 {
         let reply = consumer.next_record().await?;
         let id = header(&reply, "correlation-id").and_then(|id| id.parse::<usize>().ok());
-        if let Some(answer) = id.and_then(|id| answers.get_mut(id)) {
-            *answer = String::from_utf8_lossy(&reply.value.unwrap_or_default()).into_owned();
+        if let Some(response) = id.and_then(|id| responses.get_mut(id)) {
+            *response = String::from_utf8_lossy(&reply.value.unwrap_or_default()).into_owned();
             open -= 1;
         }
     }
-    Ok(answers)
+    Ok(responses)
 }
 
 /// Runs the server and the caller. The topics must exist.
@@ -79,12 +79,12 @@ pub async fn run(
 ) -> Result<Vec<String>, Box<dyn Error>> {
     let client = ClientConfig::new(bootstrap);
     let words = ["tide", "log", "ebb"];
-    let (served, answers) = futures_util::join!(
+    let (served, responses) = futures_util::join!(
         serve(client.clone(), requests, words.len()),
-        ask(client.clone(), requests, replies, &words),
+        call(client.clone(), requests, replies, &words),
     );
     served?;
-    Ok(answers?)
+    Ok(responses?)
 }
 
 #[tokio::main]

@@ -27,38 +27,38 @@ pub async fn run(bootstrap: &str, topic: &str) -> Result<Outcome, Box<dyn Error>
     let config = ConsumerConfig::group(GroupConfig::new(format!("{topic}-handlers")));
     let consumer = Consumer::new(client.clone(), config).await?;
     let policy = RetryPolicy::fixed(Duration::from_millis(10)).with_tries(3);
-    let mut letters = DeadLetters::new(consumer, producer, policy)
+    let mut dead_letters = DeadLetters::new(consumer, producer, policy)
         .with_retry_topics([Duration::from_millis(300)]);
-    letters.subscribe([topic]).await?;
+    dead_letters.subscribe([topic]).await?;
 
-    let mut tries = BTreeMap::new();
+    let mut attempts = BTreeMap::new();
     let mut open = 4;
     while open > 0 {
-        let handled = letters.next(async |record| {
+        let handled = dead_letters.next(async |record| {
             let value = record.value.as_deref().unwrap_or_default();
             let value = String::from_utf8_lossy(value).into_owned();
-            let tried: &mut u32 = tries.entry(value.clone()).or_default();
-            *tried += 1;
-            match (value.as_str(), *tried) {
+            let attempt: &mut u32 = attempts.entry(value.clone()).or_default();
+            *attempt += 1;
+            match (value.as_str(), *attempt) {
                 ("good", _) | ("second", 2..) | ("fourth", 4..) => Ok(()),
-                _ => Err(format!("{value} failed at try {tried}")),
+                _ => Err(format!("{value} failed at try {attempt}")),
             }
         });
         if handled.await? != Handled::Later {
             open -= 1;
         }
     }
-    letters.close().await?;
+    dead_letters.close().await?;
 
     let config = ConsumerConfig::group(GroupConfig::new(format!("{topic}-operators")));
     let mut dead = Consumer::new(client, config).await?;
     dead.subscribe([format!("{topic}.dlq")]).await?;
-    let letter = dead.next_record().await?;
-    let headers = letter.headers.into_iter().map(|header| {
+    let dead_letter = dead.next_record().await?;
+    let headers = dead_letter.headers.into_iter().map(|header| {
         let value = header.value.unwrap_or_default();
         (header.key, String::from_utf8_lossy(&value).into_owned())
     });
-    Ok((tries, headers.collect()))
+    Ok((attempts, headers.collect()))
 }
 
 #[tokio::main]

@@ -50,9 +50,9 @@ async fn serve(
         let event =
             String::from_utf8_lossy(record.value.as_deref().unwrap_or_default()).into_owned();
         let order = record.key.unwrap_or_default();
-        if let Some(answer) = react(&event, &String::from_utf8_lossy(&order)) {
+        if let Some(reaction) = react(&event, &String::from_utf8_lossy(&order)) {
             transaction
-                .send(Record::new(topic, answer).with_key(order))
+                .send(Record::new(topic, reaction).with_key(order))
                 .await?;
         }
         transaction

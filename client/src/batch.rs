@@ -31,7 +31,7 @@ const RECORD_OVERHEAD_BYTES: usize = 1 + 5 + 10 + 5 + 5 + 5 + 5;
 
 /// The producer ID, epoch and base sequence of a batch, by which the broker detects duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ProducerMark {
+pub(crate) struct ProducerStamp {
     pub id: i64,
     pub epoch: i16,
     pub sequence: i32,
@@ -39,7 +39,7 @@ pub(crate) struct ProducerMark {
     pub transactional: bool,
 }
 
-impl ProducerMark {
+impl ProducerStamp {
     fn applied_to(self, header: BatchHeader) -> BatchHeader {
         let transactional = if self.transactional {
             ATTRIBUTE_TRANSACTIONAL
@@ -57,18 +57,18 @@ impl ProducerMark {
 
     /// The stamp of the batch that follows `count` records. Sequence numbers wrap to 0 after
     /// `i32::MAX`.
-    pub(crate) fn after(self, count: i32) -> ProducerMark {
-        if self == ProducerMark::NONE {
+    pub(crate) fn after(self, count: i32) -> ProducerStamp {
+        if self == ProducerStamp::NONE {
             return self;
         }
-        ProducerMark {
+        ProducerStamp {
             sequence: sequence_add(self.sequence, count),
             ..self
         }
     }
 
     /// The stamp of a non-idempotent producer.
-    pub(crate) const NONE: ProducerMark = ProducerMark {
+    pub(crate) const NONE: ProducerStamp = ProducerStamp {
         id: -1,
         epoch: -1,
         sequence: -1,
@@ -108,7 +108,7 @@ impl BatchBuilder {
 
     /// The size that the batch can reach without reallocating.
     #[cfg(test)]
-    pub(crate) fn room(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.bytes.capacity()
     }
 
@@ -161,7 +161,7 @@ impl ClosedBatch {
         self.count
     }
 
-    pub(crate) fn seal(self, mark: ProducerMark) -> Bytes {
+    pub(crate) fn seal(self, stamp: ProducerStamp) -> Bytes {
         let mut bytes = self.bytes;
         let header = BatchHeader {
             attributes: self.codec.id(),
@@ -171,14 +171,14 @@ impl ClosedBatch {
             record_count: self.count,
             ..BatchHeader::EMPTY
         };
-        mark.applied_to(header).write_to(&mut bytes);
+        stamp.applied_to(header).write_to(&mut bytes);
         bytes.into()
     }
 }
 
 /// Returns a copy of a sealed batch with a different producer stamp.
-pub(crate) fn remark(batch: &Bytes, mark: ProducerMark) -> Bytes {
-    with_header(batch, |header| mark.applied_to(header))
+pub(crate) fn restamp(batch: &Bytes, stamp: ProducerStamp) -> Bytes {
+    with_header(batch, |header| stamp.applied_to(header))
 }
 
 /// Returns a copy of a sealed batch flagged for a single share group.
@@ -250,12 +250,12 @@ pub(crate) struct FetchedBatch {
 /// Splits fetched bytes into batches. Omits a truncated final batch, since a broker sends as many
 /// bytes as fit. Also stops at a corrupt batch that follows valid ones, so that the next fetch
 /// starts there.
-pub(crate) fn split_batches(mut bytes: Bytes) -> Result<Vec<FetchedBatch>, DamagedBatch> {
+pub(crate) fn split_batches(mut bytes: Bytes) -> Result<Vec<FetchedBatch>, CorruptBatch> {
     let mut batches = Vec::new();
     loop {
         match take_batch(&mut bytes) {
             Ok(Some(batch)) => batches.push(batch),
-            Err(damaged) if batches.is_empty() => return Err(damaged),
+            Err(corrupt) if batches.is_empty() => return Err(corrupt),
             Ok(None) | Err(_) => return Ok(batches),
         }
     }
@@ -263,7 +263,7 @@ pub(crate) fn split_batches(mut bytes: Bytes) -> Result<Vec<FetchedBatch>, Damag
 
 /// Returns the offset and size in bytes of the first batch or message, or `None` if it is
 /// truncated.
-fn first_frame(bytes: &[u8]) -> Result<Option<(i64, usize)>, DamagedBatch> {
+fn first_frame(bytes: &[u8]) -> Result<Option<(i64, usize)>, CorruptBatch> {
     let Some((mut prefix, rest)) = bytes.split_at_checked(LENGTH_PREFIX_BYTES) else {
         return Ok(None);
     };
@@ -271,34 +271,34 @@ fn first_frame(bytes: &[u8]) -> Result<Option<(i64, usize)>, DamagedBatch> {
     let bytes = usize::try_from(length).unwrap_or(0);
     if bytes < LENGTH_MIN || !(0..=OFFSET_MAX).contains(&offset) {
         let reason = format!("invalid header with offset {offset} and length {length}");
-        return Err(DamagedBatch { offset, reason });
+        return Err(CorruptBatch { offset, reason });
     }
     let total = LENGTH_PREFIX_BYTES + bytes;
     Ok((bytes <= rest.len()).then_some((offset, total)))
 }
 
 /// Removes the first batch from `bytes`. Returns `None` if it is truncated.
-fn take_batch(bytes: &mut Bytes) -> Result<Option<FetchedBatch>, DamagedBatch> {
+fn take_batch(bytes: &mut Bytes) -> Result<Option<FetchedBatch>, CorruptBatch> {
     let Some((base_offset, total)) = first_frame(bytes)? else {
         return Ok(None);
     };
-    let damaged = |reason: String| DamagedBatch {
+    let corrupt = |reason: String| CorruptBatch {
         offset: base_offset,
         reason,
     };
     match bytes[MAGIC_AT] as i8 {
         0 | 1 => return legacy::take_batch(bytes),
         MAGIC if total >= HEADER_BYTES => {}
-        MAGIC => return Err(damaged(format!("the batch has only {total} bytes"))),
-        magic => return Err(damaged(format!("unknown magic value {magic}"))),
+        MAGIC => return Err(corrupt(format!("the batch has only {total} bytes"))),
+        magic => return Err(corrupt(format!("unknown magic value {magic}"))),
     }
     let batch = bytes.split_to(total);
-    let header = BatchHeader::parse(&batch).map_err(|error| damaged(error.to_string()))?;
+    let header = BatchHeader::parse(&batch).map_err(|error| corrupt(error.to_string()))?;
     if header.crc != batch_crc(&batch) {
-        return Err(damaged("checksum mismatch".to_owned()));
+        return Err(corrupt("checksum mismatch".to_owned()));
     }
     if header.last_offset_delta < 0 || header.record_count < 0 {
-        return Err(damaged("negative record count or offset delta".to_owned()));
+        return Err(corrupt("negative record count or offset delta".to_owned()));
     }
     Ok(Some(FetchedBatch {
         magic: MAGIC,
@@ -316,7 +316,7 @@ fn take_batch(bytes: &mut Bytes) -> Result<Option<FetchedBatch>, DamagedBatch> {
 
 /// A batch that cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct DamagedBatch {
+pub(crate) struct CorruptBatch {
     pub offset: i64,
     pub reason: String,
 }
@@ -344,8 +344,8 @@ impl FetchedBatch {
     /// Whether this control batch is an abort marker. Its record's key is a version and a type,
     /// where type 0 is abort.
     fn is_abort_marker(&self) -> bool {
-        let place = TopicPartition::new("", 0);
-        let record = self.read_record(&mut self.records.clone(), &place);
+        let topic_partition = TopicPartition::new("", 0);
+        let record = self.read_record(&mut self.records.clone(), &topic_partition);
         let key = record.and_then(|record| record.key);
         key.is_some_and(|key| key.get(2..4) == Some(&[0, 0]))
     }
@@ -357,33 +357,33 @@ impl FetchedBatch {
     /// Fails if the records are malformed or decompress to more than `max` bytes.
     pub(crate) fn read(
         &self,
-        place: &TopicPartition,
+        topic_partition: &TopicPartition,
         from: i64,
         max: usize,
         out: &mut Vec<ConsumerRecord>,
-    ) -> Result<(), DamagedBatch> {
+    ) -> Result<(), CorruptBatch> {
         if self.magic != MAGIC {
-            return legacy::read(self, place, from, max, out);
+            return legacy::read(self, topic_partition, from, max, out);
         }
         if self.attributes & ATTRIBUTE_CONTROL != 0 || self.skip {
             return Ok(());
         }
-        let damaged = |reason: String| DamagedBatch {
+        let corrupt = |reason: String| CorruptBatch {
             offset: self.base_offset,
             reason,
         };
         let codec = Compression::from_id(self.attributes & ATTRIBUTE_COMPRESSION)
-            .ok_or_else(|| damaged("unknown compression codec".to_owned()))?;
+            .ok_or_else(|| corrupt("unknown compression codec".to_owned()))?;
         let mut bytes = match codec {
             Compression::None => self.records.clone(),
             codec => codec
                 .decompress(&self.records, max)
-                .map_err(|e| damaged(e.to_string()))?
+                .map_err(|e| corrupt(e.to_string()))?
                 .into(),
         };
         for _ in 0..self.count {
-            let record = self.read_record(&mut bytes, place);
-            let record = record.ok_or_else(|| damaged("truncated record".to_owned()))?;
+            let record = self.read_record(&mut bytes, topic_partition);
+            let record = record.ok_or_else(|| corrupt("truncated record".to_owned()))?;
             if record.offset >= from {
                 out.push(record);
             }
@@ -391,7 +391,11 @@ impl FetchedBatch {
         Ok(())
     }
 
-    fn read_record(&self, bytes: &mut Bytes, place: &TopicPartition) -> Option<ConsumerRecord> {
+    fn read_record(
+        &self,
+        bytes: &mut Bytes,
+        topic_partition: &TopicPartition,
+    ) -> Option<ConsumerRecord> {
         let length = usize::try_from(get_varint(bytes)?).ok()?;
         if length > bytes.len() {
             return None;
@@ -419,8 +423,8 @@ impl FetchedBatch {
         }
         let log_append_time = self.attributes & ATTRIBUTE_LOG_APPEND_TIME != 0;
         Some(ConsumerRecord {
-            topic: place.topic.clone(),
-            partition: place.partition,
+            topic: topic_partition.topic.clone(),
+            partition: topic_partition.partition,
             offset: self.base_offset.checked_add(offset_delta)?,
             timestamp_ms: if log_append_time {
                 self.max_timestamp_ms

@@ -43,14 +43,14 @@ fn at_offset(batch: &Bytes, base_offset: i64) -> Bytes {
     bytes.into()
 }
 
-const MARK: ProducerMark = ProducerMark {
+const STAMP: ProducerStamp = ProducerStamp {
     id: 77,
     epoch: 3,
     sequence: 9,
     transactional: false,
 };
 
-fn place() -> TopicPartition {
+fn topic_partition() -> TopicPartition {
     TopicPartition::new("t", 0)
 }
 
@@ -58,19 +58,19 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn records_come_back_as_they_were(
+    fn records_round_trip(
         records in proptest::collection::vec(record(), 1..40),
         base_offset in 0i64..1 << 40,
         skip in 0usize..50,
     ) {
         for codec in Compression::ALL {
-            let sealed = build(&records).close(codec).unwrap().seal(MARK);
+            let sealed = build(&records).close(codec).unwrap().seal(STAMP);
             let batches = split_batches(at_offset(&sealed, base_offset)).unwrap();
             prop_assert_eq!(batches.len(), 1);
             prop_assert_eq!(batches[0].last_offset, base_offset + records.len() as i64 - 1);
             let mut read = Vec::new();
             let from = base_offset + skip as i64;
-            batches[0].read(&place(), from, 1 << 20, &mut read).unwrap();
+            batches[0].read(&topic_partition(), from, 1 << 20, &mut read).unwrap();
             prop_assert_eq!(read.len(), records.len().saturating_sub(skip));
             for (read, (i, (record, timestamp_ms))) in
                 read.iter().zip(records.iter().enumerate().skip(skip))
@@ -86,27 +86,27 @@ proptest! {
 
     /// An independent decoder agrees on the format.
     #[test]
-    fn the_protocol_crate_reads_the_same(records in proptest::collection::vec(record(), 1..20)) {
+    fn the_protocol_crate_decodes_the_same_records(records in proptest::collection::vec(record(), 1..20)) {
         use kafka_protocol::records::RecordBatchDecoder;
-        let mut sealed = build(&records).close(Compression::None).unwrap().seal(MARK);
+        let mut sealed = build(&records).close(Compression::None).unwrap().seal(STAMP);
         let set = RecordBatchDecoder::decode(&mut sealed).unwrap();
         prop_assert_eq!(set.records.len(), records.len());
-        for (i, (theirs, (ours, timestamp_ms))) in set.records.iter().zip(&records).enumerate() {
-            prop_assert_eq!(theirs.sequence, 9 + i as i32);
-            prop_assert_eq!((theirs.producer_id, theirs.producer_epoch), (77, 3));
-            prop_assert_eq!(theirs.timestamp, *timestamp_ms);
-            prop_assert_eq!(&theirs.key, &ours.key);
-            prop_assert_eq!(&theirs.value, &ours.value);
+        for (i, (decoded, (original, timestamp_ms))) in set.records.iter().zip(&records).enumerate() {
+            prop_assert_eq!(decoded.sequence, 9 + i as i32);
+            prop_assert_eq!((decoded.producer_id, decoded.producer_epoch), (77, 3));
+            prop_assert_eq!(decoded.timestamp, *timestamp_ms);
+            prop_assert_eq!(&decoded.key, &original.key);
+            prop_assert_eq!(&decoded.value, &original.value);
         }
     }
 
     #[test]
-    fn a_cut_batch_is_left_out_and_a_changed_byte_is_noticed(
+    fn a_truncated_batch_is_omitted_and_corruption_is_detected(
         records in proptest::collection::vec(record(), 1..10),
         at in any::<proptest::sample::Index>(),
         bit in 0u8..8,
     ) {
-        let sealed = build(&records).close(Compression::None).unwrap().seal(MARK);
+        let sealed = build(&records).close(Compression::None).unwrap().seal(STAMP);
         let two = [&sealed[..], &sealed[..]].concat();
         let cut = Bytes::from(two).slice(..sealed.len() + at.index(sealed.len()));
         prop_assert_eq!(split_batches(cut).unwrap().len(), 1);
@@ -119,7 +119,7 @@ proptest! {
 
     /// Decoding arbitrary data with a valid checksum does not panic.
     #[test]
-    fn noise_as_records_is_an_error(
+    fn random_record_data_does_not_panic(
         noise in proptest::collection::vec(any::<u8>(), 0..300),
         count in 1i32..100,
         codec in 0usize..5,
@@ -131,44 +131,44 @@ proptest! {
             base_timestamp_ms: 0,
             max_timestamp_ms: 0,
         };
-        let batches = split_batches(closed.seal(MARK)).unwrap();
+        let batches = split_batches(closed.seal(STAMP)).unwrap();
         let mut read = Vec::new();
-        if batches[0].read(&place(), 0, 1 << 16, &mut read).is_ok() {
+        if batches[0].read(&topic_partition(), 0, 1 << 16, &mut read).is_ok() {
             prop_assert_eq!(read.len() as i32, count);
         }
     }
 }
 
 #[test]
-fn another_mark_changes_only_the_mark() {
+fn restamping_changes_only_the_producer_fields() {
     let records = [(Record::new("t", "v"), 5)];
-    let sealed = build(&records).close(Compression::Lz4).unwrap().seal(MARK);
-    let other = ProducerMark {
+    let sealed = build(&records).close(Compression::Lz4).unwrap().seal(STAMP);
+    let other = ProducerStamp {
         id: 78,
         epoch: 0,
         transactional: false,
         sequence: 0,
     };
     let expected = build(&records).close(Compression::Lz4).unwrap().seal(other);
-    assert_eq!(remark(&sealed, other), expected);
-    assert_eq!(remark(&expected, MARK), sealed);
+    assert_eq!(restamp(&sealed, other), expected);
+    assert_eq!(restamp(&expected, STAMP), sealed);
 }
 
 #[test]
-fn more_than_the_bound_after_decompression_is_refused() {
+fn exceeding_the_decompression_limit_is_an_error() {
     let record = Record::new("t", vec![b'x'; 100_000]);
     let sealed = build(&[(record, 0)])
         .close(Compression::Zstd)
         .unwrap()
-        .seal(MARK);
+        .seal(STAMP);
     let batches = split_batches(sealed).unwrap();
     assert!(batches[0].is_compressed() && batches[0].len() < 1000);
     let error = batches[0]
-        .read(&place(), 0, 50_000, &mut Vec::new())
+        .read(&topic_partition(), 0, 50_000, &mut Vec::new())
         .unwrap_err();
     assert!(error.reason.contains("50000"), "{error:?}");
     batches[0]
-        .read(&place(), 0, 200_000, &mut Vec::new())
+        .read(&topic_partition(), 0, 200_000, &mut Vec::new())
         .unwrap();
 }
 
@@ -181,13 +181,13 @@ fn transactions(batches: &[(i64, bool, Option<i16>)]) -> Vec<FetchedBatch> {
             let key = [0i16.to_be_bytes(), kind.to_be_bytes()].concat();
             record.key = Some(key.into());
         }
-        let mark = ProducerMark {
+        let stamp = ProducerStamp {
             id: producer_id,
             transactional,
-            ..MARK
+            ..STAMP
         };
         let closed = BatchBuilder::new(&record, 0, Vec::new()).close(Compression::None);
-        let mut batch = closed.unwrap().seal(mark).to_vec();
+        let mut batch = closed.unwrap().seal(stamp).to_vec();
         if marker.is_some() {
             batch[ATTRIBUTES_AT + 1] |= ATTRIBUTE_CONTROL as u8;
             let crc = batch_crc(&batch);
@@ -199,7 +199,7 @@ fn transactions(batches: &[(i64, bool, Option<i16>)]) -> Vec<FetchedBatch> {
 }
 
 #[test]
-fn records_of_aborted_transactions_are_left_out_up_to_their_marker() {
+fn aborted_records_are_skipped_up_to_their_marker() {
     const ABORT: Option<i16> = Some(0);
     const COMMIT: Option<i16> = Some(1);
     let mut batches = transactions(&[
@@ -217,25 +217,27 @@ fn records_of_aborted_transactions_are_left_out_up_to_their_marker() {
     skip_aborted(&mut batches, vec![(2, 7), (1, 0)]);
     let mut read = Vec::new();
     for batch in &batches {
-        batch.read(&place(), 0, 1 << 20, &mut read).unwrap();
+        batch
+            .read(&topic_partition(), 0, 1 << 20, &mut read)
+            .unwrap();
     }
     let offsets: Vec<_> = read.iter().map(|record| record.offset).collect();
     assert_eq!(offsets, [1, 2, 6]);
 }
 
 #[test]
-fn a_batch_of_a_transaction_says_so_whatever_mark_it_gets_later() {
-    let transactional = ProducerMark {
+fn restamping_updates_the_transactional_flag() {
+    let transactional = ProducerStamp {
         transactional: true,
-        ..MARK
+        ..STAMP
     };
     let build = || BatchBuilder::new(&Record::new("t", "vvvvvvvvvvvvvvvvvvvvvv"), 0, Vec::new());
     let sealed = build()
         .close(Compression::Zstd)
         .unwrap()
         .seal(transactional);
-    let other = build().close(Compression::Zstd).unwrap().seal(MARK);
+    let other = build().close(Compression::Zstd).unwrap().seal(STAMP);
     assert_ne!(sealed, other);
-    assert_eq!(remark(&sealed, MARK), other);
-    assert_eq!(remark(&other, transactional), sealed);
+    assert_eq!(restamp(&sealed, STAMP), other);
+    assert_eq!(restamp(&other, transactional), sealed);
 }

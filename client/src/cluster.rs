@@ -42,7 +42,7 @@ struct Inner {
     metadata: RwLock<Arc<Metadata>>,
     connections: Mutex<HashMap<(String, Lane), Opening>>,
     /// The topics requested so far, which every refresh requests again.
-    wanted: Mutex<HashSet<String>>,
+    tracked_topics: Mutex<HashSet<String>>,
 }
 
 impl std::fmt::Debug for Cluster {
@@ -55,7 +55,7 @@ impl std::fmt::Debug for Cluster {
 }
 
 /// The topics to include in a metadata request.
-enum Ask<'a> {
+enum TopicSelection<'a> {
     /// Brokers only.
     None,
     All,
@@ -75,17 +75,17 @@ impl Cluster {
                 config,
                 metadata: RwLock::new(Arc::new(Metadata::empty())),
                 connections: Mutex::default(),
-                wanted: Mutex::default(),
+                tracked_topics: Mutex::default(),
             }),
         };
-        let asked = cluster.ask(Ask::None, false).await;
-        asked.map_err(|error| cluster.suspect_login(error))?;
+        let fetched = cluster.fetch_metadata(TopicSelection::None, false).await;
+        fetched.map_err(|error| cluster.add_sasl_hint(error))?;
         Ok(cluster)
     }
 
     /// Adds a hint to the error: a listener that requires SASL responds to ApiVersions, but closes
     /// the connection on any other request.
-    fn suspect_login(&self, error: Error) -> Error {
+    fn add_sasl_hint(&self, error: Error) -> Error {
         match error {
             Error::Connection { address, reason }
                 if self.inner.config.sasl.is_none() && reason == CLOSED =>
@@ -106,8 +106,8 @@ impl Cluster {
         self.inner.metadata.read().clone()
     }
 
-    pub(crate) fn retry(&self, what: &'static str) -> Retry {
-        Retry::new(what, &self.inner.config)
+    pub(crate) fn retry(&self, operation: &'static str) -> Retry {
+        Retry::new(operation, &self.inner.config)
     }
 
     /// Fetches the topic's current metadata, bypassing the cache.
@@ -128,8 +128,10 @@ impl Cluster {
         let mut retry = self.retry("look up the topic");
         loop {
             let names = [name.to_owned()];
-            let tried = self.ask(Ask::Some(&names), create).await;
-            let error = match tried {
+            let attempt = self
+                .fetch_metadata(TopicSelection::Some(&names), create)
+                .await;
+            let error = match attempt {
                 Ok(errors) => match (self.metadata().topics.get(name), errors.get(name)) {
                     (Some(topic), _) if !topic.partitions.is_empty() => return Ok(topic.clone()),
                     (_, Some(code)) if !code.is_unknown_topic() => {
@@ -147,19 +149,22 @@ impl Cluster {
 
     /// Fetches current metadata for the named topics and returns those that exist.
     pub(crate) async fn existing_topics(&self, names: &[String]) -> Result<Vec<Arc<TopicInfo>>> {
-        self.ask(Ask::Some(names), false).await?;
+        self.fetch_metadata(TopicSelection::Some(names), false)
+            .await?;
         let metadata = self.metadata();
         let found = names.iter().filter_map(|name| metadata.topics.get(name));
         Ok(found.cloned().collect())
     }
 
     /// Fetches all uncached topics in one request, which is much faster than one at a time.
-    pub(crate) async fn learn_topics<'a>(&self, names: impl Iterator<Item = &'a str>) {
+    pub(crate) async fn prefetch_topics<'a>(&self, names: impl Iterator<Item = &'a str>) {
         let unknown: BTreeSet<&str> = names.filter(|n| self.cached_topic(n).is_none()).collect();
         if unknown.len() > 1 {
             let unknown: Vec<String> = unknown.into_iter().map(str::to_owned).collect();
             // If this fails, each topic is requested again individually.
-            let _ = self.ask(Ask::Some(&unknown), false).await;
+            let _ = self
+                .fetch_metadata(TopicSelection::Some(&unknown), false)
+                .await;
         }
     }
 
@@ -174,18 +179,18 @@ impl Cluster {
 
     /// Refreshes the metadata of the brokers and of every topic requested so far.
     pub(crate) async fn refresh(&self) -> Result<HashMap<String, ErrorCode>> {
-        let names: Vec<String> = self.inner.wanted.lock().iter().cloned().collect();
-        let ask = if names.is_empty() {
-            Ask::None
+        let names: Vec<String> = self.inner.tracked_topics.lock().iter().cloned().collect();
+        let selection = if names.is_empty() {
+            TopicSelection::None
         } else {
-            Ask::Some(&names)
+            TopicSelection::Some(&names)
         };
-        self.ask(ask, false).await
+        self.fetch_metadata(selection, false).await
     }
 
     /// Fetches all topics of the cluster, sorted by name.
     pub(crate) async fn all_topics(&self) -> Result<Vec<Arc<TopicInfo>>> {
-        self.ask(Ask::All, false).await?;
+        self.fetch_metadata(TopicSelection::All, false).await?;
         let mut topics: Vec<_> = self.metadata().topics.values().cloned().collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
@@ -322,13 +327,20 @@ impl Cluster {
     }
 
     /// Tries brokers in turn until one responds, and merges its metadata into the cache.
-    async fn ask(&self, ask: Ask<'_>, create: bool) -> Result<HashMap<String, ErrorCode>> {
+    async fn fetch_metadata(
+        &self,
+        selection: TopicSelection<'_>,
+        create: bool,
+    ) -> Result<HashMap<String, ErrorCode>> {
         let mut last = None;
         for _ in 0..self.addresses(Lane::Metadata).len().max(1) {
             let connection = self.any_of(Lane::Metadata).await?;
             let deadline = Instant::now() + self.inner.config.metadata_timeout;
-            match self.ask_one(&connection, &ask, create, deadline).await {
-                Ok(response) => return Ok(self.learn(response, &ask)),
+            match self
+                .fetch_metadata_from(&connection, &selection, create, deadline)
+                .await
+            {
+                Ok(response) => return Ok(self.update_metadata(response, &selection)),
                 Err(error @ Error::Connection { .. }) => last = Some(error),
                 Err(error) => return Err(error),
             }
@@ -339,17 +351,17 @@ impl Cluster {
         }))
     }
 
-    async fn ask_one(
+    async fn fetch_metadata_from(
         &self,
         connection: &Connection,
-        ask: &Ask<'_>,
+        selection: &TopicSelection<'_>,
         create: bool,
         deadline: Instant,
     ) -> Result<MetadataResponse> {
-        let names: Option<&[String]> = match ask {
-            Ask::None => Some(&[]),
-            Ask::All => None,
-            Ask::Some(names) => Some(names),
+        let names: Option<&[String]> = match selection {
+            TopicSelection::None => Some(&[]),
+            TopicSelection::All => None,
+            TopicSelection::Some(names) => Some(names),
         };
         let topics = names.map(|names| {
             let topics = names.iter().map(|name| {
@@ -364,17 +376,21 @@ impl Cluster {
         self.send(connection, &request, deadline).await
     }
 
-    fn learn(&self, response: MetadataResponse, ask: &Ask<'_>) -> HashMap<String, ErrorCode> {
-        if let Ask::Some(names) = ask {
-            let mut wanted = self.inner.wanted.lock();
-            wanted.extend(names.iter().cloned());
+    fn update_metadata(
+        &self,
+        response: MetadataResponse,
+        selection: &TopicSelection<'_>,
+    ) -> HashMap<String, ErrorCode> {
+        if let TopicSelection::Some(names) = selection {
+            let mut tracked_topics = self.inner.tracked_topics.lock();
+            tracked_topics.extend(names.iter().cloned());
         }
         let mut metadata = self.inner.metadata.write();
         // A broker that has just started may not know the other brokers yet.
         if response.brokers.is_empty() && !metadata.brokers.is_empty() {
             return HashMap::new();
         }
-        let (merged, errors) = metadata.merge(response, matches!(ask, Ask::All));
+        let (merged, errors) = metadata.merge(response, matches!(selection, TopicSelection::All));
         *metadata = Arc::new(merged);
         errors
     }
@@ -386,13 +402,13 @@ mod tests {
     use crate::mock;
 
     #[tokio::test(start_paused = true)]
-    async fn a_listener_that_wants_a_login_is_suspected() {
+    async fn a_closed_connection_hints_at_missing_sasl() {
         let error = Cluster::connect(mock::client(|_| None)).await.unwrap_err();
         assert!(error.to_string().contains("wants a login"), "{error}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn addresses_without_a_port_are_refused_before_any_connection() {
+    async fn addresses_without_a_valid_port_are_rejected_before_connecting() {
         for bad in ["", "localhost", "localhost:", "localhost:0", "a:1,b:70000"] {
             let error = Cluster::connect(ClientConfig::new(bad)).await.unwrap_err();
             assert!(matches!(error, Error::Config { .. }), "{bad}: {error}");
@@ -400,7 +416,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_cluster_that_nobody_serves_is_reported_at_once() {
+    async fn an_unreachable_cluster_fails_immediately() {
         // Binding and closing a socket yields a port without a listener.
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = free.local_addr().unwrap().to_string();

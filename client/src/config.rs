@@ -153,7 +153,7 @@ impl ClientConfig {
         }
         for address in &self.bootstrap {
             match address.parse::<Address>() {
-                Ok(read) if read.port > 0 => {}
+                Ok(parsed) if parsed.port > 0 => {}
                 Ok(_) => {
                     return bad(format!(
                         "{address:?} is not host:port: cannot connect to port 0"
@@ -172,8 +172,8 @@ impl ClientConfig {
     pub(crate) fn checked(mut self) -> Result<ClientConfig> {
         self.check()?;
         for address in &mut self.bootstrap {
-            if let Ok(read) = address.parse::<Address>() {
-                *address = read.to_string();
+            if let Ok(parsed) = address.parse::<Address>() {
+                *address = parsed.to_string();
             }
         }
         Ok(self)
@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_kafka_writes_them() {
+    fn parses_kafka_style_addresses() {
         let config = ClientConfig::new("PLAINTEXT://a:9092, b:1,::1:7").checked();
         assert_eq!(config.unwrap().bootstrap, ["a:9092", "b:1", "[::1]:7"]);
         for (wrong, remedy) in [
@@ -193,8 +193,8 @@ mod tests {
             ("a:0", "port 0"),
             ("a:1,SSL://b:2", "\"b:2\""),
         ] {
-            let refused = ClientConfig::new(wrong).checked().unwrap_err().to_string();
-            assert!(refused.contains(remedy), "{refused}");
+            let message = ClientConfig::new(wrong).checked().unwrap_err().to_string();
+            assert!(message.contains(remedy), "{message}");
         }
     }
 }

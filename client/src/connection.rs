@@ -7,14 +7,14 @@ use crate::config::ClientConfig;
 #[cfg(feature = "tls")]
 use crate::connector;
 use crate::connector::Connected;
-use crate::error::{Error, ErrorCode, Result, named};
+use crate::error::{Error, ErrorCode, Result, api_name};
 use crate::frames::{Frame, Outgoing, Waiting, read_frames, write_frames};
+use crate::reauthentication::{self, Session};
 #[cfg(feature = "tls")]
 use crate::security;
-use crate::session::{self, Session};
 use crate::throttle;
 use crate::versions::ApiVersions;
-use crate::waits::Waits;
+use crate::waits::WaitReporter;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
@@ -37,7 +37,7 @@ const UNSUPPORTED_VERSION: i16 = 35;
 pub(crate) struct Connection {
     inner: Arc<Inner>,
     /// The queue for this handle's requests while it has exclusive use of the connection.
-    turn: Option<mpsc::UnboundedSender<Frame>>,
+    exclusive: Option<mpsc::UnboundedSender<Frame>>,
 }
 
 /// A handle that does not keep the connection open.
@@ -48,7 +48,10 @@ impl WeakConnection {
     /// Returns `None` if the last strong handle has been dropped.
     pub(crate) fn upgrade(&self) -> Option<Connection> {
         let inner = self.0.upgrade()?;
-        Some(Connection { inner, turn: None })
+        Some(Connection {
+            inner,
+            exclusive: None,
+        })
     }
 }
 
@@ -65,7 +68,7 @@ struct Inner {
     /// block if requests are to be sent in submission order.
     outgoing: mpsc::UnboundedSender<Outgoing>,
     waiting: Arc<Waiting>,
-    waits: Waits,
+    waits: WaitReporter,
     tasks: [JoinHandle<()>; 2],
 }
 
@@ -92,17 +95,19 @@ impl Connection {
         };
         let opening = async {
             let connecting = Connected::to(&address, config);
-            let waits = Waits::new(config);
+            let waits = WaitReporter::new(config);
             let stream = waits.watch(connecting, || fail("no answer yet".to_owned()));
             let stream = stream.await;
             let stream = stream.map_err(|e| fail(e.to_string()))?;
             let socket = stream.socket().map_err(|e| fail(e.to_string()))?;
             let mut connection = Connection::secure(address.clone(), stream, config).await?;
-            connection.own().socket = socket;
-            let versions = connection.ask_versions(config.request_timeout).await?;
-            connection.own().versions = versions;
+            connection.inner_mut().socket = socket;
+            let versions = connection
+                .negotiate_versions(config.request_timeout)
+                .await?;
+            connection.inner_mut().versions = versions;
             if let Some(sasl) = &config.sasl {
-                session::begin(&connection, sasl, token, config.request_timeout).await?;
+                reauthentication::begin(&connection, sasl, token, config.request_timeout).await?;
             }
             Ok(connection)
         };
@@ -113,7 +118,7 @@ impl Connection {
     }
 
     /// Mutable access, valid only before the handle is first cloned.
-    fn own(&mut self) -> &mut Inner {
+    fn inner_mut(&mut self) -> &mut Inner {
         match Arc::get_mut(&mut self.inner) {
             Some(inner) => inner,
             None => unreachable!("the connection has not been shared yet"),
@@ -198,10 +203,10 @@ impl Connection {
                 socket: None,
                 outgoing,
                 waiting,
-                waits: Waits::new(config),
+                waits: WaitReporter::new(config),
                 tasks,
             }),
-            turn: None,
+            exclusive: None,
         }
     }
 
@@ -227,7 +232,7 @@ impl Connection {
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.inner.session.is_over() || self.inner.waiting.state.lock().closed.is_some()
+        self.inner.session.is_expired() || self.inner.waiting.state.lock().closed.is_some()
     }
 
     pub(crate) fn session(&self) -> &Session {
@@ -240,13 +245,13 @@ impl Connection {
 
     /// Returns a handle with exclusive use of the connection. Its requests follow those already
     /// queued, and requests from other handles wait until it is dropped.
-    pub(crate) fn take_turn(&self) -> Result<Connection> {
+    pub(crate) fn lock_exclusive(&self) -> Result<Connection> {
         let (sender, frames) = mpsc::unbounded_channel();
-        let queued = self.inner.outgoing.send(Outgoing::Turn(frames));
+        let queued = self.inner.outgoing.send(Outgoing::Exclusive(frames));
         queued.map_err(|_| self.closed())?;
         Ok(Connection {
             inner: self.inner.clone(),
-            turn: Some(sender),
+            exclusive: Some(sender),
         })
     }
 
@@ -294,13 +299,13 @@ impl Connection {
         let (sender, frame) = oneshot::channel();
         let (id, bytes) = self.encode(version, request)?;
         self.queue(id, bytes, Some(sender), None)?;
-        let awaited = Awaited {
+        let pending = PendingFrame {
             connection: self.clone(),
             frame,
             api: R::KEY,
         };
         Ok(Reply {
-            awaited,
+            pending,
             version,
             request: PhantomData,
         })
@@ -308,7 +313,7 @@ impl Connection {
 
     /// Queues a request that has no response (Produce with `acks=0`). The receiver completes once
     /// the request is written, and fails if it never will be.
-    pub(crate) fn submit_unanswered<R: Request>(
+    pub(crate) fn submit_without_response<R: Request>(
         &self,
         version: i16,
         request: &R,
@@ -337,8 +342,8 @@ impl Connection {
             }
         }
         let frame = Frame { bytes, written };
-        let queued = match &self.turn {
-            Some(turn) => turn.send(frame).is_ok(),
+        let queued = match &self.exclusive {
+            Some(exclusive) => exclusive.send(frame).is_ok(),
             None => self.inner.outgoing.send(Outgoing::Frame(frame)).is_ok(),
         };
         if queued { Ok(()) } else { Err(self.closed()) }
@@ -397,7 +402,7 @@ impl Connection {
 
     /// Negotiates API versions. A broker that does not support the client's ApiVersions version
     /// responds in version 0 with the versions that it does support (KIP-511).
-    async fn ask_versions(&self, limit: Duration) -> Result<ApiVersions> {
+    async fn negotiate_versions(&self, limit: Duration) -> Result<ApiVersions> {
         let newest = <ApiVersionsRequest as kafka_protocol::protocol::Message>::VERSIONS.max;
         let mut version = newest;
         loop {
@@ -407,22 +412,22 @@ impl Connection {
                 request.client_software_version =
                     StrBytes::from_static_str(env!("CARGO_PKG_VERSION"));
             }
-            let frame = self.submit(version, &request)?.awaited.frame(limit).await?;
+            let frame = self.submit(version, &request)?.pending.frame(limit).await?;
             // Every version starts with the correlation ID and the error code.
-            let refused = frame.get(4..6) == Some(&UNSUPPORTED_VERSION.to_be_bytes()[..]);
+            let unsupported = frame.get(4..6) == Some(&UNSUPPORTED_VERSION.to_be_bytes()[..]);
             let response: ApiVersionsResponse =
-                self.decode(frame, if refused { 0 } else { version })?;
-            if !refused {
+                self.decode(frame, if unsupported { 0 } else { version })?;
+            if !unsupported {
                 Error::check("ApiVersions", response.error_code, None)?;
                 return Ok(ApiVersions::new(&response));
             }
-            let theirs = ApiVersions::new(&response)
+            let supported = ApiVersions::new(&response)
                 .negotiate::<ApiVersionsRequest>(version - 1)
                 .unwrap_or(0);
             if version == 0 {
                 return Err(Error::broker("ApiVersions", ErrorCode(UNSUPPORTED_VERSION)));
             }
-            version = theirs;
+            version = supported;
         }
     }
 
@@ -438,7 +443,7 @@ impl Connection {
 /// The pending response to a submitted request.
 #[derive(Debug)]
 pub(crate) struct Reply<R> {
-    awaited: Awaited,
+    pending: PendingFrame,
     version: i16,
     request: PhantomData<fn() -> R>,
 }
@@ -447,11 +452,11 @@ impl<R: Request + 'static> Reply<R> {
     /// # Errors
     /// As [`Connection::send`].
     pub(crate) async fn wait(self, limit: Duration) -> Result<R::Response> {
-        let connection = self.awaited.connection.clone();
-        let frame = self.awaited.frame(limit).await?;
+        let connection = self.pending.connection.clone();
+        let frame = self.pending.frame(limit).await?;
         let response = connection.decode::<R::Response>(frame, self.version)?;
-        let pause = throttle::pause(&response, self.version);
-        connection.inner.waiting.be_quiet(pause);
+        let throttle_time = throttle::pause(&response, self.version);
+        connection.inner.waiting.throttle(throttle_time);
         Ok(response)
     }
 }
@@ -459,22 +464,22 @@ impl<R: Request + 'static> Reply<R> {
 /// A pending response frame. Holds the non-generic part of [`Reply`], so that it is compiled only
 /// once.
 #[derive(Debug)]
-struct Awaited {
+struct PendingFrame {
     connection: Connection,
     frame: oneshot::Receiver<Bytes>,
     api: i16,
 }
 
-impl Awaited {
+impl PendingFrame {
     async fn frame(self, limit: Duration) -> Result<Bytes> {
         let (connection, api) = (self.connection.clone(), self.api);
         // An exclusive request waits for earlier requests, which notify the wait hook themselves.
-        if connection.turn.is_some() {
+        if connection.exclusive.is_some() {
             return self.frame_within(limit).await;
         }
         let cause = || Error::Connection {
             address: connection.inner.address.clone(),
-            reason: late(api),
+            reason: overdue_reason(api),
         };
         let waits = &connection.inner.waits;
         waits.watch(self.frame_within(limit), cause).await
@@ -490,9 +495,9 @@ impl Awaited {
             }
             // Extend the deadline while throttled, since requests then wait here or in the broker's
             // queue.
-            let quiet_until = *self.connection.inner.waiting.quiet_until.lock();
-            match quiet_until.map(|until| until + limit) {
-                Some(later) if later > deadline => deadline = later,
+            let throttled_until = *self.connection.inner.waiting.throttled_until.lock();
+            match throttled_until.map(|until| until + limit) {
+                Some(extended) if extended > deadline => deadline = extended,
                 _ => break,
             }
         }
@@ -502,13 +507,13 @@ impl Awaited {
 }
 
 /// Describes an overdue request for the wait hook.
-fn late(api: i16) -> String {
+fn overdue_reason(api: i16) -> String {
     match ApiKey::try_from(api) {
         // These responses arrive only after all members have sent their requests.
         Ok(ApiKey::JoinGroup | ApiKey::SyncGroup) => {
             "the group is waiting for its members".to_owned()
         }
-        _ => format!("no answer to {} yet", named(&api)),
+        _ => format!("no answer to {} yet", api_name(&api)),
     }
 }
 
@@ -516,44 +521,44 @@ fn late(api: i16) -> String {
 mod tests {
     use super::*;
     use crate::mock;
-    use crate::waits::tests::Heard;
+    use crate::waits::tests::RecordingHook;
     use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
     /// A broker does not read from a connection while throttling it.
     #[tokio::test(start_paused = true)]
-    async fn a_pause_that_the_broker_asks_for_is_kept_and_is_no_timeout() {
-        const PAUSE: Duration = Duration::from_millis(300);
-        let config = mock::client(|asked| {
-            asked.with(|_: HeartbeatRequest| {
-                HeartbeatResponse::default().with_throttle_time_ms(PAUSE.as_millis() as i32)
+    async fn throttling_is_honored_and_does_not_cause_a_timeout() {
+        const THROTTLE_TIME: Duration = Duration::from_millis(300);
+        let config = mock::client(|incoming| {
+            incoming.with(|_: HeartbeatRequest| {
+                HeartbeatResponse::default().with_throttle_time_ms(THROTTLE_TIME.as_millis() as i32)
             })
         });
         let connection = Connection::open("mock:9000", &config).await.unwrap();
-        let limit = PAUSE / 3;
+        let limit = THROTTLE_TIME / 3;
         let request = HeartbeatRequest::default();
         let began = Instant::now();
         connection.send(4, &request, limit).await.unwrap();
-        assert!(began.elapsed() < PAUSE);
+        assert!(began.elapsed() < THROTTLE_TIME);
         connection.send(4, &request, limit).await.unwrap();
-        assert!((PAUSE..PAUSE + limit).contains(&began.elapsed()));
+        assert!((THROTTLE_TIME..THROTTLE_TIME + limit).contains(&began.elapsed()));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_broker_that_does_not_answer_is_told_of_before_it_is_given_up() {
-        let heard = Heard::after(Duration::from_millis(10));
-        let config = mock::client(|_| Some(mock::never())).with_wait_hook(heard.clone());
+    async fn an_unresponsive_broker_is_reported_before_the_timeout() {
+        let hook = RecordingHook::after(Duration::from_millis(10));
+        let config = mock::client(|_| Some(mock::never())).with_wait_hook(hook.clone());
         let connection = Connection::open("mock:9000", &config).await.unwrap();
         let limit = Duration::from_millis(100);
         let request = HeartbeatRequest::default();
         let error = connection.send(4, &request, limit).await.unwrap_err();
-        assert!(error.is_silence(), "{error}");
+        assert!(error.is_plain_timeout(), "{error}");
         let expected = "connection to mock:9000: no answer to Heartbeat yet";
-        let causes = heard.causes.lock();
-        assert!(causes.iter().any(|told| told == expected), "{causes:?}");
+        let causes = hook.causes.lock();
+        assert!(causes.iter().any(|cause| cause == expected), "{causes:?}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_listener_of_another_protocol_is_called_by_its_name() {
+    async fn the_error_names_the_protocol_of_a_non_kafka_listener() {
         for (start, name) in [
             (&b"HTTP/1.1 400 Bad Request\r\n"[..], "an HTTP server"),
             (&[0x15, 3, 3, 0, 2, 2, 70], "speaks TLS"),

@@ -129,7 +129,7 @@ impl DeadLetters {
         let Err(reason) = self.try_in_place(&record, &mut handler).await else {
             return Ok(Handled::Done);
         };
-        self.put_elsewhere(&record, &reason).await
+        self.forward(&record, &reason).await
     }
 
     /// Handles records until an error occurs or the future is dropped.
@@ -161,10 +161,12 @@ impl DeadLetters {
         loop {
             let now = Instant::now();
             let due = self.waiting.iter().filter(|(_, at)| **at <= now);
-            let due: Vec<_> = due.map(|(place, _)| place.clone()).collect();
+            let due: Vec<_> = due
+                .map(|(topic_partition, _)| topic_partition.clone())
+                .collect();
             self.consumer.resume(&due);
-            for place in due {
-                self.waiting.remove(&place);
+            for topic_partition in due {
+                self.waiting.remove(&topic_partition);
             }
             let next = self.waiting.values().min().copied();
             let record = tokio::select! {
@@ -175,12 +177,12 @@ impl DeadLetters {
             if wait <= 0 {
                 return Ok(record);
             }
-            let place = TopicPartition::new(record.topic.clone(), record.partition);
+            let topic_partition = TopicPartition::new(record.topic.clone(), record.partition);
             self.consumer
-                .seek(&place, StartPosition::Offset(record.offset))?;
-            self.consumer.pause([&place]);
+                .seek(&topic_partition, StartPosition::Offset(record.offset))?;
+            self.consumer.pause([&topic_partition]);
             let until = Instant::now() + Duration::from_millis(wait as u64);
-            self.waiting.insert(place, until);
+            self.waiting.insert(topic_partition, until);
         }
     }
 
@@ -217,7 +219,7 @@ impl DeadLetters {
         }
     }
 
-    async fn put_elsewhere(&self, record: &ConsumerRecord, reason: &str) -> Result<Handled> {
+    async fn forward(&self, record: &ConsumerRecord, reason: &str) -> Result<Handled> {
         let round = number(record, ROUND)
             .and_then(|n| usize::try_from(n).ok())
             .unwrap_or(0);
@@ -227,21 +229,21 @@ impl DeadLetters {
             Some(_) => retry_topic(&original, round + 1),
             None => format!("{original}.dlq"),
         };
-        let mut moved = Record {
+        let mut forwarded = Record {
             topic: topic.into(),
             key: record.key.clone(),
             value: record.value.clone(),
             timestamp_ms: Some(record.timestamp_ms),
             ..Record::default()
         };
-        let ours = [REASON, ROUND, DUE];
-        let theirs = record
+        let replaced = [REASON, ROUND, DUE];
+        let retained = record
             .headers
             .iter()
-            .filter(|h| !ours.contains(&h.key.as_str()));
-        moved.headers = theirs.cloned().collect();
+            .filter(|h| !replaced.contains(&h.key.as_str()));
+        forwarded.headers = retained.cloned().collect();
         let mut add = |key: &str, value: String| {
-            moved.headers.push(Header {
+            forwarded.headers.push(Header {
                 key: key.to_owned(),
                 value: Some(Bytes::from(value)),
             });
@@ -256,7 +258,7 @@ impl DeadLetters {
             add(ROUND, (round + 1).to_string());
             add(DUE, (now_ms() + delay.as_millis() as i64).to_string());
         }
-        let sent: std::result::Result<_, Error> = self.producer.send(moved).await;
+        let sent: std::result::Result<_, Error> = self.producer.send(forwarded).await;
         sent?.await?;
         Ok(match delay {
             Some(_) => Handled::Later,

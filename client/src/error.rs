@@ -37,7 +37,7 @@ pub enum Error {
     #[error(
         "the broker at {address} supports no version of {} that this client supports; upgrade \
          the older of the two",
-        named(.api)
+        api_name(.api)
     )]
     Unsupported {
         /// `host:port` of the broker.
@@ -201,7 +201,7 @@ fn describe(code: &ErrorCode, message: &Option<String>) -> String {
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Returns Kafka's name for an API key.
-pub(crate) fn named(api: &i16) -> String {
+pub(crate) fn api_name(api: &i16) -> String {
     match ApiKey::try_from(*api) {
         Ok(known) => format!("{known:?}"),
         Err(()) => format!("API {api}"),
@@ -234,7 +234,7 @@ impl Error {
     }
 
     /// Whether the error is a plain timeout, with no further cause.
-    pub(crate) fn is_silence(&self) -> bool {
+    pub(crate) fn is_plain_timeout(&self) -> bool {
         match self {
             Error::Connection { reason, .. } => reason.starts_with(NO_ANSWER),
             Error::Broker { code, message, .. } => {
@@ -254,7 +254,7 @@ impl Error {
     }
 
     /// Whether a metadata refresh may help.
-    pub(crate) fn wants_metadata(&self) -> bool {
+    pub(crate) fn needs_metadata_refresh(&self) -> bool {
         self.is_transient() || matches!(self, Error::UnknownTopic { .. })
     }
 
@@ -288,12 +288,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_api_that_an_older_broker_lacks_is_told_by_its_name() {
-        let told = |api| {
+    fn an_unsupported_api_is_reported_by_name() {
+        let message = |api| {
             let address = "b:9092".into();
             Error::Unsupported { address, api }.to_string()
         };
-        assert!(told(49).contains("no version of AlterClientQuotas that"));
-        assert!(told(-7).contains("no version of API -7 that"));
+        assert!(message(49).contains("no version of AlterClientQuotas that"));
+        assert!(message(-7).contains("no version of API -7 that"));
     }
 }

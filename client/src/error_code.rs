@@ -167,7 +167,7 @@ impl ErrorCode {
     }
 
     /// Whether fewer replicas are in sync than `min.insync.replicas`.
-    pub(crate) fn wants_replicas(self) -> bool {
+    pub(crate) fn is_not_enough_replicas(self) -> bool {
         self == Self::NOT_ENOUGH_REPLICAS || self == Self::NOT_ENOUGH_REPLICAS_AFTER_APPEND
     }
 
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_that_of_kafka_but_for_named_exceptions() {
+    fn retriable_codes_match_kafka_with_two_exceptions() {
         for code in (1..=133).filter(|code| ![51, 84].contains(code)) {
             let kafka = ResponseError::try_from_code(code).is_some_and(|e| e.is_retriable());
             assert_eq!(ErrorCode(code).is_retriable(), kafka, "{code}");

@@ -1,7 +1,7 @@
 //! The frame I/O of a connection. One task writes queued requests; another passes responses to the
 //! waiting callers.
 
-use crate::foreign;
+use crate::wrong_port;
 use bytes::{Buf, Bytes, BytesMut};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -28,7 +28,7 @@ pub(crate) struct Frame {
 pub(crate) enum Outgoing {
     Frame(Frame),
     /// An exclusive sequence: only these frames are written until the channel closes.
-    Turn(mpsc::UnboundedReceiver<Frame>),
+    Exclusive(mpsc::UnboundedReceiver<Frame>),
 }
 
 /// The state shared by a connection's handles and I/O tasks, including the requests that await
@@ -37,7 +37,7 @@ pub(crate) enum Outgoing {
 pub(crate) struct Waiting {
     pub(crate) state: Mutex<WaitingState>,
     /// The end of the broker's throttle time. Nothing is written before it.
-    pub(crate) quiet_until: Mutex<Option<Instant>>,
+    pub(crate) throttled_until: Mutex<Option<Instant>>,
     /// Reusable frame buffers, up to [`SPARE_BYTES_MAX`] in total.
     spare: Mutex<Vec<BytesMut>>,
 }
@@ -59,10 +59,10 @@ impl Waiting {
     }
 
     /// Delays further writes by a response's throttle time.
-    pub(crate) fn be_quiet(&self, pause: Duration) {
-        if !pause.is_zero() {
-            let mut until = self.quiet_until.lock();
-            *until = (*until).max(Some(Instant::now() + pause));
+    pub(crate) fn throttle(&self, throttle_time: Duration) {
+        if !throttle_time.is_zero() {
+            let mut until = self.throttled_until.lock();
+            *until = (*until).max(Some(Instant::now() + throttle_time));
         }
     }
 
@@ -74,7 +74,7 @@ impl Waiting {
     }
 
     /// Returns a written frame's buffer to the pool.
-    fn give_back(&self, mut frame: BytesMut) {
+    fn recycle(&self, mut frame: BytesMut) {
         frame.clear();
         let mut spare = self.spare.lock();
         let kept: usize = spare.iter().map(BytesMut::capacity).sum();
@@ -104,10 +104,10 @@ pub(crate) async fn write_frames(
             Outgoing::Frame(frame) => {
                 write_frame(&mut writer, frame, frames.is_empty(), &waiting).await
             }
-            Outgoing::Turn(mut turn) => {
+            Outgoing::Exclusive(mut exclusive) => {
                 let mut done = Ok(());
                 while done.is_ok()
-                    && let Some(frame) = turn.recv().await
+                    && let Some(frame) = exclusive.recv().await
                 {
                     done = write_frame(&mut writer, frame, true, &waiting).await;
                 }
@@ -127,8 +127,8 @@ async fn write_frame(
     waiting: &Waiting,
 ) -> std::io::Result<()> {
     loop {
-        let quiet_until = *waiting.quiet_until.lock();
-        match quiet_until.filter(|until| *until > Instant::now()) {
+        let throttled_until = *waiting.throttled_until.lock();
+        match throttled_until.filter(|until| *until > Instant::now()) {
             Some(until) => sleep_until(until).await,
             None => break,
         }
@@ -137,7 +137,7 @@ async fn write_frame(
     if is_last {
         writer.flush().await?;
     }
-    waiting.give_back(frame.bytes);
+    waiting.recycle(frame.bytes);
     if let Some(written) = frame.written {
         // The caller may have stopped waiting.
         let _ = written.send(());
@@ -180,8 +180,8 @@ async fn read_frame(
         .ok()
         .filter(|length| (4..=bytes_max).contains(length))
         .ok_or_else(|| {
-            let reason = match foreign::speaker(start.to_be_bytes()) {
-                Some(speaker) => foreign::reason(speaker),
+            let reason = match wrong_port::server_kind(start.to_be_bytes()) {
+                Some(server) => wrong_port::reason(server),
                 None => format!(
                     "invalid response size of {start} bytes; expected between 4 and {bytes_max}"
                 ),

@@ -21,7 +21,6 @@ mod consumer;
 mod dead_letters;
 mod error;
 mod error_code;
-mod foreign;
 mod frames;
 mod group;
 mod metadata;
@@ -30,16 +29,17 @@ mod mock;
 mod offsets;
 mod partitioner;
 mod producer;
+mod reauthentication;
 mod record;
 mod record_limit;
 mod retry;
 mod security;
-mod session;
 mod share;
 mod throttle;
 mod trace;
 mod versions;
 mod waits;
+mod wrong_port;
 
 /// Makes an async function return a boxed future, so that its code is compiled once in this crate
 /// instead of in every crate that awaits it.
@@ -48,12 +48,12 @@ pub(crate) use async_recursion::async_recursion as boxed;
 #[doc(hidden)]
 pub use admin::ResourceType as ResourceKind;
 pub use admin::{
-    Admin, ApiRange, ClusterInfo, ConfigChange, ConfigEntry, ConfigExplained, ConfigResource,
-    ConfigSource, DelegationToken, Election, Excerpt, ExportedCredential, Feature,
-    GroupDescription, GroupGlance, GroupListing, GroupMember, MetadataQuorum, NameFilter,
+    AclBinding, AclBindingFilter, Admin, ApiRange, ClusterInfo, ConfigChange, ConfigDescription,
+    ConfigEntry, ConfigResource, ConfigSource, DelegationToken, Election, ExportedCredential,
+    Feature, GroupDescription, GroupListing, GroupMember, GroupSummary, MetadataQuorum, NameFilter,
     NamePattern, NewDelegationToken, NewTopic, Operation, PartitionContents, PartitionProducer,
     QueueRecords, QueueStatus, QuorumReplica, Quota, QuotaEntity, QuotaName, Reassignment,
-    ReplicaOnDisk, ResourceType, Rule, RuleFilter, ScramCredential, ScramUser, ShareGroupProgress,
+    RecordPage, ReplicaOnDisk, ResourceType, ScramCredential, ScramUser, ShareGroupProgress,
     StoredBatch, StreamsTask, TopicReader, TransactionDescription, TransactionFilters,
     TransactionListing,
 };

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_about_some_topics_keeps_the_others_and_forgets_deleted_ones() {
+    fn a_partial_response_keeps_other_topics_and_removes_deleted_ones() {
         let first = MetadataResponse::default()
             .with_brokers(vec![
                 MetadataResponseBroker::default()

@@ -1,7 +1,7 @@
 //! In-process mock brokers for tests. The test supplies the responses, and each connection is an
 //! in-memory pipe.
 
-use crate::batch::{BatchBuilder, ProducerMark};
+use crate::batch::{BatchBuilder, ProducerStamp};
 use crate::config::ClientConfig;
 use crate::connector::{ByteStream, Connector};
 use crate::metadata::PartitionInfo;
@@ -38,23 +38,23 @@ const POLL: Duration = Duration::from_millis(2);
 const PIPE_BYTES: usize = 1 << 20;
 
 /// A request received by a mock broker.
-pub(crate) struct Asked {
+pub(crate) struct MockRequest {
     header: RequestHeader,
     body: Bytes,
 }
 
-impl Asked {
+impl MockRequest {
     /// Encodes the response from `respond` if this request has type `R`.
     pub(crate) fn with<R: Request>(
         &self,
-        answer: impl FnOnce(R) -> R::Response,
+        respond: impl FnOnce(R) -> R::Response,
     ) -> Option<BytesMut> {
         if self.header.request_api_key != R::KEY {
             return None;
         }
         let version = self.header.request_api_version;
         let request = R::decode(&mut self.body.clone(), version).expect("the request decodes");
-        Some(self.encode(&answer(request), version))
+        Some(self.encode(&respond(request), version))
     }
 
     fn encode<T: Encodable + HeaderVersion>(&self, response: &T, version: i16) -> BytesMut {
@@ -94,7 +94,7 @@ impl Asked {
     }
 }
 
-type Answers = dyn Fn(&Asked) -> Option<BytesMut> + Send + Sync;
+type Handler = dyn Fn(&MockRequest) -> Option<BytesMut> + Send + Sync;
 
 /// A marker that makes the broker never respond.
 pub(crate) fn never() -> BytesMut {
@@ -102,7 +102,7 @@ pub(crate) fn never() -> BytesMut {
 }
 
 /// Brokers that respond through a handler. If the handler returns `None`, the connection is closed.
-struct Mock(Arc<Answers>);
+struct Mock(Arc<Handler>);
 
 impl fmt::Debug for Mock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -112,10 +112,10 @@ impl fmt::Debug for Mock {
 
 impl Connector for Mock {
     fn connect(&self, _address: &str) -> BoxFuture<'static, io::Result<Box<dyn ByteStream>>> {
-        let answers = self.0.clone();
+        let handler = self.0.clone();
         async move {
             let (client, server) = tokio::io::duplex(PIPE_BYTES);
-            tokio::spawn(serve(server, answers));
+            tokio::spawn(serve(server, handler));
             Ok(Box::new(client) as Box<dyn ByteStream>)
         }
         .boxed()
@@ -125,7 +125,7 @@ impl Connector for Mock {
 /// The port of broker 0.
 const PORT: i32 = 9000;
 
-async fn serve(mut stream: DuplexStream, answers: Arc<Answers>) {
+async fn serve(mut stream: DuplexStream, handler: Arc<Handler>) {
     while let Ok(length) = stream.read_u32().await {
         let mut frame = vec![0; length as usize];
         if stream.read_exact(&mut frame).await.is_err() {
@@ -136,17 +136,17 @@ async fn serve(mut stream: DuplexStream, answers: Arc<Answers>) {
         let header_version = key.request_header_version((&body[2..4]).get_i16());
         let header =
             RequestHeader::decode(&mut body, header_version).expect("the request header decodes");
-        let asked = Asked { header, body };
-        if [FetchRequest::KEY, ShareFetchRequest::KEY].contains(&asked.header.request_api_key) {
+        let incoming = MockRequest { header, body };
+        if [FetchRequest::KEY, ShareFetchRequest::KEY].contains(&incoming.header.request_api_key) {
             tokio::time::sleep(POLL).await;
         }
-        let Some(answer) = asked.versions().or_else(|| answers(&asked)) else {
+        let Some(respond) = incoming.versions().or_else(|| handler(&incoming)) else {
             return;
         };
-        if answer.is_empty() {
+        if respond.is_empty() {
             return std::future::pending().await;
         }
-        if stream.write_all(&answer).await.is_err() {
+        if stream.write_all(&respond).await.is_err() {
             return;
         }
     }
@@ -154,11 +154,11 @@ async fn serve(mut stream: DuplexStream, answers: Arc<Answers>) {
 
 /// Returns a client configuration with short timeouts whose brokers respond through `handler`.
 pub(crate) fn client(
-    answers: impl Fn(&Asked) -> Option<BytesMut> + Send + Sync + 'static,
+    handler: impl Fn(&MockRequest) -> Option<BytesMut> + Send + Sync + 'static,
 ) -> ClientConfig {
     let ms = Duration::from_millis;
     ClientConfig::new(&format!("mock:{PORT}"))
-        .with_connector(Arc::new(Mock(Arc::new(answers))))
+        .with_connector(Arc::new(Mock(Arc::new(handler))))
         .with_call_timeout(CALL_TIMEOUT)
         .with_retry(RetryPolicy::exponential(ms(1), ms(5)))
 }
@@ -191,18 +191,21 @@ pub(crate) fn batch(value: &'static str) -> Bytes {
     let closed = builder
         .close(Compression::None)
         .expect("an uncompressed batch closes");
-    closed.seal(ProducerMark::NONE)
+    closed.seal(ProducerStamp::NONE)
 }
 
 /// Partitions with and without a leader.
-pub(crate) fn partitions(led: &[bool]) -> Vec<PartitionInfo> {
-    let partitions = led.iter().zip(0..).map(|(&led, index)| PartitionInfo {
-        index,
-        leader: led.then_some(1),
-        leader_epoch: 0,
-        replicas: vec![1],
-        in_sync: vec![1],
-        offline: Vec::new(),
-    });
+pub(crate) fn partitions(has_leader: &[bool]) -> Vec<PartitionInfo> {
+    let partitions = has_leader
+        .iter()
+        .zip(0..)
+        .map(|(&has_leader, index)| PartitionInfo {
+            index,
+            leader: has_leader.then_some(1),
+            leader_epoch: 0,
+            replicas: vec![1],
+            in_sync: vec![1],
+            offline: Vec::new(),
+        });
     partitions.collect()
 }

@@ -31,7 +31,7 @@ const EARLIEST: i64 = -2;
 const FIRST_VERSION_WITH_EPOCH: i16 = 4;
 
 /// A map keyed by topic name and partition index.
-pub(crate) type Places<T> = BTreeMap<(String, i32), T>;
+pub(crate) type PartitionMap<T> = BTreeMap<(String, i32), T>;
 
 /// Resolves each position to an offset at the partition's leader.
 ///
@@ -40,26 +40,26 @@ pub(crate) type Places<T> = BTreeMap<(String, i32), T>;
 #[boxed]
 pub(crate) async fn find(
     cluster: &Cluster,
-    places: Places<StartPosition>,
+    keys: PartitionMap<StartPosition>,
     isolation: Isolation,
-) -> Result<Places<i64>> {
-    let mut found = Places::new();
-    let mut open = places;
+) -> Result<PartitionMap<i64>> {
+    let mut found = PartitionMap::new();
+    let mut open = keys;
     let mut retry = cluster.retry("find offsets");
     loop {
-        open.retain(|place, position| match position {
+        open.retain(|key, position| match position {
             StartPosition::Offset(offset) => {
-                found.insert(place.clone(), *offset);
+                found.insert(key.clone(), *offset);
                 false
             }
             _ => true,
         });
-        let error = match find_some(cluster, &mut open, &mut found, isolation, &retry).await {
+        let error = match try_find(cluster, &mut open, &mut found, isolation, &retry).await {
             Ok(()) if open.is_empty() => return Ok(found),
             Ok(()) => continue,
             Err(error) => error,
         };
-        let refresh = error.wants_metadata() || is_unknown(&error);
+        let refresh = error.needs_metadata_refresh() || is_unknown(&error);
         retry.pause(error).await?;
         if refresh {
             // If this fails, the next attempt reports the error.
@@ -70,28 +70,28 @@ pub(crate) async fn find(
 
 /// Resolves positions in partitions that `leader` leads, without retries. Returns a result per
 /// partition.
-pub(crate) async fn ask_leader(
+pub(crate) async fn find_at_leader(
     cluster: &Cluster,
     leader: i32,
-    mut open: Places<StartPosition>,
+    mut open: PartitionMap<StartPosition>,
     isolation: Isolation,
-) -> Places<Result<i64>> {
-    let mut found = Places::new();
+) -> PartitionMap<Result<i64>> {
+    let mut found = PartitionMap::new();
     let mut missing = Error::broker("find offsets", ErrorCode::OFFSET_NOT_AVAILABLE);
     // A timestamp after the last record needs a second request, for the end offset.
     for _ in 0..2 {
-        let places: Vec<_> = open.keys().cloned().collect();
-        if places.is_empty() {
+        let keys: Vec<_> = open.keys().cloned().collect();
+        if keys.is_empty() {
             break;
         }
         let deadline = Instant::now() + cluster.config().request_timeout;
-        match ask(cluster, leader, &places, &open, isolation, deadline).await {
-            Ok(answers) => {
-                for (place, offset) in answers {
+        match list_offsets(cluster, leader, &keys, &open, isolation, deadline).await {
+            Ok(results) => {
+                for (key, offset) in results {
                     if matches!(offset, Ok(-1)) {
-                        open.insert(place, StartPosition::Latest);
-                    } else if open.remove(&place).is_some() {
-                        found.insert(place, offset);
+                        open.insert(key, StartPosition::Latest);
+                    } else if open.remove(&key).is_some() {
+                        found.insert(key, offset);
                     }
                 }
             }
@@ -101,7 +101,7 @@ pub(crate) async fn ask_leader(
             }
         }
     }
-    found.extend(open.into_keys().map(|place| (place, Err(missing.clone()))));
+    found.extend(open.into_keys().map(|key| (key, Err(missing.clone()))));
     found
 }
 
@@ -111,30 +111,31 @@ fn is_unknown(error: &Error) -> bool {
 
 /// Makes one attempt and moves the resolved entries from `open` to `found`. A timestamp after the
 /// last record is replaced by a lookup of the end offset.
-async fn find_some(
+async fn try_find(
     cluster: &Cluster,
-    open: &mut Places<StartPosition>,
-    found: &mut Places<i64>,
+    open: &mut PartitionMap<StartPosition>,
+    found: &mut PartitionMap<i64>,
     isolation: Isolation,
     retry: &Retry,
 ) -> Result<()> {
     let mut by_leader: HashMap<i32, Vec<(String, i32)>> = HashMap::new();
     cluster
-        .learn_topics(open.keys().map(|(topic, _)| topic.as_str()))
+        .prefetch_topics(open.keys().map(|(topic, _)| topic.as_str()))
         .await;
-    for place in open.keys() {
-        cluster.topic(&place.0, false).await?;
-        let (_, _, leader) = cluster.leader(&place.0, place.1)?;
-        by_leader.entry(leader).or_default().push(place.clone());
+    for key in open.keys() {
+        cluster.topic(&key.0, false).await?;
+        let (_, _, leader) = cluster.leader(&key.0, key.1)?;
+        by_leader.entry(leader).or_default().push(key.clone());
     }
-    for (leader, places) in by_leader {
-        let answers = ask(cluster, leader, &places, open, isolation, retry.deadline()).await?;
-        for (place, offset) in answers {
+    for (leader, keys) in by_leader {
+        let results =
+            list_offsets(cluster, leader, &keys, open, isolation, retry.deadline()).await?;
+        for (key, offset) in results {
             match offset? {
-                -1 => open.insert(place, StartPosition::Latest),
+                -1 => open.insert(key, StartPosition::Latest),
                 offset => {
-                    open.remove(&place);
-                    found.insert(place, offset).map(StartPosition::Offset)
+                    open.remove(&key);
+                    found.insert(key, offset).map(StartPosition::Offset)
                 }
             };
         }
@@ -142,33 +143,33 @@ async fn find_some(
     Ok(())
 }
 
-type Answers = Vec<((String, i32), Result<i64>)>;
+type OffsetResults = Vec<((String, i32), Result<i64>)>;
 
-async fn ask(
+async fn list_offsets(
     cluster: &Cluster,
     leader: i32,
-    places: &[(String, i32)],
-    positions: &Places<StartPosition>,
+    keys: &[(String, i32)],
+    positions: &PartitionMap<StartPosition>,
     isolation: Isolation,
     deadline: Instant,
-) -> Result<Answers> {
+) -> Result<OffsetResults> {
     let connection = cluster.broker(leader, Lane::Main).await?;
     let version = connection.version::<ListOffsetsRequest>(i16::MAX)?;
     let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-    for place in places {
-        let (topic, partition) = (&place.0, place.1);
-        let timestamp = match positions.get(place) {
+    for key in keys {
+        let (topic, partition) = (&key.0, key.1);
+        let timestamp = match positions.get(key) {
             Some(StartPosition::Timestamp(timestamp_ms)) => *timestamp_ms,
             Some(StartPosition::Earliest) => EARLIEST,
             _ => LATEST,
         };
-        let mut asked = ListOffsetsPartition::default()
+        let mut requested = ListOffsetsPartition::default()
             .with_partition_index(partition)
             .with_timestamp(timestamp);
         if version >= FIRST_VERSION_WITH_EPOCH {
-            asked.current_leader_epoch = cluster.leader(topic, partition)?.1.leader_epoch;
+            requested.current_leader_epoch = cluster.leader(topic, partition)?.1.leader_epoch;
         }
-        topics.entry(topic).or_default().push(asked);
+        topics.entry(topic).or_default().push(requested);
     }
     let topics = topics.into_iter().map(|(name, partitions)| {
         ListOffsetsTopic::default()
@@ -180,21 +181,21 @@ async fn ask(
         .with_isolation_level(isolation.level())
         .with_topics(topics.collect());
     let response = cluster.send(&connection, &request, deadline).await?;
-    let mut answers = Vec::new();
+    let mut results = Vec::new();
     for topic in response.topics {
         let name = topic.name.0.to_string();
         for partition in topic.partitions {
             let index = partition.partition_index;
-            let what = format!("offsets of {name}-{index}");
-            let checked = Error::check(what, partition.error_code, None);
-            answers.push(((name.clone(), index), checked.map(|()| partition.offset)));
+            let operation = format!("offsets of {name}-{index}");
+            let checked = Error::check(operation, partition.error_code, None);
+            results.push(((name.clone(), index), checked.map(|()| partition.offset)));
         }
     }
-    if answers.len() < places.len() {
+    if results.len() < keys.len() {
         return Err(Error::Malformed {
             address: connection.address().clone(),
-            reason: format!("received {} of {} offsets", answers.len(), places.len()),
+            reason: format!("received {} of {} offsets", results.len(), keys.len()),
         });
     }
-    Ok(answers)
+    Ok(results)
 }

@@ -81,14 +81,14 @@ impl fmt::Debug for Partitioner {
 pub(crate) struct Chooser {
     sticky: Sticky,
     /// The next round-robin position.
-    turn: usize,
+    cursor: usize,
 }
 
 impl Chooser {
     pub(crate) fn new() -> Chooser {
         Chooser {
             sticky: Sticky::new(),
-            turn: 0,
+            cursor: 0,
         }
     }
 
@@ -111,10 +111,10 @@ impl Chooser {
             }
             (Partitioner::RoundRobin, _) => {
                 let count = partitions.len();
-                let mut next = (0..count).map(|step| (self.turn + step) % count);
+                let mut next = (0..count).map(|step| (self.cursor + step) % count);
                 let led = next.find(|&at| partitions[at].leader.is_some());
-                let chosen = led.unwrap_or(self.turn % count);
-                self.turn = chosen + 1;
+                let chosen = led.unwrap_or(self.cursor % count);
+                self.cursor = chosen + 1;
                 chosen as i32
             }
             (Partitioner::Own(choose), _) => choose(record, partitions.len()),
@@ -145,14 +145,14 @@ impl Sticky {
     fn choose(&mut self, partitions: &[PartitionInfo], bytes: usize, batch_bytes: usize) -> i32 {
         self.current %= partitions.len();
         if self.bytes >= batch_bytes || partitions[self.current].leader.is_none() {
-            self.move_on(partitions);
+            self.switch_partition(partitions);
         }
         self.bytes += bytes;
         self.current as i32
     }
 
     /// Switches to a random other partition that has a leader, if there is one.
-    fn move_on(&mut self, partitions: &[PartitionInfo]) {
+    fn switch_partition(&mut self, partitions: &[PartitionInfo]) {
         let current = self.current;
         let led = partitions.iter().enumerate();
         let mut others = led.filter(|&(at, p)| at != current && p.leader.is_some());
@@ -173,7 +173,7 @@ mod tests {
 
     /// The values of Kafka's own `UtilsTest.testMurmur2`.
     #[test]
-    fn hashes_are_those_of_kafka() {
+    fn hashes_match_kafka() {
         let cases: [(&[u8], i32); 7] = [
             (b"21", -973_932_308),
             (b"foobar", -790_332_482),
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn each_partitioner_chooses_its_way() {
+    fn each_partitioner_chooses_as_documented() {
         let plain = Record::new("t", "v");
         let keyed = Record::new("t", "v").with_key("21");
         let choose = |partitioner: &Partitioner, record: &Record| {
@@ -238,7 +238,7 @@ mod tests {
 
     /// Such records would fill the buffer and then block every topic.
     #[test]
-    fn keyless_records_keep_away_from_partitions_without_a_leader() {
+    fn keyless_records_avoid_leaderless_partitions() {
         let plain = Record::new("t", "v");
         for partitioner in [Partitioner::Sticky, Partitioner::RoundRobin] {
             let mut chooser = Chooser::new();

@@ -17,7 +17,7 @@ pub struct RecordLimit {
 
 const PRODUCE: &str = "produce to ";
 const RECORD: &str = " a record that takes ";
-const BESIDE: &str = " in one batch with rejected records";
+const SAME_BATCH: &str = " in one batch with rejected records";
 
 /// The operation text for a record of `bytes` that was rejected because of `setting`.
 pub(crate) fn describe(topic: &str, partition: i32, bytes: usize, setting: &str) -> String {
@@ -25,8 +25,8 @@ pub(crate) fn describe(topic: &str, partition: i32, bytes: usize, setting: &str)
 }
 
 /// The operation text for a record that was rejected because of other records in its batch.
-pub(crate) fn describe_beside(topic: &str, partition: i32) -> String {
-    format!("{PRODUCE}{topic}-{partition}{BESIDE}")
+pub(crate) fn describe_same_batch(topic: &str, partition: i32) -> String {
+    format!("{PRODUCE}{topic}-{partition}{SAME_BATCH}")
 }
 
 impl Error {
@@ -36,11 +36,11 @@ impl Error {
         match self {
             Error::RecordTooLarge { .. } => true,
             Error::Broker { what, code, .. } => {
-                let is_of_content = matches!(
+                let is_invalid = matches!(
                     *code,
                     ErrorCode::INVALID_RECORD | ErrorCode::INVALID_TIMESTAMP
                 );
-                (is_of_content || code.size_limit().is_some()) && !what.ends_with(BESIDE)
+                (is_invalid || code.size_limit().is_some()) && !what.ends_with(SAME_BATCH)
             }
             _ => false,
         }
@@ -52,9 +52,9 @@ impl Error {
             return None;
         };
         let setting = ErrorCode::size_limit(*code)?;
-        let (place, rest) = what.strip_prefix(PRODUCE)?.split_once(RECORD)?;
+        let (topic_partition, rest) = what.strip_prefix(PRODUCE)?.split_once(RECORD)?;
         Some(RecordLimit {
-            topic: place.rsplit_once('-')?.0.to_owned(),
+            topic: topic_partition.rsplit_once('-')?.0.to_owned(),
             setting,
             bytes: rest.split_once(' ')?.0.parse().ok()?,
         })
@@ -66,10 +66,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_says_what_to_set() {
+    fn a_size_error_names_the_config_to_raise() {
         let what = describe("a-topic-1", 2, 1_048_700, "max.message.bytes");
-        let refused = Error::broker(what.clone(), ErrorCode::MESSAGE_TOO_LARGE);
-        let limit = refused.record_limit().unwrap();
+        let rejected = Error::broker(what.clone(), ErrorCode::MESSAGE_TOO_LARGE);
+        let limit = rejected.record_limit().unwrap();
         assert_eq!((&*limit.topic, limit.bytes), ("a-topic-1", 1_048_700));
         assert_eq!(limit.setting, "max.message.bytes");
         for other in [
@@ -82,16 +82,19 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_to_blame_for_what_is_in_it_alone() {
-        let refused = |what: String, code| Error::broker(what, code).blames_record();
+    fn a_record_is_blamed_only_for_its_own_content() {
+        let rejected = |what: String, code| Error::broker(what, code).blames_record();
         let own = || describe("t", 0, 5, "segment.bytes");
-        assert!(refused(own(), ErrorCode::RECORD_LIST_TOO_LARGE));
-        assert!(refused(
+        assert!(rejected(own(), ErrorCode::RECORD_LIST_TOO_LARGE));
+        assert!(rejected(
             "produce to t-0".to_owned(),
             ErrorCode::INVALID_RECORD
         ));
-        assert!(!refused(describe_beside("t", 0), ErrorCode::INVALID_RECORD));
-        assert!(!refused(own(), ErrorCode::NOT_ENOUGH_REPLICAS));
+        assert!(!rejected(
+            describe_same_batch("t", 0),
+            ErrorCode::INVALID_RECORD
+        ));
+        assert!(!rejected(own(), ErrorCode::NOT_ENOUGH_REPLICAS));
         assert!(!Error::Closed.blames_record());
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
-use crate::waits::{Causes, Waits};
+use crate::waits::{FailureHistory, WaitReporter};
 use std::future::Future;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 pub struct RetryPolicy {
     strategy: Strategy,
     jitter: f64,
-    tries_max: Option<u32>,
+    attempts_max: Option<u32>,
     time_max: Option<Duration>,
 }
 
@@ -56,7 +56,7 @@ impl RetryPolicy {
         RetryPolicy {
             strategy,
             jitter,
-            tries_max: None,
+            attempts_max: None,
             time_max: None,
         }
     }
@@ -72,8 +72,8 @@ impl RetryPolicy {
     }
 
     /// Retries with a constant delay.
-    pub fn fixed(pause: Duration) -> RetryPolicy {
-        RetryPolicy::new(Strategy::Fixed(pause), DEFAULT_JITTER)
+    pub fn fixed(delay: Duration) -> RetryPolicy {
+        RetryPolicy::new(Strategy::Fixed(delay), DEFAULT_JITTER)
     }
 
     /// Retries with delays of `first`, `first + step`, `first + 2 * step` and so on, up to `max`.
@@ -106,8 +106,8 @@ impl RetryPolicy {
 
     /// Limits the number of attempts, including the first; at least 1.
     #[must_use]
-    pub fn with_tries(mut self, tries: u32) -> RetryPolicy {
-        self.tries_max = Some(tries.max(1));
+    pub fn with_tries(mut self, attempts: u32) -> RetryPolicy {
+        self.attempts_max = Some(attempts.max(1));
         self
     }
 
@@ -141,10 +141,10 @@ impl RetryPolicy {
     /// time limit is reached, even during an attempt.
     pub async fn run<T, F: Future<Output = Result<T>>>(
         &self,
-        what: &str,
+        operation: &str,
         attempt: impl FnMut() -> F,
     ) -> Result<T> {
-        self.run_if(what, Error::is_transient, attempt).await
+        self.run_if(operation, Error::is_transient, attempt).await
     }
 
     /// Like [`RetryPolicy::run`], with a custom predicate for retriable errors.
@@ -153,43 +153,43 @@ impl RetryPolicy {
     /// As [`RetryPolicy::run`].
     pub async fn run_if<T, F: Future<Output = Result<T>>>(
         &self,
-        what: &str,
-        mut again: impl FnMut(&Error) -> bool,
+        operation: &str,
+        mut should_retry: impl FnMut(&Error) -> bool,
         mut attempt: impl FnMut() -> F,
     ) -> Result<T> {
         let started = Instant::now();
         let deadline = self.time_max.and_then(|time| started.checked_add(time));
         let mut pauses = self.pauses();
-        let mut causes = Causes::default();
+        let mut causes = FailureHistory::default();
         loop {
-            let tried = match deadline {
+            let result = match deadline {
                 Some(deadline) => match timeout_at(deadline, attempt()).await {
-                    Ok(tried) => tried,
-                    Err(_) => return Err(timed_out(what, started, &causes)),
+                    Ok(result) => result,
+                    Err(_) => return Err(timed_out(operation, started, &causes)),
                 },
                 None => attempt().await,
             };
-            let error = match tried {
+            let error = match result {
                 Ok(done) => return Ok(done),
                 Err(error) => error,
             };
-            let Some(pause) = pauses.next().filter(|_| again(&error)) else {
+            let Some(delay) = pauses.next().filter(|_| should_retry(&error)) else {
                 return Err(error);
             };
-            causes.note(&error, &Waits::default());
-            let until = Instant::now() + pause;
+            causes.record(&error, &WaitReporter::default());
+            let until = Instant::now() + delay;
             if deadline.is_some_and(|deadline| until > deadline) {
-                return Err(timed_out(what, started, &causes));
+                return Err(timed_out(operation, started, &causes));
             }
-            tracing::debug!("{what}: retrying after error: {error}");
+            tracing::debug!("{operation}: retrying after error: {error}");
             sleep_until(until).await;
         }
     }
 }
 
-fn timed_out(what: &str, started: Instant, causes: &Causes) -> Error {
+fn timed_out(operation: &str, started: Instant, causes: &FailureHistory) -> Error {
     Error::Timeout {
-        what: what.to_owned(),
+        what: operation.to_owned(),
         waited_ms: started.elapsed().as_millis() as u64,
         last: causes.to_string(),
     }
@@ -209,9 +209,9 @@ impl Pauses {
         self.failures = 0;
     }
 
-    fn full(&self) -> Duration {
+    fn base_delay(&self) -> Duration {
         match self.policy.strategy {
-            Strategy::Fixed(pause) => pause,
+            Strategy::Fixed(delay) => delay,
             Strategy::Incremental { first, step, max } => {
                 let grown = step.checked_mul(self.failures);
                 let sum = grown.and_then(|grown| first.checked_add(grown));
@@ -219,8 +219,8 @@ impl Pauses {
             }
             Strategy::Exponential { first, factor, max } => {
                 let seconds = first.as_secs_f64() * factor.powi(self.failures.min(1_000) as i32);
-                let pause = Duration::try_from_secs_f64(seconds);
-                pause.map_or(max, |pause| pause.min(max))
+                let delay = Duration::try_from_secs_f64(seconds);
+                delay.map_or(max, |delay| delay.min(max))
             }
         }
     }
@@ -230,15 +230,15 @@ impl Iterator for Pauses {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
-        if let Some(tries) = self.policy.tries_max
-            && self.failures + 1 >= tries
+        if let Some(attempts) = self.policy.attempts_max
+            && self.failures + 1 >= attempts
         {
             return None;
         }
-        let full = self.full();
+        let base = self.base_delay();
         self.failures = self.failures.saturating_add(1);
-        let chance = next_random(&mut self.random) as f64 / f64::from(u32::MAX);
-        Some(full.mul_f64(1.0 - self.policy.jitter * chance.min(1.0)))
+        let random_fraction = next_random(&mut self.random) as f64 / f64::from(u32::MAX);
+        Some(base.mul_f64(1.0 - self.policy.jitter * random_fraction.min(1.0)))
     }
 }
 
@@ -247,27 +247,27 @@ impl Iterator for Pauses {
 #[derive(Debug, Clone)]
 pub(crate) struct Backoff {
     pauses: Pauses,
-    causes: Causes,
-    waits: Waits,
+    causes: FailureHistory,
+    waits: WaitReporter,
 }
 
 impl Backoff {
     pub(crate) fn new(config: &ClientConfig) -> Backoff {
         let endless = RetryPolicy {
-            tries_max: None,
+            attempts_max: None,
             time_max: None,
             ..config.retry.clone()
         };
         Backoff {
             pauses: endless.pauses(),
-            causes: Causes::default(),
-            waits: Waits::new(config),
+            causes: FailureHistory::default(),
+            waits: WaitReporter::new(config),
         }
     }
 
     /// Returns the delay after a failure, and notifies the wait hook if failures persist.
     pub(crate) fn after(&mut self, error: &Error) -> Duration {
-        self.causes.note(error, &self.waits);
+        self.causes.record(error, &self.waits);
         self.next()
     }
 
@@ -277,35 +277,35 @@ impl Backoff {
 
     pub(crate) fn reset(&mut self) {
         self.pauses.reset();
-        self.causes = Causes::default();
+        self.causes = FailureHistory::default();
     }
 }
 
 /// The retry state and deadline of one call, consulted after each failed attempt.
 #[derive(Debug)]
 pub(crate) struct Retry {
-    what: &'static str,
+    operation: &'static str,
     started: Instant,
     deadline: Instant,
     unknown_topic_deadline: Instant,
     pauses: Pauses,
-    causes: Causes,
-    waits: Waits,
+    causes: FailureHistory,
+    waits: WaitReporter,
 }
 
 impl Retry {
     /// The deadline is the client's call timeout, or the policy's time limit if that is shorter.
-    pub(crate) fn new(what: &'static str, config: &ClientConfig) -> Retry {
+    pub(crate) fn new(operation: &'static str, config: &ClientConfig) -> Retry {
         let started = Instant::now();
         let time = config.retry.time_max.unwrap_or(config.call_timeout);
         Retry {
-            what,
+            operation,
             started,
             deadline: started + time.min(config.call_timeout),
             unknown_topic_deadline: started + config.unknown_topic_timeout,
             pauses: config.retry.pauses(),
-            causes: Causes::default(),
-            waits: Waits::new(config),
+            causes: FailureHistory::default(),
+            waits: WaitReporter::new(config),
         }
     }
 
@@ -319,10 +319,10 @@ impl Retry {
     /// `error` itself if it is not transient or no attempts remain; [`Error::Timeout`] if the
     /// deadline comes first.
     pub(crate) async fn pause(&mut self, error: Error) -> Result<()> {
-        let Some(pause) = self.pauses.next() else {
+        let Some(delay) = self.pauses.next() else {
             return Err(error);
         };
-        let until = Instant::now() + pause;
+        let until = Instant::now() + delay;
         if error.is_unknown_topic() {
             if until > self.unknown_topic_deadline {
                 return Err(error);
@@ -330,11 +330,11 @@ impl Retry {
         } else if !error.is_transient() {
             return Err(error);
         }
-        self.causes.note(&error, &self.waits);
+        self.causes.record(&error, &self.waits);
         if until > self.deadline {
-            return Err(timed_out(self.what, self.started, &self.causes));
+            return Err(timed_out(self.operation, self.started, &self.causes));
         }
-        tracing::debug!("{}: retrying after error: {error}", self.what);
+        tracing::debug!("{}: retrying after error: {error}", self.operation);
         sleep_until(until).await;
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 const MS: Duration = Duration::from_millis(1);
 
-fn hasty() -> ClientConfig {
+fn fast_config() -> ClientConfig {
     ClientConfig {
         call_timeout: 120 * MS,
         unknown_topic_timeout: 60 * MS,
@@ -13,11 +13,11 @@ fn hasty() -> ClientConfig {
     }
 }
 
-fn lasting() -> Error {
+fn fatal() -> Error {
     Error::broker("t", ErrorCode::TOPIC_ALREADY_EXISTS)
 }
 
-fn passing() -> Error {
+fn retriable() -> Error {
     Error::NoLeader {
         topic: "t".into(),
         partition: 0,
@@ -30,7 +30,7 @@ fn first(policy: RetryPolicy, count: usize) -> Vec<u128> {
 }
 
 #[test]
-fn each_strategy_has_its_pauses() {
+fn each_strategy_yields_its_delays() {
     assert_eq!(first(RetryPolicy::immediate(), 3), [0, 0, 0]);
     assert_eq!(first(RetryPolicy::fixed(5 * MS), 3), [5, 5, 5]);
     let incremental = RetryPolicy::incremental(5 * MS, 3 * MS, 12 * MS);
@@ -43,7 +43,7 @@ fn each_strategy_has_its_pauses() {
 }
 
 #[test]
-fn growing_without_end_stays_at_the_bound() {
+fn growing_delays_stay_at_the_maximum() {
     let day = Duration::from_secs(86_400);
     let mut pauses = RetryPolicy::exponential(MS, day).with_jitter(0.0).pauses();
     assert_eq!(pauses.nth(5_000), Some(day));
@@ -54,7 +54,7 @@ fn growing_without_end_stays_at_the_bound() {
 }
 
 #[test]
-fn chance_takes_no_more_than_the_jitter() {
+fn jitter_stays_within_its_fraction() {
     let policy = RetryPolicy::fixed(100 * MS).with_jitter(0.3);
     let pauses: Vec<_> = policy.pauses().take(200).collect();
     assert!(pauses.iter().all(|p| (70 * MS..=100 * MS).contains(p)));
@@ -62,50 +62,53 @@ fn chance_takes_no_more_than_the_jitter() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_is_tried_until_it_succeeds_or_cannot() {
-    let tries = Cell::new(0);
+async fn run_retries_until_success_a_fatal_error_or_the_limit() {
+    let attempts = Cell::new(0);
     let attempt = |error: Error, good_at: i32| {
-        tries.set(tries.get() + 1);
-        let done = tries.get() >= good_at;
+        attempts.set(attempts.get() + 1);
+        let done = attempts.get() >= good_at;
         async move { if done { Ok(()) } else { Err(error) } }
     };
     let policy = RetryPolicy::fixed(MS).with_tries(5);
-    policy.run("t", || attempt(passing(), 3)).await.unwrap();
-    assert_eq!(tries.replace(0), 3);
-    let error = policy.run("t", || attempt(passing(), 9)).await.unwrap_err();
+    policy.run("t", || attempt(retriable(), 3)).await.unwrap();
+    assert_eq!(attempts.replace(0), 3);
+    let error = policy
+        .run("t", || attempt(retriable(), 9))
+        .await
+        .unwrap_err();
     assert!(matches!(error, Error::NoLeader { .. }), "{error}");
-    assert_eq!(tries.replace(0), 5);
-    let error = policy.run("t", || attempt(lasting(), 9)).await.unwrap_err();
+    assert_eq!(attempts.replace(0), 5);
+    let error = policy.run("t", || attempt(fatal(), 9)).await.unwrap_err();
     assert!(matches!(error, Error::Broker { .. }), "{error}");
-    assert_eq!(tries.replace(0), 1);
+    assert_eq!(attempts.replace(0), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_call_outlives_its_time() {
+async fn run_respects_the_time_limit() {
     let policy = RetryPolicy::immediate().with_time(30 * MS);
     let started = Instant::now();
     let hanging = policy.run("hang", std::future::pending::<Result<()>>);
     let error = hanging.await.unwrap_err();
     assert!(matches!(error, Error::Timeout { .. }), "{error}");
     let pausing = RetryPolicy::fixed(Duration::from_secs(60)).with_time(30 * MS);
-    let failing = pausing.run("fail", async || Err::<(), _>(passing()));
+    let failing = pausing.run("fail", async || Err::<(), _>(retriable()));
     let error = failing.await.unwrap_err();
     assert!(matches!(error, Error::Timeout { .. }), "{error}");
     assert!(started.elapsed() <= 2 * 31 * MS);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lasting_error_is_returned_and_a_passing_one_ends_at_the_deadline() {
-    let config = hasty();
+async fn fatal_errors_return_immediately_and_retriable_ones_time_out() {
+    let config = fast_config();
     let mut retry = Retry::new("test", &config);
     assert!(matches!(
-        retry.pause(lasting()).await,
+        retry.pause(fatal()).await,
         Err(Error::Broker { .. })
     ));
 
     let started = Instant::now();
     let error = loop {
-        if let Err(error) = retry.pause(passing()).await {
+        if let Err(error) = retry.pause(retriable()).await {
             break error;
         }
     };
@@ -114,8 +117,8 @@ async fn a_lasting_error_is_returned_and_a_passing_one_ends_at_the_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unknown_topic_is_looked_for_only_a_while() {
-    let config = hasty();
+async fn an_unknown_topic_is_retried_only_until_its_timeout() {
+    let config = fast_config();
     let mut retry = Retry::new("test", &config);
     let started = Instant::now();
     let error = loop {

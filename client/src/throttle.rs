@@ -60,10 +60,10 @@ mod tests {
     use kafka_protocol::messages::ApiVersionsResponse;
 
     #[test]
-    fn only_what_the_broker_has_not_waited_for_itself_counts() {
-        let answer = ProduceResponse::default().with_throttle_time_ms(70);
-        assert_eq!(pause(&answer, 6), Duration::from_millis(70));
-        assert_eq!(pause(&answer, 5), Duration::ZERO);
+    fn only_client_side_throttle_times_count() {
+        let response = ProduceResponse::default().with_throttle_time_ms(70);
+        assert_eq!(pause(&response, 6), Duration::from_millis(70));
+        assert_eq!(pause(&response, 5), Duration::ZERO);
         let odd = FetchResponse::default().with_throttle_time_ms(-1);
         assert_eq!(pause(&odd, 12), Duration::ZERO);
         assert_eq!(pause(&ApiVersionsResponse::default(), 3), Duration::ZERO);

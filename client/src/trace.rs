@@ -145,7 +145,7 @@ mod tests {
     const EXAMPLE: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
     #[test]
-    fn a_traceparent_is_read_and_written_as_the_standard_has_it() {
+    fn traceparent_parsing_and_formatting_follow_the_standard() {
         let context: TraceContext = EXAMPLE.parse().unwrap();
         assert_eq!(context.to_string(), EXAMPLE);
         let later = EXAMPLE.replacen("00", "01", 1) + "-more";

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn an_api_the_broker_does_not_list_is_not_spoken() {
+    fn an_unlisted_api_is_unsupported() {
         assert_eq!(broker(&[(0, 3, 9)]).negotiate::<MetadataRequest>(9), None);
     }
 }

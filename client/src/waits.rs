@@ -25,15 +25,15 @@ pub trait WaitHook: Debug + Send + Sync {
 
 /// The client's wait hook, if any.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Waits(Option<Arc<dyn WaitHook>>);
+pub(crate) struct WaitReporter(Option<Arc<dyn WaitHook>>);
 
-impl Waits {
-    pub(crate) fn new(config: &ClientConfig) -> Waits {
-        Waits(config.wait_hook.clone())
+impl WaitReporter {
+    pub(crate) fn new(config: &ClientConfig) -> WaitReporter {
+        WaitReporter(config.wait_hook.clone())
     }
 
     /// Reports a failure of an operation that started at `since`, if it has taken long enough.
-    pub(crate) fn tell(&self, since: Instant, cause: &Error) {
+    pub(crate) fn report(&self, since: Instant, cause: &Error) {
         if let Some(hook) = &self.0 {
             let waited = since.elapsed();
             if waited >= hook.patience() {
@@ -65,37 +65,37 @@ impl Waits {
 
 /// The errors of an operation's failed attempts so far.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Causes {
+pub(crate) struct FailureHistory {
     /// When the first attempt failed.
     since: Option<Instant>,
     last: Option<Error>,
     /// The last error that was more informative than a plain timeout.
-    telling: Option<Error>,
+    last_informative: Option<Error>,
 }
 
-impl Causes {
+impl FailureHistory {
     /// Records a failed attempt.
-    pub(crate) fn note(&mut self, error: &Error, waits: &Waits) {
+    pub(crate) fn record(&mut self, error: &Error, waits: &WaitReporter) {
         let since = *self.since.get_or_insert_with(Instant::now);
-        waits.tell(since, error);
-        if !error.is_silence() {
-            self.telling = Some(error.clone());
+        waits.report(since, error);
+        if !error.is_plain_timeout() {
+            self.last_informative = Some(error.clone());
         }
         self.last = Some(error.clone());
     }
 
     /// Describes the failures, or returns `None` if there were none.
-    pub(crate) fn told(&self) -> Option<String> {
+    pub(crate) fn summary(&self) -> Option<String> {
         self.last.as_ref().map(|_| self.to_string())
     }
 }
 
-impl Display for Causes {
+impl Display for FailureHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&self.last, &self.telling) {
+        match (&self.last, &self.last_informative) {
             (None, _) => f.write_str("no response"),
-            (Some(last), Some(telling)) if last.is_silence() => {
-                write!(f, "{last}; before that: {telling}")
+            (Some(last), Some(last_informative)) if last.is_plain_timeout() => {
+                write!(f, "{last}; before that: {last_informative}")
             }
             (Some(last), _) => write!(f, "{last}"),
         }
@@ -110,21 +110,21 @@ pub(crate) mod tests {
 
     /// A hook that records the causes that it receives.
     #[derive(Debug, Default)]
-    pub(crate) struct Heard {
+    pub(crate) struct RecordingHook {
         patience: Duration,
         pub(crate) causes: Mutex<Vec<String>>,
     }
 
-    impl Heard {
-        pub(crate) fn after(patience: Duration) -> Arc<Heard> {
-            Arc::new(Heard {
+    impl RecordingHook {
+        pub(crate) fn after(patience: Duration) -> Arc<RecordingHook> {
+            Arc::new(RecordingHook {
                 patience,
                 causes: Mutex::default(),
             })
         }
     }
 
-    impl WaitHook for Heard {
+    impl WaitHook for RecordingHook {
         fn patience(&self) -> Duration {
             self.patience
         }
@@ -135,7 +135,7 @@ pub(crate) mod tests {
         }
     }
 
-    fn silence() -> Error {
+    fn timeout_error() -> Error {
         Error::Connection {
             address: "a:1".into(),
             reason: Error::no_answer_within(Duration::from_millis(29_999)),
@@ -150,34 +150,37 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_last_cause_that_says_something_is_kept_beside_a_silence() {
-        let mut causes = Causes::default();
-        assert_eq!(causes.told(), None);
-        causes.note(&silence(), &Waits::default());
-        assert_eq!(causes.told(), Some(silence().to_string()));
-        causes.note(&no_leader(), &Waits::default());
-        assert_eq!(causes.told(), Some(no_leader().to_string()));
-        for silent in [silence(), Error::broker("t", ErrorCode::REQUEST_TIMED_OUT)] {
-            causes.note(&silent, &Waits::default());
-            let expected = format!("{silent}; before that: partition t-0 has no leader");
-            assert_eq!(causes.told(), Some(expected));
+    fn the_last_informative_error_is_reported_with_a_timeout() {
+        let mut causes = FailureHistory::default();
+        assert_eq!(causes.summary(), None);
+        causes.record(&timeout_error(), &WaitReporter::default());
+        assert_eq!(causes.summary(), Some(timeout_error().to_string()));
+        causes.record(&no_leader(), &WaitReporter::default());
+        assert_eq!(causes.summary(), Some(no_leader().to_string()));
+        for timed_out in [
+            timeout_error(),
+            Error::broker("t", ErrorCode::REQUEST_TIMED_OUT),
+        ] {
+            causes.record(&timed_out, &WaitReporter::default());
+            let expected = format!("{timed_out}; before that: partition t-0 has no leader");
+            assert_eq!(causes.summary(), Some(expected));
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_what_takes_long_is_told_of() {
+    async fn only_slow_operations_are_reported() {
         let patience = Duration::from_millis(20);
-        let heard = Heard::after(patience);
-        let waits = Waits(Some(heard.clone()));
+        let hook = RecordingHook::after(patience);
+        let waits = WaitReporter(Some(hook.clone()));
         waits.watch(async {}, no_leader).await;
-        assert_eq!(heard.causes.lock().len(), 0);
+        assert_eq!(hook.causes.lock().len(), 0);
         waits
             .watch(tokio::time::sleep(2 * patience), no_leader)
             .await;
-        assert_eq!(heard.causes.lock().len(), 1);
-        waits.tell(Instant::now() + patience, &no_leader());
-        assert_eq!(heard.causes.lock().len(), 1);
-        waits.tell(Instant::now() - patience, &no_leader());
-        assert_eq!(heard.causes.lock().len(), 2);
+        assert_eq!(hook.causes.lock().len(), 1);
+        waits.report(Instant::now() + patience, &no_leader());
+        assert_eq!(hook.causes.lock().len(), 1);
+        waits.report(Instant::now() - patience, &no_leader());
+        assert_eq!(hook.causes.lock().len(), 2);
     }
 }

@@ -105,7 +105,7 @@ pub enum Op {
         #[serde(default)]
         lock_ms: u64,
         #[serde(default)]
-        records: BTreeMap<Key, Vec<Taken>>,
+        records: BTreeMap<Key, Vec<AcquiredRecord>>,
     },
     /// A member's acknowledgements. `fail` means that the broker rejected them.
     Settle {
@@ -115,7 +115,7 @@ pub enum Op {
         /// The lock duration for renewed records.
         #[serde(default)]
         lock_ms: u64,
-        records: BTreeMap<Key, Vec<(i64, Settled)>>,
+        records: BTreeMap<Key, Vec<(i64, AckType)>>,
     },
     /// A member closes its share session, which may refund the deliveries of unacknowledged
     /// records.
@@ -126,7 +126,7 @@ pub enum Op {
     Buried {
         group: String,
         limit: i64,
-        letters: Vec<Letter>,
+        letters: Vec<DeadLetter>,
     },
     /// A topic was created with this id.
     Create { topic: String, id: String },
@@ -138,7 +138,7 @@ pub enum Op {
 
 /// A record acquired by a member of a share group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Taken {
+pub struct AcquiredRecord {
     pub offset: i64,
     pub value: Value,
     /// The delivery count, including this delivery.
@@ -148,7 +148,7 @@ pub struct Taken {
 /// How a member of a share group acknowledges a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Settled {
+pub enum AckType {
     Accept,
     /// Makes the record available for redelivery.
     Release,
@@ -160,7 +160,7 @@ pub enum Settled {
 
 /// The original record of a dead letter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Letter {
+pub struct DeadLetter {
     pub key: Key,
     pub offset: i64,
     pub deliveries: Option<i64>,

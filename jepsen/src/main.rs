@@ -72,15 +72,15 @@ struct Run {
     busy_loops: Option<usize>,
 }
 
-fn known(given: Vec<String>, all: &[&str], what: &str) -> Result<BTreeSet<String>> {
-    let given: BTreeSet<String> = given.into_iter().filter(|name| name != "none").collect();
-    for name in &given {
+fn validated(names: Vec<String>, all: &[&str], what: &str) -> Result<BTreeSet<String>> {
+    let names: BTreeSet<String> = names.into_iter().filter(|name| name != "none").collect();
+    for name in &names {
         ensure!(
             all.contains(&name.as_str()),
             "unknown {what} {name:?}; expected one of {all:?}"
         );
     }
-    Ok(given)
+    Ok(names)
 }
 
 async fn run(args: Run) -> Result<bool> {
@@ -111,8 +111,8 @@ async fn run(args: Run) -> Result<bool> {
     let options = Options {
         seed: args.seed,
         duration: Duration::from_secs_f64(args.minutes * 60.0),
-        workloads: known(args.workload, &WORKLOADS, "workload")?,
-        faults: known(args.faults, &schedule::KINDS, "fault")?,
+        workloads: validated(args.workload, &WORKLOADS, "workload")?,
+        faults: validated(args.faults, &schedule::KINDS, "fault")?,
         peer,
         dir: out.canonicalize()?,
         partitions: args.partitions,
@@ -139,7 +139,7 @@ async fn run(args: Run) -> Result<bool> {
 
 fn main() -> ExitCode {
     let Command::Run(args) = Cli::parse().command;
-    run::disk::in_own_mounts();
+    run::disk::enter_mount_namespace();
     let runtime = tokio::runtime::Runtime::new().map_err(anyhow::Error::from);
     match runtime.and_then(|runtime| runtime.block_on(run(args))) {
         Ok(true) => ExitCode::SUCCESS,

@@ -5,7 +5,7 @@ use std::process::Command;
 const PROGRAM: &str = env!("CARGO_BIN_EXE_tidelog-jepsen");
 
 /// Runs the program, asserts that it fails, and returns its standard error.
-fn refused(arguments: &[&str]) -> String {
+fn stderr_of_failure(arguments: &[&str]) -> String {
     let ended = Command::new(PROGRAM).args(arguments).output();
     let ended = ended.expect("the program runs");
     assert!(!ended.status.success(), "{arguments:?}");
@@ -13,7 +13,7 @@ fn refused(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_before_anything_starts() {
+fn invalid_arguments_are_rejected_before_anything_starts() {
     for (arguments, reason) in [
         (
             ["--faults", "earthquake", "--binary", PROGRAM],
@@ -26,7 +26,7 @@ fn what_makes_no_sense_is_refused_before_anything_starts() {
         let out = out.path().join("run").display().to_string();
         let mut all = vec!["run", "--minutes", "0.01", "--out", &out];
         all.extend(arguments);
-        let said = refused(&all);
-        assert!(said.contains(reason), "{arguments:?}: {said}");
+        let stderr = stderr_of_failure(&all);
+        assert!(stderr.contains(reason), "{arguments:?}: {stderr}");
     }
 }

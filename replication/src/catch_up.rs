@@ -17,8 +17,8 @@ use tidelog_storage::log::PartitionLog;
 
 /// Bytes per read request, which bounds the memory that one transfer uses on each side.
 const READ_BYTES: u32 = 1024 * 1024;
-const READ_LIMIT: Duration = Duration::from_secs(30);
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// Source of missing batches for a state machine. A trait so that tests can run without a network.
 pub trait CatchUp: Send + Sync + 'static {
@@ -49,12 +49,12 @@ impl CatchUp for PeerCatchUp {
         Box::pin(async move {
             // Throttle only a replica that is not yet a voter, because no commit waits for it.
             let me = transport.upgrade().map(|t| t.identity.broker);
-            let comes = me.is_some_and(|me| !sources.contains(&me));
+            let is_learner = me.is_some_and(|me| !sources.contains(&me));
             let mut sources = Sources::new(sources);
             // The source, and its compaction state, that the local data is consistent with.
-            let mut seen = None;
+            let mut source_state = None;
             if log.needs_refresh(&manifest).map_err(io::Error::other)? {
-                seen = Some(refresh(&transport, group, &log, &mut sources).await?);
+                source_state = Some(refresh(&transport, group, &log, &mut sources).await?);
             }
             let (first, end) = {
                 let (log, manifest) = (log.clone(), manifest.clone());
@@ -67,7 +67,7 @@ impl CatchUp for PeerCatchUp {
                 "copying from peers"
             );
             let mut offset = first;
-            let mut disagrees = false;
+            let mut needs_refresh = false;
             while offset < end {
                 let from = sources.current()?;
                 let copied = match read(&transport, from, group, offset, end).await {
@@ -75,12 +75,12 @@ impl CatchUp for PeerCatchUp {
                         let state = Some((from, reply.gone_below));
                         // Local records may be superseded by tombstones that the source has already
                         // removed.
-                        disagrees |= seen != state
+                        needs_refresh |= source_state != state
                             && reply.gone_below > offset
                             && offset > log.log_start_offset();
-                        seen = state;
-                        if comes && let Some(transport) = transport.upgrade() {
-                            transport.throttle.take(reply.batches.len()).await;
+                        source_state = state;
+                        if is_learner && let Some(transport) = transport.upgrade() {
+                            transport.throttle.acquire(reply.batches.len()).await;
                         }
                         append(&transport, group, &log, reply, end).await?
                     }
@@ -96,13 +96,13 @@ impl CatchUp for PeerCatchUp {
                     // try the other replicas until one responds.
                     Err(reason) if transport.strong_count() > 0 => {
                         tracing::warn!(group = group.0, "cannot copy from broker {from}: {reason}");
-                        tokio::time::sleep(RETRY_PAUSE).await;
+                        tokio::time::sleep(RETRY_BACKOFF).await;
                         sources.next(&transport);
                     }
                     Err(reason) => return Err(io::Error::other(reason)),
                 }
             }
-            if disagrees {
+            if needs_refresh {
                 log.close_segment_of(end - 1);
                 refresh(&transport, group, &log, &mut sources).await?;
             }
@@ -114,24 +114,24 @@ impl CatchUp for PeerCatchUp {
 /// Replicas to copy from. The current one is used until it fails.
 struct Sources {
     all: Vec<BrokerId>,
-    at: usize,
+    index: usize,
 }
 
 impl Sources {
     fn new(all: Vec<BrokerId>) -> Sources {
-        Sources { all, at: 0 }
+        Sources { all, index: 0 }
     }
 
     fn current(&self) -> io::Result<BrokerId> {
-        let source = self.all.get(self.at).copied();
+        let source = self.all.get(self.index).copied();
         source.ok_or_else(|| io::Error::other("no replica to copy from"))
     }
 
     /// When every source has failed, the other brokers are tried too: a reassignment may have
     /// replaced all replicas since the snapshot was taken.
     fn next(&mut self, transport: &Weak<Transport>) {
-        self.at += 1;
-        if self.at >= self.all.len()
+        self.index += 1;
+        if self.index >= self.all.len()
             && let Some(transport) = transport.upgrade()
         {
             let mut others: Vec<BrokerId> = transport.peers().iter().map(|p| p.id).collect();
@@ -139,7 +139,7 @@ impl Sources {
             others.sort_unstable();
             self.all.extend(others);
         }
-        self.at %= self.all.len().max(1);
+        self.index %= self.all.len().max(1);
     }
 }
 
@@ -184,7 +184,7 @@ async fn append(
     end: i64,
 ) -> io::Result<Result<i64, String>> {
     let (host, log) = (host_of(transport)?, log.clone());
-    let appended = with_room(
+    let appended = retry_while_disk_full(
         &host,
         group,
         || transport.strong_count() > 0,
@@ -209,10 +209,10 @@ async fn append(
 
 /// Runs `work`, and retries while the disk is full and `keep_waiting` returns true. Passing the
 /// error on would stop the Raft core permanently.
-pub(crate) async fn with_room<T: Send + 'static>(
+pub(crate) async fn retry_while_disk_full<T: Send + 'static>(
     host: &Host,
     group: GroupId,
-    goes_on: impl Fn() -> bool,
+    keep_waiting: impl Fn() -> bool,
     work: impl Fn() -> Result<T, StorageError> + Send + Sync + 'static,
 ) -> io::Result<Result<T, StorageError>> {
     let work = Arc::new(work);
@@ -220,11 +220,11 @@ pub(crate) async fn with_room<T: Send + 'static>(
     loop {
         let attempt = work.clone();
         match host
-            .disk_work(move || attempt())
+            .spawn_blocking(move || attempt())
             .await
             .map_err(io::Error::other)?
         {
-            Err(StorageError::DiskFull { path, .. }) if goes_on() => {
+            Err(StorageError::DiskFull { path, .. }) if keep_waiting() => {
                 if !std::mem::replace(&mut waiting, true) {
                     tracing::warn!(
                         group = group.0,
@@ -232,9 +232,9 @@ pub(crate) async fn with_room<T: Send + 'static>(
                         path.display()
                     );
                 }
-                tokio::time::sleep(RETRY_PAUSE).await;
+                tokio::time::sleep(RETRY_BACKOFF).await;
             }
-            done => return Ok(done),
+            result => return Ok(result),
         }
     }
 }
@@ -262,7 +262,7 @@ pub(crate) async fn read(
         end_offset,
         max_bytes: READ_BYTES,
     });
-    match peer.request(group.0, request, READ_LIMIT).await {
+    match peer.request(group.0, request, READ_TIMEOUT).await {
         Ok(Body::ReadLogReply(reply))
             if reply.error.is_empty()
                 && (!reply.batches.is_empty()
@@ -296,14 +296,14 @@ pub(crate) async fn read_range(
     source: BrokerId,
     group: GroupId,
     (mut from, until): (i64, i64),
-    enough: usize,
+    target_bytes: usize,
 ) -> io::Result<RangeCopy> {
     let mut copy = RangeCopy {
         batches: Vec::new(),
         sparse: false,
         gone_below: 0,
     };
-    while from < until && (copy.sparse || copy.batches.len() < enough) {
+    while from < until && (copy.sparse || copy.batches.len() < target_bytes) {
         let reply = read(transport, source, group, from, until).await?;
         from = reply.next_offset.max(end_of(&reply.batches, from));
         copy.batches.extend_from_slice(&reply.batches);
@@ -349,7 +349,7 @@ async fn refresh(
                     group = group.0,
                     "cannot compare segments with broker {from}: {error}"
                 );
-                tokio::time::sleep(RETRY_PAUSE).await;
+                tokio::time::sleep(RETRY_BACKOFF).await;
                 sources.next(transport);
             }
             Err(error) => return Err(error),
@@ -375,7 +375,7 @@ async fn refresh_from(
             range.start,
             (range.start.max(log.log_start_offset()), range.end),
         );
-        let opened = on(transport, log, move |log| log.refresh(base, i64::MAX)).await?;
+        let opened = with_log(transport, log, move |log| log.refresh(base, i64::MAX)).await?;
         let Some(mut refresh) = opened else {
             continue;
         };
@@ -385,15 +385,15 @@ async fn refresh_from(
             states.push(reply.gone_below);
             next = reply.next_offset.max(end_of(&reply.batches, next));
             let add = move |_: &PartitionLog| refresh.add(&reply.batches).map(|()| refresh);
-            refresh = on(transport, log, add).await?;
+            refresh = with_log(transport, log, add).await?;
         }
-        on(transport, log, move |log| log.finish_refresh(refresh)).await?;
+        with_log(transport, log, move |log| log.finish_refresh(refresh)).await?;
     }
     let last = states.last().copied().unwrap_or(0);
     Ok(states.iter().all(|state| *state == last).then_some(last))
 }
 
-async fn on<T: Send + 'static>(
+async fn with_log<T: Send + 'static>(
     transport: &Weak<Transport>,
     log: &Arc<PartitionLog>,
     work: impl FnOnce(&PartitionLog) -> Result<T, StorageError> + Send + 'static,
@@ -413,8 +413,8 @@ async fn on_disk<T: Send + 'static>(
     group: GroupId,
     work: impl Fn() -> Result<T, StorageError> + Send + Sync + 'static,
 ) -> io::Result<T> {
-    let goes_on = || transport.strong_count() > 0;
-    with_room(&host_of(transport)?, group, goes_on, work)
+    let keep_waiting = || transport.strong_count() > 0;
+    retry_while_disk_full(&host_of(transport)?, group, keep_waiting, work)
         .await?
         .map_err(io::Error::other)
 }
@@ -423,7 +423,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     host: &Host,
     work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
 ) -> io::Result<T> {
-    host.disk_work(work)
+    host.spawn_blocking(work)
         .await
         .map_err(io::Error::other)?
         .map_err(io::Error::other)
@@ -436,11 +436,11 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     /// Work that fails three times with a full disk, then succeeds.
-    fn third_time_lucky(
-        tried: &Arc<AtomicUsize>,
+    fn disk_full_three_times(
+        attempts: &Arc<AtomicUsize>,
     ) -> impl Fn() -> Result<usize, StorageError> + use<> {
-        let tried = tried.clone();
-        move || match tried.fetch_add(1, Ordering::AcqRel) {
+        let attempts = attempts.clone();
+        move || match attempts.fetch_add(1, Ordering::AcqRel) {
             before @ 0..3 => Err(StorageError::DiskFull {
                 path: PathBuf::from(before.to_string()),
                 cause: tidelog_storage::error::Shortage::DiskSpace,
@@ -450,26 +450,27 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_needs_room_waits_for_it() {
-        let tried = Arc::default();
-        let work = third_time_lucky(&tried);
-        let done = with_room(&Host::System, GroupId(1), || true, work).await;
+    async fn work_is_retried_until_the_disk_has_space() {
+        let attempts = Arc::default();
+        let work = disk_full_three_times(&attempts);
+        let result = retry_while_disk_full(&Host::System, GroupId(1), || true, work).await;
         assert_eq!(
-            done.expect("the disk task completes")
+            result
+                .expect("the disk task completes")
                 .expect("the work succeeds"),
             3
         );
     }
 
     #[tokio::test]
-    async fn who_is_to_stop_does_not_wait_for_room() {
-        let tried = Arc::default();
-        let work = third_time_lucky(&tried);
-        let done = with_room(&Host::System, GroupId(1), || false, work).await;
+    async fn work_is_not_retried_during_shutdown() {
+        let attempts = Arc::default();
+        let work = disk_full_three_times(&attempts);
+        let result = retry_while_disk_full(&Host::System, GroupId(1), || false, work).await;
         let full = matches!(
-            done.expect("the disk task completes"),
+            result.expect("the disk task completes"),
             Err(StorageError::DiskFull { .. })
         );
-        assert!(full && tried.load(Ordering::Acquire) == 1);
+        assert!(full && attempts.load(Ordering::Acquire) == 1);
     }
 }

@@ -49,7 +49,7 @@ pub struct NodeConfig {
     pub rebalance_after_ms: Option<u64>,
     /// A replica that has been unused for this long releases memory and closes its files. With
     /// `None`, it does so only when file descriptors are scarce.
-    pub rest_after_ms: Option<u64>,
+    pub idle_after_ms: Option<u64>,
     /// TLS between brokers; `None` means plaintext.
     pub tls: Option<PeerTls>,
 }

@@ -49,5 +49,5 @@ pub enum ReplicationError {
     #[error("raft group {group}: {message}")]
     Raft { group: u64, message: String },
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
 }

@@ -27,7 +27,7 @@ pub trait SimulatedHost: SimulatedNetwork {
     /// Same as [`Journal::open`].
     fn open_journal(&self, config: JournalConfig) -> Result<(Journal, Recovered), StorageError>;
     /// Simulated duration of the next disk operation.
-    fn disk_time(&self) -> Duration;
+    fn disk_latency(&self) -> Duration;
 }
 
 impl Host {
@@ -40,14 +40,14 @@ impl Host {
     }
 
     /// Runs blocking disk work off the async workers.
-    pub fn disk_work<T: Send + 'static>(
+    pub fn spawn_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> JoinHandle<T> {
         match self {
             Host::System => tokio::task::spawn_blocking(work),
             Host::Simulated(host) => {
-                let time = host.disk_time();
+                let time = host.disk_latency();
                 tokio::spawn(async move {
                     tokio::time::sleep(time).await;
                     work()

@@ -14,10 +14,10 @@ use tidelog_storage::journal::{Checkpointer, EntryRecord, Journal, JournalConfig
 const GROUPS: u64 = 6;
 
 /// Keeps nothing, so full files are recycled immediately.
-struct Forgetful;
+struct NoopCheckpointer;
 
-impl Checkpointer for Forgetful {
-    fn bytes_apart(&self) -> u64 {
+impl Checkpointer for NoopCheckpointer {
+    fn checkpoint_interval_bytes(&self) -> u64 {
         0
     }
 
@@ -33,7 +33,7 @@ fn append(criterion: &mut Criterion) {
         ..JournalConfig::default()
     };
     let (journal, _) = Journal::open(config).expect("a journal");
-    journal.start_checkpoints(Arc::new(Forgetful));
+    journal.start_checkpoints(Arc::new(NoopCheckpointer));
     let mut group = criterion.benchmark_group("journal append");
     let mut index = 0;
     for (entries, body_bytes) in [(1, 200), (1, 64 << 10), (64, 16 << 10)] {

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Instant;
 use tidelog_storage::batch::BatchBuilder;
 use tidelog_storage::log::{
-    AppendBatch, BatchOrigin, CompactionRun, LogConfig, Pace, PartitionLog,
+    AppendBatch, BatchOrigin, CompactionRun, LogConfig, PartitionLog, Throttle,
 };
 
 const RECORD_BYTES: usize = 100;
@@ -45,8 +45,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         now_ms: 1_700_000_000_000,
         closed_before,
         memory_bytes,
-        pace: &Pace::new(0),
-        go_on: &|| true,
+        throttle: &Throttle::new(0),
+        should_continue: &|| true,
     })?;
     let seconds = began.elapsed().as_secs_f64();
     println!("{report:?}");
@@ -60,7 +60,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         records as f64 / seconds,
         report.bytes_read as f64 / 1e6 / seconds,
         log.size_bytes(),
-        report.records_left,
+        report.records_retained,
         (peak_kib() - memory) / 1024.0,
         memory / 1024.0,
     );

@@ -53,13 +53,13 @@ impl Shortage {
         if error.kind() == io::ErrorKind::StorageFull {
             return Some(Shortage::DiskSpace);
         }
-        let is_of_files = TOO_MANY_FILES.contains(&error.raw_os_error());
-        is_of_files.then_some(Shortage::OpenFiles)
+        let is_file_limit = TOO_MANY_FILES.contains(&error.raw_os_error());
+        is_file_limit.then_some(Shortage::OpenFiles)
     }
 }
 
 /// Whether the error is a full disk or too many open files, so that a retry may succeed.
-pub(crate) fn is_for_want_of_room(error: &io::Error) -> bool {
+pub(crate) fn is_resource_shortage(error: &io::Error) -> bool {
     Shortage::of(error).is_some()
 }
 
@@ -97,10 +97,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_and_too_many_files_may_be_tried_again() {
+    fn a_full_disk_and_too_many_open_files_are_retriable() {
         for (code, expected) in [(28, true), (24, true), (23, true), (5, false)] {
             let error = io::Error::from_raw_os_error(code);
-            assert_eq!(is_for_want_of_room(&error), expected, "{error}");
+            assert_eq!(is_resource_shortage(&error), expected, "{error}");
         }
     }
 

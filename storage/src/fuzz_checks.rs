@@ -17,17 +17,17 @@ enum Edit {
     Flip(Index, u32),
     Insert(Index, Vec<u8>),
     Remove(Index, usize),
-    Cut(Index),
+    Truncate(Index),
 }
 
 impl Edit {
-    fn of(&self, bytes: &mut Vec<u8>) {
+    fn apply(&self, bytes: &mut Vec<u8>) {
         let end = bytes.len();
         let (Edit::Set(at, _)
         | Edit::Flip(at, _)
         | Edit::Insert(at, _)
         | Edit::Remove(at, _)
-        | Edit::Cut(at)) = self;
+        | Edit::Truncate(at)) = self;
         let at = at.index(end + 1);
         match self {
             Edit::Set(_, value) => bytes.iter_mut().skip(at).take(1).for_each(|b| *b = *value),
@@ -38,7 +38,7 @@ impl Edit {
                 .for_each(|b| *b ^= 1 << bit),
             Edit::Insert(_, more) => drop(bytes.splice(at..at, more.iter().copied())),
             Edit::Remove(_, count) => drop(bytes.drain(at..end.min(at + count))),
-            Edit::Cut(_) => bytes.truncate(at),
+            Edit::Truncate(_) => bytes.truncate(at),
         }
     }
 }
@@ -52,7 +52,7 @@ fn any_edit() -> impl Strategy<Value = Edit> {
         (at(), 0..8u32).prop_map(|(at, bit)| Edit::Flip(at, bit)),
         (at(), vec(any::<u8>(), 1..9)).prop_map(|(at, more)| Edit::Insert(at, more)),
         (at(), 1..9usize).prop_map(|(at, count)| Edit::Remove(at, count)),
-        at().prop_map(Edit::Cut),
+        at().prop_map(Edit::Truncate),
     ]
 }
 
@@ -63,7 +63,7 @@ fn any_input(target: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
     let mut seeds: Vec<Vec<u8>> = read.collect();
     seeds.sort();
     let edited = |(mut bytes, edits): (Vec<u8>, Vec<Edit>)| {
-        edits.iter().for_each(|edit| edit.of(&mut bytes));
+        edits.iter().for_each(|edit| edit.apply(&mut bytes));
         bytes
     };
     (select(seeds), vec(any_edit(), 0..6)).prop_map(edited)

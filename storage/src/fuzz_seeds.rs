@@ -118,7 +118,7 @@ fn write_seeds() {
 
 /// A seed in an outdated format no longer reaches the code that it was made for.
 #[test]
-fn seeds_are_of_the_present_formats() {
+fn seeds_match_the_current_formats() {
     for (name, _) in batch_seeds() {
         let bytes = std::fs::read(corpus("record_batch").join(name)).expect("the seed");
         validate_produced(&bytes, 1 << 20).expect(name);
@@ -134,6 +134,6 @@ fn seeds_are_of_the_present_formats() {
     assert_eq!(records, record_bytes_of(&self::records()));
     let file = std::fs::read(corpus("journal_reader").join("file")).expect("the seed");
     let recovered = read_journal_bytes(&file);
-    assert_eq!(recovered.damage, None);
+    assert_eq!(recovered.corruption, None);
     assert_eq!(recovered.groups[&GroupId(1)].entries.len(), 1);
 }

@@ -2,14 +2,14 @@
 //!
 //! [`journal`] makes the Raft logs of all groups durable with one sync. [`log`] holds the committed
 //! record batches of one partition in Kafka's file formats. [`batch`] parses and validates record
-//! batches. [`blocks`] frees the disk space of deleted files. [`compression`] has the codecs, which
+//! batches. [`deferred_delete`] frees the disk space of deleted files. [`compression`] has the codecs, which
 //! clients use too.
 //!
 //! `unsafe` is used only in this crate, to map files and to make one system call, and in
 //! `cli/src/names.rs`.
 
-pub mod blocks;
 pub mod defect;
+pub mod deferred_delete;
 pub mod error;
 pub mod ids;
 pub mod journal;

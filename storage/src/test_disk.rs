@@ -21,7 +21,7 @@ unsafe extern "C" {
 
 /// Counts of a file's pages in the page cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cached {
+pub struct CachedPages {
     pub all: u64,
     /// Pages that have not been written back.
     pub dirty: u64,
@@ -29,7 +29,7 @@ pub struct Cached {
 
 /// Counts the cached pages of a range of `file`, or of the whole file if the range is empty. Prints
 /// a message and returns `None` if the kernel lacks `cachestat`.
-pub fn cached(file: &File, part: Range<u64>) -> Option<Cached> {
+pub fn cached(file: &File, part: Range<u64>) -> Option<CachedPages> {
     let range = [part.start, part.end - part.start];
     // Cached, dirty and under writeback, followed by two unused counts.
     let mut counts = [0_u64; 5];
@@ -43,7 +43,7 @@ pub fn cached(file: &File, part: Range<u64>) -> Option<Cached> {
         eprintln!("SKIPPED: the kernel does not support cachestat");
         return None;
     }
-    Some(Cached {
+    Some(CachedPages {
         all: counts[0],
         dirty: counts[1],
     })
@@ -84,21 +84,21 @@ pub struct DiskCopy {
 }
 
 impl DiskCopy {
-    pub fn of(folder: &Path) -> DiskCopy {
+    pub fn of(dir: &Path) -> DiskCopy {
         let copy = scratch();
-        for file in std::fs::read_dir(folder).into_iter().flatten() {
+        for file in std::fs::read_dir(dir).into_iter().flatten() {
             let file = file.expect("an entry");
             std::fs::copy(file.path(), copy.path().join(file.file_name())).expect("copied");
         }
-        let of = folder.to_owned();
+        let of = dir.to_owned();
         COPIED.lock().insert(of.clone(), copy.path().to_owned());
         DiskCopy { of, copy }
     }
 
     /// Simulates a power failure: resets the files with `extension` in `dir`, a later state of the
     /// mirrored directory, to their durable contents.
-    pub fn restore(&self, folder: &Path, extension: &str) {
-        for file in std::fs::read_dir(folder).expect("list the directory") {
+    pub fn restore(&self, dir: &Path, extension: &str) {
+        for file in std::fs::read_dir(dir).expect("list the directory") {
             let file = file.expect("an entry").path();
             if file.extension().is_none_or(|e| e != extension) {
                 continue;
@@ -124,14 +124,14 @@ impl Drop for DiskCopy {
 }
 
 /// Records that a range of `file` is about to be synced.
-pub fn note_synced(file: &File, part: Range<u64>) {
+pub fn record_sync(file: &File, part: Range<u64>) {
     let copied = COPIED.lock();
     if copied.is_empty() {
         return;
     }
     let link = format!("/proc/self/fd/{}", file.as_raw_fd());
     let path = std::fs::read_link(link).expect("a path");
-    let Some(copy) = path.parent().and_then(|folder| copied.get(folder)) else {
+    let Some(copy) = path.parent().and_then(|dir| copied.get(dir)) else {
         return;
     };
     let mut bytes = vec![0; (part.end - part.start) as usize];
@@ -163,7 +163,7 @@ pub fn at_each_sync<T>(
 }
 
 /// Runs this thread's sync hook. Called before every sync.
-pub fn wait_for_disk() -> io::Result<()> {
+pub fn before_sync() -> io::Result<()> {
     AT_SYNC.with_borrow_mut(|at_sync| at_sync.as_mut().map_or(Ok(()), |at_sync| at_sync()))
 }
 

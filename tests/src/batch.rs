@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Bytes before the fields that the checksum covers.
-const ATTRIBUTES_AT: usize = 21;
+const ATTRIBUTES_POSITION: usize = 21;
 
 /// The fields of a batch in format version 2. Invalid values are encoded unchanged.
 #[derive(Debug, Clone)]
@@ -62,7 +62,7 @@ impl Batch {
 
     /// Sets the fields of an idempotent producer.
     #[must_use]
-    pub fn by(mut self, producer_id: i64, epoch: i16, base_sequence: i32) -> Self {
+    pub fn with_producer(mut self, producer_id: i64, epoch: i16, base_sequence: i32) -> Self {
         self.producer_id = producer_id;
         self.producer_epoch = epoch;
         self.base_sequence = base_sequence;
@@ -82,7 +82,8 @@ impl Batch {
         covered.put_i32(self.base_sequence);
         covered.put_i32(self.count);
         covered.put_slice(&self.records);
-        let after_length = i32::try_from(ATTRIBUTES_AT - 12 + covered.len()).unwrap_or(i32::MAX);
+        let after_length =
+            i32::try_from(ATTRIBUTES_POSITION - 12 + covered.len()).unwrap_or(i32::MAX);
         let mut batch = BytesMut::new();
         batch.put_i64(self.base_offset);
         batch.put_i32(self.batch_length.unwrap_or(after_length));
@@ -146,7 +147,7 @@ mod tests {
     use super::crc32c;
 
     #[test]
-    fn the_checksum_is_castagnolis() {
+    fn the_checksum_is_crc32c() {
         assert_eq!(crc32c(b"123456789"), 0xe306_9283);
     }
 }

@@ -17,7 +17,7 @@ use crate::wait;
 pub type BrokerId = i32;
 
 /// How long a graceful shutdown may take before the test considers it hung.
-const STOP_LIMIT: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A broker's paths and addresses, and its process while it runs.
 pub struct Broker {
@@ -109,7 +109,7 @@ impl Broker {
     ///
     /// # Errors
     /// Fails if the broker was not started.
-    pub fn take_ended(&mut self) -> Result<Option<ExitStatus>> {
+    pub fn take_exit_status(&mut self) -> Result<Option<ExitStatus>> {
         let ended = self.exited()?;
         if ended.is_some() {
             self.process = None;
@@ -185,7 +185,7 @@ impl Broker {
     ///
     /// # Errors
     /// Fails if the broker is not running.
-    pub fn strike(&self) -> Result<()> {
+    pub fn send_sigkill(&self) -> Result<()> {
         self.signal(Signal::KILL)
     }
 
@@ -212,7 +212,7 @@ impl Broker {
     pub async fn stop(&mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
         let what = format!("broker {} stopped", self.id);
-        let status = wait::until(&what, STOP_LIMIT, async || self.exited()).await?;
+        let status = wait::until(&what, STOP_TIMEOUT, async || self.exited()).await?;
         self.process = None;
         if !status.success() {
             bail!(
@@ -261,10 +261,10 @@ pub async fn http_get(server: SocketAddr, path: &str) -> Result<(u16, String)> {
     let mut stream = TcpStream::connect(server).await?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await?;
-    let answer = String::from_utf8_lossy(&answer);
-    let (head, body) = answer.split_once("\r\n\r\n").context("an HTTP head")?;
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await?;
+    let response = String::from_utf8_lossy(&response);
+    let (head, body) = response.split_once("\r\n\r\n").context("an HTTP head")?;
     let status = head.split(' ').nth(1).context("an HTTP status")?.parse()?;
     Ok((status, body.to_owned()))
 }

@@ -8,11 +8,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// The redirect limit, higher than any page needs.
-const STEPS_MAX: usize = 5;
+const REDIRECTS_MAX: usize = 5;
 
 /// A browser session with one broker's console.
 pub struct Browser {
-    at: SocketAddr,
+    address: SocketAddr,
     cookies: BTreeMap<String, String>,
 }
 
@@ -22,16 +22,16 @@ pub struct Page {
     /// The HTTP status code.
     pub status: u16,
     /// Path and query.
-    pub place: String,
+    pub path: String,
     /// The response body.
     pub text: String,
 }
 
 impl Browser {
     /// Creates a browser for a broker's HTTP address.
-    pub fn new(at: SocketAddr) -> Browser {
+    pub fn new(address: SocketAddr) -> Browser {
         Browser {
-            at,
+            address,
             cookies: BTreeMap::new(),
         }
     }
@@ -40,24 +40,24 @@ impl Browser {
     ///
     /// # Errors
     /// Fails if the broker is unreachable or redirects too many times.
-    pub async fn get(&mut self, place: &str) -> Result<Page> {
-        self.go(format!("GET {place}"), "").await
+    pub async fn get(&mut self, path: &str) -> Result<Page> {
+        self.follow_redirects(format!("GET {path}"), "").await
     }
 
     /// Submits a URL-encoded form, as the console's own buttons do.
     ///
     /// # Errors
     /// Fails if the broker is unreachable or redirects too many times.
-    pub async fn post(&mut self, place: &str, form: &str) -> Result<Page> {
-        self.go(format!("POST {place}"), form).await
+    pub async fn post(&mut self, path: &str, form: &str) -> Result<Page> {
+        self.follow_redirects(format!("POST {path}"), form).await
     }
 
-    async fn go(&mut self, mut asked: String, mut form: &str) -> Result<Page> {
-        for _ in 0..STEPS_MAX {
-            let (head, text) = self.ask(&asked, form).await?;
+    async fn follow_redirects(&mut self, mut request_line: String, mut form: &str) -> Result<Page> {
+        for _ in 0..REDIRECTS_MAX {
+            let (head, text) = self.round_trip(&request_line, form).await?;
             let field = |name: &str| {
                 let mut lines = head.lines().filter_map(|line| line.split_once(": "));
-                lines.find_map(|(own, value)| own.eq_ignore_ascii_case(name).then_some(value))
+                lines.find_map(|(header, value)| header.eq_ignore_ascii_case(name).then_some(value))
             };
             if let Some((cookie, _)) = field("set-cookie").and_then(|set| set.split_once(';')) {
                 let (name, value) = cookie.split_once('=').context("a cookie")?;
@@ -65,53 +65,53 @@ impl Browser {
             }
             let status = head.split(' ').nth(1).context("a status")?.parse()?;
             match field("location") {
-                Some(next) => (asked, form) = (format!("GET {next}"), ""),
+                Some(next) => (request_line, form) = (format!("GET {next}"), ""),
                 None => {
-                    let place = asked.split(' ').nth(1).unwrap_or_default().to_owned();
-                    return Ok(Page {
-                        status,
-                        place,
-                        text,
-                    });
+                    let path = request_line
+                        .split(' ')
+                        .nth(1)
+                        .unwrap_or_default()
+                        .to_owned();
+                    return Ok(Page { status, path, text });
                 }
             }
         }
-        anyhow::bail!("too many redirects at {asked}")
+        anyhow::bail!("too many redirects at {request_line}")
     }
 
     /// Requests a streamed response and returns its connection.
     ///
     /// # Errors
     /// Fails if the broker is unreachable.
-    pub async fn stream(&self, place: &str) -> Result<TcpStream> {
-        self.send(&format!("GET {place}"), "").await
+    pub async fn stream(&self, path: &str) -> Result<TcpStream> {
+        self.send(&format!("GET {path}"), "").await
     }
 
-    async fn send(&self, asked: &str, form: &str) -> Result<TcpStream> {
-        let at = self.at;
+    async fn send(&self, request_line: &str, form: &str) -> Result<TcpStream> {
+        let address = self.address;
         let cookies = self.cookies.iter();
         let cookies: Vec<_> = cookies
             .map(|(name, value)| format!("{name}={value}"))
             .collect();
         let request = format!(
-            "{asked} HTTP/1.1\r\nHost: {at}\r\nOrigin: http://{at}\r\nCookie: {}\r\n\
+            "{request_line} HTTP/1.1\r\nHost: {address}\r\nOrigin: http://{address}\r\nCookie: {}\r\n\
              Connection: close\r\nContent-Type: application/x-www-form-urlencoded\r\n\
              Content-Length: {}\r\n\r\n{form}",
             cookies.join("; "),
             form.len()
         );
-        let mut stream = TcpStream::connect(at).await?;
+        let mut stream = TcpStream::connect(address).await?;
         stream.write_all(request.as_bytes()).await?;
         Ok(stream)
     }
 
     /// Returns the head and body of one response.
-    async fn ask(&self, asked: &str, form: &str) -> Result<(String, String)> {
-        let mut stream = self.send(asked, form).await?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await?;
-        let answer = String::from_utf8_lossy(&answer);
-        let (head, text) = answer.split_once("\r\n\r\n").context("an HTTP head")?;
+    async fn round_trip(&self, request_line: &str, form: &str) -> Result<(String, String)> {
+        let mut stream = self.send(request_line, form).await?;
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await?;
+        let response = String::from_utf8_lossy(&response);
+        let (head, text) = response.split_once("\r\n\r\n").context("an HTTP head")?;
         Ok((head.to_owned(), text.to_owned()))
     }
 }
@@ -123,7 +123,7 @@ impl Page {
         ensure!(
             self.status == 200,
             "{} has status {}:\n{}",
-            self.place,
+            self.path,
             self.status,
             self.text
         );
@@ -131,7 +131,7 @@ impl Page {
             ensure!(
                 self.text.contains(part),
                 "{part:?} is not in {}:\n{}",
-                self.place,
+                self.path,
                 self.text
             );
         }

@@ -17,10 +17,10 @@ use crate::wire::Wire;
 /// The size of one record. Each record is its own batch.
 pub const RECORD_BYTES: usize = 64 << 10;
 
-const SERVE_LIMIT: Duration = Duration::from_secs(30);
+const SERVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum requests in flight.
-const DEPTH: usize = 8;
+const IN_FLIGHT_MAX: usize = 8;
 
 /// The first value, far above those of a [`crate::load::Load`].
 const FIRST_VALUE: u64 = 2_000_000_000;
@@ -42,45 +42,45 @@ pub async fn write(
     history: &mut History,
 ) -> Result<()> {
     let mut wire = Wire::connect(leader).await?;
-    until_it_serves(&mut wire, topic, partition).await?;
+    wait_until_serving(&mut wire, topic, partition).await?;
     let key = key_of(topic, partition);
     let first = FIRST_VALUE + round * 100_000_000;
     let count = bytes.div_ceil(RECORD_BYTES as u64);
     let mut sent = Vec::new();
-    for n in 0..count + DEPTH as u64 {
+    for n in 0..count + IN_FLIGHT_MAX as u64 {
         if n < count {
             let records = batch([value(first + n).into()])?;
             let (id, body) = wire.encode(&request(topic, partition, records), PRODUCE_VERSION)?;
             wire.send_frame(&body).await?;
             sent.push(id);
         }
-        let Some(answered) = n.checked_sub(DEPTH as u64).filter(|a| *a < count) else {
+        let Some(completed) = n.checked_sub(IN_FLIGHT_MAX as u64).filter(|a| *a < count) else {
             continue;
         };
         let mut frame = wire.receive_frame().await?.context("a response")?;
-        let id = sent[usize::try_from(answered)?];
-        let answer = Wire::decode::<ProduceRequest>(&mut frame, PRODUCE_VERSION, id)?;
-        let told = &answer.responses[0].partition_responses[0];
-        ensure!(told.error_code == 0, "{key}: error {}", told.error_code);
+        let id = sent[usize::try_from(completed)?];
+        let response = Wire::decode::<ProduceRequest>(&mut frame, PRODUCE_VERSION, id)?;
+        let result = &response.responses[0].partition_responses[0];
+        ensure!(result.error_code == 0, "{key}: error {}", result.error_code);
         let process = PROCESS + partition.cast_unsigned();
-        history.send_ok(process, &key, first + answered, Some(told.base_offset));
+        history.send_ok(process, &key, first + completed, Some(result.base_offset));
     }
     Ok(())
 }
 
 /// Waits until the leader is serving. On a busy machine, a newly elected leader fails the writes it
 /// has accepted if it does not reach a majority in time.
-async fn until_it_serves(wire: &mut Wire, topic: &str, partition: i32) -> Result<()> {
-    let asked = ListOffsetsPartition::default()
+async fn wait_until_serving(wire: &mut Wire, topic: &str, partition: i32) -> Result<()> {
+    let query = ListOffsetsPartition::default()
         .with_partition_index(partition)
         .with_timestamp(-1);
-    let asked = ListOffsetsTopic::default()
+    let query = ListOffsetsTopic::default()
         .with_name(topic_name(topic))
-        .with_partitions(vec![asked]);
-    let request = ListOffsetsRequest::default().with_topics(vec![asked]);
-    wait::until("the leader to serve requests", SERVE_LIMIT, async || {
-        let told = wire.call(&request, 5).await?;
-        Ok((told.topics[0].partitions[0].error_code == 0).then_some(()))
+        .with_partitions(vec![query]);
+    let request = ListOffsetsRequest::default().with_topics(vec![query]);
+    wait::until("the leader to serve requests", SERVE_TIMEOUT, async || {
+        let result = wire.call(&request, 5).await?;
+        Ok((result.topics[0].partitions[0].error_code == 0).then_some(()))
     })
     .await
 }

@@ -16,16 +16,16 @@ use crate::broker::{Broker, BrokerId};
 use crate::dev;
 
 /// The time allowed from start to ready, on a busy machine.
-const READY_LIMIT: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Tests that need both processors hold this exclusively.
-static QUIET: RwLock<()> = RwLock::const_new(());
+static MACHINE: RwLock<()> = RwLock::const_new(());
 
 /// A cluster's exclusive or shared use of the machine.
 #[expect(dead_code, reason = "the guards are held but never read")]
-enum Room {
+enum MachineGuard {
     Shared(RwLockReadGuard<'static, ()>),
-    Alone(RwLockWriteGuard<'static, ()>),
+    Exclusive(RwLockWriteGuard<'static, ()>),
 }
 
 /// Returns the settings of one broker. All brokers but one write every batch only to its segment,
@@ -57,7 +57,7 @@ pub struct ClusterOptions {
     pub data_dirs: Vec<(BrokerId, PathBuf)>,
     /// Whether no other cluster may run at the same time, for tests whose load needs the whole
     /// machine.
-    pub alone: bool,
+    pub exclusive: bool,
     /// Runs the older build whose highest supported `metadata.version` is this one
     /// ([`previous_binary`]).
     pub previous: Option<u32>,
@@ -69,7 +69,7 @@ impl Default for ClusterOptions {
             brokers: 3,
             settings: Vec::new(),
             data_dirs: Vec::new(),
-            alone: false,
+            exclusive: false,
             previous: None,
         }
     }
@@ -83,7 +83,7 @@ pub struct Cluster {
     seeds: String,
     settings: Vec<(String, String)>,
     previous: bool,
-    _room: Room,
+    _machine_guard: MachineGuard,
 }
 
 impl Cluster {
@@ -100,10 +100,10 @@ impl Cluster {
     /// # Errors
     /// Fails if a broker does not become ready. The error includes its log.
     pub async fn start_with(options: ClusterOptions) -> Result<Self> {
-        let room = if options.alone {
-            Room::Alone(QUIET.write().await)
+        let machine_guard = if options.exclusive {
+            MachineGuard::Exclusive(MACHINE.write().await)
         } else {
-            Room::Shared(QUIET.read().await)
+            MachineGuard::Shared(MACHINE.read().await)
         };
         let dir = TempDir::with_prefix("tidelog-")?;
         let mut brokers = Vec::new();
@@ -138,7 +138,7 @@ impl Cluster {
             seeds: seeds.join(","),
             settings,
             previous: options.previous.is_some(),
-            _room: room,
+            _machine_guard: machine_guard,
         };
         cluster.start_all().await?;
         Ok(cluster)
@@ -155,7 +155,7 @@ impl Cluster {
     /// Fails if the broker does not become ready.
     pub async fn join(&mut self, id: BrokerId) -> Result<()> {
         self.start_joining(id)?;
-        self.broker_mut(id).wait_ready(READY_LIMIT).await
+        self.broker_mut(id).wait_ready(READY_TIMEOUT).await
     }
 
     /// Like [`Cluster::join`], without waiting for readiness.
@@ -185,7 +185,7 @@ impl Cluster {
             broker.start(&self.binary)?;
         }
         for broker in &mut self.brokers {
-            broker.wait_ready(READY_LIMIT).await?;
+            broker.wait_ready(READY_TIMEOUT).await?;
         }
         Ok(())
     }
@@ -205,7 +205,7 @@ impl Cluster {
     /// Fails if the broker does not become ready.
     pub async fn restart(&mut self, id: BrokerId) -> Result<()> {
         self.start_one(id)?;
-        self.broker_mut(id).wait_ready(READY_LIMIT).await
+        self.broker_mut(id).wait_ready(READY_TIMEOUT).await
     }
 
     /// The brokers' Kafka addresses as a bootstrap list.
@@ -230,7 +230,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the command succeeds.
-    pub fn refused(&self, args: &[&str]) -> Result<String> {
+    pub fn failing_command(&self, args: &[&str]) -> Result<String> {
         let output = dev::run(&[args, &["--bootstrap", &self.bootstrap()]].concat())?;
         ensure!(!output.status.success(), "{args:?} succeeded");
         Ok(String::from_utf8(output.stderr)?)
@@ -326,21 +326,21 @@ pub fn binary() -> Result<&'static Path> {
 /// # Errors
 /// Fails if the binary cannot be built.
 pub fn previous_binary(version: u32) -> Result<PathBuf> {
-    type Found = Result<PathBuf, String>;
+    type BuildResult = Result<PathBuf, String>;
     /// Keyed by version, so that a caller waits only for the build that it needs: its test may have
     /// load running.
-    static BINARIES: Mutex<BTreeMap<u32, Arc<OnceLock<Found>>>> = Mutex::new(BTreeMap::new());
+    static BINARIES: Mutex<BTreeMap<u32, Arc<OnceLock<BuildResult>>>> = Mutex::new(BTreeMap::new());
     static BUILDING: Mutex<()> = Mutex::new(());
     let binary = {
         let mut binaries = BINARIES.lock().unwrap_or_else(PoisonError::into_inner);
         binaries.entry(version).or_default().clone()
     };
     let found = binary.get_or_init(|| {
-        let _alone = BUILDING.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = BUILDING.lock().unwrap_or_else(PoisonError::into_inner);
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("previous");
         let mut build = Command::new(&script);
         build.arg(version.to_string());
-        forget_package(&mut build);
+        remove_cargo_package_env(&mut build);
         let output = build.stderr(Stdio::inherit()).output();
         let output = output.map_err(|error| format!("{}: {error}", script.display()))?;
         if !output.status.success() {
@@ -362,10 +362,10 @@ pub fn previous_binary(version: u32) -> Result<PathBuf> {
 /// Removes the variables that cargo set for the test package. Build scripts such as ring's depend
 /// on the same variables, so different values would make cargo rebuild ring and its dependents,
 /// both now and in the next build without them.
-fn forget_package(command: &mut Command) {
+fn remove_cargo_package_env(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
-        let told = name.to_string_lossy();
-        if told.starts_with("CARGO_PKG_") || told.starts_with("CARGO_MANIFEST_") {
+        let variable = name.to_string_lossy();
+        if variable.starts_with("CARGO_PKG_") || variable.starts_with("CARGO_MANIFEST_") {
             command.env_remove(name);
         }
     }

@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::cluster::binary;
 use crate::wait;
 
-const STOP_LIMIT: Duration = Duration::from_secs(40);
+const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Offsets of the other ports from a broker's client port, as `tidelog dev` chooses them.
 const OFFSETS: [u16; 3] = [0, 100, 200];
@@ -92,7 +92,7 @@ impl Dev {
     ///
     /// # Errors
     /// Fails if the text is not printed in time.
-    pub async fn prints(&mut self, text: &str, limit: Duration) -> Result<()> {
+    pub async fn wait_for_output(&mut self, text: &str, limit: Duration) -> Result<()> {
         let ended = wait::until(text, limit, async || {
             if self.printed().contains(text) {
                 return Ok(Some(None));
@@ -113,14 +113,14 @@ impl Dev {
     /// Fails if the process does not exit in time.
     pub async fn stop(&mut self) -> Result<ExitStatus> {
         kill_process(Pid::from_child(&self.process), Signal::TERM)?;
-        self.end(STOP_LIMIT).await
+        self.wait_for_exit(STOP_TIMEOUT).await
     }
 
     /// Waits for the process to exit by itself.
     ///
     /// # Errors
     /// Fails if the process does not exit in time.
-    pub async fn end(&mut self, limit: Duration) -> Result<ExitStatus> {
+    pub async fn wait_for_exit(&mut self, limit: Duration) -> Result<ExitStatus> {
         let ended = wait::until("tidelog dev exits", limit, async || {
             Ok(self.process.try_wait()?)
         });

@@ -22,7 +22,7 @@ use crate::read::topic_name;
 use crate::wire::Wire;
 use crate::{Broker, wait};
 
-const COORDINATOR_LIMIT: Duration = Duration::from_secs(30);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
 /// API versions whose requests are simple to build.
 const JOIN_VERSION: i16 = 5;
 const FETCH_VERSION: i16 = 8;
@@ -45,10 +45,10 @@ pub async fn list(
     request: &ListGroupsRequest,
     version: i16,
 ) -> Result<Vec<ListedGroup>> {
-    let listed = wait::until("all coordinators", COORDINATOR_LIMIT, async || {
+    let listed = wait::until("all coordinators", COORDINATOR_TIMEOUT, async || {
         let listed = wire.call(request, version).await?;
-        let loads = listed.error_code == ResponseError::CoordinatorLoadInProgress.code();
-        Ok((!loads).then_some(listed))
+        let loading = listed.error_code == ResponseError::CoordinatorLoadInProgress.code();
+        Ok((!loading).then_some(listed))
     });
     let listed = listed.await?;
     ensure!(listed.error_code == 0, "error {}", listed.error_code);
@@ -61,7 +61,7 @@ pub async fn list(
 /// Fails if no coordinator is found in time.
 pub async fn coordinator<'a>(cluster: &'a Cluster, group: &str) -> Result<&'a Broker> {
     let what = format!("a coordinator of {group}");
-    let id = wait::until(&what, COORDINATOR_LIMIT, async || {
+    let id = wait::until(&what, COORDINATOR_TIMEOUT, async || {
         for broker in cluster.brokers.iter().filter(|b| b.is_started()) {
             // The broker may just have been killed. The others can respond too.
             let Ok(mut wire) = Wire::connect(broker.kafka).await else {
@@ -98,12 +98,12 @@ pub async fn coordinator<'a>(cluster: &'a Cluster, group: &str) -> Result<&'a Br
 /// # Errors
 /// Fails with the Kafka error name if the broker does not coordinate the group.
 pub async fn offsets(wire: &mut Wire, group: &str) -> Result<BTreeMap<(String, i32), i64>> {
-    let asked = OffsetFetchRequestGroup::default()
+    let group_request = OffsetFetchRequestGroup::default()
         .with_group_id(group_id(group))
         .with_topics(None);
-    let request = OffsetFetchRequest::default().with_groups(vec![asked]);
-    let answer = wire.call(&request, FETCH_VERSION).await?;
-    let group = answer.groups.into_iter().next().context("the group")?;
+    let request = OffsetFetchRequest::default().with_groups(vec![group_request]);
+    let response = wire.call(&request, FETCH_VERSION).await?;
+    let group = response.groups.into_iter().next().context("the group")?;
     if let Some(error) = ResponseError::try_from_code(group.error_code) {
         bail!("OffsetFetch: {error:?}");
     }
@@ -127,7 +127,7 @@ pub struct Committer {
 impl Committer {
     /// A committer that is not a member of the group.
     #[must_use]
-    pub fn nobody() -> Self {
+    pub fn non_member() -> Self {
         Self {
             generation: -1,
             member: String::new(),
@@ -142,11 +142,11 @@ impl Committer {
 pub async fn commit(
     wire: &mut Wire,
     group: &str,
-    by: &Committer,
+    committer: &Committer,
     topic: &str,
     offset: i64,
 ) -> Result<Option<ResponseError>> {
-    commit_all(wire, group, by, topic, &[offset]).await
+    commit_all(wire, group, committer, topic, &[offset]).await
 }
 
 /// Commits the offsets of partitions 0, 1, ... in one request and returns the first partition's
@@ -157,7 +157,7 @@ pub async fn commit(
 pub async fn commit_all(
     wire: &mut Wire,
     group: &str,
-    by: &Committer,
+    committer: &Committer,
     topic: &str,
     offsets: &[i64],
 ) -> Result<Option<ResponseError>> {
@@ -172,11 +172,11 @@ pub async fn commit_all(
         .with_partitions(partitions.collect());
     let request = OffsetCommitRequest::default()
         .with_group_id(group_id(group))
-        .with_generation_id_or_member_epoch(by.generation)
-        .with_member_id(text(by.member.clone()))
+        .with_generation_id_or_member_epoch(committer.generation)
+        .with_member_id(text(committer.member.clone()))
         .with_topics(vec![topic]);
-    let answer = wire.call(&request, 8).await?;
-    let topic = answer.topics.first().context("a topic in the response")?;
+    let response = wire.call(&request, 8).await?;
+    let topic = response.topics.first().context("a topic in the response")?;
     let partition = topic.partitions.first().context("a partition")?;
     Ok(ResponseError::try_from_code(partition.error_code))
 }
@@ -229,12 +229,12 @@ pub async fn join_alone(wire: &mut Wire, group: &str, member: &str) -> Result<Co
 pub async fn heartbeat(
     wire: &mut Wire,
     group: &str,
-    by: &Committer,
+    committer: &Committer,
 ) -> Result<Option<ResponseError>> {
     let request = HeartbeatRequest::default()
         .with_group_id(group_id(group))
-        .with_generation_id(by.generation)
-        .with_member_id(text(by.member.clone()));
-    let answer = wire.call(&request, 3).await?;
-    Ok(ResponseError::try_from_code(answer.error_code))
+        .with_generation_id(committer.generation)
+        .with_member_id(text(committer.member.clone()));
+    let response = wire.call(&request, 3).await?;
+    Ok(ResponseError::try_from_code(response.error_code))
 }

@@ -19,7 +19,7 @@ use crate::wire::Wire;
 use crate::{topics, wait};
 
 /// Longer than any recovery.
-const WRITE_LIMIT: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A key and its value. `None` is a tombstone.
 pub type Update = (u32, Option<Vec<u8>>);
@@ -93,7 +93,7 @@ impl Writer {
     ) -> Result<()> {
         let batch = batch(updates, timestamp)?;
         self.written_bytes += batch.len() as u64;
-        wait::until("a write is acknowledged", WRITE_LIMIT, async || {
+        wait::until("a write is acknowledged", WRITE_TIMEOUT, async || {
             let written = self.try_write(cluster, &batch).await;
             if let Err(error) = &written {
                 println!("{}: {error:#}", self.topic);
@@ -118,10 +118,10 @@ impl Writer {
         }
         // The connection is dropped unless the request succeeds.
         let mut wire = self.wire.take().context("a connection")?;
-        let told = produce(&mut wire, &self.topic, 0, batch.clone()).await?;
-        ensure!(told.error_code == 0, "error {}", told.error_code);
+        let response = produce(&mut wire, &self.topic, 0, batch.clone()).await?;
+        ensure!(response.error_code == 0, "error {}", response.error_code);
         self.wire = Some(wire);
-        Ok(told.base_offset)
+        Ok(response.base_offset)
     }
 }
 
@@ -152,7 +152,7 @@ impl Replica {
                 data.error_code
             );
             let before = next;
-            next = replica.take(data.records.unwrap_or_default(), next)?;
+            next = replica.add_batches(data.records.unwrap_or_default(), next)?;
             ensure!(
                 next > before,
                 "no records at offset {next}, but the end offset is {end}"
@@ -161,7 +161,7 @@ impl Replica {
         Ok(replica)
     }
 
-    fn take(&mut self, mut bytes: Bytes, mut next: i64) -> Result<i64> {
+    fn add_batches(&mut self, mut bytes: Bytes, mut next: i64) -> Result<i64> {
         while !bytes.is_empty() {
             let field = |at: usize| -> Result<i32> {
                 let field = bytes.get(at..at + 4).context("truncated batch header")?;

@@ -17,7 +17,7 @@ use crate::wait;
 const IN_FLIGHT: usize = 32;
 
 /// The producer's delivery timeout, longer than any fault in a test.
-const DELIVERY_LIMIT: Duration = Duration::from_secs(120);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// One acknowledgement.
 #[derive(Clone, Copy, Debug)]
@@ -30,18 +30,18 @@ pub struct Ack {
 struct Shared {
     stop: AtomicBool,
     acknowledged: AtomicU64,
-    told: Mutex<Told>,
+    results: Mutex<Results>,
 }
 
 #[derive(Default)]
-struct Told {
+struct Results {
     history: History,
     acks: Vec<Ack>,
     errors: Vec<String>,
 }
 
 /// The results of a finished load.
-pub struct Written {
+pub struct LoadReport {
     /// The acknowledged sends, with one history process per partition.
     pub history: History,
     pub acks: Vec<Ack>,
@@ -91,7 +91,7 @@ pub async fn producer(kafka: &Kafka) -> Result<Producer> {
         .linger(Duration::from_millis(1))
         .batch_size(2 << 10)
         .retry_backoff(Duration::from_millis(20))
-        .delivery_timeout(DELIVERY_LIMIT);
+        .delivery_timeout(DELIVERY_TIMEOUT);
     builder.build().await.context("build a producer")
 }
 
@@ -135,11 +135,11 @@ impl Load {
     ///
     /// # Errors
     /// Fails if they do not arrive within `limit`.
-    pub async fn progress(&self, count: u64, limit: Duration) -> Result<()> {
-        let wanted = self.acknowledged() + count;
+    pub async fn wait_for_acks(&self, count: u64, limit: Duration) -> Result<()> {
+        let target = self.acknowledged() + count;
         let what = format!("{count} more acknowledged records");
         wait::until(&what, limit, async || {
-            Ok((self.acknowledged() >= wanted).then_some(()))
+            Ok((self.acknowledged() >= target).then_some(()))
         })
         .await
     }
@@ -147,12 +147,13 @@ impl Load {
     /// The time of the partition's first acknowledgement after `after`, if there has been one.
     #[must_use]
     pub fn first_ack_after(&self, partition: i32, after: Instant) -> Option<Instant> {
-        let told = self
+        let results = self
             .shared
-            .told
+            .results
             .lock()
             .expect("no writer panics while holding the lock");
-        told.acks
+        results
+            .acks
             .iter()
             .find(|ack| ack.partition == partition && ack.at > after)
             .map(|ack| ack.at)
@@ -162,27 +163,27 @@ impl Load {
     ///
     /// # Errors
     /// Fails if a record was not acknowledged: no fault may surface as an error to this producer.
-    pub async fn finish(mut self) -> Result<Written> {
+    pub async fn finish(mut self) -> Result<LoadReport> {
         self.shared.stop.store(true, Ordering::Relaxed);
-        while let Some(ended) = self.writers.join_next().await {
-            ended??;
+        while let Some(joined) = self.writers.join_next().await {
+            joined??;
         }
-        let mut told = self
+        let mut results = self
             .shared
-            .told
+            .results
             .lock()
             .expect("no writer panics while holding the lock");
-        let told = std::mem::take(&mut *told);
-        if !told.errors.is_empty() {
+        let results = std::mem::take(&mut *results);
+        if !results.errors.is_empty() {
             bail!(
                 "{} records failed, first: {}",
-                told.errors.len(),
-                told.errors[0]
+                results.errors.len(),
+                results.errors[0]
             );
         }
-        Ok(Written {
-            history: told.history,
-            acks: told.acks,
+        Ok(LoadReport {
+            history: results.history,
+            acks: results.acks,
         })
     }
 }
@@ -210,25 +211,29 @@ async fn write(
         let Some((value, handle)) = in_flight.pop_front() else {
             return Ok(());
         };
-        let answer = handle.await;
+        let delivery = handle.await;
         let at = Instant::now();
-        let mut told = shared
-            .told
+        let mut results = shared
+            .results
             .lock()
             .expect("no writer panics while holding the lock");
-        match answer {
+        match delivery {
             Ok(metadata) if metadata.is_persisted() => {
                 let offset = metadata.is_success().then_some(metadata.offset);
-                told.history
+                results
+                    .history
                     .send_ok(partition.cast_unsigned(), &key, value, offset);
-                told.acks.push(Ack { partition, at });
+                results.acks.push(Ack { partition, at });
                 shared.acknowledged.fetch_add(1, Ordering::Relaxed);
             }
             other => {
-                told.history
+                results
+                    .history
                     .send_ended(partition.cast_unsigned(), Kind::Info, &key, value);
-                told.errors.push(format!("{key} value {value}: {other:?}"));
-                if told.errors.len() > 100 {
+                results
+                    .errors
+                    .push(format!("{key} value {value}: {other:?}"));
+                if results.errors.len() > 100 {
                     bail!("{key}: too many errors, last {other:?}");
                 }
             }

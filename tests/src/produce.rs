@@ -63,7 +63,7 @@ pub fn request(topic: &str, partition: i32, batch: Bytes) -> ProduceRequest {
 
 /// A request with the same batch for each of `partitions`.
 fn request_to(topic: &str, partitions: &[i32], batch: &Bytes) -> ProduceRequest {
-    let of = |partition: &i32| {
+    let partition_data = |partition: &i32| {
         PartitionProduceData::default()
             .with_index(*partition)
             .with_records(Some(batch.clone()))
@@ -74,7 +74,7 @@ fn request_to(topic: &str, partitions: &[i32], batch: &Bytes) -> ProduceRequest 
         .with_topic_data(vec![
             TopicProduceData::default()
                 .with_name(topic_name(topic))
-                .with_partition_data(partitions.iter().map(of).collect()),
+                .with_partition_data(partitions.iter().map(partition_data).collect()),
         ])
 }
 
@@ -88,9 +88,9 @@ pub async fn produce(
     partition: i32,
     batch: Bytes,
 ) -> Result<Produced> {
-    let told = produce_to(wire, topic, &[partition], &batch).await?;
-    let (_, told) = told.first().context("a partition in the response")?;
-    Ok(*told)
+    let produced = produce_to(wire, topic, &[partition], &batch).await?;
+    let (_, produced) = produced.first().context("a partition in the response")?;
+    Ok(*produced)
 }
 
 /// Like [`produce`], sending the same batch to several partitions in one request.
@@ -104,17 +104,17 @@ pub async fn produce_to(
     batch: &Bytes,
 ) -> Result<Vec<(i32, Produced)>> {
     let request = request_to(topic, partitions, batch).with_timeout_ms(1_000);
-    let answer = wire.call(&request, PRODUCE_VERSION).await?;
-    let topic = answer
+    let response = wire.call(&request, PRODUCE_VERSION).await?;
+    let topic = response
         .responses
         .first()
         .context("a topic in the response")?;
-    let of_partitions = topic.partition_responses.iter().map(|p| {
-        let told = Produced {
+    let results = topic.partition_responses.iter().map(|p| {
+        let produced = Produced {
             error_code: p.error_code,
             base_offset: p.base_offset,
         };
-        (p.index, told)
+        (p.index, produced)
     });
-    Ok(of_partitions.collect())
+    Ok(results.collect())
 }

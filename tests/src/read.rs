@@ -25,7 +25,7 @@ const OFFSET_OUT_OF_RANGE: i16 = 1;
 const OFFSET_NOT_AVAILABLE: i16 = 78;
 
 /// The time allowed for reading all records.
-const READ_LIMIT: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Converts a topic name to the protocol crate's type.
 #[must_use]
@@ -43,7 +43,7 @@ pub async fn fetch(
     partition: i32,
     offset: i64,
 ) -> Result<PartitionData> {
-    let asked = FetchPartition::default()
+    let fetch_partition = FetchPartition::default()
         .with_partition(partition)
         .with_current_leader_epoch(-1)
         .with_fetch_offset(offset)
@@ -57,13 +57,16 @@ pub async fn fetch(
         .with_topics(vec![
             FetchTopic::default()
                 .with_topic(topic_name(topic))
-                .with_partitions(vec![asked]),
+                .with_partitions(vec![fetch_partition]),
         ]);
-    let mut answer = wire.call(&request, FETCH_VERSION).await?;
-    if answer.error_code != 0 {
-        bail!("fetch failed with error {}", answer.error_code);
+    let mut response = wire.call(&request, FETCH_VERSION).await?;
+    if response.error_code != 0 {
+        bail!("fetch failed with error {}", response.error_code);
     }
-    let mut topic = answer.responses.pop().context("a topic in the response")?;
+    let mut topic = response
+        .responses
+        .pop()
+        .context("a topic in the response")?;
     topic
         .partitions
         .pop()
@@ -75,9 +78,9 @@ pub async fn fetch(
 /// # Errors
 /// Fails if the broker does not respond or does not have the partition yet.
 pub async fn end_offset(broker: SocketAddr, topic: &str, partition: i32) -> Result<i64> {
-    let (error, end) = past_the_end(broker, topic, partition).await?;
-    let is_there = matches!(error, OFFSET_OUT_OF_RANGE | OFFSET_NOT_AVAILABLE);
-    ensure!(is_there, "error {error}");
+    let (error, end) = fetch_past_end(broker, topic, partition).await?;
+    let exists = matches!(error, OFFSET_OUT_OF_RANGE | OFFSET_NOT_AVAILABLE);
+    ensure!(exists, "error {error}");
     Ok(end)
 }
 
@@ -85,14 +88,14 @@ pub async fn end_offset(broker: SocketAddr, topic: &str, partition: i32) -> Resu
 ///
 /// # Errors
 /// Fails if the broker does not respond or does not lead the partition.
-pub async fn leaders_end_offset(broker: SocketAddr, topic: &str, partition: i32) -> Result<i64> {
-    let (error, end) = past_the_end(broker, topic, partition).await?;
+pub async fn leader_end_offset(broker: SocketAddr, topic: &str, partition: i32) -> Result<i64> {
+    let (error, end) = fetch_past_end(broker, topic, partition).await?;
     ensure!(error == OFFSET_OUT_OF_RANGE, "error {error}");
     Ok(end)
 }
 
 /// Fetches beyond any possible end offset, and returns the error code and the high watermark.
-async fn past_the_end(broker: SocketAddr, topic: &str, partition: i32) -> Result<(i16, i64)> {
+async fn fetch_past_end(broker: SocketAddr, topic: &str, partition: i32) -> Result<(i16, i64)> {
     let mut wire = Wire::connect(broker).await?;
     let data = fetch(&mut wire, topic, partition, i64::MAX).await?;
     Ok((data.error_code, data.high_watermark))
@@ -166,7 +169,7 @@ pub async fn read_replica(
     let mut next = 0;
     let mut wire = None;
     let what = format!("offset {end} of {topic}-{partition} on {broker}");
-    wait::until(&what, READ_LIMIT, async || {
+    wait::until(&what, READ_TIMEOUT, async || {
         while next < end {
             let connection = match &mut wire {
                 Some(connection) => connection,
@@ -189,7 +192,7 @@ pub async fn read_replica(
 ///
 /// # Errors
 /// Fails if a broker does not serve all records within a minute.
-pub async fn read_everywhere(
+pub async fn read_all_replicas(
     cluster: &Cluster,
     topic: &str,
     partitions: i32,
@@ -234,26 +237,30 @@ pub async fn read_by_client(
     let mut ends = Vec::new();
     for partition in 0..partitions {
         // This client does not retry, even if the leader it knows has just transferred leadership.
-        let watermarks = wait::until("the end of a partition", READ_LIMIT, async || {
+        let watermarks = wait::until("the end of a partition", READ_TIMEOUT, async || {
             Ok(Some(consumer.fetch_watermarks(topic, partition).await?))
         });
         ends.push(watermarks.await?.1);
     }
     consumer.assign(topic, (0..partitions).collect()).await?;
     let mut seen: Vec<Vec<(i64, u64)>> = vec![Vec::new(); ends.len()];
-    wait::until("every record read by the client", READ_LIMIT, async || {
-        for record in consumer.poll(Duration::from_millis(200)).await? {
-            let value = record.value.context("a value")?;
-            let read = &mut seen[usize::try_from(record.partition)?];
-            read.push((record.offset, number(&value)?));
-        }
-        let next = |read: &Vec<(i64, u64)>| read.last().map_or(0, |(offset, _)| offset + 1);
-        Ok(seen
-            .iter()
-            .zip(&ends)
-            .all(|(read, end)| next(read) >= *end)
-            .then_some(()))
-    })
+    wait::until(
+        "every record read by the client",
+        READ_TIMEOUT,
+        async || {
+            for record in consumer.poll(Duration::from_millis(200)).await? {
+                let value = record.value.context("a value")?;
+                let read = &mut seen[usize::try_from(record.partition)?];
+                read.push((record.offset, number(&value)?));
+            }
+            let next = |read: &Vec<(i64, u64)>| read.last().map_or(0, |(offset, _)| offset + 1);
+            Ok(seen
+                .iter()
+                .zip(&ends)
+                .all(|(read, end)| next(read) >= *end)
+                .then_some(()))
+        },
+    )
     .await?;
     consumer.close().await?;
     Ok(seen)

@@ -43,7 +43,7 @@ pub struct Batches {
 }
 
 /// The base offset of a segment file.
-fn base_of(file: &Path) -> Option<i64> {
+fn base_offset_of(file: &Path) -> Option<i64> {
     file.file_stem()?.to_str()?.parse().ok()
 }
 
@@ -75,7 +75,7 @@ impl Batches {
                 let offset = i64::from_be_bytes(offset.try_into()?);
                 // Until the next checkpoint, a segment file may end with speculatively written data
                 // that is not part of the log.
-                let end = self.files.peek().and_then(|next| base_of(next));
+                let end = self.files.peek().and_then(|next| base_offset_of(next));
                 if end.is_none_or(|end| offset < end) {
                     return Ok(Some((offset, self.rest.split_to(size))));
                 }
@@ -96,10 +96,10 @@ impl Batches {
 /// # Errors
 /// Fails if a batch differs.
 pub fn compare(one: &Broker, other: &Broker, topic: &str, partition: i32, end: i64) -> Result<u64> {
-    let mut ours = Batches::open(&partition_dir(one, topic, partition))?;
-    let mut theirs = Batches::open(&partition_dir(other, topic, partition))?;
+    let mut left = Batches::open(&partition_dir(one, topic, partition))?;
+    let mut right = Batches::open(&partition_dir(other, topic, partition))?;
     let mut bytes = 0;
-    while let (Some(a), Some(b)) = (ours.next_batch()?, theirs.next_batch()?)
+    while let (Some(a), Some(b)) = (left.next_batch()?, right.next_batch()?)
         && a.0 < end
     {
         if a != b {

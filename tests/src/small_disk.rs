@@ -76,7 +76,7 @@ impl SmallDisk {
     ///
     /// # Errors
     /// Fails if fewer than `left` bytes are free.
-    pub fn fill_but(&self, left: u64) -> Result<()> {
+    pub fn fill_except(&self, left: u64) -> Result<()> {
         let bytes = self
             .free_bytes()?
             .checked_sub(left)

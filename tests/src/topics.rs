@@ -17,16 +17,16 @@ use crate::wait;
 use crate::wire::Wire;
 
 const METADATA_VERSION: i16 = 9;
-const LEADER_LIMIT: Duration = Duration::from_secs(30);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates a topic and waits until every partition has a leader.
 ///
 /// # Errors
 /// Fails if the cluster rejects the topic or a partition gets no leader.
 pub async fn create(cluster: &Cluster, topic: &str, partitions: i32, replicas: i16) -> Result<()> {
-    ask_for(
+    create_without_waiting(
         // Hundreds of partitions take a while on a busy machine.
-        &connect_with(&cluster.bootstrap(), LEADER_LIMIT).await?,
+        &connect_with(&cluster.bootstrap(), LEADER_TIMEOUT).await?,
         topic,
         partitions,
         replicas,
@@ -42,13 +42,18 @@ pub async fn create(cluster: &Cluster, topic: &str, partitions: i32, replicas: i
 ///
 /// # Errors
 /// Fails if the cluster rejects the topic.
-pub async fn ask_for(kafka: &Kafka, topic: &str, partitions: i32, replicas: i16) -> Result<()> {
-    let wanted = NewTopic::new(topic, partitions, replicas)?;
-    let mut answers = kafka
+pub async fn create_without_waiting(
+    kafka: &Kafka,
+    topic: &str,
+    partitions: i32,
+    replicas: i16,
+) -> Result<()> {
+    let new_topic = NewTopic::new(topic, partitions, replicas)?;
+    let mut results = kafka
         .admin()
-        .create_topics([wanted], CreateTopicsOptions::default())
+        .create_topics([new_topic], CreateTopicsOptions::default())
         .await?;
-    answers.remove(topic).context("a result for the topic")??;
+    results.remove(topic).context("a result for the topic")??;
     Ok(())
 }
 
@@ -56,16 +61,16 @@ pub async fn ask_for(kafka: &Kafka, topic: &str, partitions: i32, replicas: i16)
 ///
 /// # Errors
 /// Fails if the broker rejects the request.
-pub async fn delete(cluster: &Cluster, asked: BrokerId, topic: &str) -> Result<()> {
+pub async fn delete(cluster: &Cluster, target: BrokerId, topic: &str) -> Result<()> {
     let request = DeleteTopicsRequest::default()
         .with_topic_names(vec![topic_name(topic)])
         .with_timeout_ms(10_000);
-    let mut wire = Wire::connect(cluster.broker(asked).kafka).await?;
-    let answer = wire.call(&request, 5).await?;
-    let error = answer.responses[0].error_code;
+    let mut wire = Wire::connect(cluster.broker(target).kafka).await?;
+    let response = wire.call(&request, 5).await?;
+    let error = response.responses[0].error_code;
     ensure!(
         error == 0,
-        "broker {asked} failed to delete {topic}: error {error}"
+        "broker {target} failed to delete {topic}: error {error}"
     );
     Ok(())
 }
@@ -79,9 +84,9 @@ pub async fn metadata(
     broker: BrokerId,
     topic: &str,
 ) -> Result<MetadataResponse> {
-    let asked = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+    let target = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
     let request = MetadataRequest::default()
-        .with_topics(Some(vec![asked]))
+        .with_topics(Some(vec![target]))
         .with_allow_auto_topic_creation(false);
     Wire::connect(cluster.broker(broker).kafka)
         .await?
@@ -98,8 +103,11 @@ pub async fn leaders(
     broker: BrokerId,
     topic: &str,
 ) -> Result<BTreeMap<i32, BrokerId>> {
-    let answer = metadata(cluster, broker, topic).await?;
-    let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+    let response = metadata(cluster, broker, topic).await?;
+    let partitions = response
+        .topics
+        .into_iter()
+        .flat_map(|topic| topic.partitions);
     let led = partitions.filter(|partition| partition.leader_id.0 >= 0);
     Ok(led
         .map(|partition| (partition.partition_index, partition.leader_id.0))
@@ -112,7 +120,7 @@ pub async fn leaders(
 /// Fails if there is no leader within 30 seconds.
 pub async fn leader_of(cluster: &Cluster, topic: &str, partition: i32) -> Result<BrokerId> {
     let what = format!("a leader of {topic}-{partition}");
-    wait::until(&what, LEADER_LIMIT, async || {
+    wait::until(&what, LEADER_TIMEOUT, async || {
         for broker in cluster.brokers.iter().filter(|broker| broker.is_started()) {
             // The broker may just have been killed. The others can respond too.
             let Ok(known) = leaders(cluster, broker.id, topic).await else {

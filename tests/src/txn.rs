@@ -19,7 +19,7 @@ use crate::read::topic_name;
 use crate::wire::Wire;
 use crate::{Broker, topics, wait};
 
-const COORDINATOR_LIMIT: Duration = Duration::from_secs(30);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
 const TRANSACTION: i8 = 1;
 const TRANSACTIONAL: i16 = 0x10;
 /// The API versions of clients with and without support for transaction version 2.
@@ -39,36 +39,40 @@ fn transactional_id(id: &str) -> TransactionalId {
 /// # Errors
 /// Fails if no coordinator is found in time.
 pub async fn coordinator<'a>(cluster: &'a Cluster, id: &str) -> Result<&'a Broker> {
-    let found = wait::until("a transaction coordinator", COORDINATOR_LIMIT, async || {
-        for broker in cluster.brokers.iter().filter(|b| b.is_started()) {
-            let Ok(mut wire) = Wire::connect(broker.kafka).await else {
-                continue;
-            };
-            let find = FindCoordinatorRequest::default()
-                .with_key_type(TRANSACTION)
-                .with_coordinator_keys(vec![text(id)]);
-            let Ok(found) = wire.call(&find, 4).await else {
-                continue;
-            };
-            let found = found
-                .coordinators
-                .into_iter()
-                .next()
-                .context("a coordinator in the response")?;
-            let known = cluster.brokers.iter().find(|b| b.id == found.node_id.0);
-            if let Some(named) = known.filter(|b| found.error_code == 0 && b.is_started()) {
-                return Ok(Some(named.id));
+    let found = wait::until(
+        "a transaction coordinator",
+        COORDINATOR_TIMEOUT,
+        async || {
+            for broker in cluster.brokers.iter().filter(|b| b.is_started()) {
+                let Ok(mut wire) = Wire::connect(broker.kafka).await else {
+                    continue;
+                };
+                let find = FindCoordinatorRequest::default()
+                    .with_key_type(TRANSACTION)
+                    .with_coordinator_keys(vec![text(id)]);
+                let Ok(found) = wire.call(&find, 4).await else {
+                    continue;
+                };
+                let found = found
+                    .coordinators
+                    .into_iter()
+                    .next()
+                    .context("a coordinator in the response")?;
+                let known = cluster.brokers.iter().find(|b| b.id == found.node_id.0);
+                if let Some(named) = known.filter(|b| found.error_code == 0 && b.is_started()) {
+                    return Ok(Some(named.id));
+                }
             }
-        }
-        Ok(None)
-    })
+            Ok(None)
+        },
+    )
     .await?;
     Ok(cluster.broker(found))
 }
 
 /// Whether the error is transient: it occurs while coordinators or leaders move or a transaction is
 /// ending.
-pub(crate) fn is_passing(code: i16) -> bool {
+pub(crate) fn is_transient(code: i16) -> bool {
     [
         ResponseError::NotCoordinator,
         ResponseError::CoordinatorLoadInProgress,
@@ -89,7 +93,7 @@ pub struct TxnProducer {
     pub producer_id: i64,
     pub epoch: i16,
     /// Whether to behave like a client that predates transaction version 2.
-    pub old: bool,
+    pub legacy: bool,
     /// Next sequence by topic and partition.
     sequences: std::collections::HashMap<(String, i32), i32>,
 }
@@ -99,29 +103,29 @@ impl TxnProducer {
     ///
     /// # Errors
     /// Fails if the coordinator rejects the request.
-    pub async fn init(cluster: &Cluster, id: &str, timeout_ms: i32, old: bool) -> Result<Self> {
+    pub async fn init(cluster: &Cluster, id: &str, timeout_ms: i32, legacy: bool) -> Result<Self> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(transactional_id(id)))
             .with_transaction_timeout_ms(timeout_ms);
-        let answer = wait::until("a producer ID", COORDINATOR_LIMIT, async || {
+        let response = wait::until("a producer ID", COORDINATOR_TIMEOUT, async || {
             let Ok(mut wire) = Wire::connect(coordinator(cluster, id).await?.kafka).await else {
                 return Ok(None);
             };
-            let Ok(answer) = wire.call(&request, 4).await else {
+            let Ok(response) = wire.call(&request, 4).await else {
                 return Ok(None);
             };
-            match answer.error_code {
-                0 => Ok(Some(answer)),
-                code if is_passing(code) => Ok(None),
+            match response.error_code {
+                0 => Ok(Some(response)),
+                code if is_transient(code) => Ok(None),
                 code => bail!("InitProducerId: error {code}"),
             }
         })
         .await?;
         Ok(Self {
             id: id.to_owned(),
-            producer_id: answer.producer_id.0,
-            epoch: answer.producer_epoch,
-            old,
+            producer_id: response.producer_id.0,
+            epoch: response.producer_epoch,
+            legacy,
             sequences: Default::default(),
         })
     }
@@ -133,17 +137,17 @@ impl TxnProducer {
     /// Builds a Produce request for a batch of this transaction. Each call advances the sequence.
     pub fn request(&mut self, topic: &str, partition: i32, values: &[&str]) -> ProduceRequest {
         let values: Vec<&[u8]> = values.iter().map(|v| v.as_bytes()).collect();
-        let batch = self.number(topic, partition, Batch::of(&values));
+        let batch = self.encode_next(topic, partition, Batch::of(&values));
         self.request_of(topic, partition, batch)
     }
 
     /// Encodes `batch` as part of this transaction and advances the sequence.
-    fn number(&mut self, topic: &str, partition: i32, batch: Batch) -> Bytes {
+    fn encode_next(&mut self, topic: &str, partition: i32, batch: Batch) -> Bytes {
         let next = self
             .sequences
             .entry((topic.to_owned(), partition))
             .or_default();
-        let mut batch = batch.by(self.producer_id, self.epoch, *next);
+        let mut batch = batch.with_producer(self.producer_id, self.epoch, *next);
         *next += batch.count;
         batch.attributes = TRANSACTIONAL;
         batch.encode()
@@ -168,7 +172,7 @@ impl TxnProducer {
     /// The version of this producer's Produce requests.
     #[must_use]
     pub fn produce_version(&self) -> i16 {
-        PRODUCE[usize::from(self.old)]
+        PRODUCE[usize::from(self.legacy)]
     }
 
     /// Writes to a partition, retrying transient errors. A legacy client first adds the partition
@@ -199,26 +203,26 @@ impl TxnProducer {
         partition: i32,
         batch: Batch,
     ) -> Result<(i16, i64)> {
-        if self.old {
+        if self.legacy {
             let code = self.add(cluster, topic, partition).await?;
             if code != 0 {
                 return Ok((code, -1));
             }
         }
-        let batch = self.number(topic, partition, batch);
+        let batch = self.encode_next(topic, partition, batch);
         let request = self.request_of(topic, partition, batch);
         let version = self.produce_version();
-        wait::until("a Produce response", COORDINATOR_LIMIT, async || {
+        wait::until("a Produce response", COORDINATOR_TIMEOUT, async || {
             let leader = topics::leader_of(cluster, topic, partition).await?;
             let Ok(mut wire) = Wire::connect(cluster.broker(leader).kafka).await else {
                 return Ok(None);
             };
-            let Ok(answer) = wire.call(&request, version).await else {
+            let Ok(response) = wire.call(&request, version).await else {
                 return Ok(None);
             };
-            let answer = &answer.responses[0].partition_responses[0];
-            let passing = is_passing(answer.error_code);
-            Ok((!passing).then_some((answer.error_code, answer.base_offset)))
+            let response = &response.responses[0].partition_responses[0];
+            let transient = is_transient(response.error_code);
+            Ok((!transient).then_some((response.error_code, response.base_offset)))
         })
         .await
     }
@@ -236,11 +240,11 @@ impl TxnProducer {
             .with_v3_and_below_producer_id(ProducerId(self.producer_id))
             .with_v3_and_below_producer_epoch(self.epoch)
             .with_v3_and_below_topics(vec![topics]);
-        let answer = self.ask(cluster, &request, 3, |a| {
+        let response = self.call_coordinator(cluster, &request, 3, |a| {
             a.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
         });
-        let answer = answer.await?;
-        let topic = &answer.results_by_topic_v3_and_below[0];
+        let response = response.await?;
+        let topic = &response.results_by_topic_v3_and_below[0];
         Ok(topic.results_by_partition[0].partition_error_code)
     }
 
@@ -257,7 +261,7 @@ impl TxnProducer {
     /// The version of this producer's EndTxn requests.
     #[must_use]
     pub fn end_version(&self) -> i16 {
-        END[usize::from(self.old)]
+        END[usize::from(self.legacy)]
     }
 
     /// Commits or aborts, retrying transient errors, and adopts the new epoch. Returns the error
@@ -268,19 +272,19 @@ impl TxnProducer {
     pub async fn end(&mut self, cluster: &Cluster, commit: bool) -> Result<i16> {
         let request = self.end_request(commit);
         let version = self.end_version();
-        let answer = self
-            .ask(cluster, &request, version, |a| a.error_code)
+        let response = self
+            .call_coordinator(cluster, &request, version, |a| a.error_code)
             .await?;
-        if answer.error_code == 0 && !self.old {
-            self.producer_id = answer.producer_id.0;
-            self.epoch = answer.producer_epoch;
+        if response.error_code == 0 && !self.legacy {
+            self.producer_id = response.producer_id.0;
+            self.epoch = response.producer_epoch;
             self.sequences.clear();
         }
-        Ok(answer.error_code)
+        Ok(response.error_code)
     }
 
     /// Sends a request to the coordinator, retrying transient errors.
-    pub(crate) async fn ask<R>(
+    pub(crate) async fn call_coordinator<R>(
         &self,
         cluster: &Cluster,
         request: &R,
@@ -292,16 +296,16 @@ impl TxnProducer {
     {
         wait::until(
             "the coordinator's response",
-            COORDINATOR_LIMIT,
+            COORDINATOR_TIMEOUT,
             async || {
                 let Ok(mut wire) = Wire::connect(coordinator(cluster, &self.id).await?.kafka).await
                 else {
                     return Ok(None);
                 };
-                let Ok(answer) = wire.call(request, version).await else {
+                let Ok(response) = wire.call(request, version).await else {
                     return Ok(None);
                 };
-                Ok((!is_passing(code(&answer))).then_some(answer))
+                Ok((!is_transient(code(&response))).then_some(response))
             },
         )
         .await
@@ -332,8 +336,8 @@ pub async fn read_committed(broker: &Broker, topic: &str, partition: i32) -> Res
     let mut next = 0;
     loop {
         let request = fetch_request(topic, partition, next);
-        let mut answer = wire.call(&request, 12).await?;
-        let mut topic = answer.responses.pop().context("a topic")?;
+        let mut response = wire.call(&request, 12).await?;
+        let mut topic = response.responses.pop().context("a topic")?;
         let data = topic.partitions.pop().context("a partition")?;
         if data.error_code != 0 {
             bail!("fetch at {next}: error {}", data.error_code);
@@ -362,14 +366,14 @@ pub async fn read_committed(broker: &Broker, topic: &str, partition: i32) -> Res
 }
 
 fn fetch_request(topic: &str, partition: i32, offset: i64) -> FetchRequest {
-    let asked = FetchPartition::default()
+    let fetch_partition = FetchPartition::default()
         .with_partition(partition)
         .with_current_leader_epoch(-1)
         .with_fetch_offset(offset)
         .with_partition_max_bytes(4 << 20);
     let topic = FetchTopic::default()
         .with_topic(topic_name(topic))
-        .with_partitions(vec![asked]);
+        .with_partitions(vec![fetch_partition]);
     FetchRequest::default()
         .with_replica_id(BrokerId(-1))
         .with_isolation_level(1)

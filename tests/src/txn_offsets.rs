@@ -13,11 +13,11 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::cluster::Cluster;
 use crate::read::topic_name;
-use crate::txn::{TxnProducer, is_passing};
+use crate::txn::{TxnProducer, is_transient};
 use crate::wire::Wire;
 use crate::{group, wait};
 
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The API versions of clients with and without support for transaction version 2.
 const COMMIT: [i16; 2] = [5, 3];
 const ADD: i16 = 3;
@@ -41,40 +41,42 @@ impl TxnProducer {
         (topic, partition): (&str, i32),
         offset: i64,
     ) -> Result<i16> {
-        if self.old {
+        if self.legacy {
             let add = AddOffsetsToTxnRequest::default()
                 .with_transactional_id(self.transactional_id())
                 .with_producer_id(ProducerId(self.producer_id))
                 .with_producer_epoch(self.epoch)
                 .with_group_id(group_id(group));
-            let added = self.ask(cluster, &add, ADD, |a| a.error_code).await?;
+            let added = self
+                .call_coordinator(cluster, &add, ADD, |a| a.error_code)
+                .await?;
             if added.error_code != 0 {
                 return Ok(added.error_code);
             }
         }
-        let place = TxnOffsetCommitRequestPartition::default()
+        let commit_partition = TxnOffsetCommitRequestPartition::default()
             .with_partition_index(partition)
             .with_committed_offset(offset);
         let topic = TxnOffsetCommitRequestTopic::default()
             .with_name(topic_name(topic))
-            .with_partitions(vec![place]);
+            .with_partitions(vec![commit_partition]);
         let request = TxnOffsetCommitRequest::default()
             .with_transactional_id(self.transactional_id())
             .with_group_id(group_id(group))
             .with_producer_id(ProducerId(self.producer_id))
             .with_producer_epoch(self.epoch)
             .with_topics(vec![topic]);
-        let version = COMMIT[usize::from(self.old)];
-        wait::until("a TxnOffsetCommit response", LIMIT, async || {
+        let version = COMMIT[usize::from(self.legacy)];
+        wait::until("a TxnOffsetCommit response", TIMEOUT, async || {
             let coordinator = group::coordinator(cluster, group).await?.kafka;
             let Ok(mut wire) = Wire::connect(coordinator).await else {
                 return Ok(None);
             };
-            let Ok(answer) = wire.call(&request, version).await else {
+            let Ok(response) = wire.call(&request, version).await else {
                 return Ok(None);
             };
-            let code = answer.topics[0].partitions[0].error_code;
-            Ok((!is_passing(code)).then_some(code))
+            let code = response.topics[0].partitions[0].error_code;
+            Ok((!is_transient(code)).then_some(code))
         })
         .await
     }
@@ -97,23 +99,23 @@ pub async fn stable_offset(
         .with_group_id(group_id(group))
         .with_topics(Some(vec![topic]))
         .with_require_stable(true);
-    wait::until("a stable offset", LIMIT, async || {
+    wait::until("a stable offset", TIMEOUT, async || {
         let coordinator = group::coordinator(cluster, group).await?.kafka;
         let mut wire = Wire::connect(coordinator).await?;
-        let answer = wire.call(&request, FETCH).await?;
-        let topic = answer.topics.first().context("a topic")?;
-        let told = topic.partitions.first().context("a partition")?;
-        let code = match answer.error_code {
-            0 => told.error_code,
+        let response = wire.call(&request, FETCH).await?;
+        let topic = response.topics.first().context("a topic")?;
+        let result = topic.partitions.first().context("a partition")?;
+        let code = match response.error_code {
+            0 => result.error_code,
             code => code,
         };
-        if code == ResponseError::UnstableOffsetCommit.code() || is_passing(code) {
+        if code == ResponseError::UnstableOffsetCommit.code() || is_transient(code) {
             return Ok(None);
         }
         if code != 0 {
             bail!("OffsetFetch: error {code}");
         }
-        Ok(Some(told.committed_offset.max(0)))
+        Ok(Some(result.committed_offset.max(0)))
     })
     .await
 }

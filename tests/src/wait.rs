@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 
 /// The interval between checks of a condition.
-const POLL_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Calls `attempt` until it returns `Some`.
 ///
@@ -16,7 +16,7 @@ pub async fn until<T>(
     limit: Duration,
     mut attempt: impl AsyncFnMut() -> Result<Option<T>>,
 ) -> Result<T> {
-    let began = Instant::now();
+    let started = Instant::now();
     let mut last_error = None;
     loop {
         match tokio::time::timeout(limit, attempt()).await {
@@ -25,7 +25,7 @@ pub async fn until<T>(
             Ok(Err(error)) => last_error = Some(error),
             Err(_) => last_error = Some(anyhow::anyhow!("the attempt itself timed out")),
         }
-        if began.elapsed() >= limit {
+        if started.elapsed() >= limit {
             match last_error {
                 Some(error) => {
                     bail!("timed out after {limit:?} waiting for: {what}; last error: {error:#}")
@@ -33,6 +33,6 @@ pub async fn until<T>(
                 None => bail!("timed out after {limit:?} waiting for: {what}"),
             }
         }
-        tokio::time::sleep(POLL_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// The response timeout, longer than any response takes in a test.
-const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The version to encode with. API versions that add no fields may be newer than the codec.
 fn codec_version<M: Message>(version: i16) -> i16 {
@@ -66,7 +66,7 @@ impl Wire {
     /// # Errors
     /// Fails on a timeout or a truncated frame.
     pub async fn receive_frame(&mut self) -> Result<Option<Bytes>> {
-        let received = tokio::time::timeout(ANSWER_LIMIT, self.receive_unbounded()).await;
+        let received = tokio::time::timeout(RESPONSE_TIMEOUT, self.receive_unbounded()).await;
         received.context("the broker neither responded nor closed the connection within 30 s")?
     }
 

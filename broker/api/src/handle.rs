@@ -1,6 +1,6 @@
 //! The interface that the console needs from the broker that serves it.
 
-use crate::figures::{Cluster, Replica, Series, TopicTraffic};
+use crate::stats::{Cluster, Replica, Series, TopicTraffic};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use std::io;
@@ -26,7 +26,7 @@ impl Caller {
 
 /// The user on whose behalf requests are sent to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Person {
+pub struct User {
     /// The principal's name without `User:`.
     pub name: String,
     pub address: SocketAddr,
@@ -34,7 +34,7 @@ pub struct Person {
 
 /// A topic in a topic list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed {
+pub struct TopicListing {
     pub name: String,
     pub partitions: usize,
     pub replicas: usize,
@@ -43,12 +43,12 @@ pub struct Listed {
 }
 
 /// The broker that serves the HTTP port.
-pub trait House: Send + Sync + 'static {
+pub trait BrokerHandle: Send + Sync + 'static {
     /// Whether users from this address must log in.
     fn needs_login(&self, from: IpAddr) -> bool;
 
     /// The user name for anonymous requests.
-    fn anybody(&self) -> String;
+    fn anonymous_user(&self) -> String;
 
     /// False while the broker may not know the current users and passwords.
     fn can_authenticate(&self) -> bool {
@@ -56,7 +56,7 @@ pub trait House: Send + Sync + 'static {
     }
 
     /// Whether `password` is the user's password.
-    fn log_in<'a>(&'a self, person: &'a Person, password: &'a str) -> BoxFuture<'a, bool>;
+    fn log_in<'a>(&'a self, user: &'a User, password: &'a str) -> BoxFuture<'a, bool>;
 
     /// A version that changes whenever the user's passwords change. `None` if the user does not
     /// exist.
@@ -77,7 +77,12 @@ pub trait House: Send + Sync + 'static {
     /// Whether a user is authorized for an operation on a resource. The cluster's name is
     /// [`CLUSTER`], and an empty name means any resource of that type. Answered from memory, to
     /// hide buttons that would fail; the operation itself is authorized again.
-    fn may(&self, _person: &Person, _what: Operation, _to: (ResourceType, &str)) -> bool {
+    fn is_authorized(
+        &self,
+        _user: &User,
+        _operation: Operation,
+        _resource: (ResourceType, &str),
+    ) -> bool {
         true
     }
 
@@ -88,15 +93,15 @@ pub trait House: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails if there is no such broker.
-    fn connect(&self, person: &Person, address: &str) -> io::Result<DuplexStream>;
+    fn connect(&self, user: &User, address: &str) -> io::Result<DuplexStream>;
 
     /// All topics that a user may see, sorted by name. Answered from memory, regardless of their
     /// number.
-    fn topics(&self, person: &Person) -> Vec<Listed>;
+    fn topics(&self, user: &User) -> Vec<TopicListing>;
 
     /// The brokers' reports and their metrics of the last hour. `None` if the user is not
     /// authorized.
-    fn cluster<'a>(&'a self, _person: &'a Person) -> BoxFuture<'a, Option<Cluster>> {
+    fn cluster<'a>(&'a self, _user: &'a User) -> BoxFuture<'a, Option<Cluster>> {
         ready(None).boxed()
     }
 
@@ -104,7 +109,7 @@ pub trait House: Send + Sync + 'static {
     /// is not among the busiest, which are the only ones recorded.
     fn topic_traffic<'a>(
         &'a self,
-        _person: &'a Person,
+        _user: &'a User,
         _topic: &'a str,
     ) -> BoxFuture<'a, Option<TopicTraffic>> {
         ready(None).boxed()
@@ -112,11 +117,7 @@ pub trait House: Send + Sync + 'static {
 
     /// A group's lag over the last hour. `None` if the user is not authorized, or the group is not
     /// among those with the highest lag, which are the only ones recorded.
-    fn group_lag<'a>(
-        &'a self,
-        _person: &'a Person,
-        _group: &'a str,
-    ) -> BoxFuture<'a, Option<Series>> {
+    fn group_lag<'a>(&'a self, _user: &'a User, _group: &'a str) -> BoxFuture<'a, Option<Series>> {
         ready(None).boxed()
     }
 
@@ -124,8 +125,8 @@ pub trait House: Send + Sync + 'static {
     /// authorized.
     fn replicas<'a>(
         &'a self,
-        _person: &'a Person,
-        _of: &'a [TopicPartition],
+        _user: &'a User,
+        _partitions: &'a [TopicPartition],
     ) -> BoxFuture<'a, Vec<Replica>> {
         ready(Vec::new()).boxed()
     }

@@ -12,7 +12,7 @@ const PARTS: usize = 256;
 #[derive(Debug, Clone)]
 pub struct SharedMap<V>(Vec<Arc<Part<V>>>);
 
-type Part<V> = HashMap<u64, V, BuildHasherDefault<Hashed>>;
+type Part<V> = HashMap<u64, V, BuildHasherDefault<IdentityHasher>>;
 
 impl<V> Default for SharedMap<V> {
     fn default() -> SharedMap<V> {
@@ -30,7 +30,7 @@ impl<V: Clone + Default + PartialEq> SharedMap<V> {
         self.0.get(part(hash))?.get(&hash)
     }
 
-    pub fn change(&mut self, hash: u64, change: impl FnOnce(&mut V)) {
+    pub fn update(&mut self, hash: u64, change: impl FnOnce(&mut V)) {
         let Some(part) = self.0.get_mut(part(hash)).map(Arc::make_mut) else {
             return;
         };
@@ -44,9 +44,9 @@ impl<V: Clone + Default + PartialEq> SharedMap<V> {
 
 /// An identity hasher for keys that are hashes already.
 #[derive(Debug, Default)]
-struct Hashed(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for Hashed {
+impl Hasher for IdentityHasher {
     fn write(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.0 = self.0.rotate_left(8) ^ u64::from(*byte);

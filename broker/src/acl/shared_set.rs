@@ -1,16 +1,16 @@
 //! A copy-on-write sorted set that is cloned often and modified rarely.
 
-use crate::sorted::Sorted;
+use crate::sorted::SortedMap;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// Clones share the parts that have not been modified.
 #[derive(Debug, Clone)]
-pub struct SharedSet<T>(Sorted<Arc<T>, ()>);
+pub struct SharedSet<T>(SortedMap<Arc<T>, ()>);
 
 impl<T: Ord> Default for SharedSet<T> {
     fn default() -> SharedSet<T> {
-        SharedSet(Sorted::default())
+        SharedSet(SortedMap::default())
     }
 }
 
@@ -47,7 +47,7 @@ impl<T: Ord> SharedSet<T> {
         other: &'a SharedSet<T>,
     ) -> (Vec<&'a Arc<T>>, Vec<&'a Arc<T>>) {
         let (mut here, mut there) = (Vec::new(), Vec::new());
-        let outside = |of: &'a Self, other: &Self| of.0.outside(&other.0).map(|(item, ())| item);
+        let outside = |of: &'a Self, other: &Self| of.0.unshared(&other.0).map(|(item, ())| item);
         let (mut own, mut others) = (outside(self, other), outside(other, self));
         let (mut one, mut another) = (own.next(), others.next());
         loop {
@@ -103,7 +103,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_set_and_copies_stay_as_they_were(
+        fn behaves_like_a_set_and_clones_are_unaffected(
             changes in prop::collection::vec((any::<bool>(), 0..600_u16, 1..200_u16), 0..20),
         ) {
             let (mut set, mut model) = (SharedSet::default(), BTreeSet::new());
@@ -119,12 +119,12 @@ mod tests {
                 prop_assert!(before.iter().map(|item| **item).eq(model_before.iter().copied()));
                 prop_assert_eq!((set.len(), set.is_empty()), (model.len(), model.is_empty()));
                 prop_assert_eq!(set.get(&from).map(|item| **item), model.get(&from).copied());
-                let (gone, new) = before.differences(&set);
-                prop_assert!(gone.into_iter().map(|i| **i).eq(model_before.difference(&model).copied()));
+                let (removed, new) = before.differences(&set);
+                prop_assert!(removed.into_iter().map(|i| **i).eq(model_before.difference(&model).copied()));
                 prop_assert!(new.into_iter().map(|i| **i).eq(model.difference(&model_before).copied()));
                 prop_assert_eq!(before == set, model_before == model);
-                let anew: SharedSet<u16> = model.iter().copied().map(Arc::new).collect();
-                prop_assert!(anew == set);
+                let rebuilt: SharedSet<u16> = model.iter().copied().map(Arc::new).collect();
+                prop_assert!(rebuilt == set);
             }
         }
     }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 /// Maximum length of a text field, in bytes. Names come from clients, which may send long ones.
 const TEXT_MAX: usize = 500;
 /// Maximum length of a change description, in bytes.
-const ASKED_MAX: usize = 4_000;
+const CHANGE_TEXT_MAX: usize = 4_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -50,8 +50,9 @@ pub struct Event {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The requested change.
+    #[serde(rename = "asked")]
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub asked: Option<String>,
+    pub requested: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -82,7 +83,7 @@ impl Event {
             &self.operation,
             &self.resource,
             &self.name,
-            &self.asked,
+            &self.requested,
             &self.reason,
         ];
         let texts = texts.into_iter().flatten().map(String::len);
@@ -132,16 +133,16 @@ fn json(line: &impl Serialize) -> String {
 }
 
 /// Truncates client-supplied text.
-pub fn short(text: &str) -> String {
-    cut(text, TEXT_MAX)
+pub fn truncate_text(text: &str) -> String {
+    truncate_to(text, TEXT_MAX)
 }
 
 /// Truncates a change description.
-pub fn short_asked(text: &str) -> String {
-    cut(text, ASKED_MAX)
+pub fn truncate_change(text: &str) -> String {
+    truncate_to(text, CHANGE_TEXT_MAX)
 }
 
-fn cut(text: &str, max: usize) -> String {
+fn truncate_to(text: &str, max: usize) -> String {
     match text.len() > max {
         true => format!("{}…", &text[..text.floor_char_boundary(max)]),
         false => text.to_owned(),
@@ -151,14 +152,14 @@ fn cut(text: &str, max: usize) -> String {
 /// A human-readable reason for a decision.
 pub fn reason(decision: &Decision) -> String {
     match &decision.reason {
-        Reason::NoAccessControl => "there is no access control".to_owned(),
+        Reason::Disabled => "there is no access control".to_owned(),
         Reason::SuperUser => "a super user".to_owned(),
-        Reason::Rule(rule) => short(&rule.to_string()),
-        Reason::NoRules => format!(
+        Reason::Acl(acl) => truncate_text(&acl.to_string()),
+        Reason::NoAcls => format!(
             "no rule is for it, and allow.everyone.if.no.acl.found = {}",
             decision.is_allowed
         ),
-        Reason::Unmentioned => "no rule allows it".to_owned(),
+        Reason::NotAllowed => "no rule allows it".to_owned(),
         Reason::NotLoaded => "the broker does not know the rules yet".to_owned(),
     }
 }
@@ -168,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_json_whatever_clients_write() {
+    fn a_line_is_valid_json_for_any_client_input() {
         let name = "a\n\u{1b}[2J\u{9b}\u{2028}\"}".to_owned() + &"ü".repeat(TEXT_MAX);
         let event = Event {
             event: Kind::Access,
@@ -180,8 +181,8 @@ mod tests {
             mechanism: None,
             operation: Some("Write".to_owned()),
             resource: Some("Topic".to_owned()),
-            name: Some(short(&name)),
-            asked: None,
+            name: Some(truncate_text(&name)),
+            requested: None,
             reason: None,
         };
         let line = event.line(1_700_000_000_007, 3);

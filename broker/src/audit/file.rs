@@ -88,8 +88,8 @@ mod tests {
 
     #[test]
     fn a_renamed_file_is_replaced() {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let (path, old) = (folder.path().join("audit"), folder.path().join("audit.1"));
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let (path, old) = (dir.path().join("audit"), dir.path().join("audit.1"));
         let mut file = LogFile::new(&path);
         file.write(&mut lines(&["a", "b"])).expect("written");
         fs::rename(&path, &old).expect("renamed");
@@ -102,9 +102,9 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_stays_in_the_list() {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let mut file = LogFile::new(&folder.path().join("none/audit"));
+    fn unwritten_lines_stay_in_the_list() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let mut file = LogFile::new(&dir.path().join("none/audit"));
         let mut waiting = lines(&["a"]);
         assert!(file.write(&mut waiting).is_err() && waiting.len() == 1);
         // `/dev/full` simulates a full disk.

@@ -11,18 +11,18 @@ mod event;
 mod file;
 mod queue;
 
+use crate::acl::Permission;
 use crate::acl::Principal;
-use crate::acl::Right;
 use crate::blocking::blocking;
 use crate::config::BrokerConfig;
 use crate::listeners::listener::Listener;
 use crate::listeners::session::Session;
 use crate::security::Decision;
 use denials::DenialBudgets;
-use event::{Event, Kind, Outcome, lost_line, reason, short, short_asked};
+use event::{Event, Kind, Outcome, lost_line, reason, truncate_change, truncate_text};
 use file::LogFile;
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use queue::{Noted, Queue};
+use queue::{Queue, QueuedEvent};
 use std::collections::VecDeque;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
@@ -35,17 +35,17 @@ use tidelog_values::clock::now_ms;
 
 /// Memory limit for queued events.
 const QUEUE_BYTES: usize = 4 << 20;
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A writer that takes no events for this long counts as stalled.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the broker logs that the audit log cannot be written.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
+const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
 const NAMES_OMITTED: &str = "too many different denials of this client; names are omitted";
 
 pub struct Audit {
     /// Whether events other than SASL authentications are recorded.
-    is_on: bool,
-    notes_allowed: bool,
+    is_enabled: bool,
+    records_allowed: bool,
     /// Hashes events to their deduplication keys.
     keys: RandomState,
     shared: Arc<Shared>,
@@ -57,11 +57,11 @@ struct Shared {
     is_required: bool,
     max_bytes: usize,
     /// Interval between checks of the repeat counters, and between write retries.
-    pause: Duration,
+    retry_interval: Duration,
     state: Mutex<State>,
     changed: Condvar,
     /// Set while requests must be rejected because they could not be audited.
-    is_stuck: AtomicBool,
+    is_rejecting: AtomicBool,
     written: AtomicU64,
     lost: AtomicU64,
 }
@@ -91,9 +91,9 @@ pub struct Change {
     pub resource: &'static str,
     pub name: String,
     /// The requested change, without secrets.
-    pub asked: String,
+    pub requested: String,
     /// The reason why the change was rejected.
-    pub refused: Option<String>,
+    pub rejection: Option<String>,
 }
 
 impl Audit {
@@ -105,10 +105,10 @@ impl Audit {
         let fixed = &config.fixed;
         let path = Some(PathBuf::from(&fixed.audit_log_file));
         let path = path.filter(|path| !path.as_os_str().is_empty());
-        let is_on = path.is_some() || !fixed.authorizer_class_name.is_empty();
+        let is_enabled = path.is_some() || !fixed.authorizer_class_name.is_empty();
         let is_required = fixed.audit_log_required;
-        let mut audit = Audit::new(path, is_required, (QUEUE_BYTES, PAUSE));
-        (audit.is_on, audit.notes_allowed) = (is_on, fixed.audit_log_allowed);
+        let mut audit = Audit::new(path, is_required, (QUEUE_BYTES, RETRY_INTERVAL));
+        (audit.is_enabled, audit.records_allowed) = (is_enabled, fixed.audit_log_allowed);
         let opened = audit.shared.path.as_deref().map(LogFile::new);
         match opened.map(|mut file| file.current()) {
             Some(Err(error)) if is_required => {
@@ -118,7 +118,7 @@ impl Audit {
                     fixed.audit_log_file
                 ));
             }
-            Some(Err(error)) => audit.shared.complain(&error),
+            Some(Err(error)) => audit.shared.log_write_error(&error),
             _ => {}
         }
         Ok(audit)
@@ -127,12 +127,12 @@ impl Audit {
     fn new(
         path: Option<PathBuf>,
         is_required: bool,
-        (max_bytes, pause): (usize, Duration),
+        (max_bytes, retry_interval): (usize, Duration),
     ) -> Audit {
         // Leave headroom for the events of requests that are in flight when the queue fills up.
-        let room = if is_required { 2 } else { 1 };
+        let headroom = if is_required { 2 } else { 1 };
         let state = State {
-            queue: Queue::new(room * max_bytes),
+            queue: Queue::new(headroom * max_bytes),
             denials: DenialBudgets::default(),
             takes: 0,
             is_stalled: false,
@@ -143,37 +143,37 @@ impl Audit {
             path,
             is_required,
             max_bytes,
-            pause,
+            retry_interval,
             state: Mutex::new(state),
             changed: Condvar::new(),
-            is_stuck: AtomicBool::new(false),
+            is_rejecting: AtomicBool::new(false),
             written: AtomicU64::new(0),
             lost: AtomicU64::new(0),
         };
         Audit {
-            is_on: true,
-            notes_allowed: false,
+            is_enabled: true,
+            records_allowed: false,
             keys: RandomState::new(),
             shared: Arc::new(shared),
         }
     }
 
     /// Records an authorization decision.
-    pub fn decided(
+    pub fn record_authorization(
         &self,
         session: &Session,
         api: &str,
-        (right, name): (Right, &str),
+        (permission, name): (Permission, &str),
         decision: &Decision,
     ) {
-        if !self.is_on || (decision.is_allowed && !self.notes_allowed) {
+        if !self.is_enabled || (decision.is_allowed && !self.records_allowed) {
             return;
         }
         let (principal, address) = (&session.principal, session.peer.ip().to_canonical());
         let listener = &*session.listener.name;
-        let what = (api, right, name, decision.is_allowed);
-        let who = (principal.as_text(), address, listener);
-        let key = self.keys.hash_one((Kind::Access, who, what));
+        let action = (api, permission, name, decision.is_allowed);
+        let identity = (principal.as_text(), address, listener);
+        let key = self.keys.hash_one((Kind::Access, identity, action));
         let event = |name: Option<&str>, reason: String| Event {
             event: Kind::Access,
             result: match decision.is_allowed {
@@ -181,11 +181,11 @@ impl Audit {
                 false => Outcome::Denied,
             },
             api: Some(api.to_owned()),
-            operation: Some(format!("{:?}", right.operation)),
-            resource: Some(format!("{:?}", right.resource)),
-            name: name.map(short),
+            operation: Some(format!("{:?}", permission.operation)),
+            resource: Some(format!("{:?}", permission.resource)),
+            name: name.map(truncate_text),
             reason: Some(reason),
-            ..by(principal, session.peer, &session.listener)
+            ..client_event(principal, session.peer, &session.listener)
         };
         self.enqueue(|state, now_ms| {
             let client = || self.keys.hash_one((principal.as_text(), address));
@@ -194,72 +194,74 @@ impl Audit {
                 || state.denials.take(client(), now_ms);
             if is_named {
                 let named = || event(Some(name), reason(decision));
-                return state.queue.note(Some(key), now_ms, named);
+                return state.queue.record(Some(key), now_ms, named);
             }
-            let key = self.keys.hash_one((Kind::Access, who, api, right));
+            let key = self
+                .keys
+                .hash_one((Kind::Access, identity, api, permission));
             let summary = || event(None, NAMES_OMITTED.to_owned());
-            state.queue.note_summary(key, now_ms, summary)
+            state.queue.record_summary(key, now_ms, summary)
         });
     }
 
     /// Records a successful or failed authentication. On failure, `principal` is the claimed name.
     /// The reason is for operators; clients may receive less detail.
-    pub fn login(
+    pub fn record_authentication(
         &self,
         principal: &Principal,
         (peer, listener): (SocketAddr, &Listener),
         mechanism: &str,
         outcome: Result<(), &str>,
     ) {
-        let who = (principal.as_text(), peer.ip().to_canonical());
-        let what = (&*listener.name, mechanism, outcome);
-        let key = self.keys.hash_one((Kind::Login, who, what));
-        self.note(Some(key), || Event {
+        let identity = (principal.as_text(), peer.ip().to_canonical());
+        let action = (&*listener.name, mechanism, outcome);
+        let key = self.keys.hash_one((Kind::Login, identity, action));
+        self.record(Some(key), || Event {
             event: Kind::Login,
             result: match outcome {
                 Ok(()) => Outcome::Allowed,
                 Err(_) => Outcome::Denied,
             },
-            mechanism: Some(short(mechanism)),
-            reason: outcome.err().map(short),
-            ..by(principal, peer, listener)
+            mechanism: Some(truncate_text(mechanism)),
+            reason: outcome.err().map(truncate_text),
+            ..client_event(principal, peer, listener)
         });
     }
 
     /// Whether events other than SASL authentications are recorded.
-    pub fn is_on(&self) -> bool {
-        self.is_on
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled
     }
 
     /// Records the authentication of a client by its certificate.
-    pub fn recognized(&self, session: &Session) {
-        if self.is_on && session.principal != Principal::anonymous() {
-            let way = (session.peer, &*session.listener);
-            self.login(&session.principal, way, "SSL", Ok(()));
+    pub fn record_tls_authentication(&self, session: &Session) {
+        if self.is_enabled && session.principal != Principal::anonymous() {
+            let origin = (session.peer, &*session.listener);
+            self.record_authentication(&session.principal, origin, "SSL", Ok(()));
         }
     }
 
     /// Records a change that a client made or failed to make.
-    pub fn changed(&self, session: &Session, api: &str, change: &Change) {
-        self.note(None, || Event {
+    pub fn record_change(&self, session: &Session, api: &str, change: &Change) {
+        self.record(None, || Event {
             event: Kind::Change,
-            result: match &change.refused {
+            result: match &change.rejection {
                 None => Outcome::Done,
                 Some(_) => Outcome::Failed,
             },
             api: Some(api.to_owned()),
             resource: Some(change.resource.to_owned()),
-            name: Some(short(&change.name)),
-            asked: Some(short_asked(&change.asked)),
-            reason: change.refused.as_deref().map(short),
-            ..by(&session.principal, session.peer, &session.listener)
+            name: Some(truncate_text(&change.name)),
+            requested: Some(truncate_change(&change.requested)),
+            reason: change.rejection.as_deref().map(truncate_text),
+            ..client_event(&session.principal, session.peer, &session.listener)
         });
     }
 
     /// The reason why all requests must be rejected, if they currently cannot be audited.
-    pub fn refusal(&self) -> Option<&'static str> {
-        let is_stuck = self.shared.is_stuck.load(Ordering::Relaxed);
-        is_stuck.then_some(
+    pub fn rejection_reason(&self) -> Option<&'static str> {
+        let is_rejecting = self.shared.is_rejecting.load(Ordering::Relaxed);
+        is_rejecting.then_some(
             "audit.log.required = true, and the audit log cannot be written: free disk space \
              for audit.log.file, or give the broker write permission",
         )
@@ -286,21 +288,21 @@ impl Audit {
         }
     }
 
-    fn note(&self, key: Option<u64>, event: impl FnOnce() -> Event) {
-        self.enqueue(|state, now_ms| state.queue.note(key, now_ms, event));
+    fn record(&self, key: Option<u64>, event: impl FnOnce() -> Event) {
+        self.enqueue(|state, now_ms| state.queue.record(key, now_ms, event));
     }
 
     /// Calls `add` with the current time to queue one event. `add` returns whether the queue had
     /// space.
     fn enqueue(&self, add: impl FnOnce(&mut State, i64) -> bool) {
         let shared = &self.shared;
-        let mut state = shared.lock_with_room();
-        let has_room = !state.is_closing && add(&mut state, now_ms());
-        if !has_room {
+        let mut state = shared.lock_with_backpressure();
+        let is_queued = !state.is_closing && add(&mut state, now_ms());
+        if !is_queued {
             shared.lost.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        shared.judge(&state);
+        shared.update_rejecting(&state);
         if state.is_running {
             shared.changed.notify_all();
             return;
@@ -322,11 +324,11 @@ impl Drop for Audit {
 }
 
 /// The fields that all events of a client share.
-fn by(principal: &Principal, peer: SocketAddr, listener: &Listener) -> Event {
+fn client_event(principal: &Principal, peer: SocketAddr, listener: &Listener) -> Event {
     Event {
         event: Kind::Access,
         result: Outcome::Allowed,
-        principal: short(principal.as_text()),
+        principal: truncate_text(principal.as_text()),
         address: peer.ip().to_canonical(),
         listener: listener.name.clone(),
         api: None,
@@ -334,7 +336,7 @@ fn by(principal: &Principal, peer: SocketAddr, listener: &Listener) -> Event {
         operation: None,
         resource: None,
         name: None,
-        asked: None,
+        requested: None,
         reason: None,
     }
 }
@@ -342,7 +344,7 @@ fn by(principal: &Principal, peer: SocketAddr, listener: &Listener) -> Event {
 impl Shared {
     /// Locks the state. If the log is required and the queue is half full, first waits for the
     /// writer. On a healthy disk a burst then slows its client down, and no request is rejected.
-    fn lock_with_room(&self) -> MutexGuard<'_, State> {
+    fn lock_with_backpressure(&self) -> MutexGuard<'_, State> {
         let state = self.state.lock();
         let can_wait = |state: &State| state.is_running && !state.is_stalled && !state.is_closing;
         if !self.is_required || state.queue.bytes() < self.max_bytes / 2 || !can_wait(&state) {
@@ -363,10 +365,10 @@ impl Shared {
     }
 
     /// Updates whether requests must be rejected.
-    fn judge(&self, state: &State) {
-        let is_stuck = self.is_required && state.queue.bytes() >= self.max_bytes;
-        if self.is_stuck.swap(is_stuck, Ordering::Relaxed) != is_stuck {
-            match is_stuck {
+    fn update_rejecting(&self, state: &State) {
+        let is_rejecting = self.is_required && state.queue.bytes() >= self.max_bytes;
+        if self.is_rejecting.swap(is_rejecting, Ordering::Relaxed) != is_rejecting {
+            match is_rejecting {
                 true => tracing::error!("rejecting requests until the audit log can be written"),
                 false => tracing::info!("serving requests again: the audit log can be written"),
             }
@@ -376,26 +378,26 @@ impl Shared {
     /// The writer thread.
     fn run(&self) {
         let mut log = self.path.as_deref().map(LogFile::new);
-        let (mut lines, mut told_lost) = (VecDeque::new(), 0);
-        let mut complained = None;
+        let (mut lines, mut reported_lost) = (VecDeque::new(), 0);
+        let mut last_error_at = None;
         loop {
             let is_last = self.next(&mut lines);
             let outcome = self.write(&mut log, &mut lines);
             let lost = self.lost.load(Ordering::Relaxed);
             match outcome {
-                Ok(()) if lost > told_lost => {
-                    let line = lost_line(now_ms(), lost - told_lost);
+                Ok(()) if lost > reported_lost => {
+                    let line = lost_line(now_ms(), lost - reported_lost);
                     if self.write(&mut log, &mut [line].into()).is_ok() {
-                        told_lost = lost;
+                        reported_lost = lost;
                     }
                 }
                 Ok(()) => {}
                 Err(error) => {
                     self.state.lock().is_stalled = true;
                     self.changed.notify_all();
-                    if complained.is_none_or(|at: Instant| at.elapsed() > COMPLAIN_EVERY) {
-                        complained = Some(Instant::now());
-                        self.complain(&error);
+                    if last_error_at.is_none_or(|at: Instant| at.elapsed() > ERROR_LOG_INTERVAL) {
+                        last_error_at = Some(Instant::now());
+                        self.log_write_error(&error);
                     }
                     if !self.is_required || is_last {
                         self.lost.fetch_add(lines.len() as u64, Ordering::Relaxed);
@@ -416,7 +418,7 @@ impl Shared {
     fn next(&self, lines: &mut VecDeque<String>) -> bool {
         let mut state = self.state.lock();
         if !lines.is_empty() {
-            let again = Instant::now() + self.pause;
+            let again = Instant::now() + self.retry_interval;
             while !state.is_closing && !self.changed.wait_until(&mut state, again).timed_out() {}
             if !state.is_closing {
                 return false;
@@ -424,23 +426,23 @@ impl Shared {
         }
         loop {
             let is_closing = state.is_closing;
-            state.queue.sum_up(now_ms(), is_closing);
+            state.queue.flush_repeats(now_ms(), is_closing);
             if is_closing || !state.queue.is_empty() {
                 break;
             }
-            match state.queue.counts() {
-                true => drop(self.changed.wait_for(&mut state, self.pause)),
+            match state.queue.has_recent() {
+                true => drop(self.changed.wait_for(&mut state, self.retry_interval)),
                 false => self.changed.wait(&mut state),
             }
         }
-        let noted = state.queue.take();
+        let events = state.queue.take();
         state.takes += 1;
         state.is_stalled = false;
         self.changed.notify_all();
-        self.judge(&state);
+        self.update_rejecting(&state);
         let is_last = state.is_closing;
         drop(state);
-        lines.extend(noted.iter().map(Noted::line));
+        lines.extend(events.iter().map(QueuedEvent::line));
         is_last
     }
 
@@ -459,7 +461,7 @@ impl Shared {
         outcome
     }
 
-    fn complain(&self, error: &io::Error) {
+    fn log_write_error(&self, error: &io::Error) {
         let shown = self.path.as_deref().unwrap_or(Path::new("")).display();
         let consequence = match self.is_required {
             true => "requests are rejected once too many events are queued (audit.log.required)",

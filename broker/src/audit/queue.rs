@@ -8,14 +8,14 @@ use std::sync::Arc;
 /// The period over which repeats of an event are aggregated.
 pub const WINDOW_MS: i64 = 10_000;
 /// Interval between scans of the repeat counters.
-const LOOK_EVERY_MS: i64 = 1_000;
+const SCAN_INTERVAL_MS: i64 = 1_000;
 /// Maximum number of distinct events tracked for deduplication. Further events are queued
 /// individually.
 const RECENT_MAX: usize = 4_096;
 
 /// A queued event, which becomes one line.
 #[derive(Debug, Clone)]
-pub struct Noted {
+pub struct QueuedEvent {
     pub at_ms: i64,
     /// Number of repeats since the previous line.
     pub repeated: u64,
@@ -26,7 +26,7 @@ pub struct Noted {
 struct Recent {
     event: Arc<Event>,
     /// The time at which the last line was queued.
-    told_ms: i64,
+    reported_ms: i64,
     last_ms: i64,
     repeated: u64,
 }
@@ -36,12 +36,12 @@ pub struct Queue {
     /// The queue accepts no more events beyond this size.
     max_bytes: usize,
     bytes: usize,
-    waiting: Vec<Noted>,
+    waiting: Vec<QueuedEvent>,
     recent: HashMap<u64, Recent>,
-    looked_ms: i64,
+    scanned_ms: i64,
 }
 
-impl Noted {
+impl QueuedEvent {
     pub fn line(&self) -> String {
         self.event.line(self.at_ms, self.repeated)
     }
@@ -54,20 +54,20 @@ impl Queue {
             bytes: 0,
             waiting: Vec::new(),
             recent: HashMap::new(),
-            looked_ms: 0,
+            scanned_ms: 0,
         }
     }
 
     /// Queues an event. Events with the same `key` are duplicates. Returns false if the queue is
     /// full.
-    pub fn note(&mut self, key: Option<u64>, now_ms: i64, event: impl FnOnce() -> Event) -> bool {
-        self.note_within(RECENT_MAX, key, now_ms, event)
+    pub fn record(&mut self, key: Option<u64>, now_ms: i64, event: impl FnOnce() -> Event) -> bool {
+        self.record_within(RECENT_MAX, key, now_ms, event)
     }
 
     /// Like [`Queue::record`], for a summary event. Its repeats are counted even if other events
     /// have used up the deduplication capacity.
-    pub fn note_summary(&mut self, key: u64, now_ms: i64, event: impl FnOnce() -> Event) -> bool {
-        self.note_within(2 * RECENT_MAX, Some(key), now_ms, event)
+    pub fn record_summary(&mut self, key: u64, now_ms: i64, event: impl FnOnce() -> Event) -> bool {
+        self.record_within(2 * RECENT_MAX, Some(key), now_ms, event)
     }
 
     /// Whether an event with this key would only be counted.
@@ -75,7 +75,7 @@ impl Queue {
         self.recent.contains_key(&key)
     }
 
-    fn note_within(
+    fn record_within(
         &mut self,
         recent_max: usize,
         key: Option<u64>,
@@ -95,7 +95,7 @@ impl Queue {
         if let Some(key) = key.filter(|_| self.recent.len() < recent_max) {
             let recent = Recent {
                 event,
-                told_ms: now_ms,
+                reported_ms: now_ms,
                 last_ms: now_ms,
                 repeated: 0,
             };
@@ -106,7 +106,7 @@ impl Queue {
 
     fn push(&mut self, at_ms: i64, repeated: u64, event: Arc<Event>) {
         self.bytes += event.bytes();
-        self.waiting.push(Noted {
+        self.waiting.push(QueuedEvent {
             at_ms,
             repeated,
             event,
@@ -115,15 +115,15 @@ impl Queue {
 
     /// Queues a line for each repeat counter whose window has ended, or for all of them if
     /// `is_last` is set.
-    pub fn sum_up(&mut self, now_ms: i64, is_last: bool) {
-        if !is_last && (0..LOOK_EVERY_MS).contains(&(now_ms - self.looked_ms)) {
+    pub fn flush_repeats(&mut self, now_ms: i64, is_last: bool) {
+        if !is_last && (0..SCAN_INTERVAL_MS).contains(&(now_ms - self.scanned_ms)) {
             return;
         }
-        self.looked_ms = now_ms;
+        self.scanned_ms = now_ms;
         let mut counted = Vec::new();
         self.recent.retain(|_, recent| {
             // A clock that moved backwards also ends a window.
-            let is_over = !(0..WINDOW_MS).contains(&(now_ms - recent.told_ms));
+            let is_over = !(0..WINDOW_MS).contains(&(now_ms - recent.reported_ms));
             if !is_over && !is_last {
                 return true;
             }
@@ -131,7 +131,7 @@ impl Queue {
                 return false;
             }
             counted.push((recent.last_ms, recent.repeated, recent.event.clone()));
-            (recent.told_ms, recent.repeated) = (now_ms, 0);
+            (recent.reported_ms, recent.repeated) = (now_ms, 0);
             !is_last
         });
         for (at_ms, repeated, event) in counted {
@@ -140,7 +140,7 @@ impl Queue {
     }
 
     /// Whether any events are being tracked for repeats.
-    pub fn counts(&self) -> bool {
+    pub fn has_recent(&self) -> bool {
         !self.recent.is_empty()
     }
 
@@ -153,7 +153,7 @@ impl Queue {
     }
 
     /// Takes all queued events, in arrival order.
-    pub fn take(&mut self) -> Vec<Noted> {
+    pub fn take(&mut self) -> Vec<QueuedEvent> {
         self.bytes = 0;
         std::mem::take(&mut self.waiting)
     }
@@ -177,52 +177,52 @@ mod tests {
             operation: None,
             resource: None,
             name: Some(name.to_string()),
-            asked: None,
+            requested: None,
             reason: None,
         }
     }
 
     #[test]
-    fn the_same_again_and_again_is_a_line_in_a_while() {
+    fn repeated_events_produce_one_line_per_window() {
         let mut queue = Queue::new(1 << 20);
         let mut lines = Vec::new();
         for now_ms in 0..3 * WINDOW_MS {
-            assert!(queue.note(Some(1), now_ms, || event(1)));
-            queue.sum_up(now_ms, false);
+            assert!(queue.record(Some(1), now_ms, || event(1)));
+            queue.flush_repeats(now_ms, false);
             lines.extend(queue.take());
         }
-        let told: Vec<_> = lines.iter().map(|l| (l.at_ms, l.repeated)).collect();
-        assert_eq!(told, [(0, 0), (10_000, 10_000), (20_000, 10_000)]);
-        queue.sum_up(3 * WINDOW_MS, false);
+        let reported: Vec<_> = lines.iter().map(|l| (l.at_ms, l.repeated)).collect();
+        assert_eq!(reported, [(0, 0), (10_000, 10_000), (20_000, 10_000)]);
+        queue.flush_repeats(3 * WINDOW_MS, false);
         assert_eq!(queue.take()[0].repeated, 9_999);
-        queue.sum_up(4 * WINDOW_MS, false);
-        assert!(queue.is_empty() && !queue.counts(), "no events remain");
+        queue.flush_repeats(4 * WINDOW_MS, false);
+        assert!(queue.is_empty() && !queue.has_recent(), "no events remain");
     }
 
     proptest! {
         /// Each event is written, counted as a repeat or rejected.
         #[test]
-        fn nothing_is_forgotten(
+        fn every_event_is_accounted_for(
             steps in prop::collection::vec((0..6_u64, -500..4_000_i64, any::<bool>()), 0..200),
-            room in 0..3_000_usize,
+            max_bytes in 0..3_000_usize,
         ) {
-            let mut queue = Queue::new(room);
-            let (mut now_ms, mut refused, mut lines) = (0, 0, Vec::new());
+            let mut queue = Queue::new(max_bytes);
+            let (mut now_ms, mut rejected, mut lines) = (0, 0, Vec::new());
             for (name, passed_ms, is_written) in &steps {
                 now_ms += passed_ms;
                 let key = (*name > 0).then_some(*name);
-                refused += u64::from(!queue.note(key, now_ms, || event(*name)));
-                queue.sum_up(now_ms, false);
+                rejected += u64::from(!queue.record(key, now_ms, || event(*name)));
+                queue.flush_repeats(now_ms, false);
                 if *is_written {
                     lines.extend(queue.take());
                 }
             }
-            queue.sum_up(now_ms, true);
+            queue.flush_repeats(now_ms, true);
             lines.extend(queue.take());
             let first = lines.iter().filter(|line| line.repeated == 0).count() as u64;
             let repeated: u64 = lines.iter().map(|line| line.repeated).sum();
-            prop_assert_eq!(first + repeated + refused, steps.len() as u64);
-            prop_assert!(!queue.counts());
+            prop_assert_eq!(first + repeated + rejected, steps.len() as u64);
+            prop_assert!(!queue.has_recent());
         }
     }
 }

@@ -19,30 +19,33 @@ fn fail(audit: &Audit, names: Range<u64>) {
     let peer = ([127, 0, 0, 1], 5).into();
     for number in names {
         let user = Principal::named(&format!("user-{number}"));
-        audit.login(&user, (peer, &listener), "PLAIN", Err("wrong password"));
+        audit.record_authentication(&user, (peer, &listener), "PLAIN", Err("wrong password"));
     }
 }
 
-fn until(what: &str, is_so: impl Fn() -> bool) {
+fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + LIMIT;
-    while !is_so() {
+    while !condition() {
         assert!(Instant::now() < deadline, "{what}");
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
 #[test]
-fn what_cannot_be_written_is_lost_counted_and_told_later() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let path = folder.path().join("logs/audit");
+fn unwritable_events_are_dropped_counted_and_reported_later() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = dir.path().join("logs/audit");
     let audit = audit(&path, false);
     fail(&audit, 0..100);
-    until("all events are dropped", || audit.counts().lost == 100);
-    assert_eq!((audit.refusal(), audit.counts().written), (None, 0));
+    wait_until("all events are dropped", || audit.counts().lost == 100);
+    assert_eq!(
+        (audit.rejection_reason(), audit.counts().written),
+        (None, 0)
+    );
 
-    fs::create_dir(folder.path().join("logs")).expect("create the directory");
+    fs::create_dir(dir.path().join("logs")).expect("create the directory");
     fail(&audit, 100..101);
-    until("two lines", || audit.counts().written == 2);
+    wait_until("two lines", || audit.counts().written == 2);
     let text = fs::read_to_string(&path).expect("read the log");
     for part in [
         "\"event\":\"login\",\"result\":\"denied\",\"principal\":\"User:user-100\"",
@@ -55,20 +58,22 @@ fn what_cannot_be_written_is_lost_counted_and_told_later() {
 }
 
 #[test]
-fn only_a_required_log_refuses_requests_and_it_loses_nothing() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let path = folder.path().join("logs/audit");
+fn a_required_log_rejects_requests_and_loses_nothing() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = dir.path().join("logs/audit");
     let audit = audit(&path, true);
     let names = Cell::new(0);
-    let fail_anew = |times| fail(&audit, names.replace(names.get() + times)..names.get());
-    fail_anew(1);
-    assert_eq!(audit.refusal(), None, "the queue has space");
-    until("the queue is full", || {
-        fail_anew(4);
-        audit.refusal().is_some()
+    let fail_new_users = |times| fail(&audit, names.replace(names.get() + times)..names.get());
+    fail_new_users(1);
+    assert_eq!(audit.rejection_reason(), None, "the queue has space");
+    wait_until("the queue is full", || {
+        fail_new_users(4);
+        audit.rejection_reason().is_some()
     });
-    fs::create_dir(folder.path().join("logs")).expect("create the directory");
-    until("requests are accepted again", || audit.refusal().is_none());
+    fs::create_dir(dir.path().join("logs")).expect("create the directory");
+    wait_until("requests are accepted again", || {
+        audit.rejection_reason().is_none()
+    });
     audit.close(LIMIT);
     let text = fs::read_to_string(&path).expect("read the log");
     assert_eq!(text.lines().count() as u64, names.get());
@@ -77,10 +82,10 @@ fn only_a_required_log_refuses_requests_and_it_loses_nothing() {
 }
 
 #[test]
-fn a_closed_log_has_all_that_happened() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let path = folder.path().join("audit");
-    let audit = Audit::new(Some(path.clone()), false, (1 << 20, PAUSE));
+fn closing_writes_all_events() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = dir.path().join("audit");
+    let audit = Audit::new(Some(path.clone()), false, (1 << 20, RETRY_INTERVAL));
     for _ in 0..5 {
         fail(&audit, 0..2);
     }
@@ -91,27 +96,27 @@ fn a_closed_log_has_all_that_happened() {
 }
 
 #[test]
-fn permissions_are_noted_only_if_asked_for() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    for notes_allowed in [false, true] {
-        let path = folder.path().join(notes_allowed.to_string());
-        let mut audit = Audit::new(Some(path.clone()), false, (1 << 20, PAUSE));
-        audit.notes_allowed = notes_allowed;
+fn allowed_requests_are_recorded_only_if_enabled() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    for records_allowed in [false, true] {
+        let path = dir.path().join(records_allowed.to_string());
+        let mut audit = Audit::new(Some(path.clone()), false, (1 << 20, RETRY_INTERVAL));
+        audit.records_allowed = records_allowed;
         let listener = Listener::of(&BrokerConfig::default(), "IN");
         let peer = ([10, 0, 0, 7], 5).into();
         let ann = Session::new(Principal::named("ann"), peer, Arc::new(listener));
-        let right = Right {
+        let permission = Permission {
             operation: Operation::Read,
             resource: ResourceType::Topic,
         };
-        for (is_allowed, reason) in [(true, Reason::SuperUser), (false, Reason::Unmentioned)] {
+        for (is_allowed, reason) in [(true, Reason::SuperUser), (false, Reason::NotAllowed)] {
             let decision = Decision { is_allowed, reason };
-            audit.decided(&ann, "Fetch", (right, "t"), &decision);
+            audit.record_authorization(&ann, "Fetch", (permission, "t"), &decision);
         }
-        audit.recognized(&ann);
+        audit.record_tls_authentication(&ann);
         audit.close(LIMIT);
         let text = fs::read_to_string(&path).expect("read the log");
-        for (part, is_there) in [
+        for (part, is_expected) in [
             (
                 "\"result\":\"allowed\",\"principal\":\"User:ann\",\"address\":\"10.0.0.7\"",
                 true,
@@ -121,10 +126,10 @@ fn permissions_are_noted_only_if_asked_for() {
                 true,
             ),
             ("\"reason\":\"no rule allows it\"", true),
-            ("\"reason\":\"a super user\"", notes_allowed),
+            ("\"reason\":\"a super user\"", records_allowed),
             ("\"mechanism\":\"SSL\"", true),
         ] {
-            assert_eq!(text.contains(part), is_there, "{part}: {text}");
+            assert_eq!(text.contains(part), is_expected, "{part}: {text}");
         }
     }
 }
@@ -133,24 +138,24 @@ fn permissions_are_noted_only_if_asked_for() {
 fn decide(audit: &Audit, user: &str, count: u64, is_allowed: bool) {
     let listener = Arc::new(Listener::of(&BrokerConfig::default(), "IN"));
     let session = Session::new(Principal::named(user), ([127, 0, 0, 1], 5).into(), listener);
-    let right = Right {
+    let permission = Permission {
         operation: Operation::Describe,
         resource: ResourceType::Topic,
     };
-    let reason = Reason::NoRules;
+    let reason = Reason::NoAcls;
     let decision = Decision { is_allowed, reason };
     for number in 0..count {
         let topic = format!("topic-{number}");
-        audit.decided(&session, "Metadata", (right, &topic), &decision);
-        assert_eq!(audit.refusal(), None);
+        audit.record_authorization(&session, "Metadata", (permission, &topic), &decision);
+        assert_eq!(audit.rejection_reason(), None);
     }
 }
 
 #[test]
 fn a_flood_of_denials_is_summarized_and_hides_no_other_client() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let path = folder.path().join("audit");
-    let audit = Audit::new(Some(path.clone()), true, (QUEUE_BYTES, PAUSE));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = dir.path().join("audit");
+    let audit = Audit::new(Some(path.clone()), true, (QUEUE_BYTES, RETRY_INTERVAL));
     decide(&audit, "mallory", 200_000, false);
     decide(&audit, "ann", 1, false);
     audit.close(LIMIT);
@@ -167,9 +172,9 @@ fn a_flood_of_denials_is_summarized_and_hides_no_other_client() {
 
 #[test]
 fn a_required_log_slows_a_burst_down_and_loses_nothing() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let mut audit = audit(&folder.path().join("audit"), true);
-    audit.notes_allowed = true;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut audit = audit(&dir.path().join("audit"), true);
+    audit.records_allowed = true;
     decide(&audit, "ann", 2_000, true);
     audit.close(LIMIT);
     let (written, lost) = (2_000, 0);

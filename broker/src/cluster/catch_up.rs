@@ -17,7 +17,7 @@ use tokio::time::Instant;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a partition without a known leader waits for the other brokers to report which
 /// partitions they lead.
-const LEADER_LISTS_LIMIT: Duration = Duration::from_secs(2);
+const LEADER_LISTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Replica {
     topic: String,
@@ -43,12 +43,13 @@ impl StartupCatchUp {
         let image = cluster.metadata.load();
         let (since, replicas) =
             pending.get_or_insert_with(|| (Instant::now(), local_replicas(cluster, &image)));
-        let awaits_lists = since.elapsed() < LEADER_LISTS_LIMIT;
+        let awaits_lists = since.elapsed() < LEADER_LISTS_TIMEOUT;
         replicas.retain(|replica| is_pending(cluster, &image, replica, awaits_lists));
         if replicas.is_empty() {
             replicas.shrink_to_fit();
         }
-        let name = |replica: &Replica| MetadataImage::folder(&replica.topic, replica.index);
+        let name =
+            |replica: &Replica| MetadataImage::partition_dir_name(&replica.topic, replica.index);
         Some(replicas.iter().map(name).collect())
     }
 }
@@ -63,7 +64,7 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     };
     while !crate::blocking::blocking(is_done) {
         tokio::select! {
-            () = tokio::time::sleep_until(cluster.node.next_beat(CHECK_INTERVAL)) => {}
+            () = tokio::time::sleep_until(cluster.node.next_tick(CHECK_INTERVAL)) => {}
             _ = stop.wait_for(|s| *s) => return,
         }
     }

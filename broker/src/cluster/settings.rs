@@ -1,9 +1,9 @@
 //! The effective dynamic settings of this broker, resolved once per change and shared.
 
-use crate::config::group::within_bounds;
+use crate::config::group::clamp_to_bounds;
 use crate::config::table::dynamic::DYNAMIC;
 use crate::config::table::{DynamicValues, GROUP, GroupValues, TOPIC, TopicValues};
-use crate::config::topic::{layers, of_broker};
+use crate::config::topic::{broker_defaults, layers};
 use crate::config::value::Values;
 use crate::config::{BrokerConfig, TopicConfig};
 use crate::metadata::{MetadataImage, Topic};
@@ -16,7 +16,7 @@ use tidelog_replication::BrokerId;
 use uuid::Uuid;
 
 /// Unparsed setting values, by name.
-type Texts = BTreeMap<String, String>;
+type RawSettings = BTreeMap<String, String>;
 
 /// The effective settings for one version of the metadata.
 #[derive(Debug)]
@@ -25,16 +25,16 @@ pub struct Settings {
     pub broker: Arc<DynamicValues>,
     defaults: Arc<Defaults>,
     /// Topics that have overrides.
-    topics: Own<Uuid, TopicConfig>,
+    topics: Overrides<Uuid, TopicConfig>,
     /// Groups that have overrides, by name.
-    groups: Own<String, GroupValues>,
+    groups: Overrides<String, GroupValues>,
 }
 
 /// This broker's defaults for topics and groups without overrides.
 #[derive(Debug)]
 struct Defaults {
     /// The dynamic broker settings that the defaults were resolved from.
-    set: SetForBroker,
+    set: BrokerOverrides,
     topic_values: TopicValues,
     topic: Arc<TopicConfig>,
     group: Arc<GroupValues>,
@@ -50,21 +50,21 @@ impl Default for Settings {
 impl Settings {
     /// Resolves all settings.
     pub fn of(config: &BrokerConfig, image: &MetadataImage) -> Settings {
-        let topic_values: TopicValues = of_broker(TOPIC, config, &image.broker_configs);
-        let group: GroupValues = of_broker(GROUP, config, &image.broker_configs);
+        let topic_values: TopicValues = broker_defaults(TOPIC, config, &image.broker_configs);
+        let group: GroupValues = broker_defaults(GROUP, config, &image.broker_configs);
         let defaults = Defaults {
-            set: SetForBroker::of(config, image),
+            set: BrokerOverrides::of(config, image),
             topic: Arc::new(TopicConfig::from(&topic_values)),
             topic_values,
-            group: Arc::new(within_bounds(group, &config.fixed)),
+            group: Arc::new(clamp_to_bounds(group, &config.fixed)),
         };
         let broker = Settings {
             broker: Arc::new(DynamicValues::of(config, image)),
             defaults: Arc::new(defaults),
-            topics: Own::default(),
-            groups: Own::default(),
+            topics: Overrides::default(),
+            groups: Overrides::default(),
         };
-        broker.with_own(config, image)
+        broker.with_overrides(config, image)
     }
 
     /// A topic's settings.
@@ -80,47 +80,48 @@ impl Settings {
     }
 
     /// The settings for `image`, or `None` if they are unchanged.
-    fn after(&self, config: &BrokerConfig, image: &MetadataImage) -> Option<Settings> {
+    fn updated(&self, config: &BrokerConfig, image: &MetadataImage) -> Option<Settings> {
         if !self.defaults.set.is_in(config, image) {
             return Some(Settings::of(config, image));
         }
-        let is_same = self.topics.is(own_topics(image)) && self.groups.is(&image.group_configs);
-        (!is_same).then(|| self.with_own(config, image))
+        let is_same = self.topics.matches(topic_overrides(image))
+            && self.groups.matches(&image.group_configs);
+        (!is_same).then(|| self.with_overrides(config, image))
     }
 
     /// A copy of these settings with the topic and group overrides in `image`.
-    fn with_own(&self, config: &BrokerConfig, image: &MetadataImage) -> Settings {
+    fn with_overrides(&self, config: &BrokerConfig, image: &MetadataImage) -> Settings {
         let defaults = &self.defaults;
-        let topic = |own: &Texts| TopicConfig::from(&defaults.topic_values.clone().with(own));
-        let group = |own: &Texts| {
+        let topic = |own: &RawSettings| TopicConfig::from(&defaults.topic_values.clone().with(own));
+        let group = |own: &RawSettings| {
             let values = GroupValues::clone(&defaults.group).with(own);
-            within_bounds(values, &config.fixed)
+            clamp_to_bounds(values, &config.fixed)
         };
         Settings {
             broker: self.broker.clone(),
             defaults: defaults.clone(),
-            topics: self.topics.after(own_topics(image), topic),
-            groups: self.groups.after(&image.group_configs, group),
+            topics: self.topics.updated(topic_overrides(image), topic),
+            groups: self.groups.updated(&image.group_configs, group),
         }
     }
 }
 
-fn own_topics(image: &MetadataImage) -> impl Iterator<Item = (&Uuid, &Texts)> {
+fn topic_overrides(image: &MetadataImage) -> impl Iterator<Item = (&Uuid, &RawSettings)> {
     let topics = image.topics.values().filter(|t| !t.configs.is_empty());
     topics.map(|topic| (&topic.id, &topic.configs))
 }
 
 /// The resolved settings of topics or groups that have overrides, together with those overrides.
 #[derive(Debug)]
-struct Own<K, T>(HashMap<K, Arc<(Texts, Arc<T>)>>);
+struct Overrides<K, T>(HashMap<K, Arc<(RawSettings, Arc<T>)>>);
 
-impl<K, T> Default for Own<K, T> {
+impl<K, T> Default for Overrides<K, T> {
     fn default() -> Self {
-        Own(HashMap::new())
+        Overrides(HashMap::new())
     }
 }
 
-impl<K: Clone + Eq + Hash, T> Own<K, T> {
+impl<K: Clone + Eq + Hash, T> Overrides<K, T> {
     fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&Arc<T>>
     where
         K: Borrow<Q>,
@@ -129,7 +130,7 @@ impl<K: Clone + Eq + Hash, T> Own<K, T> {
     }
 
     /// Whether these were resolved from exactly the overrides in `set`.
-    fn is<'a>(&self, set: impl IntoIterator<Item = (&'a K, &'a Texts)>) -> bool
+    fn matches<'a>(&self, set: impl IntoIterator<Item = (&'a K, &'a RawSettings)>) -> bool
     where
         K: 'a,
     {
@@ -142,11 +143,11 @@ impl<K: Clone + Eq + Hash, T> Own<K, T> {
     }
 
     /// The settings for the overrides in `set`. Only changed entries are resolved again.
-    fn after<'a>(
+    fn updated<'a>(
         &self,
-        set: impl IntoIterator<Item = (&'a K, &'a Texts)>,
-        resolve: impl Fn(&Texts) -> T,
-    ) -> Own<K, T>
+        set: impl IntoIterator<Item = (&'a K, &'a RawSettings)>,
+        resolve: impl Fn(&RawSettings) -> T,
+    ) -> Overrides<K, T>
     where
         K: 'a,
     {
@@ -155,7 +156,7 @@ impl<K: Clone + Eq + Hash, T> Own<K, T> {
             let resolve = || Arc::new((texts.clone(), Arc::new(resolve(texts))));
             (key.clone(), known.unwrap_or_else(resolve))
         });
-        Own(all.collect())
+        Overrides(all.collect())
     }
 }
 
@@ -176,7 +177,7 @@ impl DynamicValues {
 
     /// Bytes per second that this broker may send, and receive, for partitions being reassigned.
     /// `None` means unthrottled.
-    pub fn move_rate(&self) -> Option<u64> {
+    pub fn reassignment_rate(&self) -> Option<u64> {
         let lowest = self
             .replication_throttled_rate
             .min(self.leader_replication_throttled_rate)
@@ -188,20 +189,20 @@ impl DynamicValues {
 
 /// The dynamic settings for all brokers, and those for this broker.
 #[derive(Debug, Clone)]
-struct SetForBroker([Option<Texts>; 2]);
+struct BrokerOverrides([Option<RawSettings>; 2]);
 
-impl SetForBroker {
-    fn find<'a>(config: &BrokerConfig, image: &'a MetadataImage) -> [Option<&'a Texts>; 2] {
+impl BrokerOverrides {
+    fn find<'a>(config: &BrokerConfig, image: &'a MetadataImage) -> [Option<&'a RawSettings>; 2] {
         let of = |broker: Option<BrokerId>| image.broker_configs.get(&broker);
         [of(None), of(Some(config.broker_id()))]
     }
 
-    fn of(config: &BrokerConfig, image: &MetadataImage) -> SetForBroker {
-        SetForBroker(SetForBroker::find(config, image).map(Option::<&Texts>::cloned))
+    fn of(config: &BrokerConfig, image: &MetadataImage) -> BrokerOverrides {
+        BrokerOverrides(BrokerOverrides::find(config, image).map(Option::<&RawSettings>::cloned))
     }
 
     fn is_in(&self, config: &BrokerConfig, image: &MetadataImage) -> bool {
-        SetForBroker::find(config, image) == self.0.each_ref().map(Option::as_ref)
+        BrokerOverrides::find(config, image) == self.0.each_ref().map(Option::as_ref)
     }
 }
 
@@ -209,7 +210,7 @@ impl SetForBroker {
 #[derive(Debug)]
 pub struct LiveSettings {
     config: Arc<BrokerConfig>,
-    present: ArcSwap<Settings>,
+    current: ArcSwap<Settings>,
 }
 
 impl LiveSettings {
@@ -218,20 +219,20 @@ impl LiveSettings {
         let settings = Settings::of(&config, &MetadataImage::default());
         LiveSettings {
             config,
-            present: ArcSwap::from_pointee(settings),
+            current: ArcSwap::from_pointee(settings),
         }
     }
 
     /// The current settings.
     pub fn load(&self) -> Arc<Settings> {
-        self.present.load_full()
+        self.current.load_full()
     }
 
     /// Updates the settings from `image`. Must be called before the image is published, so that
     /// code that finds a topic also finds its settings.
-    pub fn follow(&self, image: &MetadataImage) {
-        if let Some(changed) = self.present.load().after(&self.config, image) {
-            self.present.store(Arc::new(changed));
+    pub fn update(&self, image: &MetadataImage) {
+        if let Some(changed) = self.current.load().updated(&self.config, image) {
+            self.current.store(Arc::new(changed));
         }
     }
 }
@@ -241,7 +242,7 @@ mod tests {
     use super::*;
     use crate::config::Source;
 
-    fn texts(settings: &[(&str, &str)]) -> Texts {
+    fn texts(settings: &[(&str, &str)]) -> RawSettings {
         let owned = settings.iter();
         let owned = owned.map(|(n, v)| ((*n).to_owned(), (*v).to_owned()));
         owned.collect()
@@ -274,38 +275,38 @@ mod tests {
         let plain = add_topic(&mut image, "plain", &[]);
         let other = add_topic(&mut image, "other", &[]);
         let own = add_topic(&mut image, "own", &[("retention.ms", "5")]);
-        live.follow(&image);
+        live.update(&image);
         let before = live.load();
         assert!(Arc::ptr_eq(&before.topic(&plain), &before.topic(&other)));
         assert_eq!(before.topic(&own).retention_ms, 5);
 
         image.applied_index += 1;
         add_topic(&mut image, "one more", &[]);
-        live.follow(&image);
+        live.update(&image);
         assert!(Arc::ptr_eq(&before, &live.load()));
 
         // Only the new topic is resolved.
         let new = add_topic(&mut image, "new", &[("retention.ms", "6")]);
-        live.follow(&image);
-        let after = live.load();
-        assert_eq!(after.topic(&new).retention_ms, 6);
-        assert!(Arc::ptr_eq(&before.topic(&own), &after.topic(&own)));
-        assert!(Arc::ptr_eq(&before.topic(&plain), &after.topic(&plain)));
-        assert!(Arc::ptr_eq(&before.broker, &after.broker));
+        live.update(&image);
+        let updated = live.load();
+        assert_eq!(updated.topic(&new).retention_ms, 6);
+        assert!(Arc::ptr_eq(&before.topic(&own), &updated.topic(&own)));
+        assert!(Arc::ptr_eq(&before.topic(&plain), &updated.topic(&plain)));
+        assert!(Arc::ptr_eq(&before.broker, &updated.broker));
 
         image.topics.remove("own");
-        live.follow(&image);
+        live.update(&image);
         assert_eq!(live.load().topics.0.len(), 1);
     }
 
     #[test]
-    fn a_change_for_all_for_this_broker_and_for_a_topic_counts() {
+    fn cluster_broker_and_topic_changes_take_effect() {
         let live = live(&[("log.retention.hours", "1"), ("num.partitions", "2")]);
         let mut image = MetadataImage::default();
         let plain = add_topic(&mut image, "plain", &[]);
         let own = add_topic(&mut image, "own", &[("max.message.bytes", "7")]);
         let now = |image: &MetadataImage| {
-            live.follow(image);
+            live.update(image);
             let settings = live.load();
             let of = |topic| settings.topic(topic).retention_ms;
             (of(&plain), of(&own), settings.broker.num_partitions)
@@ -329,8 +330,8 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_throttle_counts() {
-        let rate = |set: &[(&str, &str)]| live(set).load().broker.move_rate();
+    fn the_lowest_throttle_applies() {
+        let rate = |set: &[(&str, &str)]| live(set).load().broker.reassignment_rate();
         let (ours, leader, follower) = (
             "replication.throttled.rate",
             "leader.replication.throttled.rate",
@@ -344,30 +345,30 @@ mod tests {
     }
 
     #[test]
-    fn groups_have_their_own_within_the_brokers_bounds() {
+    fn group_overrides_are_clamped_to_the_brokers_bounds() {
         let live = live(&[("group.consumer.session.timeout.ms", "50000")]);
         let mut image = MetadataImage::default();
         let own = texts(&[("consumer.session.timeout.ms", "90000")]);
         image.group_configs.insert("own".to_owned(), own);
-        live.follow(&image);
+        live.update(&image);
         let settings = live.load();
         let session_ms = |group| settings.group(group).consumer_session_timeout_ms;
         assert_eq!((session_ms("own"), session_ms("other")), (60_000, 50_000));
         image.group_configs.clear();
-        live.follow(&image);
+        live.update(&image);
         assert_eq!(live.load().group("own"), settings.group("other"));
     }
 
     /// A different version may have accepted settings or values that this one does not know.
     #[test]
-    fn what_is_no_value_leaves_the_one_below() {
+    fn an_invalid_value_falls_back_to_the_next_layer() {
         let live = live(&[("num.partitions", "2")]);
         let mut image = MetadataImage::default();
         let set = [("retention.ms", "soon"), ("unheard.of", "1")];
         let own = add_topic(&mut image, "own", &set);
         let all = texts(&[("num.partitions", "many"), ("log.retention.ms", "8")]);
         image.broker_configs.insert(None, all);
-        live.follow(&image);
+        live.update(&image);
         let settings = live.load();
         assert_eq!(settings.topic(&own).retention_ms, 8);
         assert_eq!(settings.broker.num_partitions, 2);

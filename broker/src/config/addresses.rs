@@ -17,7 +17,7 @@ pub struct Protocol {
     /// Whether connections use TLS.
     pub has_tls: bool,
     /// Whether clients must authenticate with SASL before any other request.
-    pub has_login: bool,
+    pub has_sasl: bool,
 }
 
 const KNOWN_PROTOCOLS: [Protocol; 4] = [
@@ -27,16 +27,16 @@ const KNOWN_PROTOCOLS: [Protocol; 4] = [
     protocol("SASL_SSL", true, true),
 ];
 
-const fn protocol(name: &'static str, has_tls: bool, has_login: bool) -> Protocol {
+const fn protocol(name: &'static str, has_tls: bool, has_sasl: bool) -> Protocol {
     Protocol {
         name,
         has_tls,
-        has_login,
+        has_sasl,
     }
 }
 
 /// The name of an invalid setting, and the reason.
-type Wrong = (&'static str, String);
+type InvalidSetting = (&'static str, String);
 
 /// A listener for client connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,10 +69,10 @@ impl BrokerConfig {
         let advertised = endpoint::advertised(&self.fixed.advertised_listeners);
         let advertised = advertised.map_err(|reason| (ADVERTISED, reason))?;
         check_advertised(&advertised, &listeners).map_err(|reason| (ADVERTISED, reason))?;
-        let told = |listener: &Endpoint| {
-            let given = advertised.iter().find(|a| a.listener == listener.listener);
-            if let Some(given) = given {
-                return Ok(given.address.clone());
+        let advertised_address = |listener: &Endpoint| {
+            let configured = advertised.iter().find(|a| a.listener == listener.listener);
+            if let Some(configured) = configured {
+                return Ok(configured.address.clone());
             }
             if !listener.address.is_unspecified() {
                 return Ok(listener.address.clone());
@@ -84,31 +84,35 @@ impl BrokerConfig {
                         "listener {} binds all interfaces and needs an advertised address: add \
                          {}",
                         listener.listener,
-                        with_host(listener)
+                        with_host_placeholder(listener)
                     ),
                 ));
             }
             let host = self.own_host().ok_or_else(|| {
-                let all: Vec<_> = listeners.iter().map(with_host).collect();
+                let all: Vec<_> = listeners.iter().map(with_host_placeholder).collect();
                 let reason = format!(
                     "cannot determine which address to advertise to clients and other brokers: \
                      set {ADVERTISED} to {}",
-                    endpoint::shown(&all)
+                    endpoint::format_list(&all)
                 );
                 (LISTENERS, reason)
             })?;
             let port = listener.address.port;
             Ok(Address { host, port })
         };
-        let with_told = |(listener, protocol): (&Endpoint, Protocol)| {
+        let to_client_listener = |(listener, protocol): (&Endpoint, Protocol)| {
             Ok(ClientListener {
                 name: listener.listener.clone(),
                 protocol,
                 address: listener.address.clone(),
-                advertised: told(listener)?,
+                advertised: advertised_address(listener)?,
             })
         };
-        listeners.iter().zip(protocols).map(with_told).collect()
+        listeners
+            .iter()
+            .zip(protocols)
+            .map(to_client_listener)
+            .collect()
     }
 
     /// The host by which other brokers reach this machine, or `None` if this broker joins a cluster
@@ -125,7 +129,7 @@ impl BrokerConfig {
 
     /// Whether the listener accepts remote clients but by default advertises a loopback address
     /// that they cannot use.
-    pub fn misleads_clients(&self, listener: &ClientListener) -> bool {
+    pub fn advertises_loopback_by_default(&self, listener: &ClientListener) -> bool {
         listener.address.is_unspecified()
             && listener.advertised.is_loopback()
             && self.source(ADVERTISED) == &Source::Default
@@ -156,13 +160,13 @@ impl BrokerConfig {
     }
 
     /// The Kafka settings for inter-broker communication that are explicitly set.
-    pub fn of_kafkas_brokers(&self) -> impl Iterator<Item = &'static str> {
+    pub fn kafka_inter_broker_settings(&self) -> impl Iterator<Item = &'static str> {
         let is_set = |name: &&str| self.source(name) != &Source::Default;
         ["inter.broker.listener.name"].into_iter().filter(is_set)
     }
 
     /// The security protocol of each listener, in order.
-    fn protocols(&self, listeners: &[Endpoint]) -> Result<Vec<Protocol>, Wrong> {
+    fn protocols(&self, listeners: &[Endpoint]) -> Result<Vec<Protocol>, InvalidSetting> {
         let protocols = parse_protocols(&self.fixed.listener_security_protocol_map)
             .map_err(|e| (PROTOCOLS, e))?;
         let find = |listener: &str| {
@@ -190,7 +194,7 @@ impl BrokerConfig {
 }
 
 /// The listener with a `HOST` placeholder, for error messages.
-fn with_host(listener: &Endpoint) -> Endpoint {
+fn with_host_placeholder(listener: &Endpoint) -> Endpoint {
     Endpoint {
         listener: listener.listener.clone(),
         address: Address {
@@ -275,23 +279,23 @@ fn parse_protocols(text: &str) -> Result<Vec<(String, Protocol)>, String> {
 ///
 /// # Errors
 /// Returns the invalid setting and the reason.
-pub fn check(config: &BrokerConfig) -> Result<(), Wrong> {
+pub fn check(config: &BrokerConfig) -> Result<(), InvalidSetting> {
     let seeds = parse_seeds(&config.fixed.seed_brokers).map_err(|reason| (SEEDS, reason))?;
     let listeners = config.client_listeners()?;
     let own = seeds.iter().find(|s| s.broker == config.broker_id());
     let own = own.and_then(|seed| seed.address.parse::<Address>().ok());
-    let peer = Address::of_listener(&config.fixed.peer_listener).map_or(0, |a| a.port);
-    let leads_to_clients = |own: &Address| {
+    let peer = Address::parse_listener(&config.fixed.peer_listener).map_or(0, |a| a.port);
+    let is_client_address = |own: &Address| {
         listeners.iter().any(|listener| {
             let port = listener.address.port;
             *own == listener.advertised || (own.port == port && port != peer)
         })
     };
-    if let Some(own) = own.filter(|own| own.port != 0 && leads_to_clients(own)) {
+    if let Some(own) = own.filter(|own| own.port != 0 && is_client_address(own)) {
         let clients = own.to_string();
-        let right = Address { port: peer, ..own };
+        let corrected = Address { port: peer, ..own };
         let reason = format!(
-            "{clients} is the client address of broker {}: write {right}, the port of its \
+            "{clients} is the client address of broker {}: write {corrected}, the port of its \
              peer.listener",
             config.broker_id()
         );
@@ -303,13 +307,13 @@ pub fn check(config: &BrokerConfig) -> Result<(), Wrong> {
 fn parse_seeds(text: &str) -> Result<Vec<PeerAddress>, String> {
     let mut seeds: Vec<PeerAddress> = Vec::new();
     for part in text.split(',').map(str::trim).filter(|p| !p.is_empty()) {
-        let wrong = |reason: &str| format!("\"{part}\" is not ID@HOST:PORT: {reason}");
-        let (id, address) = part.split_once('@').ok_or_else(|| wrong("missing @"))?;
+        let invalid = |reason: &str| format!("\"{part}\" is not ID@HOST:PORT: {reason}");
+        let (id, address) = part.split_once('@').ok_or_else(|| invalid("missing @"))?;
         let id = id.parse().ok().filter(|id| *id >= 0);
-        let broker = BrokerId(id.ok_or_else(|| wrong("the id must be a non-negative number"))?);
+        let broker = BrokerId(id.ok_or_else(|| invalid("the id must be a non-negative number"))?);
         let address: Address = address
             .parse()
-            .map_err(|e: tidelog_values::address::AddressError| wrong(&e.to_string()))?;
+            .map_err(|e: tidelog_values::address::AddressError| invalid(&e.to_string()))?;
         if seeds.iter().any(|s| s.broker == broker) {
             return Err(format!("broker {broker} is listed twice"));
         }
@@ -331,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_and_brokers_are_told_where_to_connect() {
+    fn advertised_and_peer_addresses_are_derived() {
         const SEEDS: &str = "seed.brokers=1@10.0.0.1:9192,2@[fd00::2]:9192";
         // (settings, address advertised to clients, address for other brokers)
         let cases: [(&[&str], &str, &str); 9] = [
@@ -394,20 +398,20 @@ mod tests {
         for (set, clients, brokers) in cases {
             let config = load(set).expect("valid");
             let listeners = config.client_listeners().expect("addresses");
-            let told = listeners[0].advertised.to_string();
+            let advertised_address = listeners[0].advertised.to_string();
             assert_eq!(
-                (&*told, &*config.peer_address()),
+                (&*advertised_address, &*config.peer_address()),
                 (clients, brokers),
                 "{set:?}"
             );
-            let misleads = set.len() == 1 && told.starts_with("127.0.0.1");
-            let found = config.misleads_clients(&listeners[0]);
+            let misleads = set.len() == 1 && advertised_address.starts_with("127.0.0.1");
+            let found = config.advertises_loopback_by_default(&listeners[0]);
             assert_eq!(found, misleads, "{set:?}");
         }
     }
 
     #[test]
-    fn wrong_addresses_are_refused_with_the_setting_and_the_remedy() {
+    fn invalid_addresses_are_rejected_with_the_setting_and_a_remedy() {
         let cases: [(&[&str], [&str; 2]); 9] = [
             (
                 &["advertised.listeners=myhost"],
@@ -451,8 +455,8 @@ mod tests {
             ),
         ];
         for (set, parts) in cases {
-            let refused = load(set).expect_err("rejected");
-            assert!(parts.iter().all(|part| refused.contains(part)), "{refused}");
+            let error = load(set).expect_err("rejected");
+            assert!(parts.iter().all(|part| error.contains(part)), "{error}");
         }
         let joins = [
             "broker.id=3",
@@ -460,10 +464,10 @@ mod tests {
             "listeners=:9092",
             "peer.listener=:9192",
         ];
-        let refused = load(&joins).expect_err("rejected");
+        let error = load(&joins).expect_err("rejected");
         assert!(
-            refused.contains("set advertised.listeners to HOST:9092"),
-            "{refused}"
+            error.contains("set advertised.listeners to HOST:9092"),
+            "{error}"
         );
     }
 
@@ -471,7 +475,7 @@ mod tests {
     const BOTH: &str = "listeners=IN://:9092,OUT://:9093";
 
     #[test]
-    fn each_listener_has_an_address_for_its_clients() {
+    fn each_listener_has_an_advertised_address() {
         let cases: [(&[&str], &str); 5] = [
             (&[BOTH, MAP], "IN 127.0.0.1:9092, OUT 127.0.0.1:9093"),
             (
@@ -498,13 +502,17 @@ mod tests {
         for (set, expected) in cases {
             let listeners = load(set).expect("valid").client_listeners();
             let listeners = listeners.expect("addresses").into_iter();
-            let told = listeners.map(|l| format!("{} {}", l.name, l.advertised));
-            assert_eq!(told.collect::<Vec<_>>().join(", "), expected, "{set:?}");
+            let advertised_address = listeners.map(|l| format!("{} {}", l.name, l.advertised));
+            assert_eq!(
+                advertised_address.collect::<Vec<_>>().join(", "),
+                expected,
+                "{set:?}"
+            );
         }
     }
 
     #[test]
-    fn listeners_that_make_no_sense_are_refused_with_the_remedy() {
+    fn inconsistent_listeners_are_rejected_with_a_remedy() {
         let cases: [(&[&str], [&str; 2]); 14] = [
             (
                 &["listeners=IN://:9092,in://:9093", MAP],
@@ -594,8 +602,8 @@ mod tests {
             ),
         ];
         for (set, parts) in cases {
-            let refused = load(set).expect_err("rejected");
-            assert!(parts.iter().all(|part| refused.contains(part)), "{refused}");
+            let error = load(set).expect_err("rejected");
+            assert!(parts.iter().all(|part| error.contains(part)), "{error}");
         }
     }
 }

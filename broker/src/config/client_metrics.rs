@@ -1,10 +1,10 @@
 //! Parses client metrics subscriptions (KIP-714), with Kafka's validation and error messages
 //! (`ClientMetricsConfigs`).
 
-use super::check::{client_metrics_setting, nearest};
 use super::table::client_metrics::{INTERVAL_MS, MATCH, METRICS};
 use super::table::{CLIENT_METRICS, TopicSetting};
-use crate::api_error::Refused;
+use super::validate::{client_metrics_setting, nearest};
+use crate::api_error::ApiError;
 use kafka_protocol::error::ResponseError;
 use regex::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,29 +38,29 @@ impl Subscription {
     ///
     /// # Errors
     /// Fails on the first invalid setting, with Kafka's error code.
-    pub fn parse(settings: &BTreeMap<String, String>) -> Result<Subscription, Refused> {
+    pub fn parse(settings: &BTreeMap<String, String>) -> Result<Subscription, ApiError> {
         let unknown = settings
             .keys()
             .find(|s| client_metrics_setting(s).is_none());
         if let Some(name) = unknown {
             let hint = nearest(name, CLIENT_METRICS.iter().map(|s| s.name))
                 .map_or(String::new(), |n| format!("; did you mean {n}?"));
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::InvalidRequest,
                 format!("Unknown client metrics configuration: {name}{hint}"),
             ));
         }
-        let selectors = words(settings, &MATCH)?;
+        let selectors = parse_list(settings, &MATCH)?;
         let selectors = selectors.iter().map(|pair| selector(pair));
         Ok(Subscription {
-            metrics: words(settings, &METRICS)?,
+            metrics: parse_list(settings, &METRICS)?,
             interval_ms: interval_ms(settings)?,
             selectors: selectors.collect::<Result<_, _>>()?,
         })
     }
 
     /// Whether a client with these attributes matches the subscription.
-    pub fn selects(&self, attribute: impl Fn(&str) -> String) -> bool {
+    pub fn matches_client(&self, attribute: impl Fn(&str) -> String) -> bool {
         let mut selectors = self.selectors.iter();
         selectors.all(|(selector, regex)| regex.is_match(&attribute(selector)))
     }
@@ -71,23 +71,23 @@ fn value<'a>(settings: &'a BTreeMap<String, String>, setting: &TopicSetting) -> 
     set.map_or(setting.default, |value| value.trim())
 }
 
-fn words(
+fn parse_list(
     settings: &BTreeMap<String, String>,
     setting: &TopicSetting,
-) -> Result<Vec<String>, Refused> {
+) -> Result<Vec<String>, ApiError> {
     let value = value(settings, setting);
     if value.is_empty() {
         return Ok(Vec::new());
     }
-    let words: Vec<String> = value.split(',').map(|w| w.trim().to_owned()).collect();
-    let reason = if words.iter().collect::<BTreeSet<_>>().len() < words.len() {
+    let items: Vec<String> = value.split(',').map(|w| w.trim().to_owned()).collect();
+    let reason = if items.iter().collect::<BTreeSet<_>>().len() < items.len() {
         "duplicated"
-    } else if words.iter().any(String::is_empty) {
+    } else if items.iter().any(String::is_empty) {
         "empty"
     } else {
-        return Ok(words);
+        return Ok(items);
     };
-    Err(Refused::new(
+    Err(ApiError::new(
         ResponseError::InvalidConfig,
         format!(
             "Configuration '{}' values must not be {reason}.",
@@ -96,10 +96,10 @@ fn words(
     ))
 }
 
-fn interval_ms(settings: &BTreeMap<String, String>) -> Result<i32, Refused> {
+fn interval_ms(settings: &BTreeMap<String, String>) -> Result<i32, ApiError> {
     let value = value(settings, &INTERVAL_MS);
     let interval_ms = value.parse().map_err(|_| {
-        Refused::new(
+        ApiError::new(
             ResponseError::InvalidConfig,
             format!(
                 "Invalid value {value} for configuration interval.ms: Not a number of type INT"
@@ -107,7 +107,7 @@ fn interval_ms(settings: &BTreeMap<String, String>) -> Result<i32, Refused> {
         )
     })?;
     if !(INTERVAL_MS_MIN..=INTERVAL_MS_MAX).contains(&interval_ms) {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::InvalidRequest,
             format!(
                 "Invalid value {interval_ms} for interval.ms, interval must be between \
@@ -119,9 +119,9 @@ fn interval_ms(settings: &BTreeMap<String, String>) -> Result<i32, Refused> {
 }
 
 /// Parses `SELECTOR=EXPRESSION`. The expression must match the whole attribute.
-fn selector(pair: &str) -> Result<(String, Regex), Refused> {
+fn selector(pair: &str) -> Result<(String, Regex), ApiError> {
     let illegal = |reason: &str| {
-        Refused::new(
+        ApiError::new(
             ResponseError::InvalidConfig,
             format!("Illegal client matching pattern: {pair}: {reason}"),
         )
@@ -152,14 +152,14 @@ fn selector(pair: &str) -> Result<(String, Regex), Refused> {
 mod tests {
     use super::*;
 
-    fn parse(settings: &[(&str, &str)]) -> Result<Subscription, Refused> {
+    fn parse(settings: &[(&str, &str)]) -> Result<Subscription, ApiError> {
         let settings = settings.iter();
         let owned = settings.map(|(n, v)| ((*n).to_owned(), (*v).to_owned()));
         Subscription::parse(&owned.collect())
     }
 
     #[test]
-    fn what_kafka_refuses_is_refused_with_its_codes_and_words() {
+    fn invalid_subscriptions_get_kafkas_codes_and_messages() {
         let (request, config) = (ResponseError::InvalidRequest, ResponseError::InvalidConfig);
         let illegal = "Illegal client matching pattern: ";
         let interval = "interval must be between 100 and 3600000 (1 hour)";
@@ -202,14 +202,14 @@ mod tests {
             ("match", "client_id=a)|(b", config, illegal),
             ("match", "client_id=(?!a)", config, "look-around"),
         ] {
-            let refused = parse(&[(name, value)]).expect_err(value);
-            assert_eq!(refused.error, code, "{name}={value}");
-            assert!(refused.message.contains(message), "{}", refused.message);
+            let error = parse(&[(name, value)]).expect_err(value);
+            assert_eq!(error.error, code, "{name}={value}");
+            assert!(error.message.contains(message), "{}", error.message);
         }
     }
 
     #[test]
-    fn a_client_is_selected_by_all_that_is_asked_of_it_as_a_whole() {
+    fn a_client_must_fully_match_every_selector() {
         let attributes = |id: &'static str, port: &'static str| {
             move |selector: &str| match selector {
                 "client_id" => id.to_owned(),
@@ -219,11 +219,11 @@ mod tests {
         };
         let all = parse(&[]).expect("defaults");
         assert_eq!((all.interval_ms, all.metrics.len()), (300_000, 0));
-        assert!(all.selects(attributes("", "")));
+        assert!(all.matches_client(attributes("", "")));
         let some = parse(&[("match", "client_id = a|ab , client_source_port=9.*")]).expect("valid");
-        assert!(some.selects(attributes("ab", "91")));
-        assert!(!some.selects(attributes("abc", "91")));
-        assert!(!some.selects(attributes("xab", "91")));
-        assert!(!some.selects(attributes("ab", "81")));
+        assert!(some.matches_client(attributes("ab", "91")));
+        assert!(!some.matches_client(attributes("abc", "91")));
+        assert!(!some.matches_client(attributes("xab", "91")));
+        assert!(!some.matches_client(attributes("ab", "81")));
     }
 }

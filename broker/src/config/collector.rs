@@ -4,7 +4,7 @@ use super::table::broker_name;
 use super::{BrokerConfig, Secret};
 use axum::http::{HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
-use tidelog_http_client::Authorities;
+use tidelog_http_client::TrustRoots;
 
 const ENDPOINT: &str = broker_name("otel.exporter.otlp.endpoint");
 const HEADERS: &str = broker_name("otel.exporter.otlp.headers");
@@ -16,7 +16,7 @@ const PATH: &str = "/v1/traces";
 pub struct CollectorSettings {
     pub url: String,
     pub headers: Vec<(String, Secret)>,
-    pub trusted: Authorities,
+    pub trust_roots: TrustRoots,
     /// The service name of this cluster in traces.
     pub service: String,
 }
@@ -38,9 +38,9 @@ impl BrokerConfig {
         Ok(Some(CollectorSettings {
             url: format!("{base}{PATH}"),
             headers: headers.map_err(|reason| (HEADERS, reason))?,
-            trusted: match &*fixed.https_ca_location {
-                "" => Authorities::System,
-                path => Authorities::File(path.into()),
+            trust_roots: match &*fixed.https_ca_location {
+                "" => TrustRoots::System,
+                path => TrustRoots::File(path.into()),
             },
             service: fixed.otel_service_name.clone(),
         }))
@@ -50,14 +50,14 @@ impl BrokerConfig {
 /// Parses comma-separated `NAME=VALUE` pairs. Errors never include a value.
 fn headers(text: &str) -> Result<Vec<(String, Secret)>, String> {
     let parts = text.split(',').map(str::trim).filter(|p| !p.is_empty());
-    let read = parts.enumerate().map(|(place, part)| {
+    let read = parts.enumerate().map(|(index, part)| {
         let (name, value) = part.split_once('=').unwrap_or_default();
         let value = percent_decode_str(value.trim()).decode_utf8_lossy();
         let (name, value) = (name.trim(), value.into_owned());
         let is_header = HeaderName::try_from(name).is_ok() && HeaderValue::try_from(&value).is_ok();
         match is_header {
             true => Ok((name.to_owned(), value.into())),
-            false => Err(format!("header {} is not NAME=VALUE", place + 1)),
+            false => Err(format!("header {} is not NAME=VALUE", index + 1)),
         }
     });
     read.collect()
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn traces_go_where_opentelemetry_says() {
+    fn the_endpoint_follows_opentelemetry_conventions() {
         assert_eq!(load(&[]), Ok(None));
         for endpoint in ["http://a:4318", "http://a:4318/", "http://a:4318/v1/traces"] {
             let settings = load(&[&format!("otel.exporter.otlp.endpoint={endpoint}")]);
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_read_and_never_shown() {
+    fn headers_are_parsed_and_never_shown() {
         const ENDPOINT: &str = "otel.exporter.otlp.endpoint=https://a";
         let headers = "otel.exporter.otlp.headers=Authorization=Basic%20YWJj=, x-key = 5%";
         let settings = load(&[ENDPOINT, headers]).expect("valid").expect("some");
@@ -94,16 +94,16 @@ mod tests {
             .map(|(name, value)| (&**name, value.reveal()))
             .collect();
         assert_eq!(headers, [("Authorization", "Basic YWJj="), ("x-key", "5%")]);
-        let refused = load(&[ENDPOINT, "otel.exporter.otlp.headers=a=b,my secret"]);
-        let refused = refused.expect_err("rejected");
-        assert!(refused.contains("header 2 is not NAME=VALUE"), "{refused}");
-        assert!(!refused.contains("my secret"), "{refused}");
+        let error = load(&[ENDPOINT, "otel.exporter.otlp.headers=a=b,my secret"]);
+        let error = error.expect_err("rejected");
+        assert!(error.contains("header 2 is not NAME=VALUE"), "{error}");
+        assert!(!error.contains("my secret"), "{error}");
     }
 
     #[test]
-    fn what_is_no_address_is_refused_at_the_start() {
-        let refused = load(&["otel.exporter.otlp.endpoint=127.0.0.1:4318"]);
-        let refused = refused.expect_err("rejected");
-        assert!(refused.contains("http://"), "{refused}");
+    fn an_invalid_endpoint_is_rejected_at_startup() {
+        let error = load(&["otel.exporter.otlp.endpoint=127.0.0.1:4318"]);
+        let error = error.expect_err("rejected");
+        assert!(error.contains("http://"), "{error}");
     }
 }

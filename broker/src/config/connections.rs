@@ -5,25 +5,25 @@ use std::net::IpAddr;
 
 /// Maximum numbers of concurrent connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Allowed {
-    pub in_all: usize,
-    pub from_address: usize,
+pub struct ConnectionCaps {
+    pub total: usize,
+    pub per_address: usize,
 }
 
 /// The current limits for a connection from `address`.
-pub fn allowed(settings: &DynamicValues, address: IpAddr) -> Allowed {
+pub fn caps_for(settings: &DynamicValues, address: IpAddr) -> ConnectionCaps {
     // A dual-stack listener sees IPv4 clients as IPv4-mapped IPv6 addresses.
     let address = address.to_canonical();
     let mut overrides = settings.max_connections_per_ip_overrides.iter();
     let own = overrides.find(|(of, _)| *of == address);
-    Allowed {
-        in_all: settings.max_connections,
-        from_address: own.map_or(settings.max_connections_per_ip, |(_, count)| *count),
+    ConnectionCaps {
+        total: settings.max_connections,
+        per_address: own.map_or(settings.max_connections_per_ip, |(_, count)| *count),
     }
 }
 
 /// Parses `IP:COUNT[,IP:COUNT...]`, yielding `None` for each invalid pair.
-pub fn counts(text: &str) -> impl Iterator<Item = Option<(IpAddr, usize)>> {
+pub fn parse_overrides(text: &str) -> impl Iterator<Item = Option<(IpAddr, usize)>> {
     let parts = text.split(',').map(str::trim).filter(|p| !p.is_empty());
     parts.map(|part| {
         let (address, count) = part.rsplit_once(':')?;
@@ -41,7 +41,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn the_newest_settings_count_and_those_of_an_address_first() {
+    fn dynamic_settings_apply_and_address_overrides_win() {
         let mut config = BrokerConfig::default();
         let overrides = "10.0.0.7:3, [fd00::1]:0,fd00::2:9";
         for (name, value) in [
@@ -54,19 +54,19 @@ mod tests {
         let set = BTreeMap::from([("max.connections.per.ip".to_owned(), "5".to_owned())]);
         image.broker_configs.insert(None, set);
         let settings = DynamicValues::of(&config, &image);
-        for (address, from_address) in [
+        for (address, per_address) in [
             ("10.0.0.8", 5),
             ("10.0.0.7", 3),
             ("::ffff:10.0.0.7", 3),
             ("fd00::1", 0),
             ("fd00::2", 9),
         ] {
-            let expected = Allowed {
-                in_all: 50,
-                from_address,
+            let expected = ConnectionCaps {
+                total: 50,
+                per_address,
             };
             let address = address.parse().expect("an address");
-            assert_eq!(allowed(&settings, address), expected, "{address}");
+            assert_eq!(caps_for(&settings, address), expected, "{address}");
         }
     }
 }

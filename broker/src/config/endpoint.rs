@@ -26,7 +26,7 @@ impl fmt::Display for Endpoint {
 /// # Errors
 /// Fails on the first invalid address, or if the list is empty.
 pub fn listeners(text: &str) -> Result<Vec<Endpoint>, String> {
-    let all = read(text, Address::of_listener)?;
+    let all = parse_list(text, Address::parse_listener)?;
     if all.is_empty() {
         return Err("at least one listener is required: write \"HOST:PORT\"".to_owned());
     }
@@ -38,7 +38,7 @@ pub fn listeners(text: &str) -> Result<Vec<Endpoint>, String> {
 /// # Errors
 /// Fails on the first address that is invalid or is a wildcard address.
 pub fn advertised(text: &str) -> Result<Vec<Endpoint>, String> {
-    let all = read(text, str::parse)?;
+    let all = parse_list(text, str::parse)?;
     match all.iter().find(|e| e.address.is_unspecified()) {
         None => Ok(all),
         Some(Endpoint { address, .. }) => Err(format!(
@@ -49,12 +49,12 @@ pub fn advertised(text: &str) -> Result<Vec<Endpoint>, String> {
     }
 }
 
-fn read(
+fn parse_list(
     text: &str,
     address: fn(&str) -> Result<Address, AddressError>,
 ) -> Result<Vec<Endpoint>, String> {
     let parts: Vec<&str> = text.split(',').map(str::trim).collect();
-    let one = |part: &&str| {
+    let parse_one = |part: &&str| {
         let (listener, rest) = part.split_once("://").unwrap_or((PLAINTEXT, part));
         if !is_name(listener) {
             return Err(format!(
@@ -71,18 +71,18 @@ fn read(
             address,
         })
     };
-    let given = parts.iter().filter(|part| !part.is_empty());
-    given.map(one).collect()
+    let non_empty = parts.iter().filter(|part| !part.is_empty());
+    non_empty.map(parse_one).collect()
 }
 
 fn is_name(text: &str) -> bool {
-    let is_of_names = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-    !text.is_empty() && text.chars().all(is_of_names)
+    let is_name_char = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+    !text.is_empty() && text.chars().all(is_name_char)
 }
 
 /// Formats endpoints in their stored and displayed form. A single `PLAINTEXT` endpoint is written
 /// without its name.
-pub fn shown(endpoints: &[Endpoint]) -> String {
+pub fn format_list(endpoints: &[Endpoint]) -> String {
     match endpoints {
         [only] if only.listener == PLAINTEXT => only.address.to_string(),
         several => {
@@ -98,7 +98,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn all_that_people_write_is_read() {
+    fn all_supported_forms_are_parsed() {
         for (text, expected) in [
             ("10.0.0.1:9092", "10.0.0.1:9092"),
             ("PLAINTEXT://:9092", "0.0.0.0:9092"),
@@ -109,14 +109,14 @@ mod tests {
             ),
             ("a:1,b:2", "PLAINTEXT://a:1,PLAINTEXT://b:2"),
         ] {
-            let read = listeners(text).map(|all| shown(&all));
-            assert_eq!(read.as_deref(), Ok(expected));
+            let parsed = listeners(text).map(|all| format_list(&all));
+            assert_eq!(parsed.as_deref(), Ok(expected));
         }
         assert_eq!(advertised(" "), Ok(Vec::new()));
     }
 
     #[test]
-    fn a_wrong_one_is_told_with_the_remedy() {
+    fn an_invalid_endpoint_is_rejected_with_a_remedy() {
         for (text, expected) in [
             ("", "write \"HOST:PORT\""),
             (",", "write \"HOST:PORT\""),
@@ -126,20 +126,20 @@ mod tests {
             ("A B://a:1", "\"A B\" is not a valid listener name"),
             ("A://B://a:1", "only the optional PLAINTEXT://"),
         ] {
-            let refused = listeners(text).expect_err(text);
-            assert!(refused.contains(expected), "{text}: {refused}");
+            let error = listeners(text).expect_err(text);
+            assert!(error.contains(expected), "{text}: {error}");
         }
         for text in ["A://:9092", "A://a:1,B://0.0.0.0:9092", "[::]:9092"] {
-            let refused = advertised(text).expect_err(text);
-            assert!(refused.contains("write"), "{text}: {refused}");
-            assert!(refused.contains("\"HOST:9092\""), "{text}: {refused}");
+            let error = advertised(text).expect_err(text);
+            assert!(error.contains("write"), "{text}: {error}");
+            assert!(error.contains("\"HOST:9092\""), "{text}: {error}");
         }
     }
 
     proptest! {
         /// Formatting and parsing round-trip.
         #[test]
-        fn what_is_shown_is_read(
+        fn endpoints_round_trip(
             all in prop::collection::vec(("[A-Z0-9_-]{1,9}", "[a-z][a-z0-9.-]{0,9}", any::<u16>()), 1..5),
         ) {
             let endpoint = |(listener, host, port): (String, String, u16)| Endpoint {
@@ -147,12 +147,12 @@ mod tests {
                 address: Address { host, port },
             };
             let all: Vec<_> = all.into_iter().map(endpoint).collect();
-            prop_assert_eq!(listeners(&shown(&all)), Ok(all.clone()));
-            prop_assert_eq!(advertised(&shown(&all)), Ok(all));
+            prop_assert_eq!(listeners(&format_list(&all)), Ok(all.clone()));
+            prop_assert_eq!(advertised(&format_list(&all)), Ok(all));
         }
 
         #[test]
-        fn any_text_is_read_or_refused(text in "([a-c:/,.@0-9\\[\\] ]|://|ü){0,30}") {
+        fn any_text_is_parsed_or_rejected(text in "([a-c:/,.@0-9\\[\\] ]|://|ü){0,30}") {
             let _ = listeners(&text);
             let _ = advertised(&text);
         }

@@ -1,7 +1,7 @@
 //! The broker's configuration file: TOML with Kafka's setting names, or a Kafka properties file.
 
 use super::table::Kind;
-use super::{ConfigError, kafka, setting_of, shown};
+use super::{ConfigError, display_value, find_setting, kafka};
 use std::collections::HashMap;
 use std::fmt;
 use std::path::Path;
@@ -10,7 +10,7 @@ use toml::de::{DeTable, DeValue};
 
 /// One setting in a file.
 #[derive(PartialEq, Eq)]
-pub struct Given {
+pub struct FileEntry {
     pub name: String,
     pub value: String,
     /// The line number, starting at 1.
@@ -18,16 +18,20 @@ pub struct Given {
 }
 
 /// Hides the value if it is a secret.
-impl fmt::Debug for Given {
+impl fmt::Debug for FileEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Given { name, value, line } = self;
-        write!(f, "{name} = {:?} in line {line}", shown(name, value))
+        let FileEntry { name, value, line } = self;
+        write!(
+            f,
+            "{name} = {:?} in line {line}",
+            display_value(name, value)
+        )
     }
 }
 
-impl From<Property> for Given {
-    fn from(Property { name, value, line }: Property) -> Given {
-        Given { name, value, line }
+impl From<Property> for FileEntry {
+    fn from(Property { name, value, line }: Property) -> FileEntry {
+        FileEntry { name, value, line }
     }
 }
 
@@ -35,9 +39,9 @@ impl From<Property> for Given {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Contents {
     /// Settings in TOML, not yet validated.
-    Ours(Vec<Given>),
+    Toml(Vec<FileEntry>),
     /// A Kafka properties file, such as `server.properties`.
-    Kafkas(Vec<kafka::Line>),
+    KafkaProperties(Vec<kafka::Line>),
 }
 
 /// Reads and parses a configuration file.
@@ -45,65 +49,72 @@ pub enum Contents {
 /// # Errors
 /// Fails if the file cannot be read or is in neither format.
 pub fn read(path: &Path) -> Result<Contents, ConfigError> {
-    let wrong = |reason: String| ConfigError::File {
+    let file_error = |reason: String| ConfigError::File {
         path: path.display().to_string(),
         reason,
     };
-    let bytes = std::fs::read(path).map_err(|e| wrong(e.to_string()))?;
-    let is_named_so = path.extension().is_some_and(|e| e == "properties");
-    understand(&bytes, is_named_so).map_err(wrong)
+    let bytes = std::fs::read(path).map_err(|e| file_error(e.to_string()))?;
+    let has_properties_extension = path.extension().is_some_and(|e| e == "properties");
+    detect_and_parse(&bytes, has_properties_extension).map_err(file_error)
 }
 
 /// Detects the format and parses the file. Valid TOML is read as TOML, unless the file has the
 /// `.properties` extension and no quotes, because a file with only numbers is valid in both
 /// formats. Other text is read as Kafka properties if the file has that extension, or if it has no
 /// quotes and contains a Kafka-only setting.
-fn understand(bytes: &[u8], is_named_so: bool) -> Result<Contents, String> {
+fn detect_and_parse(bytes: &[u8], has_properties_extension: bool) -> Result<Contents, String> {
     let text = tidelog_text::decode_or_latin1(bytes).map_err(|error| error.to_string())?;
     // TOML does not allow Latin-1.
-    let ours = tidelog_text::decode(bytes).map_err(|error| error.to_string());
-    let ours = ours.and_then(|text| parse(&text));
-    let kafkas: Result<Vec<Given>, String> =
-        properties::parse(&text).map(|all| all.into_iter().map(Given::from).collect());
-    let is_bare = kafkas
+    let as_toml = tidelog_text::decode(bytes).map_err(|error| error.to_string());
+    let as_toml = as_toml.and_then(|text| parse(&text));
+    let as_properties: Result<Vec<FileEntry>, String> =
+        properties::parse(&text).map(|all| all.into_iter().map(FileEntry::from).collect());
+    let is_bare = as_properties
         .as_deref()
         .is_ok_and(|all| !all.iter().any(is_quoted));
-    let is_kafkas = match ours {
-        Ok(_) => is_named_so && is_bare,
-        Err(_) if is_named_so => true,
-        Err(_) => is_bare && kafkas.as_deref().is_ok_and(kafka::is_kafkas),
+    let is_properties = match as_toml {
+        Ok(_) => has_properties_extension && is_bare,
+        Err(_) if has_properties_extension => true,
+        Err(_) => {
+            is_bare
+                && as_properties
+                    .as_deref()
+                    .is_ok_and(kafka::has_kafka_only_setting)
+        }
     };
-    if is_kafkas {
-        kafkas.map(|all| Contents::Kafkas(kafka::translate(all)))
+    if is_properties {
+        as_properties.map(|all| Contents::KafkaProperties(kafka::translate(all)))
     } else {
-        ours.map(Contents::Ours)
+        as_toml.map(Contents::Toml)
     }
 }
 
 /// Whether a line, parsed as a property, has TOML quotes or brackets.
-fn is_quoted(given: &Given) -> bool {
+fn is_quoted(entries: &FileEntry) -> bool {
     let begins = |text: &str, signs: &[char]| text.trim_start().starts_with(signs);
-    begins(&given.name, &['[', '"', '\''])
-        || begins(given.value.trim_start_matches('['), &['"', '\''])
+    begins(&entries.name, &['[', '"', '\''])
+        || begins(entries.value.trim_start_matches('['), &['"', '\''])
 }
 
-fn parse(text: &str) -> Result<Vec<Given>, String> {
-    let table: toml::Table = text.parse().map_err(|error| mistake(text, &error))?;
+fn parse(text: &str) -> Result<Vec<FileEntry>, String> {
+    let table: toml::Table = text
+        .parse()
+        .map_err(|error| describe_syntax_error(text, &error))?;
     let mut lines = HashMap::new();
-    if let Ok(places) = DeTable::parse(text) {
-        note_lines("", places.get_ref(), text.as_bytes(), &mut lines);
+    if let Ok(spanned) = DeTable::parse(text) {
+        record_lines("", spanned.get_ref(), text.as_bytes(), &mut lines);
     }
-    let mut given = Vec::new();
+    let mut entries = Vec::new();
     flatten("", &toml::Value::Table(table), &mut |name, value| {
         let line = lines.get(&name).copied().unwrap_or(1);
-        given.push(Given { name, value, line });
+        entries.push(FileEntry { name, value, line });
     });
-    Ok(given)
+    Ok(entries)
 }
 
 /// Describes a TOML syntax error with its line, its setting, and the remedy for the common case of
 /// missing quotes.
-fn mistake(text: &str, error: &toml::de::Error) -> String {
+fn describe_syntax_error(text: &str, error: &toml::de::Error) -> String {
     let at = error.span().map_or(0, |span| span.start);
     let number = line_at(text.as_bytes(), at);
     let line = text.lines().nth(number - 1).unwrap_or_default();
@@ -116,7 +127,7 @@ fn mistake(text: &str, error: &toml::de::Error) -> String {
         && format!("value = {value}").parse::<toml::Table>().is_err();
     if is_bare {
         // The value of an unknown name may be a secret whose name is misspelled or inside a table.
-        let is_public = setting_of(name).is_some_and(|(_, setting)| setting.kind != Kind::Secret);
+        let is_public = find_setting(name).is_some_and(|(_, setting)| setting.kind != Kind::Secret);
         let quoted = toml::Value::from(if is_public { value } else { "…" });
         format!("line {number}: text values must be quoted: {name} = {quoted}")
     } else {
@@ -139,11 +150,11 @@ fn join(prefix: &str, key: &str) -> String {
     }
 }
 
-fn note_lines(prefix: &str, table: &DeTable, text: &[u8], lines: &mut HashMap<String, usize>) {
+fn record_lines(prefix: &str, table: &DeTable, text: &[u8], lines: &mut HashMap<String, usize>) {
     for (key, value) in table {
         let name = join(prefix, key.get_ref());
         match value.get_ref() {
-            DeValue::Table(inner) => note_lines(&name, inner, text, lines),
+            DeValue::Table(inner) => record_lines(&name, inner, text, lines),
             _ => drop(lines.insert(name, line_at(text, key.span().start))),
         }
     }
@@ -181,15 +192,15 @@ mod tests {
         read(&path).map_err(|e| e.to_string().replace(&shown, ""))
     }
 
-    fn read_bytes(name: &str, bytes: &[u8]) -> Result<Vec<Given>, String> {
+    fn read_bytes(name: &str, bytes: &[u8]) -> Result<Vec<FileEntry>, String> {
         match contents(name, bytes)? {
-            Contents::Ours(given) => Ok(given),
-            Contents::Kafkas(lines) => Err(format!("Kafka properties: {lines:?}")),
+            Contents::Toml(entries) => Ok(entries),
+            Contents::KafkaProperties(lines) => Err(format!("Kafka properties: {lines:?}")),
         }
     }
 
-    fn given(name: &str, value: &str, line: usize) -> Given {
-        Given {
+    fn entry(name: &str, value: &str, line: usize) -> FileEntry {
+        FileEntry {
             name: name.to_owned(),
             value: value.to_owned(),
             line,
@@ -197,12 +208,12 @@ mod tests {
     }
 
     #[test]
-    fn settings_come_with_their_lines_from_any_editor() {
+    fn line_numbers_survive_crlf_and_byte_order_marks() {
         let text = "# ü\nbroker.id = 1\n\n[log.retention]\nms = '7d'\nlist = [\n'a',\n 2]\n";
         let expected = [
-            given("broker.id", "1", 2),
-            given("log.retention.list", "a,2", 6),
-            given("log.retention.ms", "7d", 5),
+            entry("broker.id", "1", 2),
+            entry("log.retention.list", "a,2", 6),
+            entry("log.retention.ms", "7d", 5),
         ];
         let dos = text.replace('\n', "\r\n");
         let marked = format!("\u{feff}{dos}");
@@ -213,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told_with_line_setting_and_remedy() {
+    fn syntax_errors_report_line_setting_and_remedy() {
         for (text, expected) in [
             (
                 "broker.id = 1\r\nlisteners = 0.0.0.0:9092 # all\r\n",
@@ -240,8 +251,8 @@ mod tests {
             ("a = \n", "line 1: a: "),
             ("a = \"b\n", "line 1: a: "),
         ] {
-            let said = read_bytes("broker.toml", text.as_bytes()).expect_err(text);
-            assert!(said.starts_with(expected), "{text:?}: {said}");
+            let message = read_bytes("broker.toml", text.as_bytes()).expect_err(text);
+            assert!(message.starts_with(expected), "{text:?}: {message}");
         }
     }
 
@@ -254,26 +265,26 @@ mod tests {
         let text = "broker.id = 1\n";
         for bytes in [utf16(text, &[0xfeff]), utf16(text, &[])] {
             let read = read_bytes("broker.toml", &bytes);
-            assert_eq!(read, Ok(vec![given("broker.id", "1", 1)]));
+            assert_eq!(read, Ok(vec![entry("broker.id", "1", 1)]));
         }
-        let said = read_bytes("broker.toml", b"a = 1\n# f\xfcr\n").expect_err("Latin-1");
-        assert_eq!(said, "line 2 is not UTF-8: save the file as UTF-8");
+        let message = read_bytes("broker.toml", b"a = 1\n# f\xfcr\n").expect_err("Latin-1");
+        assert_eq!(message, "line 2 is not UTF-8: save the file as UTF-8");
     }
 
     #[test]
-    fn a_file_is_told_by_what_is_in_it() {
+    fn the_format_is_detected_from_the_contents() {
         let whole = "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://:9092\n";
         let numbers = "node.id=1\nnum.partitions=3\n";
-        let login =
+        let jaas =
             "node.id=1\nsasl.jaas.config=Login required \\\n user=\"a\" \\\n password=\"b\";\n";
-        for (name, text, is_kafkas) in [
+        for (name, text, is_properties) in [
             ("broker.toml", whole, true),
             (
                 "server",
                 &format!("\u{feff}{}", whole.replace('\n', "\r\n")),
                 true,
             ),
-            ("server", login, true),
+            ("server", jaas, true),
             (
                 "server.properties",
                 "num.partitions=1\nlisteners=PLAINTEXT://:9092\n",
@@ -293,10 +304,10 @@ mod tests {
             ),
             ("broker.properties", "[log.retention]\nms = 1\n", false),
         ] {
-            let told = contents(name, text.as_bytes()).expect(text);
+            let detected = contents(name, text.as_bytes()).expect(text);
             assert_eq!(
-                matches!(told, Contents::Kafkas(_)),
-                is_kafkas,
+                matches!(detected, Contents::KafkaProperties(_)),
+                is_properties,
                 "{name}: {text}"
             );
         }
@@ -306,36 +317,36 @@ mod tests {
             "broker.id = 1\nlisteners = 0.0.0.0:9092\n",
             "node.id = 1\n[log]\ndirs = /var\n",
         ] {
-            let said = contents("broker.toml", text.as_bytes()).expect_err(text);
-            assert!(said.contains("text values must be quoted"), "{said}");
+            let message = contents("broker.toml", text.as_bytes()).expect_err(text);
+            assert!(message.contains("text values must be quoted"), "{message}");
         }
     }
 
     #[test]
-    fn javas_own_encoding_is_read_in_a_file_of_kafkas() {
+    fn latin1_is_accepted_in_a_properties_file() {
         let text = b"# f\xfcr alle\nnode.id=1\nlog.dirs=/d\xe4ten\n";
-        let Ok(Contents::Kafkas(lines)) = contents("server", text) else {
+        let Ok(Contents::KafkaProperties(lines)) = contents("server", text) else {
             panic!("not detected as Kafka properties");
         };
-        assert_eq!(lines[1].became.to_string(), "data.dir = /däten");
+        assert_eq!(lines[1].translation.to_string(), "data.dir = /däten");
         let utf8 = contents("server", "node.id=1\nlog.dirs=/däten\n".as_bytes());
-        let Ok(Contents::Kafkas(lines)) = utf8 else {
+        let Ok(Contents::KafkaProperties(lines)) = utf8 else {
             panic!("not detected as Kafka properties");
         };
-        assert_eq!(lines[1].became.to_string(), "data.dir = /däten");
+        assert_eq!(lines[1].translation.to_string(), "data.dir = /däten");
     }
 
     proptest! {
         #[test]
-        fn whatever_is_written_is_read_or_refused(
+        fn any_contents_are_parsed_or_rejected(
             bytes in proptest::collection::vec(any::<u8>(), 0..40),
             text in "([a-c.]{0,4}[ =\"'#\n\r\\[\\]{},ü0-9x/]{0,4}){0,8}",
         ) {
-            for (bytes, is_named_so) in [(&bytes[..], true), (text.as_bytes(), false)] {
+            for (bytes, has_properties_extension) in [(&bytes[..], true), (text.as_bytes(), false)] {
                 let lines = 1 + bytes.iter().filter(|b| b"\r\n".contains(b)).count();
-                let numbers: Vec<usize> = match understand(bytes, is_named_so) {
-                    Ok(Contents::Ours(all)) => all.iter().map(|g| g.line).collect(),
-                    Ok(Contents::Kafkas(all)) => all.iter().map(|l| l.number).collect(),
+                let numbers: Vec<usize> = match detect_and_parse(bytes, has_properties_extension) {
+                    Ok(Contents::Toml(all)) => all.iter().map(|g| g.line).collect(),
+                    Ok(Contents::KafkaProperties(all)) => all.iter().map(|l| l.number).collect(),
                     Err(_) => Vec::new(),
                 };
                 prop_assert!(numbers.iter().all(|line| (1..=lines).contains(line)));
@@ -344,10 +355,10 @@ mod tests {
 
         /// A quoted string is read back unchanged.
         #[test]
-        fn text_in_quotes_is_kept(value in "\\PC{0,20}", before in 0_usize..5) {
+        fn quoted_text_is_preserved(value in "\\PC{0,20}", before in 0_usize..5) {
             let table = toml::Table::from_iter([("data.dir".to_owned(), value.clone().into())]);
             let text = format!("{}{table}", "# a line\n".repeat(before));
-            prop_assert_eq!(parse(&text), Ok(vec![given("data.dir", &value, before + 1)]));
+            prop_assert_eq!(parse(&text), Ok(vec![entry("data.dir", &value, before + 1)]));
         }
     }
 }

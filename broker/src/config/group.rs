@@ -2,11 +2,11 @@
 
 use super::BrokerConfig;
 use super::BrokerConfigs;
-use super::check::{check, group_setting, nearest};
 use super::table::entries::is_field_of;
-use super::table::fixed::FIXED;
+use super::table::read_only::FIXED;
 use super::table::{FixedValues, GROUP, GroupValues, TopicSetting};
-use super::topic::of_broker;
+use super::topic::broker_defaults;
+use super::validate::{check, group_setting, nearest};
 use super::value::Values as _;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -136,7 +136,7 @@ impl Bounded {
 
 /// Finds a heartbeat interval that is not below its session timeout. A member must be able to send
 /// a heartbeat before its session expires.
-fn too_rare(values: &GroupValues) -> Option<[&'static TopicSetting; 2]> {
+fn heartbeat_not_below_timeout(values: &GroupValues) -> Option<[&'static TopicSetting; 2]> {
     macro_rules! unless_below {
         ($heartbeat:ident, $session:ident) => {
             (values.$heartbeat >= values.$session).then_some(
@@ -165,7 +165,7 @@ fn too_rare(values: &GroupValues) -> Option<[&'static TopicSetting; 2]> {
 /// # Errors
 /// Returns the invalid setting and the reason.
 pub fn check_bounds(broker: &BrokerConfig) -> Result<(), (&'static str, String)> {
-    let mut values: GroupValues = of_broker(GROUP, broker, &BrokerConfigs::new());
+    let mut values: GroupValues = broker_defaults(GROUP, broker, &BrokerConfigs::new());
     for bounded in &BOUNDED {
         let bounds = bounded.bounds(&broker.fixed);
         let max = bounded.max.name;
@@ -180,7 +180,7 @@ pub fn check_bounds(broker: &BrokerConfig) -> Result<(), (&'static str, String)>
             return Err((name, format!("must be between {min} and {max}")));
         }
     }
-    match too_rare(&values).map(|pair| pair.map(broker_setting_of)) {
+    match heartbeat_not_below_timeout(&values).map(|pair| pair.map(broker_setting_of)) {
         Some([heartbeat, session]) => Err((heartbeat, format!("must be below {session}"))),
         None => Ok(()),
     }
@@ -223,8 +223,8 @@ pub fn check_group_settings(
             )));
         }
     }
-    let values = of_broker::<GroupValues>(GROUP, broker, overrides).with(own);
-    match too_rare(&within_bounds(values, &broker.fixed)) {
+    let values = broker_defaults::<GroupValues>(GROUP, broker, overrides).with(own);
+    match heartbeat_not_below_timeout(&clamp_to_bounds(values, &broker.fixed)) {
         Some([heartbeat, session]) => {
             Err(format!("{} must be below {}", heartbeat.name, session.name))
         }
@@ -233,7 +233,7 @@ pub fn check_group_settings(
 }
 
 /// Clamps values to the bounds, which may have been narrowed since the values were set.
-pub fn within_bounds(mut values: GroupValues, fixed: &FixedValues) -> GroupValues {
+pub fn clamp_to_bounds(mut values: GroupValues, fixed: &FixedValues) -> GroupValues {
     for bounded in &BOUNDED {
         let (bounds, value) = (bounded.bounds(fixed), (bounded.value)(&mut values));
         *value = (*value).clamp(*bounds.start(), *bounds.end());
@@ -263,7 +263,7 @@ mod tests {
         StreamsGroupSettings::of(&values, &broker.fixed)
     }
 
-    fn own(settings: &[(&str, &str)]) -> BTreeMap<String, String> {
+    fn overrides(settings: &[(&str, &str)]) -> BTreeMap<String, String> {
         settings
             .iter()
             .map(|(n, v)| ((*n).to_owned(), (*v).to_owned()))
@@ -271,36 +271,36 @@ mod tests {
     }
 
     #[test]
-    fn a_groups_own_settings_win_within_the_brokers_bounds() {
+    fn group_overrides_apply_within_the_brokers_bounds() {
         let broker = BrokerConfig::default();
         let mut image = MetadataImage::default();
         assert_eq!(
             resolve("g", &broker, &image),
             ConsumerGroupSettings::default()
         );
-        let set = own(&[("consumer.session.timeout.ms", "50000")]);
+        let set = overrides(&[("consumer.session.timeout.ms", "50000")]);
         assert_eq!(
             check_group_settings(&set, &broker, &image.broker_configs),
             Ok(())
         );
         image.group_configs.insert("g".to_owned(), set);
         assert_eq!(resolve("g", &broker, &image).session_timeout_ms, 50_000);
-        let far = own(&[("consumer.session.timeout.ms", "90000")]);
-        assert!(check_group_settings(&far, &broker, &image.broker_configs).is_err());
-        image.group_configs.insert("g".to_owned(), far);
+        let out_of_bounds = overrides(&[("consumer.session.timeout.ms", "90000")]);
+        assert!(check_group_settings(&out_of_bounds, &broker, &image.broker_configs).is_err());
+        image.group_configs.insert("g".to_owned(), out_of_bounds);
         assert_eq!(resolve("g", &broker, &image).session_timeout_ms, 60_000);
     }
 
     #[test]
-    fn assignments_may_wait_as_long_as_the_broker_lets_them() {
+    fn the_assignment_interval_is_clamped_to_the_brokers_maximum() {
         let broker = BrokerConfig::default();
         let mut image = MetadataImage::default();
         let interval = |image: &MetadataImage| resolve("g", &broker, image).assignment_interval_ms;
         assert_eq!(interval(&image), 0);
-        let all = own(&[("group.consumer.assignment.interval.ms", "90000")]);
+        let all = overrides(&[("group.consumer.assignment.interval.ms", "90000")]);
         image.broker_configs.insert(None, all);
         assert_eq!(interval(&image), 15_000);
-        let set = own(&[
+        let set = overrides(&[
             ("consumer.assignment.interval.ms", "1000"),
             ("consumer.assignor.offload.enable", "false"),
         ]);
@@ -318,7 +318,7 @@ mod tests {
         let mut image = MetadataImage::default();
         let settings = |image: &MetadataImage| resolve_streams("g", &broker, image);
         assert_eq!(settings(&image), StreamsGroupSettings::default());
-        let set = own(&[
+        let set = overrides(&[
             ("streams.num.standby.replicas", "2"),
             ("streams.initial.rebalance.delay.ms", "0"),
             ("streams.assignor.name", "sticky"),
@@ -334,18 +334,18 @@ mod tests {
             ..StreamsGroupSettings::default()
         };
         assert_eq!(settings(&image), expected);
-        let far = own(&[("streams.num.standby.replicas", "3")]);
-        assert!(check_group_settings(&far, &broker, &image.broker_configs).is_err());
+        let out_of_bounds = overrides(&[("streams.num.standby.replicas", "3")]);
+        assert!(check_group_settings(&out_of_bounds, &broker, &image.broker_configs).is_err());
     }
 
     #[test]
     fn share_groups_have_settings_of_their_own() {
         let broker = BrokerConfig::default();
         let image = MetadataImage::default();
-        let refused = |name, value| {
-            let refused =
-                check_group_settings(&own(&[(name, value)]), &broker, &image.broker_configs);
-            refused.err().unwrap_or_default()
+        let error = |name, value| {
+            let error =
+                check_group_settings(&overrides(&[(name, value)]), &broker, &image.broker_configs);
+            error.err().unwrap_or_default()
         };
         for (name, value) in [
             ("share.auto.offset.reset", "earliest"),
@@ -357,7 +357,7 @@ mod tests {
             ("share.partition.max.record.locks", "100"),
             ("errors.deadletterqueue.topic.name", "dlq.orders"),
         ] {
-            assert_eq!(refused(name, value), "", "{name}={value}");
+            assert_eq!(error(name, value), "", "{name}={value}");
         }
         for (name, value, reason) in [
             (
@@ -384,15 +384,15 @@ mod tests {
                 "did you mean share.record",
             ),
         ] {
-            let refused = refused(name, value);
-            assert!(refused.contains(reason), "{name}={value}: {refused}");
+            let error = error(name, value);
+            assert!(error.contains(reason), "{name}={value}: {error}");
         }
     }
 
     #[test]
-    fn unknown_names_are_refused_with_a_hint() {
-        let set = own(&[("consumer.session.timeout", "50000")]);
-        let refused = check_group_settings(&set, &BrokerConfig::default(), &BrokerConfigs::new());
-        assert!(refused.unwrap_err().contains("consumer.session.timeout.ms"));
+    fn unknown_names_are_rejected_with_a_hint() {
+        let set = overrides(&[("consumer.session.timeout", "50000")]);
+        let error = check_group_settings(&set, &BrokerConfig::default(), &BrokerConfigs::new());
+        assert!(error.unwrap_err().contains("consumer.session.timeout.ms"));
     }
 }

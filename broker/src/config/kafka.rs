@@ -10,11 +10,11 @@ mod names;
 #[cfg(test)]
 mod tests;
 
-pub use names::instead_of;
+pub use names::remedy_for;
 
-use super::check::{broker_setting, written};
-use super::file::Given;
-use super::{setting_of, shown};
+use super::file::FileEntry;
+use super::validate::{broker_setting, parse_user_value};
+use super::{display_value, find_setting};
 use members::Members;
 use names::Counterpart;
 use std::collections::{BTreeSet, HashMap};
@@ -26,41 +26,41 @@ pub struct Line {
     /// The line number, starting at 1.
     pub number: usize,
     pub name: String,
-    pub became: Became,
+    pub translation: Translation,
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub enum Became {
+pub enum Translation {
     /// Translated to these settings and values.
     Settings(Vec<(String, String)>),
     /// Nothing to set, because the broker already behaves this way.
-    Met(&'static str),
+    Satisfied(&'static str),
     /// Ignored, because the named setting takes precedence.
-    Behind(&'static str),
+    Overridden(&'static str),
     /// Ignored, because the same name appears again on this later line.
     Repeated(usize),
     /// Ignored, because there is no counterpart.
-    LeftOut,
+    Ignored,
     /// Ignored. Kafka does not know the name either, but has this similar one.
-    Misspelt(&'static str),
-    Refused(Refusal),
+    Misspelled(&'static str),
+    Rejected(Rejection),
 }
 
 /// Why a line prevents the broker from starting.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub struct Rejection {
     text: String,
     /// The setting that lifts the rejection if it is configured elsewhere.
     unless: Option<&'static str>,
 }
 
-impl Became {
-    fn one(name: &str, value: &str) -> Became {
-        Became::Settings(vec![(name.to_owned(), value.to_owned())])
+impl Translation {
+    fn single(name: &str, value: &str) -> Translation {
+        Translation::Settings(vec![(name.to_owned(), value.to_owned())])
     }
 
-    fn refused(reason: impl Into<String>, unless: Option<&'static str>) -> Became {
-        Became::Refused(Refusal {
+    fn rejected(reason: impl Into<String>, unless: Option<&'static str>) -> Translation {
+        Translation::Rejected(Rejection {
             text: reason.into(),
             unless,
         })
@@ -73,7 +73,7 @@ struct Values(HashMap<String, (usize, String)>);
 impl Values {
     /// The trimmed value, since Kafka ignores surrounding whitespace. Empty if the file does not
     /// have the name.
-    fn of(&self, name: &str) -> &str {
+    fn get(&self, name: &str) -> &str {
         self.0.get(name).map_or("", |(_, value)| value.trim())
     }
 
@@ -90,89 +90,89 @@ fn parts(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Whether any of these settings exists only in Kafka.
-pub fn is_kafkas(given: &[Given]) -> bool {
-    given.iter().any(|g| names::instead_of(&g.name).is_some())
+pub fn has_kafka_only_setting(entry: &[FileEntry]) -> bool {
+    entry.iter().any(|g| names::remedy_for(&g.name).is_some())
 }
 
 /// Translates each setting of a file.
-pub fn translate(given: Vec<Given>) -> Vec<Line> {
-    let last = given
+pub fn translate(entry: Vec<FileEntry>) -> Vec<Line> {
+    let last = entry
         .iter()
         .map(|g| (g.name.clone(), (g.line, g.value.clone())));
     let values = Values(last.collect());
     let members = Members::of(&values);
-    let became = |given: &Given| match values.0.get(&given.name) {
-        Some((line, _)) if *line != given.line => Became::Repeated(*line),
+    let translation = |entry: &FileEntry| match values.0.get(&entry.name) {
+        Some((line, _)) if *line != entry.line => Translation::Repeated(*line),
         // The rest of a controller-only file configures a different kind of process.
-        _ if members.are_controllers_only() && given.name != "process.roles" => Became::LeftOut,
+        _ if members.is_controller_only() && entry.name != "process.roles" => Translation::Ignored,
         _ => {
-            let became = meaning(&given.name, &values, &members);
-            checked(&given.name, became, &values)
+            let translation = translate_setting(&entry.name, &values, &members);
+            validated(&entry.name, translation, &values)
         }
     };
-    let line = |given: Given| {
-        let mut became = became(&given);
-        if let Became::Refused(refusal) = &mut became {
-            let value = shown(&given.name, &given.value);
-            refusal.text = format!("{} = {value}: {}", given.name, refusal.text);
+    let line = |entry: FileEntry| {
+        let mut translation = translation(&entry);
+        if let Translation::Rejected(rejection) = &mut translation {
+            let value = display_value(&entry.name, &entry.value);
+            rejection.text = format!("{} = {value}: {}", entry.name, rejection.text);
         }
         Line {
-            number: given.line,
-            name: given.name.escape_debug().to_string(),
-            became,
+            number: entry.line,
+            name: entry.name.escape_debug().to_string(),
+            translation,
         }
     };
-    given.into_iter().map(line).collect()
+    entry.into_iter().map(line).collect()
 }
 
-fn meaning(name: &str, values: &Values, members: &Members<'_>) -> Became {
-    let value = values.of(name);
+fn translate_setting(name: &str, values: &Values, members: &Members<'_>) -> Translation {
+    let value = values.get(name);
     let counterpart = names::counterpart(name);
-    let ours = match counterpart {
-        Some(Counterpart::Named(ours)) => Some(ours),
+    let tidelog_name = match counterpart {
+        Some(Counterpart::Named(tidelog_name)) => Some(tidelog_name),
         _ => broker_setting(name).map(|setting| setting.name),
     };
-    if let Some(ours) = ours
-        && let Some(reason) = no_plain_text(value, ours)
+    if let Some(tidelog_name) = tidelog_name
+        && let Some(reason) = non_literal_reason(value, tidelog_name)
     {
-        return Became::refused(reason, Some(ours));
+        return Translation::rejected(reason, Some(tidelog_name));
     }
-    if let Some(became) = members.became(name) {
-        return became;
+    if let Some(translation) = members.translate(name) {
+        return translation;
     }
     // In Kafka, this setting holds users and passwords, or the broker's own inter-broker
     // credentials.
     if name.ends_with(names::JAAS) && value.contains(" user_") {
-        return Became::refused(names::USERS, Some("first.user"));
+        return Translation::rejected(names::USERS, Some("first.user"));
     }
     match counterpart {
-        Some(Counterpart::Named("data.dir")) => folder(name, values),
-        Some(Counterpart::Named(ours)) => Became::one(ours, value),
-        Some(Counterpart::Always(reason)) => Became::Met(reason),
-        Some(Counterpart::Missing(harmless, _)) if harmless.contains(&value) => {
-            Became::Met("this value enables nothing")
+        Some(Counterpart::Named("data.dir")) => translate_log_dirs(name, values),
+        Some(Counterpart::Named(tidelog_name)) => Translation::single(tidelog_name, value),
+        Some(Counterpart::Always(reason)) => Translation::Satisfied(reason),
+        Some(Counterpart::Unsupported(harmless, _)) if harmless.contains(&value) => {
+            Translation::Satisfied("this value enables nothing")
         }
-        Some(Counterpart::Missing(_, reason)) => Became::refused(reason, None),
+        Some(Counterpart::Unsupported(_, reason)) => Translation::rejected(reason, None),
         // Kafka's default, which means unlimited.
         None if (name, value) == ("queued.max.request.bytes", "-1") => {
-            Became::Met("Tidelog always limits request memory")
+            Translation::Satisfied("Tidelog always limits request memory")
         }
-        None if setting_of(name).is_some() => Became::one(name, value),
-        None => names::misspelt(name).map_or(Became::LeftOut, Became::Misspelt),
+        None if find_setting(name).is_some() => Translation::single(name, value),
+        None => names::intended_name(name).map_or(Translation::Ignored, Translation::Misspelled),
     }
 }
 
 /// Why a value cannot be taken literally, if that is the case.
-fn no_plain_text(value: &str, ours: &str) -> Option<String> {
+fn non_literal_reason(value: &str, tidelog_name: &str) -> Option<String> {
     let provided = value
         .split_once("${")
         .and_then(|(_, rest)| rest.split_once('}'));
     if let Some((inner, _)) = provided.filter(|(inner, _)| inner.contains(':')) {
-        let variable = super::variable_of(ours);
+        let variable = super::env_variable_name(tidelog_name);
         return Some(format!(
             "Kafka's config providers are not supported, so ${{{inner}}} cannot be resolved: \
              write the value itself, or set it with the environment variable {variable} or with \
-             --set {ours}=…"
+             --set {tidelog_name}=…"
         ));
     }
     value
@@ -181,85 +181,87 @@ fn no_plain_text(value: &str, ours: &str) -> Option<String> {
 }
 
 /// Translates `log.dirs`, or `log.dir` if the former is absent.
-fn folder(name: &str, values: &Values) -> Became {
-    const OURS: &str = "data.dir";
+fn translate_log_dirs(name: &str, values: &Values) -> Translation {
+    const DATA_DIR: &str = "data.dir";
     if name == "log.dir" && values.has("log.dirs") {
-        return Became::Behind("log.dirs");
+        return Translation::Overridden("log.dirs");
     }
-    let folders: Vec<&str> = parts(values.of(name)).collect();
-    match folders[..] {
-        [] => Became::refused("no directory is specified", Some(OURS)),
-        [one] => Became::one(OURS, one),
-        [first, ..] => Became::refused(
+    let dirs: Vec<&str> = parts(values.get(name)).collect();
+    match dirs[..] {
+        [] => Translation::rejected("no directory is specified", Some(DATA_DIR)),
+        [one] => Translation::single(DATA_DIR, one),
+        [first, ..] => Translation::rejected(
             format!(
                 "Tidelog supports one data directory per broker: combine the disks with RAID \
                  or LVM and specify one directory, such as {first}"
             ),
-            Some(OURS),
+            Some(DATA_DIR),
         ),
     }
 }
 
 /// Drops settings that the file also has under their Tidelog name, and validates the values of the
 /// others.
-fn checked(name: &str, became: Became, values: &Values) -> Became {
-    let Became::Settings(mut settings) = became else {
-        return became;
+fn validated(name: &str, translation: Translation, values: &Values) -> Translation {
+    let Translation::Settings(mut settings) = translation else {
+        return translation;
     };
     // `broker.id` is also a Kafka name, and is older than `node.id`.
-    let is_behind = |ours: &str| ours != name && ours != "broker.id" && values.has(ours);
-    settings.retain(|(ours, _)| !is_behind(ours));
-    for (ours, value) in &mut settings {
-        let Some((kept_name, setting)) = setting_of(ours) else {
+    let is_overridden = |tidelog_name: &str| {
+        tidelog_name != name && tidelog_name != "broker.id" && values.has(tidelog_name)
+    };
+    settings.retain(|(tidelog_name, _)| !is_overridden(tidelog_name));
+    for (tidelog_name, value) in &mut settings {
+        let Some((canonical_name, setting)) = find_setting(tidelog_name) else {
             continue;
         };
-        match written(setting, value) {
-            Ok(kept) => (*ours, *value) = (kept_name, kept),
+        match parse_user_value(setting, value) {
+            Ok(normalized) => (*tidelog_name, *value) = (canonical_name, normalized),
             Err(reason) => {
-                let unless = broker_setting(ours).map(|setting| setting.name);
-                return Became::refused(reason, unless);
+                let unless = broker_setting(tidelog_name).map(|setting| setting.name);
+                return Translation::rejected(reason, unless);
             }
         }
     }
     if settings.is_empty() {
-        Became::Met("the file also sets it under its Tidelog name")
+        Translation::Satisfied("the file also sets it under its Tidelog name")
     } else {
-        Became::Settings(settings)
+        Translation::Settings(settings)
     }
 }
 
 /// Every setting that the file produces, with its origin in the file. Later settings override
 /// earlier ones.
 pub fn settings(lines: &[Line]) -> impl Iterator<Item = (&str, &str, String)> {
-    let is_silent = !lines.iter().any(|line| line.name == "listeners");
-    let default = is_silent.then(|| ("listeners", ":9092", "Kafka's default".to_owned()));
-    let of_lines = lines.iter().flat_map(|line| {
-        let settings = match &line.became {
-            Became::Settings(settings) => &settings[..],
+    let has_no_listeners = !lines.iter().any(|line| line.name == "listeners");
+    let default = has_no_listeners.then(|| ("listeners", ":9092", "Kafka's default".to_owned()));
+    let from_lines = lines.iter().flat_map(|line| {
+        let settings = match &line.translation {
+            Translation::Settings(settings) => &settings[..],
             _ => &[],
         };
-        settings.iter().map(|(ours, value)| {
-            let renamed = (*ours != line.name).then(|| format!(": {}", line.name));
+        settings.iter().map(|(tidelog_name, value)| {
+            let renamed = (*tidelog_name != line.name).then(|| format!(": {}", line.name));
             let origin = format!("line {}{}", line.number, renamed.unwrap_or_default());
-            (ours.as_str(), value.as_str(), origin)
+            (tidelog_name.as_str(), value.as_str(), origin)
         })
     });
-    default.into_iter().chain(of_lines)
+    default.into_iter().chain(from_lines)
 }
 
 /// Checks that the file does not require an unsupported feature.
 ///
 /// # Errors
 /// Lists every rejected line, except those whose corresponding setting `is_configured` elsewhere.
-pub fn check(lines: &[Line], is_given: impl Fn(&str) -> bool) -> Result<(), String> {
-    let refused = lines.iter().filter_map(|line| match &line.became {
-        Became::Refused(refusal) if !refusal.unless.is_some_and(&is_given) => {
-            Some(format!("line {}: {}", line.number, refusal.text))
+pub fn check(lines: &[Line], is_configured: impl Fn(&str) -> bool) -> Result<(), String> {
+    let rejected = lines.iter().filter_map(|line| match &line.translation {
+        Translation::Rejected(rejection) if !rejection.unless.is_some_and(&is_configured) => {
+            Some(format!("line {}: {}", line.number, rejection.text))
         }
         _ => None,
     });
-    let refused: Vec<String> = refused.collect();
-    match &refused[..] {
+    let rejected: Vec<String> = rejected.collect();
+    match &rejected[..] {
         [] => Ok(()),
         [one] => Err(one.clone()),
         all => Err(format!(
@@ -270,44 +272,52 @@ pub fn check(lines: &[Line], is_given: impl Fn(&str) -> bool) -> Result<(), Stri
 }
 
 /// The sorted names of the ignored settings, for the startup log.
-pub fn left_out(lines: &[Line]) -> Option<String> {
-    let left_out = lines.iter().filter(|line| line.became == Became::LeftOut);
-    let names: BTreeSet<&str> = left_out.map(|line| line.name.as_str()).collect();
+pub fn ignored_names(lines: &[Line]) -> Option<String> {
+    let ignored = lines
+        .iter()
+        .filter(|line| line.translation == Translation::Ignored);
+    let names: BTreeSet<&str> = ignored.map(|line| line.name.as_str()).collect();
     let names: Vec<&str> = names.into_iter().collect();
     (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// Describes the likely mistakes in a file: misspelled and repeated names.
-pub fn slips(lines: &[Line]) -> Option<String> {
-    let is_slip = |line: &&Line| matches!(line.became, Became::Misspelt(_) | Became::Repeated(_));
-    let slips = lines.iter().filter(is_slip);
-    let slips = slips.map(|line| format!("line {}: {}: {}", line.number, line.name, line.became));
-    let slips: Vec<String> = slips.collect();
-    (!slips.is_empty()).then(|| slips.join("; "))
+pub fn likely_mistakes(lines: &[Line]) -> Option<String> {
+    let is_mistake = |line: &&Line| {
+        matches!(
+            line.translation,
+            Translation::Misspelled(_) | Translation::Repeated(_)
+        )
+    };
+    let mistakes = lines.iter().filter(is_mistake);
+    let mistakes =
+        mistakes.map(|line| format!("line {}: {}: {}", line.number, line.name, line.translation));
+    let mistakes: Vec<String> = mistakes.collect();
+    (!mistakes.is_empty()).then(|| mistakes.join("; "))
 }
 
 /// Hides values that are secrets.
-impl fmt::Debug for Became {
+impl fmt::Debug for Translation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{self}")
     }
 }
 
-impl fmt::Display for Became {
+impl fmt::Display for Translation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Became::Settings(settings) => {
-                let shown = settings
+            Translation::Settings(settings) => {
+                let pairs = settings
                     .iter()
-                    .map(|(name, value)| format!("{name} = {}", shown(name, value)));
-                f.write_str(&shown.collect::<Vec<_>>().join(", "))
+                    .map(|(name, value)| format!("{name} = {}", display_value(name, value)));
+                f.write_str(&pairs.collect::<Vec<_>>().join(", "))
             }
-            Became::Met(reason) => write!(f, "nothing to set: {reason}"),
-            Became::Behind(other) => write!(f, "overridden by {other}"),
-            Became::Repeated(line) => write!(f, "overridden by line {line}"),
-            Became::LeftOut => f.write_str("ignored"),
-            Became::Misspelt(meant) => write!(f, "ignored: did you mean {meant}?"),
-            Became::Refused(_) => f.write_str("ignored: configured elsewhere"),
+            Translation::Satisfied(reason) => write!(f, "nothing to set: {reason}"),
+            Translation::Overridden(other) => write!(f, "overridden by {other}"),
+            Translation::Repeated(line) => write!(f, "overridden by line {line}"),
+            Translation::Ignored => f.write_str("ignored"),
+            Translation::Misspelled(meant) => write!(f, "ignored: did you mean {meant}?"),
+            Translation::Rejected(_) => f.write_str("ignored: configured elsewhere"),
         }
     }
 }

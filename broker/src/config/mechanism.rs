@@ -38,7 +38,7 @@ impl Mechanism {
     }
 
     /// Whether the mechanism verifies the passwords of this cluster's users.
-    pub fn is_by_password(self) -> bool {
+    pub fn uses_password(self) -> bool {
         self != Mechanism::OAuthBearer
     }
 }

@@ -7,9 +7,6 @@
 //! callers.
 
 mod addresses;
-pub mod bearer;
-mod beginning;
-pub mod check;
 pub mod client_metrics;
 pub mod cluster;
 pub mod collector;
@@ -19,32 +16,35 @@ mod file;
 pub mod group;
 mod java_pattern;
 pub mod kafka;
-pub mod login;
 mod mechanism;
-mod name_rules;
+pub mod oauth;
+mod offset_reset;
 mod per_listener;
 pub mod ports;
+mod principal_mapping;
+pub mod sasl;
 mod secret;
 pub mod table;
 pub mod tls;
 pub mod topic;
+pub mod validate;
 pub(crate) mod value;
 
 pub use addresses::{ClientListener, Protocol};
-pub use beginning::Beginning;
 pub use endpoint::Endpoint;
 pub use mechanism::Mechanism;
-pub use name_rules::NameRules;
+pub use offset_reset::OffsetReset;
 pub use per_listener::{HTTP, PEERS};
+pub use principal_mapping::PrincipalMapper;
 pub use secret::Secret;
 pub use tidelog_values::address::Address;
 pub use topic::TopicConfig;
 
-use check::{broker_setting, nearest, written};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use table::{BROKER, FixedValues, Kind, Scope, Setting, broker_name};
 use tidelog_replication::BrokerId;
+use validate::{broker_setting, nearest, parse_user_value};
 use value::Values as _;
 
 /// The per-broker setting that moves leadership away from a broker.
@@ -102,8 +102,8 @@ pub enum ConfigError {
 }
 
 fn hint(name: &str, nearest: &Option<String>) -> String {
-    let plain = per_listener::without_listener(name).map_or(name, |(_, plain)| plain);
-    match (kafka::instead_of(plain), nearest) {
+    let plain = per_listener::split_listener(name).map_or(name, |(_, plain)| plain);
+    match (kafka::remedy_for(plain), nearest) {
         (Some(instead), _) => format!("; {instead}"),
         (None, Some(nearest)) => format!("; did you mean \"{nearest}\"?"),
         (None, None) => String::new(),
@@ -129,13 +129,13 @@ pub struct BrokerConfig {
     pub fixed: FixedValues,
     values: BTreeMap<&'static str, (Secret, Source)>,
     /// Per-listener overrides, by full name.
-    of_listeners: BTreeMap<String, (Secret, Source)>,
+    listener_overrides: BTreeMap<String, (Secret, Source)>,
     /// The file that the settings were read from.
     file: Option<PathBuf>,
     /// The line number of each setting in the file.
     lines: BTreeMap<String, usize>,
     /// How each line was interpreted, if the file is an Apache Kafka properties file.
-    pub kafkas: Vec<kafka::Line>,
+    pub kafka_lines: Vec<kafka::Line>,
 }
 
 impl Default for BrokerConfig {
@@ -146,10 +146,10 @@ impl Default for BrokerConfig {
                 .iter()
                 .map(|s| (s.name, (s.default.into(), Source::Default)))
                 .collect(),
-            of_listeners: BTreeMap::new(),
+            listener_overrides: BTreeMap::new(),
             file: None,
             lines: BTreeMap::new(),
-            kafkas: Vec::new(),
+            kafka_lines: Vec::new(),
         }
     }
 }
@@ -170,8 +170,8 @@ impl BrokerConfig {
             config.file = Some(path.to_owned());
         }
         for (variable, value) in environment {
-            let name = setting_of_variable(&variable).map(str::to_owned);
-            if let Some(name) = name.or_else(|| per_listener::of_variable(&variable)) {
+            let name = setting_for_env_variable(&variable).map(str::to_owned);
+            if let Some(name) = name.or_else(|| per_listener::setting_for_env_variable(&variable)) {
                 config.put(&name, &value, Source::Environment(variable))?;
             }
         }
@@ -182,26 +182,26 @@ impl BrokerConfig {
             config.put(name.trim(), value.trim(), Source::Set)?;
         }
         if let Some(path) = file {
-            config.check_kafkas(path)?;
+            config.check_kafka_properties(path)?;
         }
-        config.check_whole()?;
+        config.validate()?;
         Ok(config)
     }
 
     fn load_file(&mut self, path: &Path) -> Result<(), ConfigError> {
-        let shown = path.display().to_string();
-        let given = match file::read(path)? {
-            file::Contents::Ours(given) => given,
-            file::Contents::Kafkas(lines) => {
+        let path_text = path.display().to_string();
+        let entries = match file::read(path)? {
+            file::Contents::Toml(entries) => entries,
+            file::Contents::KafkaProperties(lines) => {
                 for (name, value, origin) in kafka::settings(&lines) {
-                    self.put(name, value, Source::File(format!("{shown}, {origin}")))?;
+                    self.put(name, value, Source::File(format!("{path_text}, {origin}")))?;
                 }
-                self.kafkas = lines;
+                self.kafka_lines = lines;
                 return Ok(());
             }
         };
-        let source = Source::File(shown);
-        for file::Given { name, value, line } in given {
+        let source = Source::File(path_text);
+        for file::FileEntry { name, value, line } in entries {
             self.put(&name, &value, source.clone())
                 .map_err(|error| error.at_line(line))?;
             self.lines.insert(name, line);
@@ -210,9 +210,9 @@ impl BrokerConfig {
     }
 
     /// Checks that a Kafka properties file does not require an unsupported feature.
-    fn check_kafkas(&self, path: &Path) -> Result<(), ConfigError> {
-        let is_given = |name: &str| self.source(name) != &Source::Default;
-        kafka::check(&self.kafkas, is_given).map_err(|reason| ConfigError::File {
+    fn check_kafka_properties(&self, path: &Path) -> Result<(), ConfigError> {
+        let is_configured = |name: &str| self.source(name) != &Source::Default;
+        kafka::check(&self.kafka_lines, is_configured).map_err(|reason| ConfigError::File {
             path: path.display().to_string(),
             reason,
         })
@@ -221,9 +221,10 @@ impl BrokerConfig {
     /// Validates and sets one value.
     pub fn put(&mut self, name: &str, value: &str, source: Source) -> Result<(), ConfigError> {
         if let Some((name, setting)) = per_listener::find(name) {
-            let kept = written(setting, value);
-            let kept = kept.map_err(|reason| invalid(&name, value, &source, reason))?;
-            self.of_listeners.insert(name, (kept.into(), source));
+            let normalized = parse_user_value(setting, value);
+            let normalized = normalized.map_err(|reason| invalid(&name, value, &source, reason))?;
+            self.listener_overrides
+                .insert(name, (normalized.into(), source));
             return Ok(());
         }
         let Some(setting) = broker_setting(name) else {
@@ -234,24 +235,25 @@ impl BrokerConfig {
                 nearest: per_listener::nearest(name).or(nearest),
             });
         };
-        let kept = written(setting, value);
-        let kept = kept.map_err(|reason| invalid(name, value, &source, reason))?;
+        let normalized = parse_user_value(setting, value);
+        let normalized = normalized.map_err(|reason| invalid(name, value, &source, reason))?;
         let aliased = ALIASES.iter().find(|names| names.contains(&setting.name));
         for name in aliased.into_iter().flatten() {
-            self.fixed.set(name, &kept);
+            self.fixed.set(name, &normalized);
             self.values
-                .insert(name, (kept.clone().into(), source.clone()));
+                .insert(name, (normalized.clone().into(), source.clone()));
         }
-        if setting.scope == Scope::Static && !self.fixed.set(setting.name, &kept) {
+        if setting.scope == Scope::Static && !self.fixed.set(setting.name, &normalized) {
             let reason = "cannot be parsed".to_owned();
             return Err(invalid(name, value, &source, reason));
         }
-        self.values.insert(setting.name, (kept.into(), source));
+        self.values
+            .insert(setting.name, (normalized.into(), source));
         Ok(())
     }
 
-    fn check_whole(&self) -> Result<(), ConfigError> {
-        let wrong = |(name, reason): (&'static str, String)| {
+    fn validate(&self) -> Result<(), ConfigError> {
+        let to_error = |(name, reason): (&'static str, String)| {
             let (value, source) = &self.values[name];
             let error = invalid(name, value.reveal(), source, reason);
             match (source, self.lines.get(name)) {
@@ -259,26 +261,26 @@ impl BrokerConfig {
                 _ => error,
             }
         };
-        addresses::check(self).map_err(wrong)?;
+        addresses::check(self).map_err(to_error)?;
         per_listener::check(self)?;
         tls::check(self)?;
-        login::check(self)?;
-        self.collector().map_err(wrong)?;
+        sasl::check(self)?;
+        self.collector().map_err(to_error)?;
         // If set in a file, the state would return on every restart, and no command could clear it.
         for (name, command) in [
             (MAINTENANCE, "tidelog broker maintenance N on"),
             (DECOMMISSION, "tidelog broker decommission N"),
         ] {
-            if self.given(name) == Some("true") {
+            if self.configured(name) == Some("true") {
                 let reason = format!("can only be set while the broker runs: {command}");
-                return Err(wrong((name, reason)));
+                return Err(to_error((name, reason)));
             }
         }
-        group::check_bounds(self).map_err(wrong)
+        group::check_bounds(self).map_err(to_error)
     }
 
     /// The explicitly configured value of a setting, or `None` if it has its default.
-    pub fn given(&self, name: &str) -> Option<&str> {
+    pub fn configured(&self, name: &str) -> Option<&str> {
         let (value, source) = self.values.get(name)?;
         (source != &Source::Default).then(|| value.reveal())
     }
@@ -295,23 +297,26 @@ impl BrokerConfig {
     /// All settings in order, with per-listener overrides last: name, value (with secrets hidden)
     /// and source.
     pub fn all(&self) -> impl Iterator<Item = (&str, &str, &Source)> {
-        let of_listeners = self.of_listeners.iter().map(|(n, set)| (n.as_str(), set));
+        let listener_overrides = self
+            .listener_overrides
+            .iter()
+            .map(|(n, set)| (n.as_str(), set));
         let all = self.values.iter().map(|(n, set)| (*n, set));
-        all.chain(of_listeners)
-            .map(|(n, (v, s))| (n, shown(n, v.reveal()), s))
+        all.chain(listener_overrides)
+            .map(|(n, (v, s))| (n, display_value(n, v.reveal()), s))
     }
 }
 
 /// Looks up a broker setting and its canonical name, which includes the listener for a per-listener
 /// override.
-fn setting_of(name: &str) -> Option<(String, &'static Setting)> {
+fn find_setting(name: &str) -> Option<(String, &'static Setting)> {
     let of_broker = || broker_setting(name).map(|setting| (setting.name.to_owned(), setting));
     per_listener::find(name).or_else(of_broker)
 }
 
 /// The value for display, with secrets hidden.
-fn shown<'a>(name: &str, value: &'a str) -> &'a str {
-    let setting = setting_of(name);
+fn display_value<'a>(name: &str, value: &'a str) -> &'a str {
+    let setting = find_setting(name);
     // `sasl.jaas.config` is not a Tidelog setting, but in Kafka it contains users and passwords.
     let is_secret = setting.map_or(name.ends_with("sasl.jaas.config"), |(_, setting)| {
         setting.kind == Kind::Secret
@@ -326,22 +331,22 @@ fn shown<'a>(name: &str, value: &'a str) -> &'a str {
 fn invalid(name: &str, value: &str, source: &Source, reason: String) -> ConfigError {
     ConfigError::Invalid {
         name: name.to_owned(),
-        value: shown(name, value).to_owned(),
+        value: display_value(name, value).to_owned(),
         source_text: source.to_string(),
         reason,
     }
 }
 
 /// The environment variable for a setting: `TIDELOG_BROKER_ID` for `broker.id`.
-fn variable_of(name: &str) -> String {
+fn env_variable_name(name: &str) -> String {
     format!("TIDELOG_{}", name.replace('.', "_").to_uppercase())
 }
 
 /// The setting for an environment variable. Other variables with the prefix belong to other
 /// programs, such as the CLI's `TIDELOG_BOOTSTRAP`.
-fn setting_of_variable(variable: &str) -> Option<&'static str> {
+fn setting_for_env_variable(variable: &str) -> Option<&'static str> {
     let mut names = BROKER.iter().map(|s| s.name);
-    names.find(|name| variable_of(name) == variable)
+    names.find(|name| env_variable_name(name) == variable)
 }
 
 #[cfg(test)]
@@ -355,7 +360,7 @@ mod tests {
         let config = load(&[]).expect("valid");
         assert_eq!(config.fixed.replica_idle_after_ms, Some(7));
         let config = load(&["replica.idle.after.ms=9".to_owned()]).expect("valid");
-        assert_eq!(config.given("replica.rest.after.ms"), Some("9"));
+        assert_eq!(config.configured("replica.rest.after.ms"), Some("9"));
     }
 
     fn load(file: &str, env: &[(&str, &str)], set: &[&str]) -> Result<BrokerConfig, ConfigError> {
@@ -375,14 +380,14 @@ mod tests {
             &["num.partitions=6"],
         )
         .expect("valid");
-        assert_eq!(config.given("num.partitions"), Some("6"));
+        assert_eq!(config.configured("num.partitions"), Some("6"));
         assert_eq!(config.source("num.partitions"), &Source::Set);
         assert_eq!(config.broker_id(), BrokerId(5));
         assert_eq!(config.fixed.listeners, "127.0.0.1:1");
     }
 
     #[test]
-    fn unknown_and_wrong_settings_are_named() {
+    fn unknown_and_invalid_settings_are_named() {
         let error = load("num.partition = 3", &[], &[]).expect_err("unknown");
         assert!(
             error
@@ -402,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn no_secret_is_in_what_developers_print() {
+    fn debug_output_hides_secrets() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("server.properties");
         let file = "listeners=SSL://:9093\nssl.keystore.location=/a.p12\n\
@@ -417,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_in_a_file_is_told_with_its_line() {
+    fn an_error_in_a_file_reports_its_line() {
         for (file, env, expected) in [
             ("\n\nnode.id = 1", None, "line 3); use broker.id instead"),
             ("num.partitions = 'many'", None, "line 1): must be"),

@@ -2,9 +2,9 @@
 //! value, or apply in addition to it if both are limits. The peer and HTTP ports have overrides
 //! too: `peer.ssl.…` and `http.ssl.…`.
 
-use super::check::{broker_setting, nearest as nearest_of};
 use super::table::Setting;
-use super::{BrokerConfig, ConfigError, Source, invalid, variable_of};
+use super::validate::{broker_setting, nearest as nearest_of};
+use super::{BrokerConfig, ConfigError, Source, env_variable_name, invalid};
 
 const PREFIX: &str = "listener.name.";
 
@@ -50,7 +50,7 @@ struct Port {
     /// The prefix of its overrides.
     prefix: &'static str,
     /// The `ssl.…` settings that it cannot override.
-    without: &'static [&'static str],
+    excluded: &'static [&'static str],
 }
 
 pub const PEERS: &str = "peer.listener";
@@ -59,19 +59,19 @@ const PORTS: [Port; 2] = [
     Port {
         name: PEERS,
         prefix: "peer.",
-        without: &["ssl.client.auth", "ssl.principal.mapping.rules"],
+        excluded: &["ssl.client.auth", "ssl.principal.mapping.rules"],
     },
     Port {
         name: HTTP,
         prefix: "http.",
-        without: &["ssl.principal.mapping.rules"],
+        excluded: &["ssl.principal.mapping.rules"],
     },
 ];
 
 impl Port {
     fn settings(&self) -> impl Iterator<Item = &'static str> {
-        let is_its = |s: &&str| s.starts_with("ssl.") && !self.without.contains(s);
-        SETTINGS.iter().copied().filter(is_its)
+        let applies = |s: &&str| s.starts_with("ssl.") && !self.excluded.contains(s);
+        SETTINGS.iter().copied().filter(applies)
     }
 }
 
@@ -92,9 +92,10 @@ pub fn find(name: &str) -> Option<(String, &'static Setting)> {
     let (listener, setting) = SETTINGS.iter().find_map(|setting| {
         let listener = rest.strip_suffix(setting)?.strip_suffix('.')?;
         // Kafka files may have the mechanism between the listener and the setting.
-        let of_mechanism = listener.strip_suffix(".oauthbearer");
-        let of_mechanism = of_mechanism.filter(|_| setting.starts_with("sasl.oauthbearer."));
-        Some((of_mechanism.unwrap_or(listener), setting))
+        let without_mechanism = listener.strip_suffix(".oauthbearer");
+        let without_mechanism =
+            without_mechanism.filter(|_| setting.starts_with("sasl.oauthbearer."));
+        Some((without_mechanism.unwrap_or(listener), setting))
     })?;
     Some((name_of(listener, setting), broker_setting(setting)?))
 }
@@ -107,18 +108,18 @@ fn name_of(listener: &str, setting: &str) -> String {
 }
 
 /// The setting name for a variable such as `TIDELOG_LISTENER_NAME_INTERNAL_MAX_CONNECTIONS`.
-pub fn of_variable(variable: &str) -> Option<String> {
-    let of_ports = PORTS.iter().flat_map(|port| {
+pub fn setting_for_env_variable(variable: &str) -> Option<String> {
+    let port_settings = PORTS.iter().flat_map(|port| {
         let names = port.settings().map(|setting| name_of(port.name, setting));
         names.collect::<Vec<_>>()
     });
-    let mut of_ports = of_ports.filter(|name| variable_of(name) == variable);
-    if let Some(name) = of_ports.next() {
+    let mut port_settings = port_settings.filter(|name| env_variable_name(name) == variable);
+    if let Some(name) = port_settings.next() {
         return Some(name);
     }
-    let rest = variable.strip_prefix(&variable_of(PREFIX))?;
+    let rest = variable.strip_prefix(&env_variable_name(PREFIX))?;
     SETTINGS.iter().find_map(|setting| {
-        let end = variable_of(&format!(".{setting}"));
+        let end = env_variable_name(&format!(".{setting}"));
         let end = end.strip_prefix("TIDELOG_")?;
         let listener = rest.strip_suffix(end).filter(|name| !name.is_empty())?;
         Some(name_of(listener, setting))
@@ -126,7 +127,7 @@ pub fn of_variable(variable: &str) -> Option<String> {
 }
 
 /// Splits a per-listener name into listener and setting, whether or not the setting exists.
-pub fn without_listener(name: &str) -> Option<(&str, &str)> {
+pub fn split_listener(name: &str) -> Option<(&str, &str)> {
     name.strip_prefix(PREFIX)?.split_once('.')
 }
 
@@ -135,7 +136,7 @@ pub fn nearest(name: &str) -> Option<String> {
     if let Some((port, rest)) = port_of(name).filter(|(_, rest)| rest.starts_with("ssl.")) {
         return Some(name_of(port.name, nearest_of(rest, port.settings())?));
     }
-    let (listener, setting) = without_listener(name)?;
+    let (listener, setting) = split_listener(name)?;
     let nearest = nearest_of(setting, SETTINGS.iter().copied())?;
     Some(name_of(listener, nearest))
 }
@@ -150,10 +151,10 @@ pub struct Effective<'a> {
 
 impl BrokerConfig {
     /// The listener's override of a setting, or else the broker's value.
-    pub fn of_listener(&self, listener: &str, setting: &'static str) -> Effective<'_> {
+    pub fn effective_for(&self, listener: &str, setting: &'static str) -> Effective<'_> {
         let own = name_of(listener, setting);
-        let (name, (value, source)) = match self.of_listeners.get(&own) {
-            Some(given) => (own, given),
+        let (name, (value, source)) = match self.listener_overrides.get(&own) {
+            Some(entry) => (own, entry),
             None => (setting.to_owned(), &self.values[setting]),
         };
         Effective {
@@ -164,14 +165,14 @@ impl BrokerConfig {
     }
 
     /// The listener's override of a setting, if it has one.
-    pub fn own_of_listener(&self, listener: &str, setting: &str) -> Option<&str> {
-        let (value, _) = self.of_listeners.get(&name_of(listener, setting))?;
+    pub fn listener_override(&self, listener: &str, setting: &str) -> Option<&str> {
+        let (value, _) = self.listener_overrides.get(&name_of(listener, setting))?;
         Some(value.reveal())
     }
 
     /// The listener's override of a setting, as a number.
-    pub fn int_of_listener(&self, listener: &str, setting: &str) -> Option<i64> {
-        self.own_of_listener(listener, setting)?.parse().ok()
+    pub fn listener_override_int(&self, listener: &str, setting: &str) -> Option<i64> {
+        self.listener_override(listener, setting)?.parse().ok()
     }
 }
 
@@ -182,8 +183,8 @@ impl BrokerConfig {
 pub fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
     let listeners = config.client_listeners().unwrap_or_default();
     let names: Vec<String> = listeners.into_iter().map(|l| l.name).collect();
-    for (name, (value, source)) in &config.of_listeners {
-        let Some((listener, _)) = without_listener(name) else {
+    for (name, (value, source)) in &config.listener_overrides {
+        let Some((listener, _)) = split_listener(name) else {
             continue;
         };
         if names.iter().any(|n| n.eq_ignore_ascii_case(listener)) {
@@ -228,7 +229,7 @@ mod tests {
             "max.connections=9",
         ];
         let config = load(&environment, &set).expect("valid");
-        let of = |listener, setting| config.int_of_listener(listener, setting);
+        let of = |listener, setting| config.listener_override_int(listener, setting);
         assert_eq!(of("OUT_SIDE", "max.connections"), Some(7));
         assert_eq!(of("IN", "max.connections"), None);
         assert_eq!(of("IN", "connections.max.idle.ms"), Some(60_000));
@@ -241,18 +242,18 @@ mod tests {
     }
 
     #[test]
-    fn ports_for_others_than_clients_have_settings_of_their_own() {
+    fn peer_and_http_ports_have_overrides() {
         let environment = [
             ("TIDELOG_PEER_SSL_KEYSTORE_TYPE", "PEM"),
             ("TIDELOG_HTTP_SSL_KEYSTORE_LOCATION", "/a"),
         ];
         let set = ["ssl.keystore.type=PKCS12", "peer.ssl.key.password=x"];
         let config = load(&environment, &set).expect("valid");
-        let of = |port, setting| config.of_listener(port, setting).value.to_owned();
+        let of = |port, setting| config.effective_for(port, setting).value.to_owned();
         assert_eq!(of(PEERS, "ssl.keystore.type"), "PEM");
         assert_eq!(of(HTTP, "ssl.keystore.type"), "PKCS12");
         assert_eq!(of("IN", "ssl.keystore.type"), "PKCS12");
-        let own = |port| config.own_of_listener(port, "ssl.keystore.location");
+        let own = |port| config.listener_override(port, "ssl.keystore.location");
         assert_eq!((own(HTTP), own(PEERS)), (Some("/a"), None));
         let shown = config.all().find(|(n, ..)| *n == "peer.ssl.key.password");
         assert_eq!(shown.map(|(_, value, _)| value), Some("(hidden)"));
@@ -264,13 +265,13 @@ mod tests {
             ("peer.ssl.client.auth=none", "unknown setting"),
             ("http.connections.max.reauth.ms=1", "unknown setting"),
         ] {
-            let refused = load(&[], &[set]).expect_err(set);
-            assert!(refused.contains(expected), "{refused}");
+            let error = load(&[], &[set]).expect_err(set);
+            assert!(error.contains(expected), "{error}");
         }
     }
 
     #[test]
-    fn a_wrong_one_is_told_with_the_remedy() {
+    fn an_invalid_override_is_rejected_with_a_remedy() {
         for (set, expected) in [
             (
                 "listener.name.in.max.conections=7",
@@ -297,8 +298,8 @@ mod tests {
                 "no listener INN: the names in listeners are IN, OUT_SIDE",
             ),
         ] {
-            let refused = load(&[], &[set]).expect_err(set);
-            assert!(refused.contains(expected), "{refused}");
+            let error = load(&[], &[set]).expect_err(set);
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -40,9 +40,9 @@ pub enum HttpCertificates {
     /// Certificates are not requested.
     Ignored,
     /// Either a certificate or the password is sufficient.
-    Enough,
+    Sufficient,
     /// A certificate is required, and also the password if one is set.
-    Needed,
+    Required,
 }
 
 impl BrokerConfig {
@@ -51,7 +51,7 @@ impl BrokerConfig {
             "accept" => PeerTls::Accept,
             "connect" => PeerTls::Connect,
             "require" => PeerTls::Require,
-            _ if self.given(PEER_TLS).is_some() => PeerTls::Off,
+            _ if self.configured(PEER_TLS).is_some() => PeerTls::Off,
             _ if self.fixed.security_inter_broker_protocol == "SSL" => PeerTls::Require,
             _ => PeerTls::Off,
         }
@@ -66,14 +66,14 @@ impl BrokerConfig {
             address.host = "127.0.0.1".to_owned();
         }
         let scheme = if fixed.http_tls { "https" } else { "http" };
-        let is_there = fixed.console_enable && address.port != 0;
-        is_there.then(|| format!("{scheme}://{address}/ui/"))
+        let is_available = fixed.console_enable && address.port != 0;
+        is_available.then(|| format!("{scheme}://{address}/ui/"))
     }
 
     pub fn http_certificates(&self) -> HttpCertificates {
-        match self.own_of_listener(HTTP, CLIENT_AUTH) {
-            Some("requested") => HttpCertificates::Enough,
-            Some("required") => HttpCertificates::Needed,
+        match self.listener_override(HTTP, CLIENT_AUTH) {
+            Some("requested") => HttpCertificates::Sufficient,
+            Some("required") => HttpCertificates::Required,
             _ => HttpCertificates::Ignored,
         }
     }
@@ -92,7 +92,7 @@ pub fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
             source: config.source(PEER_PROTOCOL),
         };
         let reason = "brokers authenticate each other with TLS certificates, not SASL: write SSL";
-        return Err(config.wrong(&setting, reason.to_owned()));
+        return Err(config.invalid_setting(&setting, reason.to_owned()));
     }
     if config.peer_tls() != PeerTls::Off {
         config.tls_of_peers()?;
@@ -102,7 +102,9 @@ pub fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
     }
     if config.http_certificates() != HttpCertificates::Ignored && !config.fixed.http_tls {
         let reason = "client certificates require TLS: set http.tls to true";
-        return Err(config.wrong(&config.of_listener(HTTP, CLIENT_AUTH), reason.to_owned()));
+        return Err(
+            config.invalid_setting(&config.effective_for(HTTP, CLIENT_AUTH), reason.to_owned())
+        );
     }
     Ok(())
 }
@@ -122,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_setting_leads_to_tls_between_brokers() {
+    fn inter_broker_protocol_ssl_enables_peer_tls() {
         const SSL: &str = "security.inter.broker.protocol=SSL";
         for (set, expected) in [
             (&[][..], PeerTls::Off),
@@ -137,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn browsers_are_told_an_address_that_they_can_use() {
+    fn the_console_address_is_usable_by_browsers() {
         for (set, expected) in [
             (&[][..], Some("http://127.0.0.1:9292/ui/")),
             (
@@ -148,13 +150,13 @@ mod tests {
             (&["http.listener=127.0.0.1:0"], None),
             (&["console.enable=false"], None),
         ] {
-            let told = load(set).map(|config| config.console_address());
-            assert_eq!(told, Ok(expected.map(str::to_owned)), "{set:?}");
+            let url = load(set).map(|config| config.console_address());
+            assert_eq!(url, Ok(expected.map(str::to_owned)), "{set:?}");
         }
     }
 
     #[test]
-    fn what_cannot_be_used_is_told_with_the_remedy() {
+    fn invalid_settings_are_rejected_with_a_remedy() {
         for (set, expected) in [
             (
                 &["security.inter.broker.protocol=SASL_SSL"][..],
@@ -174,8 +176,8 @@ mod tests {
                 "ssl.truststore.location",
             ),
         ] {
-            let refused = load(set).map(drop).expect_err(expected);
-            assert!(refused.contains(expected), "{refused}");
+            let error = load(set).map(drop).expect_err(expected);
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

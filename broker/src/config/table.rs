@@ -1,26 +1,26 @@
 //! The single definition of every setting: name, kind, default and description. Lookup and
 //! validation (`check`), the typed fields that code reads, `tidelog config show`, DescribeConfigs
-//! and `docs/settings.md` are all derived from these tables. Broker settings are in [`fixed`] or,
+//! and `docs/settings.md` are all derived from these tables. Broker settings are in [`read_only`] or,
 //! if they can change at runtime, in [`dynamic`]. [`entries`] describes the syntax of an entry.
 
 pub mod client_metrics;
-mod coarser;
 pub mod dynamic;
 pub mod entries;
-pub mod fixed;
 pub mod group;
+pub mod read_only;
+mod synonyms;
 pub mod topic;
 
 pub use client_metrics::CLIENT_METRICS;
-pub use coarser::coarser;
 pub use dynamic::DynamicValues;
 pub use entries::broker_name;
-pub use fixed::FixedValues;
 pub use group::{GROUP, GroupValues};
+pub use read_only::FixedValues;
+pub use synonyms::coarser_synonyms;
 pub use topic::{TOPIC, TopicValues};
 
 use dynamic::DYNAMIC;
-use fixed::FIXED;
+use read_only::FIXED;
 
 /// Broker settings, sorted by name.
 pub const BROKER: &[Setting] = &entries::merged::<{ FIXED.len() + DYNAMIC.len() }>(FIXED, DYNAMIC);
@@ -61,7 +61,7 @@ pub enum Kind {
     /// A topic name; may be empty.
     Topic,
     /// A share group's offset reset strategy.
-    Beginning,
+    OffsetReset,
     /// A value of this kind that is restricted to one value, and the reason.
     Only(&'static Kind, &'static str, &'static str),
 }

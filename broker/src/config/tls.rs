@@ -1,10 +1,10 @@
 //! TLS settings of a listener, from Kafka's `ssl.…` settings. Per-listener values override the
 //! broker's.
 
-use super::NameRules;
+use super::PrincipalMapper;
 use super::per_listener::{Effective, HTTP, PEERS};
 use super::table::broker_name;
-use super::{Address, BrokerConfig, ConfigError, Secret, Source, invalid, ports, setting_of};
+use super::{Address, BrokerConfig, ConfigError, Secret, Source, find_setting, invalid, ports};
 use std::path::PathBuf;
 use tidelog_net::tls::{StoreKind, Version, cipher_suites};
 
@@ -68,19 +68,21 @@ impl TlsSettings {
             return Vec::new();
         }
         let variant = |keeps_missing: bool| {
-            let given = |setting| {
-                let password = config.of_listener(listener, setting).value;
+            let configured = |setting| {
+                let password = config.effective_for(listener, setting).value;
                 (!password.is_empty() || !keeps_missing).then(|| Secret::from(password))
             };
             let mut settings = self.clone();
-            if let Some(password) = given(KEYSTORE.password) {
+            if let Some(password) = configured(KEYSTORE.password) {
                 settings.keystore.password = password;
             }
-            if let Some(password) = given(KEY_PASSWORD) {
+            if let Some(password) = configured(KEY_PASSWORD) {
                 settings.key_password = Some(password).filter(|password| !password.is_empty());
             }
-            if let Some((clients, password)) =
-                settings.clients.as_mut().zip(given(TRUSTSTORE.password))
+            if let Some((clients, password)) = settings
+                .clients
+                .as_mut()
+                .zip(configured(TRUSTSTORE.password))
             {
                 clients.truststore.password = password;
             }
@@ -93,10 +95,10 @@ impl TlsSettings {
 /// For a keystore or truststore setting, explains why it cannot be altered through Kafka's admin
 /// API, and how certificates are replaced instead. `None` for other settings.
 pub fn alter_remedy(name: &str) -> Option<String> {
-    let (_, setting) = setting_of(name)?;
+    let (_, setting) = find_setting(name)?;
     let stores = ["ssl.key.", "ssl.keystore.", "ssl.truststore."];
-    let is_of_store = stores.iter().any(|store| setting.name.starts_with(store));
-    is_of_store.then(|| {
+    let is_store_setting = stores.iter().any(|store| setting.name.starts_with(store));
+    is_store_setting.then(|| {
         format!(
             "{name} cannot be altered through the admin API, and no restart is needed: the broker \
              watches its keystore and truststore files, so replace them in place, and write a new \
@@ -110,7 +112,7 @@ pub fn alter_remedy(name: &str) -> Option<String> {
 pub struct ClientCertificates {
     pub truststore: StoreSettings,
     pub is_required: bool,
-    pub rules: NameRules,
+    pub rules: PrincipalMapper,
 }
 
 /// The location and format of a keystore or truststore.
@@ -118,14 +120,14 @@ pub struct ClientCertificates {
 pub struct StoreSettings {
     /// The name of the setting that has the location, for error messages.
     pub setting: String,
-    pub place: Place,
+    pub source: StoreSource,
     pub kind: StoreKind,
     /// Empty if the store has no password.
     pub password: Secret,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Place {
+pub enum StoreSource {
     File(PathBuf),
     Text(Secret),
 }
@@ -136,18 +138,19 @@ impl BrokerConfig {
     /// # Errors
     /// Fails on the first missing or invalid setting. The files are not read.
     pub fn tls_of(&self, listener: &str) -> Result<TlsSettings, ConfigError> {
-        let of = |setting| self.of_listener(listener, setting);
+        let of = |setting| self.effective_for(listener, setting);
         let client_auth = of(CLIENT_AUTH);
         // As in Kafka, a SASL listener requests client certificates only if it has its own
         // `ssl.client.auth`.
-        let is_asked = client_auth.name != CLIENT_AUTH || !self.has_login(listener);
+        let is_requested = client_auth.name != CLIENT_AUTH || !self.has_sasl(listener);
         let client_auth = client_auth.value;
         let rules = of(RULES);
-        let rules = NameRules::parse(rules.value).map_err(|reason| self.wrong(&rules, reason))?;
-        let is_asked = is_asked && client_auth != "none";
+        let rules = PrincipalMapper::parse(rules.value)
+            .map_err(|reason| self.invalid_setting(&rules, reason))?;
+        let is_requested = is_requested && client_auth != "none";
         self.tls(
             listener,
-            is_asked.then(|| (client_auth == "required", rules)),
+            is_requested.then(|| (client_auth == "required", rules)),
         )
     }
 
@@ -156,7 +159,7 @@ impl BrokerConfig {
     /// # Errors
     /// See [`BrokerConfig::tls_of`].
     pub fn tls_of_peers(&self) -> Result<TlsSettings, ConfigError> {
-        self.tls(PEERS, Some((true, NameRules::default())))
+        self.tls(PEERS, Some((true, PrincipalMapper::default())))
     }
 
     /// The TLS settings of the HTTP port. Health checks never require a client certificate.
@@ -166,10 +169,10 @@ impl BrokerConfig {
     pub fn tls_of_http(&self) -> Result<TlsSettings, ConfigError> {
         // The broker-wide `ssl.client.auth` is for Kafka clients and does not apply to HTTP
         // clients.
-        let client_auth = self.own_of_listener(HTTP, CLIENT_AUTH).unwrap_or("none");
+        let client_auth = self.listener_override(HTTP, CLIENT_AUTH).unwrap_or("none");
         self.tls(
             HTTP,
-            (client_auth != "none").then(|| (false, NameRules::default())),
+            (client_auth != "none").then(|| (false, PrincipalMapper::default())),
         )
     }
 
@@ -178,10 +181,10 @@ impl BrokerConfig {
     fn tls(
         &self,
         listener: &str,
-        clients: Option<(bool, NameRules)>,
+        clients: Option<(bool, PrincipalMapper)>,
     ) -> Result<TlsSettings, ConfigError> {
-        let of = |setting| self.of_listener(listener, setting);
-        let versions = words(of(PROTOCOLS).value).map(|version| match version {
+        let of = |setting| self.effective_for(listener, setting);
+        let versions = list_items(of(PROTOCOLS).value).map(|version| match version {
             "TLSv1.2" => Version::Tls12,
             _ => Version::Tls13,
         });
@@ -217,7 +220,7 @@ impl BrokerConfig {
     }
 
     fn store(&self, listener: &str, names: &StoreNames) -> Result<StoreSettings, ConfigError> {
-        let of = |setting| self.of_listener(listener, setting);
+        let of = |setting| self.effective_for(listener, setting);
         let (location, password) = (of(names.location), of(names.password));
         let kind = match of(names.kind).value {
             "PEM" => StoreKind::Pem,
@@ -230,37 +233,37 @@ impl BrokerConfig {
                 "a PEM store has no password, only its key does ({KEY_PASSWORD}): remove this \
                  setting"
             );
-            return Err(self.wrong(&password, reason));
+            return Err(self.invalid_setting(&password, reason));
         }
-        let (setting, place) = match &texts[..] {
+        let (setting, source) = match &texts[..] {
             [] if location.value.is_empty() => {
                 let reason = format!(
                     "{listener} uses TLS: specify the file here, and its format with {}",
                     names.kind
                 );
-                return Err(self.wrong(&location, reason));
+                return Err(self.invalid_setting(&location, reason));
             }
-            [] => (location.name, Place::File(location.value.into())),
+            [] => (location.name, StoreSource::File(location.value.into())),
             [first, ..] if !location.value.is_empty() => {
                 let reason = format!("{} is also set: remove one of them", location.name);
-                return Err(self.wrong(first, reason));
+                return Err(self.invalid_setting(first, reason));
             }
             [first, ..] if kind != StoreKind::Pem => {
                 let reason = format!("an inline value must be PEM: set {} to PEM", names.kind);
-                return Err(self.wrong(first, reason));
+                return Err(self.invalid_setting(first, reason));
             }
             [only] if names.texts.len() > 1 => {
                 let reason = format!("{} must be set together", names.texts.join(" and "));
-                return Err(self.wrong(only, reason));
+                return Err(self.invalid_setting(only, reason));
             }
             [first, ..] => {
                 let all: Vec<&str> = texts.iter().map(|text| text.value).collect();
-                (first.name.clone(), Place::Text(all.join("\n").into()))
+                (first.name.clone(), StoreSource::Text(all.join("\n").into()))
             }
         };
         Ok(StoreSettings {
             setting,
-            place,
+            source,
             kind,
             password: password.value.into(),
         })
@@ -268,22 +271,22 @@ impl BrokerConfig {
 
     fn known_suites(&self, suites: &Effective<'_>) -> Result<Vec<String>, ConfigError> {
         let known = cipher_suites();
-        let wanted = words(suites.value).map(str::to_owned);
-        let wanted: Vec<String> = wanted.collect();
-        match wanted.iter().find(|suite| !known.contains(suite)) {
-            None => Ok(wanted),
+        let requested = list_items(suites.value).map(str::to_owned);
+        let requested: Vec<String> = requested.collect();
+        match requested.iter().find(|suite| !known.contains(suite)) {
+            None => Ok(requested),
             Some(unknown) => {
                 let reason = format!(
                     "unsupported cipher suite {unknown}, expected any of {}",
                     known.join(", ")
                 );
-                Err(self.wrong(suites, reason))
+                Err(self.invalid_setting(suites, reason))
             }
         }
     }
 
     /// The error for an invalid setting, including where the setting was made.
-    pub(super) fn wrong(&self, setting: &Effective<'_>, reason: String) -> ConfigError {
+    pub(super) fn invalid_setting(&self, setting: &Effective<'_>, reason: String) -> ConfigError {
         let error = invalid(&setting.name, setting.value, setting.source, reason);
         match (setting.source, self.lines.get(&setting.name)) {
             (Source::File(_), Some(line)) => error.at_line(*line),
@@ -292,7 +295,7 @@ impl BrokerConfig {
     }
 }
 
-fn words(list: &str) -> impl Iterator<Item = &str> {
+fn list_items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',')
         .map(str::trim)
         .filter(|word| !word.is_empty())
@@ -324,7 +327,7 @@ mod tests {
     const KEYSTORE: &str = "ssl.keystore.location=/a.p12";
 
     #[test]
-    fn a_listener_has_its_own_settings_or_the_brokers() {
+    fn listener_settings_override_broker_settings() {
         let config = load(&[
             KEYSTORE,
             "ssl.keystore.password=secret",
@@ -337,10 +340,13 @@ mod tests {
         let (plain, other) = (config.tls_of("SSL"), config.tls_of("OTHER"));
         let (plain, other) = (plain.expect("settings"), other.expect("settings"));
         assert!(plain.clients.is_none() && plain.versions.len() == 2);
-        assert_eq!(other.keystore.place, Place::File("/a.p12".into()));
+        assert_eq!(other.keystore.source, StoreSource::File("/a.p12".into()));
         assert_eq!(other.versions, [Version::Tls13]);
         let clients = other.clients.expect("asked for certificates");
-        assert_eq!(clients.truststore.place, Place::Text("-----BEGIN".into()));
+        assert_eq!(
+            clients.truststore.source,
+            StoreSource::Text("-----BEGIN".into())
+        );
         assert!(clients.is_required);
         let shown: Vec<_> = config.all().map(|(_, value, _)| value).collect();
         assert!(shown.contains(&"(hidden)") && shown.contains(&"/a.p12"));
@@ -352,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_told_with_the_remedy() {
+    fn invalid_settings_are_rejected_with_a_remedy() {
         let cases: [(&[&str], [&str; 2]); 9] = [
             (&[], ["ssl.keystore.location = \"\"", "SSL uses TLS"]),
             (
@@ -392,13 +398,13 @@ mod tests {
             ),
         ];
         for (set, parts) in cases {
-            let refused = load(set).map(drop).expect_err("rejected");
-            assert!(parts.iter().all(|part| refused.contains(part)), "{refused}");
+            let error = load(set).map(drop).expect_err("rejected");
+            assert!(parts.iter().all(|part| error.contains(part)), "{error}");
         }
     }
 
     #[test]
-    fn altering_a_keystore_is_answered_with_the_way_that_works() {
+    fn altering_a_keystore_returns_the_supported_procedure() {
         for name in [
             "listener.name.ssl.ssl.keystore.location",
             "listener.name.internal.ssl.key.password",

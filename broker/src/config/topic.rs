@@ -2,8 +2,8 @@
 
 use super::BrokerConfig;
 use super::BrokerConfigs;
-use super::check::{check, nearest, topic_setting};
-use super::table::{TOPIC, TopicSetting, TopicValues, coarser};
+use super::table::{TOPIC, TopicSetting, TopicValues, coarser_synonyms};
+use super::validate::{check, nearest, topic_setting};
 use super::value::{TimestampType, Values};
 use std::collections::BTreeMap;
 use tidelog_replication::BrokerId;
@@ -27,7 +27,7 @@ pub struct TopicConfig {
     /// Delay before share groups receive a record.
     pub delay_ms: i64,
     /// Whether share groups may use the topic as their dead-letter topic.
-    pub takes_dead_letters: bool,
+    pub accepts_dead_letters: bool,
     pub log: LogConfig,
 }
 
@@ -45,7 +45,7 @@ impl From<&TopicValues> for TopicConfig {
             compression: values.compression_type,
             min_insync_replicas: values.min_insync_replicas,
             delay_ms: values.message_delay_ms,
-            takes_dead_letters: values.errors_deadletterqueue_group_enable,
+            accepts_dead_letters: values.errors_deadletterqueue_group_enable,
             log: LogConfig {
                 segment_bytes: values.segment_bytes,
                 segment_ms: values.segment_ms,
@@ -63,7 +63,7 @@ impl From<&TopicValues> for TopicConfig {
 
 /// The broker's defaults for the settings in `table`, which apply to topics or groups without
 /// overrides.
-pub fn of_broker<V: Values>(
+pub fn broker_defaults<V: Values>(
     table: &[TopicSetting],
     broker: &BrokerConfig,
     overrides: &BrokerConfigs,
@@ -99,8 +99,8 @@ pub fn effective(
         return (value.clone(), TopicSource::Topic);
     }
     let layers = setting.broker.map(|name| layers(name, broker, overrides));
-    let of_broker = layers.into_iter().flatten().flatten().last();
-    of_broker.unwrap_or_else(|| (setting.default.to_owned(), TopicSource::Default))
+    let from_broker = layers.into_iter().flatten().flatten().last();
+    from_broker.unwrap_or_else(|| (setting.default.to_owned(), TopicSource::Default))
 }
 
 /// The explicit values of a broker setting, in increasing precedence: static, dynamic for all
@@ -121,11 +121,11 @@ pub(crate) fn layers(
 
 /// The value from the broker's static configuration, converted to the unit of `name`.
 fn static_value(name: &str, broker: &BrokerConfig) -> Option<String> {
-    if let Some(text) = broker.given(name) {
+    if let Some(text) = broker.configured(name) {
         return Some(text.to_owned());
     }
-    let mut coarser = coarser(name).iter();
-    let (text, unit_ms) = coarser.find_map(|(name, ms)| Some((broker.given(name)?, ms)))?;
+    let mut coarser = coarser_synonyms(name).iter();
+    let (text, unit_ms) = coarser.find_map(|(name, ms)| Some((broker.configured(name)?, ms)))?;
     let value: i64 = text.parse().ok()?;
     // -1 means unlimited in any unit.
     let in_ms = if value < 0 {
@@ -154,12 +154,12 @@ pub fn check_topic_settings(settings: &BTreeMap<String, String>) -> Result<(), S
 
 /// Checks that the minimum compaction lag does not exceed the maximum. The error message is
 /// Kafka's.
-pub fn check_lags(
+pub fn check_compaction_lags(
     own: &BTreeMap<String, String>,
     broker: &BrokerConfig,
     overrides: &BrokerConfigs,
 ) -> Result<(), String> {
-    let values = of_broker::<TopicValues>(TOPIC, broker, overrides).with(own);
+    let values = broker_defaults::<TopicValues>(TOPIC, broker, overrides).with(own);
     let (min, max) = (values.min_compaction_lag_ms, values.max_compaction_lag_ms);
     if min > max {
         return Err(format!(
@@ -183,15 +183,18 @@ mod tests {
         config
     }
 
-    fn resolve(own: &[(&str, &str)], settings: &[(&str, &str)]) -> TopicConfig {
-        let own = own.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned()));
+    fn resolve(overrides: &[(&str, &str)], settings: &[(&str, &str)]) -> TopicConfig {
+        let overrides = overrides
+            .iter()
+            .map(|(n, v)| ((*n).to_owned(), (*v).to_owned()));
         let image = MetadataImage::default();
-        let of_broker: TopicValues = of_broker(TOPIC, &broker(settings), &image.broker_configs);
-        TopicConfig::from(&of_broker.with(&own.collect()))
+        let from_broker: TopicValues =
+            broker_defaults(TOPIC, &broker(settings), &image.broker_configs);
+        TopicConfig::from(&from_broker.with(&overrides.collect()))
     }
 
     #[test]
-    fn the_finest_unit_that_is_set_counts() {
+    fn the_finest_unit_that_is_set_applies() {
         let retention = |settings: &[(&str, &str)]| resolve(&[], settings).retention_ms;
         assert_eq!(retention(&[]), 604_800_000);
         assert_eq!(retention(&[("log.retention.hours", "2")]), 7_200_000);
@@ -209,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_goes_before_its_broker() {
+    fn topic_settings_override_broker_settings() {
         let settings = [
             ("log.cleanup.policy", "compact"),
             ("log.cleaner.min.compaction.lag.ms", "5"),
@@ -234,12 +237,12 @@ mod tests {
             (8, 9)
         );
         assert_eq!(config.compression, Some(Compression::Lz4));
-        let own = [
+        let overrides = [
             ("cleanup.policy", "compact,delete"),
             ("min.compaction.lag.ms", "1"),
             ("compression.type", "producer"),
         ];
-        let config = resolve(&own, &settings);
+        let config = resolve(&overrides, &settings);
         assert!(config.compact && config.delete);
         assert_eq!(config.log.min_compaction_lag_ms, 1);
         assert_eq!(config.compression, None);

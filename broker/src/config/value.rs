@@ -1,7 +1,7 @@
 //! The types that settings are parsed into.
 
 use super::Secret;
-use super::connections::counts;
+use super::connections::parse_overrides;
 use super::table::Kind;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -36,8 +36,8 @@ pub trait Values: Default {
     }
 
     /// Applies `overrides` on top of these values.
-    fn with(mut self, own: &BTreeMap<String, String>) -> Self {
-        for (name, text) in own {
+    fn with(mut self, overrides: &BTreeMap<String, String>) -> Self {
+        for (name, text) in overrides {
             self.layer(name, text);
         }
         self
@@ -200,7 +200,7 @@ texts! {
 pub type Counts = Vec<(IpAddr, usize)>;
 
 fn all_counts(text: &str) -> Counts {
-    counts(text).flatten().collect()
+    parse_overrides(text).flatten().collect()
 }
 
 /// The cleanup policy. If neither flag is set, records are kept forever.
@@ -253,7 +253,7 @@ fn codec(name: &str) -> Option<Compression> {
 mod tests {
     use super::*;
     use crate::config::table::dynamic::DYNAMIC;
-    use crate::config::table::fixed::FIXED;
+    use crate::config::table::read_only::FIXED;
     use crate::config::table::{
         DynamicValues, FixedValues, GROUP, GroupValues, TOPIC, TopicValues,
     };
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_is_read_as_its_type() {
+    fn every_setting_parses_into_its_type() {
         check::<FixedValues>(FIXED.iter().map(|s| (s.name, s.kind, s.default)));
         check::<DynamicValues>(DYNAMIC.iter().map(|s| (s.name, s.kind, s.default)));
         check::<TopicValues>(TOPIC.iter().map(|s| (s.name, s.kind, s.default)));

@@ -34,7 +34,7 @@ pub enum CloseReason {
     #[error("the user was removed")]
     UserRemoved,
     #[error("the delegation token has expired or was removed")]
-    TokenEnded,
+    TokenExpired,
     #[error("the client certificate has expired")]
     CertificateExpired,
     #[error(
@@ -74,13 +74,13 @@ struct State {
 }
 
 /// The memory of a request in flight. Requests release it in arrival order.
-pub struct Held {
+pub struct HeldMemory {
     _leases: [Lease; 2],
     /// `None` for an uncharged request.
     connection: Option<Arc<Connection>>,
 }
 
-impl Drop for Held {
+impl Drop for HeldMemory {
     fn drop(&mut self) {
         if let Some(connection) = &self.connection {
             connection.state.lock().requests.pop_front();
@@ -110,13 +110,13 @@ impl Connection {
     }
 
     /// Keeps the leases of a request, which cover `bytes`, until the result is dropped.
-    pub fn hold(self: &Arc<Self>, leases: [Lease; 2], bytes: usize) -> Held {
+    pub fn hold(self: &Arc<Self>, leases: [Lease; 2], bytes: usize) -> HeldMemory {
         let is_charged = bytes > UNCHARGED_BYTES;
         if is_charged {
             let mut state = self.state.lock();
             state.requests.push_back((Instant::now(), bytes));
         }
-        Held {
+        HeldMemory {
             _leases: leases,
             connection: is_charged.then(|| self.clone()),
         }
@@ -171,7 +171,7 @@ impl Connection {
             Some(Credential::Token(id))
                 if access.tokens.get(id).is_none_or(|t| t.expires_at <= now_ms) =>
             {
-                self.close(CloseReason::TokenEnded);
+                self.close(CloseReason::TokenExpired);
             }
             _ => {}
         }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-const LOGIN_BYTES: usize = 16 << 20;
+const AUTHENTICATION_BYTES: usize = 16 << 20;
 const PROCESSING_BYTES: usize = 128 << 20;
 /// The estimate for a request of about 2,000 elements.
 const SMALL_PROCESSING_BYTES: usize = 1 << 20;
@@ -21,7 +21,7 @@ const RESPONSE_BYTES: usize = 384 << 20;
 /// The pools of one broker.
 pub struct RequestMemory {
     /// Messages of clients that have not authenticated yet.
-    pub logins: Pool,
+    pub authentication: Pool,
     /// Requests as they arrive: `queued.max.request.bytes`.
     pub frames: Pool,
     /// An estimate of the memory needed to decode and handle requests.
@@ -29,17 +29,17 @@ pub struct RequestMemory {
     /// Large responses, in bytes. Nothing waits for it: a response is allocated before it is
     /// measured, so waiting would not save memory.
     responses: Arc<Semaphore>,
-    refused_response: AtomicBool,
+    rejected_response: AtomicBool,
 }
 
 impl RequestMemory {
     pub fn new(queued_max_request_bytes: usize) -> RequestMemory {
         RequestMemory {
-            logins: Pool::new(LOGIN_BYTES),
+            authentication: Pool::new(AUTHENTICATION_BYTES),
             frames: Pool::new(queued_max_request_bytes),
             processing: Pool::new(PROCESSING_BYTES).with_small_bytes_max(SMALL_PROCESSING_BYTES),
             responses: Arc::new(Semaphore::new(RESPONSE_BYTES)),
-            refused_response: AtomicBool::new(false),
+            rejected_response: AtomicBool::new(false),
         }
     }
 
@@ -51,14 +51,14 @@ impl RequestMemory {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let taken = self.responses.clone().try_acquire_many_owned(bytes);
         taken.map_err(|_| {
-            self.refused_response.store(true, Ordering::Relaxed);
+            self.rejected_response.store(true, Ordering::Relaxed);
             Exceeded::ResponseMemory
         })
     }
 
     /// Whether a request is waiting for memory, or a response was rejected since the last call.
     pub fn take_pressure(&self) -> bool {
-        self.refused_response.swap(false, Ordering::Relaxed)
+        self.rejected_response.swap(false, Ordering::Relaxed)
             || self.frames.has_waiters()
             || self.processing.has_waiters()
     }

@@ -30,11 +30,11 @@ fn authenticated(credential: Credential) -> Arc<Connection> {
 #[test]
 fn a_removed_user_loses_its_connections_even_if_it_is_created_again() {
     let connections = OpenConnections::default();
-    connections.follow(&image(&["ann", "bob"], &[]));
+    connections.on_metadata_update(&image(&["ann", "bob"], &[]));
     let [ann, bob] = ["ann", "bob"].map(|name| authenticated(Credential::User(name.to_owned())));
     let _open = [&ann, &bob].map(|connection| connections.register(connection));
-    connections.follow(&image(&["ann"], &[]));
-    connections.follow(&image(&["ann", "bob"], &[]));
+    connections.on_metadata_update(&image(&["ann"], &[]));
+    connections.on_metadata_update(&image(&["ann", "bob"], &[]));
     assert_eq!(ann.close_reason(), None);
     assert_eq!(bob.close_reason(), Some(CloseReason::UserRemoved));
 }
@@ -42,15 +42,15 @@ fn a_removed_user_loses_its_connections_even_if_it_is_created_again() {
 #[test]
 fn credentials_that_end_during_authentication_close_the_connection() {
     let connections = OpenConnections::default();
-    connections.follow(&image(&[], &[("valid", i64::MAX), ("expired", 1)]));
+    connections.on_metadata_update(&image(&[], &[("valid", i64::MAX), ("expired", 1)]));
     let token = |id: &str| authenticated(Credential::Token(id.to_owned()));
     let certificate = |expires_at_ms| Arc::new(Connection::new(Some(expires_at_ms)));
     let ann = authenticated(Credential::User("ann".to_owned()));
     for (connection, reason) in [
         (ann, Some(CloseReason::UserRemoved)),
         (token("valid"), None),
-        (token("expired"), Some(CloseReason::TokenEnded)),
-        (token("removed"), Some(CloseReason::TokenEnded)),
+        (token("expired"), Some(CloseReason::TokenExpired)),
+        (token("removed"), Some(CloseReason::TokenExpired)),
         (certificate(i64::MAX), None),
         (certificate(1), Some(CloseReason::CertificateExpired)),
     ] {

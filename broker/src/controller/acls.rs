@@ -1,23 +1,23 @@
 //! Proposes the creation and deletion of ACLs.
 
 use super::changes::propose;
-use crate::acl::Rule;
-use crate::api_error::Refused;
+use crate::acl::AclBinding;
+use crate::api_error::ApiError;
 use crate::cluster::Cluster;
-use crate::metadata::access::rules::{AlterRules, RuleRecord};
-use crate::metadata::command::{Command, Refusal};
+use crate::metadata::access::acls::{AclRecord, AlterAcls};
+use crate::metadata::command::{Command, Rejection};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The most ACLs that one command changes, which bounds its size.
-const AT_ONCE: usize = 1000;
+const MAX_ACLS_PER_COMMAND: usize = 1000;
 
 /// Creates ACLs and returns the result for each. Creating an existing ACL succeeds.
-pub async fn create(cluster: &Cluster, rules: &[Rule]) -> Vec<Result<(), Refused>> {
+pub async fn create(cluster: &Cluster, rules: &[AclBinding]) -> Vec<Result<(), ApiError>> {
     let mut made = Vec::with_capacity(rules.len());
-    for some in rules.chunks(AT_ONCE) {
-        let command = Command::AlterRules(AlterRules {
-            add: some.iter().map(RuleRecord::of).collect(),
+    for some in rules.chunks(MAX_ACLS_PER_COMMAND) {
+        let command = Command::AlterAcls(AlterAcls {
+            add: some.iter().map(AclRecord::of).collect(),
             remove: Vec::new(),
         });
         let done = propose(cluster, command).await.map(drop);
@@ -29,21 +29,21 @@ pub async fn create(cluster: &Cluster, rules: &[Rule]) -> Vec<Result<(), Refused
 /// Removes ACLs and returns the result for each one that still existed.
 pub async fn remove(
     cluster: &Cluster,
-    rules: BTreeSet<Arc<Rule>>,
-) -> BTreeMap<Arc<Rule>, Result<(), Refused>> {
-    let rules: Vec<Arc<Rule>> = rules.into_iter().collect();
+    rules: BTreeSet<Arc<AclBinding>>,
+) -> BTreeMap<Arc<AclBinding>, Result<(), ApiError>> {
+    let rules: Vec<Arc<AclBinding>> = rules.into_iter().collect();
     let mut removed = BTreeMap::new();
-    for some in rules.chunks(AT_ONCE) {
-        let command = Command::AlterRules(AlterRules {
+    for some in rules.chunks(MAX_ACLS_PER_COMMAND) {
+        let command = Command::AlterAcls(AlterAcls {
             add: Vec::new(),
-            remove: some.iter().map(|rule| RuleRecord::of(rule)).collect(),
+            remove: some.iter().map(|rule| AclRecord::of(rule)).collect(),
         });
         let some = some.iter().cloned();
         match propose(cluster, command).await {
             Err(refused) => removed.extend(some.map(|rule| (rule, Err(refused.clone())))),
             Ok(reply) => {
                 let outcomes = some.zip(&reply.outcomes);
-                let gone = outcomes.filter(|(_, outcome)| outcome.refusal() == Refusal::None);
+                let gone = outcomes.filter(|(_, outcome)| outcome.refusal() == Rejection::None);
                 removed.extend(gone.map(|(rule, _)| (rule, Ok(()))));
             }
         }

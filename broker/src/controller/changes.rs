@@ -1,15 +1,15 @@
 //! Metadata changes for request handlers: validate, propose, wait.
 
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::cluster::Cluster;
-use crate::config::topic::{check_lags, check_topic_settings};
+use crate::config::topic::{check_compaction_lags, check_topic_settings};
 use crate::metadata::command::{
     AllocateProducerIds, AlterConfigs, AlterGroupConfigs, AlterReassignments, Command,
-    ConfigChange, CreatePartitions, DeleteTopic, Envelope, ReassignmentChange, Refusal, Replicas,
+    ConfigChange, CreatePartitions, DeleteTopic, Envelope, ReassignmentChange, Rejection, Replicas,
     Reply, TopicRecord, UnregisterBroker, ids_of,
 };
 use crate::metadata::image::{MetadataImage, PartitionMeta, Topic};
-use crate::metadata::placement::{Ahead, place};
+use crate::metadata::placement::{PlannedReplicas, place};
 use crate::metadata::version;
 use crate::topic_name::check_topic_name;
 use crate::topic_name::is_internal;
@@ -39,27 +39,27 @@ pub struct NewTopic {
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// How long to wait for the metadata leader before returning an error.
-pub const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
+pub const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs `attempt` on the local metadata. If it fails with an error that depends on the metadata,
 /// catches up with the metadata leader and runs it again, so that the error matches what Kafka's
 /// controller would return. This broker may not have learned yet that a topic was created, deleted
 /// or recreated.
-pub async fn judged_by_current<T, F: Future<Output = Result<T, Refused>>>(
+pub async fn with_current_metadata<T, F: Future<Output = Result<T, ApiError>>>(
     cluster: &Cluster,
     attempt: impl Fn() -> F,
-) -> Result<T, Refused> {
-    let refused = match attempt().await {
-        Err(refused) if depends_on_metadata(refused.error) => refused,
+) -> Result<T, ApiError> {
+    let rejection = match attempt().await {
+        Err(rejection) if depends_on_metadata(rejection.error) => rejection,
         done => return done,
     };
-    match cluster.node.catch_up_with_metadata(CATCH_UP_LIMIT).await {
+    match cluster.node.catch_up_with_metadata(CATCH_UP_TIMEOUT).await {
         Ok(()) => attempt().await,
-        Err(_) => Err(Refused::new(
+        Err(_) => Err(ApiError::new(
             ResponseError::NotController,
             format!(
                 "The controller could not be reached to confirm this error; try again. {}",
-                refused.message
+                rejection.message
             ),
         )),
     }
@@ -79,58 +79,58 @@ fn depends_on_metadata(error: ResponseError) -> bool {
 }
 
 /// Proposes a command and converts a rejection into an error for the client.
-pub async fn propose(cluster: &Cluster, command: Command) -> Result<Reply, Refused> {
+pub async fn propose(cluster: &Cluster, command: Command) -> Result<Reply, ApiError> {
     // Also checked at apply time, but brokers that do not know the command cannot even accept it.
     version::check(&cluster.metadata.load(), &command)
-        .map_err(|missing| Refused::new(ResponseError::UnsupportedVersion, missing))?;
-    propose_as(cluster, Envelope::of(command)).await
+        .map_err(|missing| ApiError::new(ResponseError::UnsupportedVersion, missing))?;
+    propose_unchecked(cluster, Envelope::of(command)).await
 }
 
 /// As [`propose`], without checking the `metadata.version` in use.
-pub async fn propose_as(cluster: &Cluster, envelope: Envelope) -> Result<Reply, Refused> {
+pub async fn propose_unchecked(cluster: &Cluster, envelope: Envelope) -> Result<Reply, ApiError> {
     let versioned = envelope.version > version::FIRST;
     let reply = cluster
         .node
         .propose_metadata(Bytes::from(envelope.encode_to_vec()), versioned)
         .await
         .map_err(|error| match error {
-            ProposeError::NotLeader { .. } => Refused::new(
+            ProposeError::NotLeader { .. } => ApiError::new(
                 ResponseError::NotController,
                 "the metadata group currently has no leader",
             ),
-            other => Refused::new(ResponseError::RequestTimedOut, other.to_string()),
+            other => ApiError::new(ResponseError::RequestTimedOut, other.to_string()),
         })?;
     let reply = Reply::decode(&reply[..]).map_err(|e| {
-        Refused::new(
+        ApiError::new(
             ResponseError::UnknownServerError,
             format!("cannot decode metadata reply: {e}"),
         )
     })?;
-    match refused_as(reply.refusal()) {
+    match error_code(reply.refusal()) {
         None => Ok(reply),
-        Some(error) => Err(Refused::new(error, reply.message)),
+        Some(error) => Err(ApiError::new(error, reply.message)),
     }
 }
 
-fn refused_as(refusal: Refusal) -> Option<ResponseError> {
-    Some(match refusal {
-        Refusal::None => return None,
-        Refusal::TopicAlreadyExists => ResponseError::TopicAlreadyExists,
-        Refusal::UnknownTopic => ResponseError::UnknownTopicOrPartition,
-        Refusal::InvalidTopic => ResponseError::InvalidTopicException,
-        Refusal::InvalidPartitions => ResponseError::InvalidPartitions,
-        Refusal::DuplicateBroker | Refusal::ClusterMismatch => {
+fn error_code(rejection: Rejection) -> Option<ResponseError> {
+    Some(match rejection {
+        Rejection::None => return None,
+        Rejection::TopicAlreadyExists => ResponseError::TopicAlreadyExists,
+        Rejection::UnknownTopic => ResponseError::UnknownTopicOrPartition,
+        Rejection::InvalidTopic => ResponseError::InvalidTopicException,
+        Rejection::InvalidPartitions => ResponseError::InvalidPartitions,
+        Rejection::DuplicateBroker | Rejection::ClusterMismatch => {
             ResponseError::DuplicateBrokerRegistration
         }
-        Refusal::UnsupportedVersion => ResponseError::UnsupportedVersion,
-        Refusal::InvalidReplicaAssignment => ResponseError::InvalidReplicaAssignment,
-        Refusal::InvalidReplicationFactor => ResponseError::InvalidReplicationFactor,
-        Refusal::NoReassignmentInProgress => ResponseError::NoReassignmentInProgress,
-        Refusal::UnknownBroker => ResponseError::BrokerIdNotRegistered,
-        Refusal::BrokerInUse => ResponseError::InvalidRequest,
-        Refusal::InvalidFeatureLevel => ResponseError::InvalidUpdateVersion,
-        Refusal::UnsupportedFeature => ResponseError::UnsupportedVersion,
-        Refusal::UnknownResource => ResponseError::ResourceNotFound,
+        Rejection::UnsupportedVersion => ResponseError::UnsupportedVersion,
+        Rejection::InvalidReplicaAssignment => ResponseError::InvalidReplicaAssignment,
+        Rejection::InvalidReplicationFactor => ResponseError::InvalidReplicationFactor,
+        Rejection::NoReassignmentInProgress => ResponseError::NoReassignmentInProgress,
+        Rejection::UnknownBroker => ResponseError::BrokerIdNotRegistered,
+        Rejection::BrokerInUse => ResponseError::InvalidRequest,
+        Rejection::InvalidFeatureLevel => ResponseError::InvalidUpdateVersion,
+        Rejection::UnsupportedFeature => ResponseError::UnsupportedVersion,
+        Rejection::UnknownResource => ResponseError::ResourceNotFound,
     })
 }
 
@@ -139,21 +139,21 @@ pub async fn alter_reassignments(
     cluster: &Cluster,
     changes: Vec<ReassignmentChange>,
     factor_may_change: bool,
-) -> Result<Vec<Result<(), Refused>>, Refused> {
+) -> Result<Vec<Result<(), ApiError>>, ApiError> {
     let command = Command::AlterReassignments(AlterReassignments {
         changes,
-        factor_may_change,
+        allow_factor_change: factor_may_change,
     });
     let reply = propose(cluster, command).await?;
     let outcomes = reply.outcomes.into_iter().map(|outcome| {
-        let error = refused_as(outcome.refusal());
-        error.map_or(Ok(()), |error| Err(Refused::new(error, outcome.message)))
+        let error = error_code(outcome.refusal());
+        error.map_or(Ok(()), |error| Err(ApiError::new(error, outcome.message)))
     });
     Ok(outcomes.collect())
 }
 
 /// Unregisters a broker that has no replicas. Its process exits, and its id is never reused.
-pub async fn unregister_broker(cluster: &Cluster, id: BrokerId) -> Result<(), Refused> {
+pub async fn unregister_broker(cluster: &Cluster, id: BrokerId) -> Result<(), ApiError> {
     let command = Command::UnregisterBroker(UnregisterBroker { id: id.0 });
     propose(cluster, command).await.map(|_| ())
 }
@@ -162,21 +162,21 @@ pub async fn unregister_broker(cluster: &Cluster, id: BrokerId) -> Result<(), Re
 pub fn plan_topic(
     cluster: &Cluster,
     new: &NewTopic,
-    ahead: &Ahead,
-) -> Result<TopicRecord, Refused> {
+    planned: &PlannedReplicas,
+) -> Result<TopicRecord, ApiError> {
     check_topic_name(&new.name)?;
     if new.name == METADATA_TOPIC {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::InvalidRequest,
             format!("Creation of internal topic {METADATA_TOPIC} is prohibited."),
         ));
     }
     let image = cluster.metadata.load();
     check_topic_settings(&new.configs)
-        .and_then(|()| check_lags(&new.configs, &cluster.config, &image.broker_configs))
-        .map_err(|reason| Refused::new(ResponseError::InvalidConfig, reason))?;
+        .and_then(|()| check_compaction_lags(&new.configs, &cluster.config, &image.broker_configs))
+        .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))?;
     if image.topics.contains_key(&new.name) {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::TopicAlreadyExists,
             format!("Topic '{}' already exists.", new.name),
         ));
@@ -195,13 +195,13 @@ pub fn plan_topic(
                 .unwrap_or(cluster.config.fixed.default_replication_factor);
             let factor = usize::try_from(factor).unwrap_or(0);
             let alive = cluster.node.alive_brokers();
-            place(&image, &alive, count as usize, factor, ahead)
-                .map_err(|m| Refused::new(ResponseError::InvalidReplicationFactor, m))?
+            place(&image, &alive, count as usize, factor, planned)
+                .map_err(|m| ApiError::new(ResponseError::InvalidReplicationFactor, m))?
         }
     };
     // Internal topics are exempt from the limit, because the cluster needs them.
     if !is_internal(&new.name) {
-        check_room(cluster, &image, &sets, ahead)?;
+        check_capacity(cluster, &image, &sets, planned)?;
     }
     Ok(TopicRecord {
         name: new.name.clone(),
@@ -219,36 +219,36 @@ fn replicas(set: &[BrokerId]) -> Replicas {
     }
 }
 
-fn check_count(cluster: &Cluster, count: i32) -> Result<(), Refused> {
-    let most = cluster.config.fixed.max_topic_partitions;
+fn check_count(cluster: &Cluster, count: i32) -> Result<(), ApiError> {
+    let max = cluster.config.fixed.max_topic_partitions;
     if count < 1 {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::InvalidPartitions,
             "Number of partitions was set to an invalid non-positive value.",
         ));
     }
-    if count > most {
-        return Err(Refused::new(
+    if count > max {
+        return Err(ApiError::new(
             ResponseError::InvalidPartitions,
-            format!("{count} partitions exceed max.topic.partitions = {most}"),
+            format!("{count} partitions exceed max.topic.partitions = {max}"),
         ));
     }
     Ok(())
 }
 
-fn check_room(
+fn check_capacity(
     cluster: &Cluster,
     image: &MetadataImage,
     sets: &[Vec<BrokerId>],
-    ahead: &Ahead,
-) -> Result<(), Refused> {
-    let most = cluster.config.fixed.max_broker_replicas;
-    let taken = ahead.take_room(image, sets, most);
-    taken.map_err(|m| Refused::new(ResponseError::PolicyViolation, m))
+    planned: &PlannedReplicas,
+) -> Result<(), ApiError> {
+    let max = cluster.config.fixed.max_broker_replicas;
+    let taken = planned.reserve(image, sets, max);
+    taken.map_err(|m| ApiError::new(ResponseError::PolicyViolation, m))
 }
 
-fn check_assignments(brokers: &[BrokerId], sets: &[Vec<BrokerId>]) -> Result<(), Refused> {
-    let invalid = |m: String| Refused::new(ResponseError::InvalidReplicaAssignment, m);
+fn check_assignments(brokers: &[BrokerId], sets: &[Vec<BrokerId>]) -> Result<(), ApiError> {
+    let invalid = |m: String| ApiError::new(ResponseError::InvalidReplicaAssignment, m);
     let size = sets.first().map_or(0, Vec::len);
     for (partition, set) in sets.iter().enumerate() {
         if set.is_empty() || set.len() != size {
@@ -276,8 +276,8 @@ pub async fn create_topic(
     cluster: &Cluster,
     new: &NewTopic,
     limit: Duration,
-) -> Result<Arc<Topic>, Refused> {
-    let topic = begin_topic(cluster, new, &Ahead::default()).await?;
+) -> Result<Arc<Topic>, ApiError> {
+    let topic = begin_topic(cluster, new, &PlannedReplicas::default()).await?;
     wait_for_leaders(cluster, &topic, 0, limit).await;
     Ok(topic)
 }
@@ -287,13 +287,13 @@ pub async fn create_topic(
 pub async fn begin_topic(
     cluster: &Cluster,
     new: &NewTopic,
-    ahead: &Ahead,
-) -> Result<Arc<Topic>, Refused> {
-    let record = judged_by_current(cluster, async || plan_topic(cluster, new, ahead)).await?;
+    planned: &PlannedReplicas,
+) -> Result<Arc<Topic>, ApiError> {
+    let record = with_current_metadata(cluster, async || plan_topic(cluster, new, planned)).await?;
     propose(cluster, Command::CreateTopic(record)).await?;
     let topic = cluster.metadata.load().topic(&new.name).cloned();
     topic.ok_or_else(|| {
-        Refused::new(
+        ApiError::new(
             ResponseError::UnknownTopicOrPartition,
             "the topic was deleted right after its creation",
         )
@@ -318,8 +318,8 @@ pub async fn wait_for_leaders(cluster: &Cluster, topic: &Topic, first: usize, li
     let count_led = |partitions: &[PartitionMeta]| {
         let alive = cluster.node.alive_brokers();
         let is_led = |p: &&PartitionMeta| {
-            let living = p.replicas.iter().filter(|b| alive.contains(b)).count();
-            living * 2 <= p.replicas.len() || cluster.node.leader_of(p.group).is_some()
+            let live = p.replicas.iter().filter(|b| alive.contains(b)).count();
+            live * 2 <= p.replicas.len() || cluster.node.leader_of(p.group).is_some()
         };
         partitions.iter().take_while(is_led).count()
     };
@@ -342,7 +342,7 @@ pub async fn wait_for_leaders(cluster: &Cluster, topic: &Topic, first: usize, li
 }
 
 /// Deletes a topic.
-pub async fn delete_topic(cluster: &Cluster, id: Uuid) -> Result<(), Refused> {
+pub async fn delete_topic(cluster: &Cluster, id: Uuid) -> Result<(), ApiError> {
     let command = Command::DeleteTopic(DeleteTopic {
         id: id.as_bytes().to_vec(),
     });
@@ -355,31 +355,31 @@ fn plan_partitions(
     name: &str,
     count: i32,
     assignments: Option<&[Vec<BrokerId>]>,
-    ahead: &Ahead,
-) -> Result<(Arc<Topic>, Vec<Vec<BrokerId>>), Refused> {
+    planned: &PlannedReplicas,
+) -> Result<(Arc<Topic>, Vec<Vec<BrokerId>>), ApiError> {
     let image = cluster.metadata.load_full();
     let topic = image.topic(name).cloned().ok_or_else(|| {
-        Refused::new(
+        ApiError::new(
             ResponseError::UnknownTopicOrPartition,
             format!("The topic '{name}' does not exist."),
         )
     })?;
-    let present = topic.partitions.len();
+    let current = topic.partitions.len();
     check_count(cluster, count)?;
-    let wanted = count as usize;
-    if wanted <= present {
-        return Err(Refused::new(
+    let requested = count as usize;
+    if requested <= current {
+        return Err(ApiError::new(
             ResponseError::InvalidPartitions,
             format!(
-                "Topic currently has {present} partitions, which is not lower than the requested {wanted}."
+                "Topic currently has {current} partitions, which is not lower than the requested {requested}."
             ),
         ));
     }
-    let new = wanted - present;
+    let new = requested - current;
     let sets = match assignments {
         Some(sets) => {
             if sets.len() != new {
-                return Err(Refused::new(
+                return Err(ApiError::new(
                     ResponseError::InvalidReplicaAssignment,
                     format!(
                         "{new} partitions are added, {} assignments are given",
@@ -393,11 +393,11 @@ fn plan_partitions(
         None => {
             let factor = topic.partitions.first().map_or(1, |p| p.target().len());
             let alive = cluster.node.alive_brokers();
-            place(&image, &alive, new, factor, ahead)
-                .map_err(|m| Refused::new(ResponseError::InvalidReplicationFactor, m))?
+            place(&image, &alive, new, factor, planned)
+                .map_err(|m| ApiError::new(ResponseError::InvalidReplicationFactor, m))?
         }
     };
-    check_room(cluster, &image, &sets, ahead)?;
+    check_capacity(cluster, &image, &sets, planned)?;
     Ok((topic, sets))
 }
 
@@ -409,27 +409,27 @@ pub async fn create_partitions(
     assignments: Option<Vec<Vec<BrokerId>>>,
     validate_only: bool,
     limit: Duration,
-    ahead: &Ahead,
-) -> Result<(), Refused> {
+    planned: &PlannedReplicas,
+) -> Result<(), ApiError> {
     let attempt = || async {
-        let (topic, sets) = plan_partitions(cluster, name, count, assignments.as_deref(), ahead)?;
-        let present = topic.partitions.len();
+        let (topic, sets) = plan_partitions(cluster, name, count, assignments.as_deref(), planned)?;
+        let current = topic.partitions.len();
         let command = Command::CreatePartitions(CreatePartitions {
             topic_id: topic.id.as_bytes().to_vec(),
-            from_count: present as u32,
+            from_count: current as u32,
             partitions: sets.iter().map(|s| replicas(s)).collect(),
         });
         if !validate_only {
             propose(cluster, command).await?;
         }
-        Ok(present)
+        Ok(current)
     };
-    let present = judged_by_current(cluster, attempt).await?;
+    let current = with_current_metadata(cluster, attempt).await?;
     if validate_only {
         return Ok(());
     }
     if let Some(grown) = cluster.metadata.load().topic(name).cloned() {
-        wait_for_leaders(cluster, &grown, present, limit).await;
+        wait_for_leaders(cluster, &grown, current, limit).await;
     }
     Ok(())
 }
@@ -438,12 +438,12 @@ pub async fn create_partitions(
 pub async fn alter_configs(
     cluster: &Cluster,
     topic: Option<String>,
-    of_broker: Option<BrokerId>,
+    broker_id: Option<BrokerId>,
     changes: Vec<(String, Option<String>)>,
-) -> Result<(), Refused> {
+) -> Result<(), ApiError> {
     let command = Command::AlterConfigs(AlterConfigs {
         topic,
-        broker: of_broker.map(|b| b.0),
+        broker: broker_id.map(|b| b.0),
         changes: changes
             .into_iter()
             .map(|(name, value)| ConfigChange { name, value })
@@ -457,7 +457,7 @@ pub async fn alter_group_configs(
     cluster: &Cluster,
     group: String,
     changes: Vec<(String, Option<String>)>,
-) -> Result<(), Refused> {
+) -> Result<(), ApiError> {
     let command = Command::AlterGroupConfigs(AlterGroupConfigs {
         group,
         changes: changes
@@ -478,7 +478,7 @@ impl ProducerIds {
     const BLOCK: u32 = 1000;
 
     /// Returns a producer id that has never been assigned.
-    pub async fn next(&self, cluster: &Cluster) -> Result<i64, Refused> {
+    pub async fn next(&self, cluster: &Cluster) -> Result<i64, ApiError> {
         let mut block = self.block.lock().await;
         if block.is_empty() {
             let command = Command::AllocateProducerIds(AllocateProducerIds { count: Self::BLOCK });

@@ -8,22 +8,22 @@ use crate::metadata::image::MetadataImage;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_replication::{BrokerId, GroupId, METADATA_GROUP, Members, Node, Wanted};
+use tidelog_replication::{BrokerId, GroupId, METADATA_GROUP, Members, Node, TargetMembers};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// The interval between scans while reassignments are in progress.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const SCAN_INTERVAL: Duration = Duration::from_millis(100);
 /// The most Raft groups that change their membership concurrently.
-const STEPS_MAX: usize = 50;
+const MAX_CONCURRENT_STEPS: usize = 50;
 /// The most voters in the metadata group. The other brokers are learners.
 const METADATA_VOTERS_MAX: usize = 5;
 
 /// A partition that this broker leads and whose voters differ from its target.
-struct Moving {
+struct PendingReassignment {
     group: GroupId,
-    wanted: Wanted,
+    target: TargetMembers,
     /// The command that completes the reassignment. `None` if the metadata has no reassignment: a
     /// leader with stale metadata may have taken steps of one that was cancelled.
     finish: Option<FinishReassignment>,
@@ -50,29 +50,29 @@ pub async fn run(
         }
         let began = Instant::now();
         let image = cluster.metadata.load_full();
-        for one in led_here(&cluster, &image) {
-            if busy.len() < STEPS_MAX && busy.insert(one.group) {
+        for reassignment in pending_reassignments(&cluster, &image) {
+            if busy.len() < MAX_CONCURRENT_STEPS && busy.insert(reassignment.group) {
                 let cluster = cluster.clone();
                 steps.spawn(async move {
-                    step(&cluster, &one).await;
-                    one.group
+                    step(&cluster, &reassignment).await;
+                    reassignment.group
                 });
             }
         }
         // With thousands of partitions, limit scanning to a tenth of the time.
-        let looked = began.elapsed();
-        let next_look = began + LOOK_INTERVAL.max(looked * 10);
+        let scan_time = began.elapsed();
+        let next_scan = began + SCAN_INTERVAL.max(scan_time * 10);
         let settled = metadata_voters(&cluster, &image).await;
         let again = async {
             if steps.is_empty() && settled {
                 std::future::pending::<()>().await;
             }
-            tokio::time::sleep_until(next_look).await;
+            tokio::time::sleep_until(next_scan).await;
         };
         tokio::select! {
             () = again => {}
-            result = next_change(&mut changed, began + looked * 10) => if result.is_err() { return },
-            result = next_change(&mut leaders, next_look) => if result.is_err() { return },
+            result = next_change(&mut changed, began + scan_time * 10) => if result.is_err() { return },
+            result = next_change(&mut leaders, next_scan) => if result.is_err() { return },
             _ = stop.wait_for(|s| *s) => return,
         }
     }
@@ -83,15 +83,15 @@ pub async fn run(
 /// partitions.
 pub async fn next_change(
     changed: &mut watch::Receiver<u64>,
-    next_look: Instant,
+    next_scan: Instant,
 ) -> Result<(), watch::error::RecvError> {
     changed.changed().await?;
-    tokio::time::sleep_until(next_look).await;
+    tokio::time::sleep_until(next_scan).await;
     Ok(())
 }
 
-fn led_here(cluster: &Cluster, image: &MetadataImage) -> Vec<Moving> {
-    let mut moving = Vec::new();
+fn pending_reassignments(cluster: &Cluster, image: &MetadataImage) -> Vec<PendingReassignment> {
+    let mut pending = Vec::new();
     for topic in image.topics.values() {
         for (index, partition) in topic.partitions.iter().enumerate() {
             let leader = cluster.node.leader_of(partition.group);
@@ -105,9 +105,9 @@ fn led_here(cluster: &Cluster, image: &MetadataImage) -> Vec<Moving> {
             {
                 continue;
             }
-            moving.push(Moving {
+            pending.push(PendingReassignment {
                 group: partition.group,
-                wanted: Wanted {
+                target: TargetMembers {
                     voters: partition.target().to_vec(),
                     learners: BTreeSet::new(),
                 },
@@ -119,28 +119,28 @@ fn led_here(cluster: &Cluster, image: &MetadataImage) -> Vec<Moving> {
             });
         }
     }
-    moving
+    pending
 }
 
-async fn step(cluster: &Cluster, moving: &Moving) {
+async fn step(cluster: &Cluster, pending: &PendingReassignment) {
     if !cluster
         .node
-        .move_replicas(moving.group, &moving.wanted)
+        .move_replicas(pending.group, &pending.target)
         .await
     {
         return;
     }
     // A majority of the new voters has committed the configuration, so the old replicas are no
     // longer needed.
-    let Some(finish) = moving.finish.clone() else {
+    let Some(finish) = pending.finish.clone() else {
         return;
     };
     let finish = Command::FinishReassignment(finish);
-    if let Err(refused) = propose(cluster, finish).await {
+    if let Err(error) = propose(cluster, finish).await {
         tracing::debug!(
-            group = moving.group.0,
+            group = pending.group.0,
             "cannot complete reassignment: {}",
-            refused.message
+            error.message
         );
     }
 }
@@ -155,19 +155,19 @@ async fn metadata_voters(cluster: &Cluster, image: &MetadataImage) -> bool {
         return true;
     };
     let alive = cluster.node.alive_brokers();
-    let wanted = wanted_members(image, &members, &alive);
-    cluster.node.move_replicas(METADATA_GROUP, &wanted).await
+    let target = target_members(image, &members, &alive);
+    cluster.node.move_replicas(METADATA_GROUP, &target).await
 }
 
 /// Computes the target members of the metadata group. Voters stay unless they are unregistered or
 /// being decommissioned, and live brokers fill free seats. All other registered brokers are
 /// learners. Decommissioned brokers remain voters only if there are no others.
-fn wanted_members(image: &MetadataImage, members: &Members, alive: &[BrokerId]) -> Wanted {
-    let present: BTreeSet<BrokerId> = members.configs.iter().flatten().copied().collect();
+fn target_members(image: &MetadataImage, members: &Members, alive: &[BrokerId]) -> TargetMembers {
+    let current: BTreeSet<BrokerId> = members.configs.iter().flatten().copied().collect();
     // A voter that has not registered yet is a seed broker of a cluster that is being formed.
-    let leaving = image.leaving();
-    let goes = |b: &BrokerId| image.retired.contains(b) || leaving.contains(b);
-    let stay = present.iter().copied().filter(|b| !goes(b));
+    let leaving = image.decommissioning();
+    let is_leaving = |b: &BrokerId| image.retired.contains(b) || leaving.contains(b);
+    let stay = current.iter().copied().filter(|b| !is_leaving(b));
     let mut voters: Vec<BrokerId> = stay.take(METADATA_VOTERS_MAX).collect();
     for broker in image.brokers.keys().copied() {
         if voters.len() < METADATA_VOTERS_MAX
@@ -179,22 +179,22 @@ fn wanted_members(image: &MetadataImage, members: &Members, alive: &[BrokerId]) 
         }
     }
     if voters.is_empty() {
-        let last = present.iter().copied();
+        let last = current.iter().copied();
         voters.extend(last.filter(|b| !image.retired.contains(b)));
     }
     let learners = image.brokers.keys().copied();
-    Wanted {
+    TargetMembers {
         learners: learners.filter(|b| !voters.contains(b)).collect(),
         voters,
     }
 }
 
 /// Sets the replicas of the metadata group, in election preference order.
-pub fn name_replicas(node: &Node, image: &MetadataImage) {
-    let present = node.replicas(METADATA_GROUP);
+pub fn update_metadata_replicas(node: &Node, image: &MetadataImage) {
+    let current = node.replicas(METADATA_GROUP);
     let members = node.members(METADATA_GROUP);
     let voters = members.into_iter().flat_map(|m| m.configs);
-    let named = replicas_of(image, &present, voters.flatten());
+    let named = replicas_of(image, &current, voters.flatten());
     node.set_replicas(METADATA_GROUP, &named);
 }
 
@@ -203,13 +203,13 @@ pub fn name_replicas(node: &Node, image: &MetadataImage) {
 /// would return to a voter that has just transferred it in order to leave.
 fn replicas_of(
     image: &MetadataImage,
-    present: &[BrokerId],
+    current: &[BrokerId],
     voters: impl Iterator<Item = BrokerId>,
 ) -> Vec<BrokerId> {
-    let mut all: BTreeSet<BrokerId> = voters.chain(present.iter().copied()).collect();
+    let mut all: BTreeSet<BrokerId> = voters.chain(current.iter().copied()).collect();
     all.extend(image.brokers.keys());
     all.retain(|b| !image.retired.contains(b));
-    let leaving = image.leaving();
+    let leaving = image.decommissioning();
     let mut replicas: Vec<BrokerId> = all.into_iter().collect();
     replicas.sort_by_key(|b| leaving.contains(b));
     replicas
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_without_metadata_still_knows_whom_to_ask() {
+    fn a_broker_without_metadata_keeps_its_seed_brokers() {
         let seeds = ids(&[1, 2, 3]);
         let none = std::iter::empty;
         assert_eq!(replicas_of(&image(&[], &[]), &seeds, none()), seeds);
@@ -271,25 +271,25 @@ mod tests {
     #[test]
     fn metadata_voters_follow_the_brokers() {
         let alive = ids(&[1, 2, 3, 4, 5, 6]);
-        let wanted = |image: &MetadataImage, voters: &[i32]| {
-            let wanted = wanted_members(image, &members(voters), &alive);
+        let target = |image: &MetadataImage, voters: &[i32]| {
+            let target = target_members(image, &members(voters), &alive);
             (
-                wanted.voters,
-                wanted.learners.into_iter().collect::<Vec<_>>(),
+                target.voters,
+                target.learners.into_iter().collect::<Vec<_>>(),
             )
         };
         // The cluster is being formed, and only the first broker has registered.
         let forming = image(&[1], &[]);
-        assert_eq!(wanted(&forming, &[1, 2, 3]), (ids(&[1, 2, 3]), vec![]));
+        assert_eq!(target(&forming, &[1, 2, 3]), (ids(&[1, 2, 3]), vec![]));
         let joined = image(&[1, 2, 3, 4, 5, 6, 7], &[]);
         assert_eq!(
-            wanted(&joined, &[1, 2, 3]),
+            target(&joined, &[1, 2, 3]),
             (ids(&[1, 2, 3, 4, 5]), ids(&[6, 7]))
         );
         // A dead broker does not become a voter.
         let two = image(&[1, 2, 7], &[]);
-        assert_eq!(wanted(&two, &[1, 2]), (ids(&[1, 2]), ids(&[7])));
+        assert_eq!(target(&two, &[1, 2]), (ids(&[1, 2]), ids(&[7])));
         let gone = image(&[2, 3, 4, 5, 6], &[1]);
-        assert_eq!(wanted(&gone, &[1, 2, 3]), (ids(&[2, 3, 4, 5, 6]), vec![]));
+        assert_eq!(target(&gone, &[1, 2, 3]), (ids(&[2, 3, 4, 5, 6]), vec![]));
     }
 }

@@ -2,9 +2,9 @@
 //! this broker registered, opens and removes its replicas, and carries out reassignments.
 
 pub mod acls;
+pub mod bootstrap_user;
 pub mod changes;
 pub mod client_metrics;
-pub mod first_user;
 pub mod members;
 pub mod quorum;
 pub mod reconcile;

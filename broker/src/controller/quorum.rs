@@ -1,19 +1,19 @@
 //! The state of the metadata quorum, as reported by its leader.
 
 use crate::cluster::Cluster;
-use crate::peer_calls::{self, DescribeQuorum, PeerCall, QuorumRecord, ReplicaRecord};
+use crate::rpc::{self, DescribeQuorum, PeerCall, QuorumRecord, ReplicaRecord};
 use kafka_protocol::error::ResponseError;
 use std::time::Duration;
 use tidelog_replication::{Quorum, QuorumReplica};
 
-const CALL_LIMIT: Duration = Duration::from_secs(2);
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ReplicaRecord {
     fn of(replica: &QuorumReplica) -> ReplicaRecord {
         ReplicaRecord {
             broker: replica.broker.0,
             log_end: replica.log_end,
-            heard_ms: replica.heard_ms,
+            heard_ms: replica.last_response_ms,
             caught_up_ms: replica.caught_up_ms,
         }
     }
@@ -32,7 +32,7 @@ impl QuorumRecord {
 }
 
 /// The quorum state. `None` unless this broker is the metadata leader.
-pub async fn here(cluster: &Cluster) -> Option<QuorumRecord> {
+pub async fn describe_local(cluster: &Cluster) -> Option<QuorumRecord> {
     let quorum = cluster.node.quorum().await?;
     Some(QuorumRecord::of(&quorum))
 }
@@ -42,12 +42,12 @@ pub async fn here(cluster: &Cluster) -> Option<QuorumRecord> {
 /// # Errors
 /// `NOT_LEADER_OR_FOLLOWER` while no leader is backed by a majority.
 pub async fn describe(cluster: &Cluster) -> Result<QuorumRecord, ResponseError> {
-    let none = ResponseError::NotLeaderOrFollower;
-    let leader = cluster.node.metadata_leader().ok_or(none)?;
+    let no_leader = ResponseError::NotLeaderOrFollower;
+    let leader = cluster.node.metadata_leader().ok_or(no_leader)?;
     if leader == cluster.id {
-        return here(cluster).await.ok_or(none);
+        return describe_local(cluster).await.ok_or(no_leader);
     }
     let call = PeerCall::DescribeQuorum(DescribeQuorum {});
-    let reply = peer_calls::ask(cluster, leader, call, CALL_LIMIT).await;
-    reply.ok().and_then(|reply| reply.quorum).ok_or(none)
+    let reply = rpc::send(cluster, leader, call, RPC_TIMEOUT).await;
+    reply.ok().and_then(|reply| reply.quorum).ok_or(no_leader)
 }

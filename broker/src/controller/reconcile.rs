@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 /// The longest delay between scans, and so before a new topic is opened, however many topics there
 /// are.
-const LOOK_PAUSE_MAX: Duration = Duration::from_millis(50);
+const MAX_SCAN_DELAY: Duration = Duration::from_millis(50);
 
 /// Follows the image until `stop` is set. A replica is never removed just because the metadata
 /// lacks it, only if the image lists its group as deleted.
@@ -30,7 +30,7 @@ pub async fn run(
 ) {
     let mut opened: HashSet<GroupId> = HashSet::new();
     let mut removed = Deleted::default();
-    let mut left = folders_here(&cluster).await;
+    let mut leftover_dirs = list_replica_dirs(&cluster).await;
     let mut configs: HashMap<GroupId, Arc<TopicConfig>> = HashMap::new();
     loop {
         changed.borrow_and_update();
@@ -38,12 +38,12 @@ pub async fn run(
         // Read before loading the image, so that it holds for that image.
         let current = cluster.node.metadata_is_current();
         let image = cluster.metadata.load_full();
-        peers(&cluster, &image);
-        for (group, folder) in image.deleted.since(&removed) {
-            cluster.node.forget_leader(group);
+        update_peers(&cluster, &image);
+        for (group, dir_name) in image.deleted.since(&removed) {
+            cluster.node.remove_leader(group);
             // Most deleted groups never had a replica here, or were removed long ago.
-            if cluster.node.knows(group) {
-                remove(&cluster, group, folder, &image).await;
+            if cluster.node.has_group(group) {
+                remove(&cluster, group, dir_name, &image).await;
                 opened.remove(&group);
                 configs.remove(&group);
             }
@@ -51,24 +51,24 @@ pub async fn run(
         removed = image.deleted.clone();
         // Stale metadata may not know a later topic that uses the same directory.
         if current {
-            for folder in std::mem::take(&mut left) {
-                if image.deleted.had_folder(&folder) {
-                    remove_folder(&cluster, &folder, &image).await;
+            for dir_name in std::mem::take(&mut leftover_dirs) {
+                if image.deleted.had_dir(&dir_name) {
+                    remove_replica_dir(&cluster, &dir_name, &image).await;
                 }
             }
         }
-        let mut failed = !drop_moved(&cluster, &image, &mut opened, &mut configs).await;
+        let mut failed = !remove_dropped(&cluster, &image, &mut opened, &mut configs).await;
         let settings = cluster.settings();
         let mut missing = Vec::new();
         for topic in image.topics.values() {
             let config = settings.topic(topic);
             update_open(&cluster, topic, &config, &opened, &mut configs);
-            for spec in missing_of(&cluster, topic, &config, &opened) {
+            for spec in missing_replicas(&cluster, topic, &config, &opened) {
                 // A replica that the journal does not know starts empty. Stale metadata may name
                 // one whose topic has been deleted and whose directory now belongs to a later topic
                 // of the same name. It may also name one that was reassigned away, whose founders
                 // would bootstrap a second Raft group beside the real one.
-                if current || cluster.node.knows(spec.group) {
+                if current || cluster.node.has_group(spec.group) {
                     missing.push((spec, config.clone()));
                 } else {
                     failed = true;
@@ -76,10 +76,10 @@ pub async fn run(
             }
         }
         // Each scan covers all topics, so batch changes while thousands are being created.
-        let next_look = began + (began.elapsed() * 5).min(LOOK_PAUSE_MAX);
+        let next_scan = began + (began.elapsed() * 5).min(MAX_SCAN_DELAY);
         failed |= !open(&cluster, missing, &mut opened, &mut configs).await;
         if !failed && current {
-            cluster.node.all_replicas_open();
+            cluster.node.mark_all_replicas_open();
         }
         cluster.opened_index.store(
             if failed {
@@ -89,28 +89,28 @@ pub async fn run(
             },
             Ordering::Release,
         );
-        let pause = if failed && !current {
+        let backoff = if failed && !current {
             Duration::from_millis(100)
         } else {
             Duration::from_secs(1)
         };
         let retry = async {
-            if failed || !left.is_empty() || cluster.node.is_rebuilding() {
-                tokio::time::sleep(pause).await;
+            if failed || !leftover_dirs.is_empty() || cluster.node.is_rebuilding() {
+                tokio::time::sleep(backoff).await;
             } else {
                 std::future::pending::<()>().await;
             }
         };
         tokio::select! {
-            result = members::next_change(&mut changed, next_look) => if result.is_err() { return },
+            result = members::next_change(&mut changed, next_scan) => if result.is_err() { return },
             () = retry => {}
             _ = stop.wait_for(|s| *s) => return,
         }
     }
 }
 
-fn peers(cluster: &Cluster, image: &MetadataImage) {
-    members::name_replicas(&cluster.node, image);
+fn update_peers(cluster: &Cluster, image: &MetadataImage) {
+    members::update_metadata_replicas(&cluster.node, image);
     for meta in image.brokers.values().filter(|b| b.id != cluster.id) {
         cluster.node.set_peer_address(PeerAddress {
             broker: meta.id,
@@ -120,7 +120,7 @@ fn peers(cluster: &Cluster, image: &MetadataImage) {
             .node
             .expect_incarnation(meta.id, meta.incarnation.as_u128());
     }
-    cluster.node.refuse(&image.retired);
+    cluster.node.set_unregistered(&image.retired);
     cluster
         .node
         .require_metadata_version(image.metadata_version());
@@ -134,7 +134,7 @@ fn peers(cluster: &Cluster, image: &MetadataImage) {
         .set_joining_hosts(joining.map(str::to_owned).collect());
     cluster
         .node
-        .set_move_rate(cluster.settings().broker.move_rate());
+        .set_reassignment_rate(cluster.settings().broker.reassignment_rate());
 }
 
 /// Applies the replica sets and configs in the metadata to a topic's open replicas.
@@ -163,7 +163,7 @@ fn update_open(
 }
 
 /// The replicas of a topic that this broker has yet to open.
-fn missing_of(
+fn missing_replicas(
     cluster: &Cluster,
     topic: &Topic,
     config: &TopicConfig,
@@ -181,9 +181,9 @@ fn missing_of(
         dir: cluster
             .data_dir()
             .join("partitions")
-            .join(MetadataImage::folder(&topic.name, index)),
+            .join(MetadataImage::partition_dir_name(&topic.name, index)),
         replicas: partition.replicas.clone(),
-        founders: if partition.founders.contains(&cluster.id) {
+        initial_voters: if partition.founders.contains(&cluster.id) {
             partition.founders.clone()
         } else {
             Vec::new()
@@ -195,9 +195,9 @@ fn missing_of(
 }
 
 /// The number of batches of replicas that are opened concurrently.
-const RUNS_AT_ONCE: usize = 8;
+const CONCURRENT_BATCHES: usize = 8;
 /// The most replicas in one batch.
-const RUN_MAX: usize = 64;
+const MAX_BATCH_SIZE: usize = 64;
 
 /// A replica to open, and its topic's config.
 type Missing = (PartitionSpec, Arc<TopicConfig>);
@@ -209,17 +209,20 @@ async fn open(
     opened: &mut HashSet<GroupId>,
     configs: &mut HashMap<GroupId, Arc<TopicConfig>>,
 ) -> bool {
-    let mut all = true;
-    let run = missing.len().div_ceil(RUNS_AT_ONCE).clamp(1, RUN_MAX);
-    let runs: Vec<Vec<Missing>> = missing.chunks(run).map(<[_]>::to_vec).collect();
-    let mut opening = stream::iter(runs)
-        .map(|run: Vec<Missing>| async move {
-            let specs = run.iter().map(|(spec, _)| spec.clone()).collect();
-            (run, cluster.node.open_partitions(specs).await)
+    let mut succeeded = true;
+    let batch = missing
+        .len()
+        .div_ceil(CONCURRENT_BATCHES)
+        .clamp(1, MAX_BATCH_SIZE);
+    let batches: Vec<Vec<Missing>> = missing.chunks(batch).map(<[_]>::to_vec).collect();
+    let mut opening = stream::iter(batches)
+        .map(|batch: Vec<Missing>| async move {
+            let specs = batch.iter().map(|(spec, _)| spec.clone()).collect();
+            (batch, cluster.node.open_partitions(specs).await)
         })
-        .buffer_unordered(RUNS_AT_ONCE);
-    while let Some((run, done)) = opening.next().await {
-        let replicas: HashMap<GroupId, _> = run.iter().map(|one| (one.0.group, one)).collect();
+        .buffer_unordered(CONCURRENT_BATCHES);
+    while let Some((batch, done)) = opening.next().await {
+        let replicas: HashMap<GroupId, _> = batch.iter().map(|one| (one.0.group, one)).collect();
         for (group, done) in done {
             let Some((spec, config)) = replicas.get(&group) else {
                 continue;
@@ -230,7 +233,7 @@ async fn open(
                     configs.insert(group, config.clone());
                 }
                 Err(error) => {
-                    all = false;
+                    succeeded = false;
                     tracing::error!(
                         topic = spec.topic,
                         partition = spec.partition,
@@ -240,7 +243,7 @@ async fn open(
             }
         }
     }
-    all
+    succeeded
 }
 
 /// Removes the replicas that were reassigned to other brokers. Returns false if the caller must
@@ -249,20 +252,20 @@ async fn open(
 /// A replica must not respond to its leader once its removal is committed: the partition may be
 /// reassigned back, and the leader must not rely on data that is being removed. The replica
 /// therefore stops responding first.
-async fn drop_moved(
+async fn remove_dropped(
     cluster: &Arc<Cluster>,
     image: &MetadataImage,
     opened: &mut HashSet<GroupId>,
     configs: &mut HashMap<GroupId, Arc<TopicConfig>>,
 ) -> bool {
-    let mine = image
+    let local_replicas = image
         .dropped
         .iter()
         .filter(|((id, _), _)| *id == cluster.id);
-    let mut all = true;
-    for ((_, group), dropped) in mine {
+    let mut succeeded = true;
+    for ((_, group), dropped) in local_replicas {
         let (group, me) = (*group, cluster.id.0);
-        let say = |done| {
+        let report = |done| {
             let removed = ReplicaRemoved {
                 broker: me,
                 group: group.0,
@@ -271,34 +274,40 @@ async fn drop_moved(
             changes::propose(cluster, Command::ReplicaRemoved(removed))
         };
         cluster.node.set_leaving(group, true);
-        if let Err(refused) = say(false).await {
+        if let Err(error) = report(false).await {
             // Either newer metadata assigns the replica here again, or the metadata leader was
             // unreachable and the removal is retried.
-            tracing::debug!(group = group.0, "replica not removed: {}", refused.message);
-            all &= refused.error == ResponseError::NoReassignmentInProgress;
+            tracing::debug!(group = group.0, "replica not removed: {}", error.message);
+            succeeded &= error.error == ResponseError::NoReassignmentInProgress;
             continue;
         }
         if let Err(error) = cluster.node.remove_replica(group).await {
             tracing::error!(group = group.0, "cannot remove the replica: {error}");
-            all = false;
+            succeeded = false;
             continue;
         }
         opened.remove(&group);
         configs.remove(&group);
-        let dir = cluster.data_dir().join("partitions").join(&dropped.folder);
-        let gone = move || std::fs::remove_dir_all(dir);
-        let _ = cluster.node.host().disk_work(gone).await;
-        match say(true).await {
-            Ok(_) => tracing::info!("removed replica {} after its reassignment", dropped.folder),
-            Err(_) => all = false,
+        let dir = cluster
+            .data_dir()
+            .join("partitions")
+            .join(&dropped.dir_name);
+        let delete = move || std::fs::remove_dir_all(dir);
+        let _ = cluster.node.host().spawn_blocking(delete).await;
+        match report(true).await {
+            Ok(_) => tracing::info!(
+                "removed replica {} after its reassignment",
+                dropped.dir_name
+            ),
+            Err(_) => succeeded = false,
         }
     }
-    all
+    succeeded
 }
 
 /// Lists the replica directories on disk at startup. A crash may have left directories of replicas
 /// that the journal no longer knows.
-async fn folders_here(cluster: &Cluster) -> HashSet<String> {
+async fn list_replica_dirs(cluster: &Cluster) -> HashSet<String> {
     let dir = cluster.data_dir().join("partitions");
     let list = move || {
         let entries = std::fs::read_dir(dir).into_iter().flatten();
@@ -308,22 +317,22 @@ async fn folders_here(cluster: &Cluster) -> HashSet<String> {
     cluster
         .node
         .host()
-        .disk_work(list)
+        .spawn_blocking(list)
         .await
         .unwrap_or_default()
 }
 
 /// Removes the replica of a deleted partition.
-async fn remove(cluster: &Cluster, group: GroupId, folder: &str, image: &MetadataImage) {
+async fn remove(cluster: &Cluster, group: GroupId, dir_name: &str, image: &MetadataImage) {
     if let Err(error) = cluster.node.remove_replica(group).await {
         tracing::error!(group = group.0, "cannot remove the replica: {error}");
     }
-    remove_folder(cluster, folder, image).await;
+    remove_replica_dir(cluster, dir_name, image).await;
 }
 
 /// Removes the directory of a deleted partition, unless a new topic of the same name uses it.
-async fn remove_folder(cluster: &Cluster, folder: &str, image: &MetadataImage) {
-    let taken = folder
+async fn remove_replica_dir(cluster: &Cluster, dir_name: &str, image: &MetadataImage) {
+    let taken = dir_name
         .rsplit_once('-')
         .and_then(|(name, index)| {
             let index: usize = index.parse().ok()?;
@@ -331,8 +340,8 @@ async fn remove_folder(cluster: &Cluster, folder: &str, image: &MetadataImage) {
         })
         .unwrap_or(false);
     if !taken {
-        let dir = cluster.data_dir().join("partitions").join(folder);
-        let gone = move || std::fs::remove_dir_all(dir);
-        let _ = cluster.node.host().disk_work(gone).await;
+        let dir = cluster.data_dir().join("partitions").join(dir_name);
+        let delete = move || std::fs::remove_dir_all(dir);
+        let _ = cluster.node.host().spawn_blocking(delete).await;
     }
 }

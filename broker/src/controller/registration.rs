@@ -1,9 +1,9 @@
 //! This broker's registration in the metadata: its identity, its client and peer addresses, and the
 //! features that its build supports.
 
-use super::changes::propose_as;
-use super::first_user;
-use crate::api_error::Refused;
+use super::bootstrap_user;
+use super::changes::propose_unchecked;
+use crate::api_error::ApiError;
 use crate::cluster::Cluster;
 use crate::config::Endpoint;
 use crate::metadata::command::{Command, EndpointRecord, Envelope, RegisterBroker, Reply};
@@ -19,7 +19,7 @@ use uuid::Uuid;
 const RETRY: Duration = Duration::from_millis(50);
 
 /// Builds the registration. `endpoints` has the advertised address of each client listener.
-pub fn of(cluster: &Cluster, endpoints: &[Endpoint], peer_address: String) -> RegisterBroker {
+pub fn build(cluster: &Cluster, endpoints: &[Endpoint], peer_address: String) -> RegisterBroker {
     let endpoints: Vec<_> = endpoints.iter().map(EndpointRecord::of).collect();
     let first = endpoints.first().cloned().unwrap_or_default();
     let rack = Some(cluster.config.fixed.broker_rack.clone()).filter(|r| !r.is_empty());
@@ -31,14 +31,14 @@ pub fn of(cluster: &Cluster, endpoints: &[Endpoint], peer_address: String) -> Re
         peer_address,
         incarnation: cluster.data_dir.incarnation.as_bytes().to_vec(),
         cluster_id: Uuid::new_v4().simple().to_string()[..22].to_owned(),
-        features: features::known(),
+        features: features::supported(),
         endpoints,
     }
 }
 
 /// Registers the broker, retrying until the cluster is formed. Registers again when a higher
 /// `metadata.version` stores more about brokers: supported features and listener endpoints.
-pub async fn keep(
+pub async fn maintain(
     cluster: Arc<Cluster>,
     registration: RegisterBroker,
     mut changed: watch::Receiver<u64>,
@@ -48,7 +48,7 @@ pub async fn keep(
     let mut registered = false;
     loop {
         changed.borrow_and_update();
-        if registered && is_known(&cluster.metadata.load(), &registration) {
+        if registered && is_up_to_date(&cluster.metadata.load(), &registration) {
             tokio::select! {
                 result = changed.changed() => if result.is_err() { return },
                 _ = stop.wait_for(|s| *s) => return,
@@ -57,7 +57,7 @@ pub async fn keep(
         }
         let version = version(&cluster);
         if version > FIRST
-            && let Err(reason) = first_user::check(&cluster.config)
+            && let Err(reason) = bootstrap_user::check(&cluster.config)
         {
             // Once there is a leader, the other brokers have reported whether a cluster already
             // exists.
@@ -75,17 +75,17 @@ pub async fn keep(
             version,
             command: Some(Command::RegisterBroker(registration.clone())),
         };
-        let proposed = propose_as(&cluster, envelope).await;
+        let proposed = propose_unchecked(&cluster, envelope).await;
         if proposed.is_ok() && !registered {
             // Clients are served as soon as this broker has joined, and may need the user to
             // authenticate.
-            first_user::make(&cluster).await;
+            bootstrap_user::create(&cluster).await;
         }
         match proposed {
             Ok(reply) => match joined(&cluster, &reply) {
                 Ok(()) => {
                     if !registered {
-                        warn_of_one_address(&cluster.metadata.load(), &registration);
+                        warn_if_only_first_listener(&cluster.metadata.load(), &registration);
                     }
                     registered = true;
                 }
@@ -94,7 +94,7 @@ pub async fn keep(
                     return;
                 }
             },
-            Err(Refused {
+            Err(ApiError {
                 // The id is registered with another data directory, or this build is too old for
                 // the cluster.
                 error:
@@ -104,8 +104,8 @@ pub async fn keep(
                 let _ = fail.send(Some(message));
                 return;
             }
-            Err(refused) => {
-                tracing::debug!("not registered yet: {}", refused.message);
+            Err(error) => {
+                tracing::debug!("not registered yet: {}", error.message);
                 tokio::select! {
                     () = tokio::time::sleep(RETRY) => {}
                     _ = stop.wait_for(|s| *s) => return,
@@ -116,14 +116,14 @@ pub async fn keep(
 }
 
 /// Whether the metadata has everything that it can store about this broker.
-fn is_known(image: &MetadataImage, registration: &RegisterBroker) -> bool {
+fn is_up_to_date(image: &MetadataImage, registration: &RegisterBroker) -> bool {
     let id = BrokerId(registration.id);
     let Some(known) = image.brokers.get(&id) else {
         return true;
     };
     let version = image.metadata_version();
     let has_features = || {
-        let features = features::known_of(&registration.features);
+        let features = features::supported_levels(&registration.features);
         image.broker_features.get(&id) == Some(&features)
     };
     (version < FIRST_WITH_FEATURES || has_features())
@@ -131,7 +131,7 @@ fn is_known(image: &MetadataImage, registration: &RegisterBroker) -> bool {
 }
 
 /// Warns while clients of all listeners are directed to each broker's first listener.
-fn warn_of_one_address(image: &MetadataImage, registration: &RegisterBroker) {
+fn warn_if_only_first_listener(image: &MetadataImage, registration: &RegisterBroker) {
     let version = image.metadata_version();
     if version >= FIRST_WITH_ENDPOINTS || registration.endpoints.len() < 2 {
         return;
@@ -147,16 +147,16 @@ fn warn_of_one_address(image: &MetadataImage, registration: &RegisterBroker) {
 /// The version of the command. The first registration sets the `metadata.version` of a new cluster.
 fn version(cluster: &Cluster) -> u32 {
     let seeds = cluster.config.seeds();
-    let founds = seeds.is_empty() || seeds.iter().any(|seed| seed.broker == cluster.id);
+    let is_founder = seeds.is_empty() || seeds.iter().any(|seed| seed.broker == cluster.id);
     let is_new = cluster.data_dir.cluster_id().is_empty()
         && cluster.metadata.load().cluster_id.is_empty()
         && !cluster.node.cluster_exists();
-    if !founds || !is_new {
+    if !is_founder || !is_new {
         return FIRST;
     }
     let known = seeds
         .iter()
-        .filter_map(|seed| cluster.node.known_metadata_version(seed.broker));
+        .filter_map(|seed| cluster.node.supported_metadata_version(seed.broker));
     known.min().unwrap_or(NEWEST).min(NEWEST)
 }
 

@@ -67,7 +67,7 @@ mod tests {
     use tidelog_storage::batch::BatchHeader;
 
     #[test]
-    fn plain_records_share_a_batch_and_offsets_go_on() {
+    fn plain_records_share_a_batch_and_offsets_are_contiguous() {
         let record = |k: &'static str| NewRecord {
             key: Bytes::from(k),
             value: None,

@@ -263,7 +263,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn values_come_back(
+        fn values_round_trip(
             flexible: bool, number: i64, varint: u32,
             text in prop::option::of(".{0,40}"), list in prop::collection::vec(any::<i32>(), 0..9),
         ) {
@@ -283,7 +283,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..64), flexible: bool) {
+        fn any_bytes_are_decoded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..64), flexible: bool) {
             let mut reader = Reader::new(&bytes);
             let _ = reader.nullable_string(flexible);
             let _ = reader.array_of(flexible, |r| r.string(flexible));

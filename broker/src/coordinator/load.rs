@@ -9,9 +9,9 @@ const READ_BYTES: usize = 1 << 20;
 
 /// The outcome of loading.
 #[derive(Debug)]
-pub enum Loaded {
+pub enum LoadOutcome {
     /// All records below this offset were replayed.
-    To(i64),
+    Complete(i64),
     /// `keep_going` returned `false`.
     Abandoned,
     /// The log cannot be read at this offset.
@@ -20,16 +20,20 @@ pub enum Loaded {
 
 /// Replays the committed log from its start to its current end, while `keep_going` returns `true`.
 /// Blocks on cold reads.
-pub fn replay<S: Shard>(shard: &mut S, log: &PartitionLog, wanted: impl Fn() -> bool) -> Loaded {
+pub fn replay<S: Shard>(
+    shard: &mut S,
+    log: &PartitionLog,
+    keep_going: impl Fn() -> bool,
+) -> LoadOutcome {
     let end = log.log_end_offset();
     let mut next = log.log_start_offset();
     while next < end {
-        if !wanted() {
-            return Loaded::Abandoned;
+        if !keep_going() {
+            return LoadOutcome::Abandoned;
         }
         let read = match log.read(next, end, READ_BYTES, true) {
             Ok(read) => read,
-            Err(error) => return Loaded::Unreadable(next, error),
+            Err(error) => return LoadOutcome::Unreadable(next, error),
         };
         if read.next_offset <= next {
             // The remaining records have been removed.
@@ -47,7 +51,7 @@ pub fn replay<S: Shard>(shard: &mut S, log: &PartitionLog, wanted: impl Fn() -> 
         }
         next = read.next_offset;
     }
-    Loaded::To(end)
+    LoadOutcome::Complete(end)
 }
 
 fn replay_batch<S: Shard>(shard: &mut S, header: &BatchHeader, batch: &[u8]) {

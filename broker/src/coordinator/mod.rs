@@ -56,7 +56,7 @@ pub mod topic;
 pub mod transaction;
 
 pub use codec::{Malformed, Reader, Writer};
-pub use runtime::{Coordinator, LOOK_EVERY, PATIENCE, Unavailable};
+pub use runtime::{ACTIVATION_WAIT, CHECK_INTERVAL, Coordinator, Unavailable};
 pub use timers::Timers;
 
 use crate::cluster::Settings;
@@ -107,7 +107,7 @@ pub struct Marker {
 /// its records. The module documentation describes its lifecycle.
 pub trait Shard: Send + 'static {
     type Request: Send + 'static;
-    type Answer: Send + 'static;
+    type Response: Send + 'static;
 
     /// Applies a committed record while loading. Keys of unknown versions or types are skipped.
     ///
@@ -119,7 +119,7 @@ pub trait Shard: Send + 'static {
     fn replay_marker(&mut self, marker: &Marker);
 
     /// Called after all records have been replayed. Timers start here.
-    fn loaded(&mut self, turn: &Turn, effects: &mut Effects<Self::Answer>);
+    fn loaded(&mut self, turn: &Turn, effects: &mut Effects<Self::Response>);
 
     /// Handles one request.
     fn handle(
@@ -127,18 +127,18 @@ pub trait Shard: Send + 'static {
         turn: &Turn,
         token: Token,
         request: Self::Request,
-        effects: &mut Effects<Self::Answer>,
+        effects: &mut Effects<Self::Response>,
     );
 
     /// Runs the timers that are due at `turn.clock_ms`.
-    fn tick(&mut self, turn: &Turn, effects: &mut Effects<Self::Answer>);
+    fn tick(&mut self, turn: &Turn, effects: &mut Effects<Self::Response>);
 
     /// The time (`clock_ms`) at which [`Shard::tick`] must next be called.
     fn next_deadline(&self) -> Option<i64>;
 
     /// Called in a separate turn after each change of `turn.image`, and once after loading, because
     /// topics may have been deleted or changed.
-    fn metadata_changed(&mut self, turn: &Turn, effects: &mut Effects<Self::Answer>);
+    fn metadata_changed(&mut self, turn: &Turn, effects: &mut Effects<Self::Response>);
 }
 
 /// A record to be written.
@@ -162,16 +162,16 @@ pub enum Write {
 #[derive(Debug)]
 pub struct Effects<A> {
     writes: Vec<Write>,
-    answers: Vec<(Token, A)>,
-    confirm: bool,
+    responses: Vec<(Token, A)>,
+    confirm_leadership: bool,
 }
 
 impl<A> Default for Effects<A> {
     fn default() -> Self {
         Effects {
             writes: Vec::new(),
-            answers: Vec::new(),
-            confirm: false,
+            responses: Vec::new(),
+            confirm_leadership: false,
         }
     }
 }
@@ -206,14 +206,14 @@ impl<A> Effects<A> {
     }
 
     /// Sends a response once all preceding writes, including those of this turn, are committed.
-    pub fn answer(&mut self, token: Token, answer: A) {
-        self.answers.push((token, answer));
+    pub fn respond(&mut self, token: Token, response: A) {
+        self.responses.push((token, response));
     }
 
     /// Like [`Effects::respond`], but never returns the state of a deposed leader.
-    pub fn answer_as_leader(&mut self, token: Token, answer: A) {
-        self.confirm = true;
-        self.answer(token, answer);
+    pub fn respond_as_leader(&mut self, token: Token, response: A) {
+        self.confirm_leadership = true;
+        self.respond(token, response);
     }
 
     /// Takes the pending writes, for tests and simulations.
@@ -222,8 +222,8 @@ impl<A> Effects<A> {
     }
 
     /// Takes the pending responses, for tests and simulations.
-    pub fn take_answers(&mut self) -> Vec<(Token, A)> {
-        std::mem::take(&mut self.answers)
+    pub fn take_responses(&mut self) -> Vec<(Token, A)> {
+        std::mem::take(&mut self.responses)
     }
 
     fn write_bytes(&self) -> usize {

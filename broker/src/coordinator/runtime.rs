@@ -18,9 +18,9 @@ use tokio::time::timeout;
 const OPEN_POLL: Duration = Duration::from_millis(50);
 /// How long a request waits for a shard that is about to become active, after a start or a
 /// coordinator failover. Some clients do not retry, and a retry would take longer.
-pub const PATIENCE: Duration = Duration::from_secs(2);
+pub const ACTIVATION_WAIT: Duration = Duration::from_secs(2);
 /// How often a waiting request checks that this broker is still the coordinator.
-pub const LOOK_EVERY: Duration = Duration::from_millis(50);
+pub const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Why a request was not accepted, or got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl Unavailable {
 /// A request in a shard's queue.
 pub(super) struct Call<S: Shard> {
     pub request: S::Request,
-    pub reply: oneshot::Sender<S::Answer>,
+    pub reply: oneshot::Sender<S::Response>,
 }
 
 /// The state of one partition's shard on this broker.
@@ -81,13 +81,13 @@ struct Running<S: Shard> {
 pub struct Coordinator<S: Shard> {
     topic: &'static str,
     pub(super) cluster: Arc<Cluster>,
-    make: Box<dyn Fn(i32) -> S + Send + Sync>,
+    new_shard: Box<dyn Fn(i32) -> S + Send + Sync>,
     slots: RwLock<HashMap<i32, Running<S>>>,
     /// Notifies one task when a shard has become active.
     activated: Notify,
     /// Notifies all waiting requests when a shard has become active.
-    begun: Notify,
-    began: Instant,
+    became_active: Notify,
+    started: Instant,
 }
 
 impl<S: Shard> Coordinator<S> {
@@ -95,16 +95,16 @@ impl<S: Shard> Coordinator<S> {
     pub fn new(
         topic: &'static str,
         cluster: &Arc<Cluster>,
-        make: impl Fn(i32) -> S + Send + Sync + 'static,
+        factory: impl Fn(i32) -> S + Send + Sync + 'static,
     ) -> Arc<Coordinator<S>> {
         Arc::new(Coordinator {
             topic,
             cluster: cluster.clone(),
-            make: Box::new(make),
+            new_shard: Box::new(factory),
             slots: RwLock::default(),
             activated: Notify::new(),
-            begun: Notify::new(),
-            began: Instant::now(),
+            became_active: Notify::new(),
+            started: Instant::now(),
         })
     }
 
@@ -113,12 +113,12 @@ impl<S: Shard> Coordinator<S> {
     ///
     /// # Errors
     /// [`Unavailable`] if the shard is not on this broker, or is lost before it responds.
-    pub async fn call(&self, key: &str, request: S::Request) -> Result<S::Answer, Unavailable> {
+    pub async fn call(&self, key: &str, request: S::Request) -> Result<S::Response, Unavailable> {
         let partitions = match self.partitions() {
             Some(partitions) => partitions,
             // Another broker may have just created the topic and directed its client here.
             None => self
-                .soon(|| (self.partitions(), self.partitions().is_none()))
+                .wait_while_pending(|| (self.partitions(), self.partitions().is_none()))
                 .await
                 .ok_or(Unavailable::NotCoordinator)?,
         };
@@ -139,19 +139,19 @@ impl<S: Shard> Coordinator<S> {
         &self,
         partition: i32,
         request: S::Request,
-    ) -> Result<S::Answer, Unavailable> {
+    ) -> Result<S::Response, Unavailable> {
         let queue = match self.queue(partition) {
             Ok(queue) => queue,
-            Err(_) => self.queue_soon(partition).await?,
+            Err(_) => self.wait_for_queue(partition).await?,
         };
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let lost = |_| Unavailable::NotCoordinator;
         if queue.send(Call { request, reply }).await.is_err() {
             return Err(Unavailable::NotCoordinator);
         }
         // The sender alone must not keep the queue open.
         drop(queue);
-        answer.await.map_err(lost)
+        response.await.map_err(lost)
     }
 
     fn queue(&self, partition: i32) -> Result<mpsc::Sender<Call<S>>, Unavailable> {
@@ -166,11 +166,11 @@ impl<S: Shard> Coordinator<S> {
     }
 
     /// The queue of a shard, waiting briefly if the shard is about to become active.
-    async fn queue_soon(&self, partition: i32) -> Result<mpsc::Sender<Call<S>>, Unavailable> {
-        self.soon(|| {
+    async fn wait_for_queue(&self, partition: i32) -> Result<mpsc::Sender<Call<S>>, Unavailable> {
+        self.wait_while_pending(|| {
             let queue = self.queue(partition);
-            let comes = queue.is_err() && self.leads().contains(&partition);
-            (queue, comes)
+            let is_pending = queue.is_err() && self.led_partitions().contains(&partition);
+            (queue, is_pending)
         })
         .await
     }
@@ -180,54 +180,58 @@ impl<S: Shard> Coordinator<S> {
     ///
     /// # Errors
     /// Fails if a shard is still loading after the wait.
-    pub async fn led_soon(&self) -> Result<Vec<i32>, Unavailable> {
-        self.soon(|| {
-            let (led, loading) = self.led();
-            let comes = loading || self.leads().iter().any(|leads| !led.contains(leads));
-            let led = if loading {
+    pub async fn wait_for_active_partitions(&self) -> Result<Vec<i32>, Unavailable> {
+        self.wait_while_pending(|| {
+            let (active, loading) = self.active_partitions();
+            let is_pending = loading
+                || self
+                    .led_partitions()
+                    .iter()
+                    .any(|partition| !active.contains(partition));
+            let active = if loading {
                 Err(Unavailable::Loading)
             } else {
-                Ok(led)
+                Ok(active)
             };
-            (led, comes)
+            (active, is_pending)
         })
         .await
     }
 
     /// Calls `check` until it reports that nothing is pending or the wait times out, and returns
     /// its last result.
-    async fn soon<T>(&self, look: impl Fn() -> (T, bool)) -> T {
-        let until = tokio::time::Instant::now() + PATIENCE;
+    async fn wait_while_pending<T>(&self, check: impl Fn() -> (T, bool)) -> T {
+        let until = tokio::time::Instant::now() + ACTIVATION_WAIT;
         loop {
-            let mut begun = pin!(self.begun.notified());
+            let mut became_active = pin!(self.became_active.notified());
             // Register before checking, so that no activation is missed.
-            begun.as_mut().enable();
-            let (found, comes) = look();
-            if !comes || tokio::time::Instant::now() >= until {
+            became_active.as_mut().enable();
+            let (found, is_pending) = check();
+            if !is_pending || tokio::time::Instant::now() >= until {
                 return found;
             }
-            let _ = timeout(LOOK_EVERY, begun).await;
+            let _ = timeout(CHECK_INTERVAL, became_active).await;
         }
     }
 
     /// The partitions that this broker is known to lead, whether or not their shards are ready.
-    fn leads(&self) -> Vec<i32> {
+    fn led_partitions(&self) -> Vec<i32> {
         let cluster = &self.cluster;
         let image = cluster.metadata.load();
         let Some(topic) = image.topic(self.topic) else {
             return Vec::new();
         };
-        let is_ours = |group| {
+        let is_led_here = |group| {
             let leader = cluster.node.leader_of(group);
             leader.is_some_and(|known| known.leader == cluster.id)
         };
-        let ours = (0..).zip(&topic.partitions);
-        let ours = ours.filter(|(_, partition)| is_ours(partition.group));
-        ours.map(|(index, _)| index).collect()
+        let led = (0..).zip(&topic.partitions);
+        let led = led.filter(|(_, partition)| is_led_here(partition.group));
+        led.map(|(index, _)| index).collect()
     }
 
     /// The partitions with an active shard, and whether any shard is still loading.
-    pub fn led(&self) -> (Vec<i32>, bool) {
+    pub fn active_partitions(&self) -> (Vec<i32>, bool) {
         let slots = self.slots.read();
         let mut active = Vec::new();
         let mut loading = false;
@@ -250,16 +254,16 @@ impl<S: Shard> Coordinator<S> {
     pub(super) fn activate(&self, slot: &Slot<S>, queue: mpsc::Sender<Call<S>>) {
         *slot.phase.write() = Phase::Active(queue);
         self.activated.notify_one();
-        self.begun.notify_waiters();
+        self.became_active.notify_waiters();
     }
 
     /// The current value of [`super::Turn::clock_ms`].
     pub(super) fn clock_ms(&self) -> i64 {
-        self.began.elapsed().as_millis() as i64
+        self.started.elapsed().as_millis() as i64
     }
 
-    pub(super) fn make(&self, partition: i32) -> S {
-        (self.make)(partition)
+    pub(super) fn new_shard(&self, partition: i32) -> S {
+        (self.new_shard)(partition)
     }
 
     /// Runs a task for every local replica of the topic until `stop`.
@@ -274,7 +278,7 @@ impl<S: Shard> Coordinator<S> {
             let images = changed.clone();
             changed.borrow_and_update();
             let missing = self.start_shards(&images, &mut tasks);
-            let look_again = async {
+            let poll_again = async {
                 if missing {
                     tokio::time::sleep(OPEN_POLL).await;
                 } else {
@@ -283,7 +287,7 @@ impl<S: Shard> Coordinator<S> {
             };
             tokio::select! {
                 result = changed.changed() => if result.is_err() { return },
-                () = look_again => {}
+                () = poll_again => {}
                 Some(ended) = tasks.join_next() => {
                     if let Err(error) = ended && error.is_panic() {
                         tracing::error!(topic = self.topic, "coordinator task panicked: {error}");
@@ -309,14 +313,14 @@ impl<S: Shard> Coordinator<S> {
         let mut missing = false;
         for (index, meta) in topic.partitions.iter().enumerate() {
             let index = index as i32;
-            let wanted = meta.replicas.contains(&cluster.id);
-            let partition = cluster.node.partition(meta.group).filter(|_| wanted);
-            missing |= wanted && partition.is_none();
-            let at_work = |running: &Running<S>| {
+            let is_assigned = meta.replicas.contains(&cluster.id);
+            let partition = cluster.node.partition(meta.group).filter(|_| is_assigned);
+            missing |= is_assigned && partition.is_none();
+            let is_current = |running: &Running<S>| {
                 let on = &running.slot.partition;
                 partition.as_ref().is_some_and(|p| Arc::ptr_eq(p, on))
             };
-            if self.slots.read().get(&index).is_some_and(at_work) {
+            if self.slots.read().get(&index).is_some_and(is_current) {
                 continue;
             }
             let slot = partition.map(|partition| {
@@ -331,8 +335,8 @@ impl<S: Shard> Coordinator<S> {
                 (index, Running { slot, task })
             });
             let mut slots = self.slots.write();
-            if let Some(gone) = slots.remove(&index) {
-                gone.task.abort();
+            if let Some(removed) = slots.remove(&index) {
+                removed.task.abort();
             }
             slots.extend(running);
         }
@@ -348,7 +352,7 @@ async fn supervise<S: Shard>(
     images: watch::Receiver<u64>,
 ) {
     use futures_util::FutureExt as _;
-    const PAUSE: Duration = Duration::from_secs(1);
+    const RESTART_DELAY: Duration = Duration::from_secs(1);
     let partition = &slot.partition;
     loop {
         let task = task::run(&coordinator, partition, &slot, images.clone());
@@ -360,6 +364,6 @@ async fn supervise<S: Shard>(
             partition = spec.partition,
             "coordinator shard panicked; reloading"
         );
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RESTART_DELAY).await;
     }
 }

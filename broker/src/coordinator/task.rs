@@ -1,7 +1,7 @@
 //! The task that owns one shard: it waits for leadership, loads the shard, serves requests and
 //! unloads it.
 
-use super::load::{self, Loaded};
+use super::load::{self, LoadOutcome};
 use super::runtime::{Call, Coordinator, Slot};
 use super::{Effects, Shard, Token, Turn, batches};
 use crate::cluster::Cluster;
@@ -17,15 +17,15 @@ use tokio::time::Instant;
 
 /// Capacity of the request queue. The bytes of queued requests count against the broker's request
 /// memory until they get a response (`kafka/limits.rs`).
-const QUEUE: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 /// Maximum number of requests per turn.
 const TURN_REQUESTS: usize = 256;
 /// Size of the pending records at which a turn's batch is proposed.
 const BATCH_BYTES: usize = 512 * 1024;
 /// Maximum number of turns whose writes or responses are in flight.
-const UNDER_WAY: usize = 32;
+const IN_FLIGHT_MAX: usize = 32;
 /// Delay before a failed shard is reloaded.
-const RELOAD_PAUSE: Duration = Duration::from_millis(50);
+const RELOAD_DELAY: Duration = Duration::from_millis(50);
 
 /// Runs forever, unless the shard panics.
 pub(super) async fn run<S: Shard>(
@@ -35,19 +35,19 @@ pub(super) async fn run<S: Shard>(
     images: watch::Receiver<u64>,
 ) -> std::convert::Infallible {
     loop {
-        let epoch = lead(partition).await;
+        let epoch = wait_for_leadership(partition).await;
         slot.loading();
         let index = partition.spec().partition;
         let loaded = load(
             &coordinator.cluster,
-            coordinator.make(index),
+            coordinator.new_shard(index),
             partition,
             epoch,
         )
         .await;
         if let Some((shard, next_offset)) = loaded {
-            let (queue, calls) = mpsc::channel(QUEUE);
-            let serving = Serving {
+            let (queue, calls) = mpsc::channel(QUEUE_CAPACITY);
+            let active = ActiveShard {
                 coordinator,
                 partition,
                 epoch,
@@ -55,25 +55,25 @@ pub(super) async fn run<S: Shard>(
                 next_offset,
                 waiting: HashMap::new(),
                 next_token: 0,
-                under_way: FuturesOrdered::new(),
+                in_flight: FuturesOrdered::new(),
             };
             coordinator.activate(slot, queue);
-            serving.serve(calls, images.clone()).await;
+            active.serve(calls, images.clone()).await;
             slot.not_leading();
         } else {
             slot.not_leading();
         }
         // A failed write often comes just before this broker learns of a new leader.
-        tokio::time::sleep(RELOAD_PAUSE).await;
+        tokio::time::sleep(RELOAD_DELAY).await;
     }
 }
 
-fn leads(partition: &Partition, in_epoch: i32) -> bool {
+fn is_leader(partition: &Partition, in_epoch: i32) -> bool {
     matches!(partition.role(), Role::Leader { epoch, ready: true } if epoch == in_epoch)
 }
 
 /// Waits until this broker is the leader and is ready, and returns the leader epoch.
-async fn lead(partition: &Partition) -> i32 {
+async fn wait_for_leadership(partition: &Partition) -> i32 {
     let waiter = Arc::new(Notify::new());
     loop {
         partition.notify_on_change(&waiter);
@@ -90,36 +90,36 @@ async fn load<S: Shard>(
     partition: &Arc<Partition>,
     epoch: i32,
 ) -> Option<(S, i64)> {
-    let began = Instant::now();
+    let started = Instant::now();
     let reader = partition.clone();
     let replay = move || {
-        let outcome = load::replay(&mut shard, reader.log(), || leads(&reader, epoch));
+        let outcome = load::replay(&mut shard, reader.log(), || is_leader(&reader, epoch));
         (shard, outcome)
     };
-    let loaded = cluster.node.host().disk_work(replay).await;
+    let loaded = cluster.node.host().spawn_blocking(replay).await;
     let spec = partition.spec();
     match loaded {
-        Ok((shard, Loaded::To(end))) => {
+        Ok((shard, LoadOutcome::Complete(end))) => {
             tracing::info!(
                 topic = spec.topic,
                 partition = spec.partition,
                 epoch,
                 end,
                 "coordinator loaded in {:?}",
-                began.elapsed()
+                started.elapsed()
             );
             Some((shard, end))
         }
-        Ok((_, Loaded::Abandoned)) => None,
-        Ok((_, Loaded::Unreadable(offset, error))) => {
+        Ok((_, LoadOutcome::Abandoned)) => None,
+        Ok((_, LoadOutcome::Unreadable(offset, error))) => {
             tracing::error!(
                 topic = spec.topic,
                 partition = spec.partition,
                 offset,
                 "cannot read the coordinator's log: {error}"
             );
-            partition.mend(offset);
-            tokio::time::sleep(RELOAD_PAUSE * 20).await;
+            partition.repair(offset);
+            tokio::time::sleep(RELOAD_DELAY * 20).await;
             None
         }
         Err(error) => {
@@ -128,39 +128,39 @@ async fn load<S: Shard>(
                 partition = spec.partition,
                 "coordinator panicked while loading: {error}"
             );
-            tokio::time::sleep(RELOAD_PAUSE * 20).await;
+            tokio::time::sleep(RELOAD_DELAY * 20).await;
             None
         }
     }
 }
 
 /// The outcome of a turn, and its responses.
-type Outcome<A> = (Ended, Vec<(Token, A)>);
+type Outcome<A> = (TurnResult, Vec<(Token, A)>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Ended {
+enum TurnResult {
     /// The turn's writes are committed, or a majority has confirmed leadership for its reads.
-    Settled,
+    Committed,
     /// A write failed, so the shard has state that its log lacks.
-    Lost,
+    WriteFailed,
     /// The turn wrote nothing, and no majority confirmed that this broker is still the leader.
     Unconfirmed,
 }
 
 /// A loaded shard and its pending requests.
-struct Serving<'a, S: Shard> {
+struct ActiveShard<'a, S: Shard> {
     coordinator: &'a Coordinator<S>,
     partition: &'a Arc<Partition>,
     epoch: i32,
     shard: S,
     /// The offset of the next record that this shard writes.
     next_offset: i64,
-    waiting: HashMap<Token, oneshot::Sender<S::Answer>>,
+    waiting: HashMap<Token, oneshot::Sender<S::Response>>,
     next_token: u64,
-    under_way: FuturesOrdered<BoxFuture<'static, Outcome<S::Answer>>>,
+    in_flight: FuturesOrdered<BoxFuture<'static, Outcome<S::Response>>>,
 }
 
-impl<S: Shard> Serving<'_, S> {
+impl<S: Shard> ActiveShard<'_, S> {
     /// Serves requests until leadership is lost or a write fails.
     async fn serve(mut self, mut calls: mpsc::Receiver<Call<S>>, mut images: watch::Receiver<u64>) {
         let mut effects = Effects::default();
@@ -168,21 +168,21 @@ impl<S: Shard> Serving<'_, S> {
         let turn = self.turn();
         self.shard.loaded(&turn, &mut effects);
         self.shard.metadata_changed(&turn, &mut effects);
-        self.carry_out(&turn, &mut effects);
+        self.apply_effects(&turn, &mut effects);
         let changed = Arc::new(Notify::new());
         self.partition.notify_on_change(&changed);
         let mut received = Vec::new();
-        while leads(self.partition, self.epoch) {
-            let room = self.under_way.len() < UNDER_WAY;
+        while is_leader(self.partition, self.epoch) {
+            let has_capacity = self.in_flight.len() < IN_FLIGHT_MAX;
             let due = self.until_due();
             tokio::select! {
                 biased;
                 // Also fires after each of the shard's own writes.
                 () = changed.notified() => self.partition.notify_on_change(&changed),
-                Some((ended, answers)) = self.under_way.next() => match ended {
-                    Ended::Settled => self.release(answers),
-                    Ended::Unconfirmed => self.withdraw(&answers),
-                    Ended::Lost => {
+                Some((result, responses)) = self.in_flight.next() => match result {
+                    TurnResult::Committed => self.send_responses(responses),
+                    TurnResult::Unconfirmed => self.fail_responses(&responses),
+                    TurnResult::WriteFailed => {
                         tracing::info!(
                             topic = self.partition.spec().topic,
                             partition = self.partition.spec().partition,
@@ -191,24 +191,24 @@ impl<S: Shard> Serving<'_, S> {
                         return;
                     }
                 },
-                count = calls.recv_many(&mut received, TURN_REQUESTS), if room => {
+                count = calls.recv_many(&mut received, TURN_REQUESTS), if has_capacity => {
                     if count == 0 {
                         return;
                     }
                     self.handle_all(&mut received);
                 }
-                () = tokio::time::sleep(due), if room => {
+                () = tokio::time::sleep(due), if has_capacity => {
                     let turn = self.turn();
                     self.shard.tick(&turn, &mut effects);
-                    self.carry_out(&turn, &mut effects);
+                    self.apply_effects(&turn, &mut effects);
                 }
-                result = images.changed(), if room => {
+                result = images.changed(), if has_capacity => {
                     if result.is_err() {
                         return;
                     }
                     let turn = self.turn();
                     self.shard.metadata_changed(&turn, &mut effects);
-                    self.carry_out(&turn, &mut effects);
+                    self.apply_effects(&turn, &mut effects);
                 }
             }
         }
@@ -241,7 +241,7 @@ impl<S: Shard> Serving<'_, S> {
             self.waiting.insert(token, call.reply);
             self.shard.handle(&turn, token, call.request, &mut effects);
             if effects.write_bytes() >= BATCH_BYTES {
-                self.carry_out(&turn, &mut effects);
+                self.apply_effects(&turn, &mut effects);
             }
         }
         // A flood of requests must not starve the timers.
@@ -252,15 +252,15 @@ impl<S: Shard> Serving<'_, S> {
         if due {
             self.shard.tick(&turn, &mut effects);
         }
-        self.carry_out(&turn, &mut effects);
+        self.apply_effects(&turn, &mut effects);
     }
 
     /// Proposes the turn's writes and queues its responses behind them.
-    fn carry_out(&mut self, turn: &Turn, effects: &mut Effects<S::Answer>) {
+    fn apply_effects(&mut self, turn: &Turn, effects: &mut Effects<S::Response>) {
         let Effects {
             writes,
-            answers,
-            confirm,
+            responses,
+            confirm_leadership: confirm,
         } = std::mem::take(effects);
         if !writes.is_empty() {
             let (built, next) = batches::build(writes, self.next_offset, self.epoch, turn.now_ms);
@@ -269,42 +269,48 @@ impl<S: Shard> Serving<'_, S> {
                 .into_iter()
                 .map(|batch| self.partition.propose_fenced(batch))
                 .collect();
-            self.under_way.push_back(Box::pin(async move {
+            self.in_flight.push_back(Box::pin(async move {
                 let written = join_all(proposals).await.iter().all(Result::is_ok);
-                let ended = if written { Ended::Settled } else { Ended::Lost };
-                (ended, answers)
+                let result = if written {
+                    TurnResult::Committed
+                } else {
+                    TurnResult::WriteFailed
+                };
+                (result, responses)
             }));
         } else if confirm {
             let (partition, epoch) = (self.partition.clone(), self.epoch);
-            self.under_way.push_back(Box::pin(async move {
-                let ended = if partition.confirm_leader(epoch).await {
-                    Ended::Settled
+            self.in_flight.push_back(Box::pin(async move {
+                let result = if partition.confirm_leader(epoch).await {
+                    TurnResult::Committed
                 } else {
-                    Ended::Unconfirmed
+                    TurnResult::Unconfirmed
                 };
-                (ended, answers)
+                (result, responses)
             }));
-        } else if self.under_way.is_empty() {
-            self.release(answers);
-        } else if !answers.is_empty() {
-            self.under_way
-                .push_back(Box::pin(std::future::ready((Ended::Settled, answers))));
+        } else if self.in_flight.is_empty() {
+            self.send_responses(responses);
+        } else if !responses.is_empty() {
+            self.in_flight.push_back(Box::pin(std::future::ready((
+                TurnResult::Committed,
+                responses,
+            ))));
         }
     }
 
     /// Drops the responses. The callers get `NotCoordinator`, and find this broker again if it is
     /// still the coordinator.
-    fn withdraw(&mut self, answers: &[(Token, S::Answer)]) {
-        for (token, _) in answers {
+    fn fail_responses(&mut self, responses: &[(Token, S::Response)]) {
+        for (token, _) in responses {
             self.waiting.remove(token);
         }
     }
 
-    fn release(&mut self, answers: Vec<(Token, S::Answer)>) {
-        for (token, answer) in answers {
+    fn send_responses(&mut self, responses: Vec<(Token, S::Response)>) {
+        for (token, response) in responses {
             if let Some(reply) = self.waiting.remove(&token) {
                 // The caller may have gone away.
-                let _ = reply.send(answer);
+                let _ = reply.send(response);
             }
         }
     }

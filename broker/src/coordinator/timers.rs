@@ -25,15 +25,15 @@ impl<K: Clone + Eq + Hash> Timers<K> {
     /// Sets the deadline of `key`, replacing any previous one.
     pub fn schedule(&mut self, key: K, at_ms: i64) {
         self.cancel(&key);
-        let place = (at_ms, self.next);
+        let position = (at_ms, self.next);
         self.next += 1;
-        self.by_time.insert(place, key.clone());
-        self.by_key.insert(key, place);
+        self.by_time.insert(position, key.clone());
+        self.by_key.insert(key, position);
     }
 
     pub fn cancel(&mut self, key: &K) {
-        if let Some(place) = self.by_key.remove(key) {
-            self.by_time.remove(&place);
+        if let Some(position) = self.by_key.remove(key) {
+            self.by_time.remove(&position);
         }
     }
 
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deadlines_come_in_order_and_may_be_moved() {
+    fn deadlines_expire_in_order_and_can_be_rescheduled() {
         let mut timers = Timers::default();
         timers.schedule("a", 30);
         timers.schedule("b", 10);

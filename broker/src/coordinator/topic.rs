@@ -1,6 +1,6 @@
 //! The internal topics that store coordinator state.
 
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::cluster::Cluster;
 use crate::config::table::FixedValues;
 use crate::controller::changes::{NewTopic, create_topic};
@@ -56,7 +56,7 @@ fn layout(fixed: &FixedValues, name: &str) -> (i32, usize, u64) {
 /// # Errors
 /// `COORDINATOR_NOT_AVAILABLE` while the cluster is still forming; otherwise the error from
 /// creating the topic.
-pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Refused> {
+pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, ApiError> {
     if let Some(topic) = cluster.metadata.load().topic(name) {
         return Ok(topic.clone());
     }
@@ -65,7 +65,7 @@ pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Refused
     let forming = is_forming(&image, seeds.iter().map(|s| s.broker));
     if image.brokers.is_empty() || forming {
         // If created now, the topic would permanently have too few replicas.
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::CoordinatorNotAvailable,
             "not all brokers have registered yet",
         ));
@@ -77,7 +77,7 @@ pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Refused
         ("compression.type", "producer"),
         ("segment.bytes", &segment_bytes),
     ];
-    let leaving = image.leaving();
+    let leaving = image.decommissioning();
     let stays = |id: &&BrokerId| !leaving.contains(*id);
     let staying = image.brokers.keys().filter(stays).count();
     let new = NewTopic {
@@ -92,11 +92,11 @@ pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Refused
     };
     match create_topic(cluster, &new, CREATE_WAIT).await {
         Ok(topic) => Ok(topic),
-        Err(refused) if refused.error == ResponseError::TopicAlreadyExists => {
+        Err(rejection) if rejection.error == ResponseError::TopicAlreadyExists => {
             let topic = cluster.metadata.load().topic(name).cloned();
-            topic.ok_or(refused)
+            topic.ok_or(rejection)
         }
-        Err(refused) => Err(refused),
+        Err(rejection) => Err(rejection),
     }
 }
 
@@ -107,7 +107,7 @@ mod tests {
 
     /// Values of Java's `String.hashCode`.
     #[test]
-    fn keys_go_where_kafka_puts_them() {
+    fn keys_map_to_the_same_partitions_as_in_kafka() {
         // "".hashCode() = 0, "group" = 98629247, "polygenelubricants" = Integer.MIN_VALUE,
         // "é𝄞" = 233 * 961 + 0xD834 * 31 + 0xDD1E.
         assert_eq!(partition_for("", 16), 0);

@@ -6,18 +6,18 @@
 //! [`send`] appends them. Until that succeeds, the records stay
 //! [`tidelog_storage::log::ShareState::Dead`] and the task retries.
 
-mod letters;
+mod record;
 pub mod send;
 
 use crate::blocking::blocking;
 use crate::cluster::Cluster;
 use crate::config::table::GroupValues;
-use crate::dead_letters::letters::{Letters, Origin, Terms};
+use crate::dead_letters::record::{BatchParams, DeadLetterBatch, Origin};
 use crate::metadata::Topic;
-use crate::partitions::find::find_led;
+use crate::partitions::find::find_leader;
 use crate::produce::Appender;
-use crate::shares::dead_letters::{Source, Trouble, topic};
-use crate::shares::{Dead, ShareError};
+use crate::shares::dead_letters::{DeadLetterError, Source, topic};
+use crate::shares::{DeadRecord, ShareError};
 use kafka_protocol::error::ResponseError;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -33,15 +33,15 @@ use tokio::time::Instant;
 
 /// Interval between scans of newly led partitions, which is needed because no client may ever fetch
 /// for the group there.
-const LOOK_PAUSE: Duration = Duration::from_secs(5);
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of scans after a leader change, because a partition may be opened shortly after it.
-const LOOKS: u8 = 2;
+const SCANS_PER_LEADER_CHANGE: u8 = 2;
 const RETRY_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// Target size of a batch of dead letters. A larger dead letter gets its own batch.
-const JOINED_BYTES: usize = 1 << 20;
+const TARGET_BATCH_BYTES: usize = 1 << 20;
 /// Maximum number of batches being built or sent at a time. Each is held in memory.
-const SENDING_MAX: usize = 32;
+const MAX_BATCHES_IN_FLIGHT: usize = 32;
 
 /// Writes dead letters until `stop` is set. `changes` signals metadata changes, which may unblock a
 /// writer.
@@ -50,24 +50,24 @@ pub async fn run(
     changes: watch::Receiver<u64>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let sending = Arc::new(Semaphore::new(SENDING_MAX));
+    let sending = Arc::new(Semaphore::new(MAX_BATCHES_IN_FLIGHT));
     // Dropping the set with this task aborts all writers.
-    let mut writing = JoinSet::new();
+    let mut writers = JoinSet::new();
     let mut busy: BTreeMap<Source, AbortHandle> = BTreeMap::new();
-    let mut wanted = BTreeSet::new();
-    let mut looked_at = LookedAt::new(&appender.cluster);
-    let mut look = tokio::time::interval(LOOK_PAUSE);
-    look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut pending = BTreeSet::new();
+    let mut scan = LeaderScan::new(&appender.cluster);
+    let mut scan_timer = tokio::time::interval(SCAN_INTERVAL);
+    scan_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            woken = appender.shares.dead_letters.woken() => wanted.extend(woken),
-            _ = look.tick() => wanted.extend(looked_at.left_by_others(&appender.cluster)),
-            Some(_) = writing.join_next() => {}
+            woken = appender.shares.dead_letters.next_pending() => pending.extend(woken),
+            _ = scan_timer.tick() => pending.extend(scan.inherited_sources(&appender.cluster)),
+            Some(_) = writers.join_next() => {}
             _ = stop.wait_for(|s| *s) => return,
         }
         busy.retain(|_, task| !task.is_finished());
         // A source that is woken while its task is finishing gets a new task afterwards.
-        let free = wanted.extract_if(.., |source| !busy.contains_key(source));
+        let free = pending.extract_if(.., |source| !busy.contains_key(source));
         for source in free.collect::<Vec<_>>() {
             let writer = Writer {
                 appender: appender.clone(),
@@ -75,41 +75,41 @@ pub async fn run(
                 source: source.clone(),
                 too_large: HashMap::new(),
             };
-            busy.insert(source, writing.spawn(writer.run(changes.clone())));
+            busy.insert(source, writers.spawn(writer.run(changes.clone())));
         }
     }
 }
 
 /// Finds dead letters that previous leaders left unwritten. Remembers the leader epochs seen in the
 /// last scan.
-struct LookedAt {
+struct LeaderScan {
     epochs: HashMap<GroupId, i32>,
     /// Signals leader changes, without which there is nothing new to scan.
     leaders: watch::Receiver<u64>,
     /// Remaining scans.
-    due: u8,
+    remaining: u8,
 }
 
-impl LookedAt {
-    fn new(cluster: &Cluster) -> LookedAt {
-        LookedAt {
+impl LeaderScan {
+    fn new(cluster: &Cluster) -> LeaderScan {
+        LeaderScan {
             epochs: HashMap::new(),
             leaders: cluster.node.watch_leaders(),
-            due: LOOKS,
+            remaining: SCANS_PER_LEADER_CHANGE,
         }
     }
 
     /// Returns the share partitions with pending dead letters among those that this broker has
     /// started leading since the last scan.
-    fn left_by_others(&mut self, cluster: &Cluster) -> Vec<Source> {
+    fn inherited_sources(&mut self, cluster: &Cluster) -> Vec<Source> {
         if self.leaders.has_changed().unwrap_or(true) {
             self.leaders.mark_unchanged();
-            self.due = LOOKS;
+            self.remaining = SCANS_PER_LEADER_CHANGE;
         }
-        if self.due == 0 {
+        if self.remaining == 0 {
             return Vec::new();
         }
-        self.due -= 1;
+        self.remaining -= 1;
         let image = cluster.metadata.load_full();
         let mut found = Vec::new();
         for topic in image.topics.values() {
@@ -122,7 +122,7 @@ impl LookedAt {
                     continue;
                 };
                 if !ready {
-                    self.due = self.due.max(1);
+                    self.remaining = self.remaining.max(1);
                 }
                 if !ready || self.epochs.insert(meta.group, epoch) == Some(epoch) {
                     continue;
@@ -163,37 +163,37 @@ enum Outcome {
     /// The batch was written, but the state change was lost, possibly because of a leader change.
     Lost,
     /// No dead letters remain, or another broker is responsible for them.
-    Over,
+    Finished,
 }
 
 impl Writer {
     /// Runs until no dead letters remain or another broker leads the partition.
     async fn run(mut self, mut changes: watch::Receiver<u64>) {
         let appender = self.appender.clone();
-        let waiting = &appender.shares.dead_letters;
-        let mut pause = RETRY_MIN;
+        let dead_letters = &appender.shares.dead_letters;
+        let mut backoff = RETRY_MIN;
         loop {
             changes.borrow_and_update();
-            match self.write_some().await {
+            match self.write_batch().await {
                 Ok(Outcome::Written) => {
-                    pause = RETRY_MIN;
+                    backoff = RETRY_MIN;
                     if self.too_large.is_empty() {
-                        waiting.flows(&self.source);
+                        dead_letters.mark_unblocked(&self.source);
                     }
                     continue;
                 }
                 Ok(Outcome::Lost) => {}
-                Ok(Outcome::Over) => return waiting.flows(&self.source),
-                Err((trouble, count)) => waiting.is_stuck(&self.source, &trouble, count),
+                Ok(Outcome::Finished) => return dead_letters.mark_unblocked(&self.source),
+                Err((error, count)) => dead_letters.mark_blocked(&self.source, &error, count),
             }
             tokio::time::sleep(RETRY_MIN).await;
             // Retry on a metadata change, so that creating the topic takes effect at once.
-            let changed = tokio::time::timeout(pause, changes.changed()).await;
+            let changed = tokio::time::timeout(backoff, changes.changed()).await;
             if changed.is_ok() {
                 self.too_large.clear();
             }
-            pause = match self.too_large.is_empty() {
-                true => (pause * 2).min(RETRY_MAX),
+            backoff = match self.too_large.is_empty() {
+                true => (backoff * 2).min(RETRY_MAX),
                 // New dead letters that fit may have arrived by then.
                 false => RETRY_MIN,
             };
@@ -201,50 +201,50 @@ impl Writer {
     }
 
     /// Writes one batch of dead letters. An error includes a lower bound on the number pending.
-    async fn write_some(&mut self) -> Result<Outcome, (Trouble, usize)> {
+    async fn write_batch(&mut self) -> Result<Outcome, (DeadLetterError, usize)> {
         let (appender, source) = (self.appender.clone(), self.source.clone());
         let cluster = &appender.cluster;
         let image = cluster.metadata.load_full();
         let Some(topic) = image.topic_by_id(source.topic) else {
-            return Ok(Outcome::Over);
+            return Ok(Outcome::Finished);
         };
         let queue = appender.shares.find(topic, source.partition, &source.group);
         let Ok(Some(queue)) = queue else {
-            return Ok(Outcome::Over);
+            return Ok(Outcome::Finished);
         };
         let dead = queue.dead();
         let count = dead.len();
         if dead.is_empty() {
-            return Ok(Outcome::Over);
+            return Ok(Outcome::Finished);
         }
         let group = cluster.settings().group(&source.group);
         let name = &group.errors_deadletterqueue_topic_name;
         // Records of the group's own dead-letter topic are not written to it again.
         if name.is_empty() || *name == topic.name {
             let offsets: Vec<i64> = dead.iter().map(|dead| dead.offset).collect();
-            return buried(queue.buried(&offsets, false).await);
+            return archive_outcome(queue.archive_dead(&offsets, false).await);
         }
         let to = topic::find(cluster, name).await;
-        let to = to.map_err(|trouble| (trouble, count))?;
+        let to = to.map_err(|error| (error, count))?;
         self.too_large
             .retain(|_, since| since.elapsed() < RETRY_MAX);
-        let fits = |dead: &Dead| !self.too_large.contains_key(&dead.offset);
-        let dead: Vec<Dead> = dead.into_iter().filter(fits).collect();
+        let fits = |dead: &DeadRecord| !self.too_large.contains_key(&dead.offset);
+        let dead: Vec<DeadRecord> = dead.into_iter().filter(fits).collect();
         if dead.is_empty() {
-            return Err((Trouble::TooLarge(to.name.clone()), count));
+            return Err((DeadLetterError::TooLarge(to.name.clone()), count));
         }
         let sending = self.sending.clone();
         let _permit = sending.acquire().await;
-        let letters = write_letters(cluster, topic, &source, (&group, &to), &dead);
-        let Some(letters) = letters.map_err(|trouble| (trouble, count))? else {
-            return Ok(Outcome::Over);
+        let built = build_batch(cluster, topic, &source, (&group, &to), &dead);
+        let Some(built) = built.map_err(|error| (error, count))? else {
+            return Ok(Outcome::Finished);
         };
         let partition = source.partition as usize % to.partitions.len().max(1);
-        let written = &dead[..letters.count];
-        match crate::dead_letters::send::append(&appender, &to, partition, letters.batch).await {
+        let written = &dead[..built.count];
+        match crate::dead_letters::send::append(&appender, &to, partition, built.batch).await {
             Ok(()) => {
                 let offsets: Vec<i64> = written.iter().map(|dead| dead.offset).collect();
-                buried(queue.buried(&offsets, true).await)
+                archive_outcome(queue.archive_dead(&offsets, true).await)
             }
             Err((ResponseError::MessageTooLarge, reason)) => {
                 tracing::debug!(
@@ -259,33 +259,35 @@ impl Writer {
             }
             Err((_, reason)) => {
                 let name = to.name.clone();
-                Err((Trouble::Refused { name, reason }, count))
+                Err((DeadLetterError::AppendFailed { name, reason }, count))
             }
         }
     }
 }
 
-fn buried(buried: Result<(), ShareError>) -> Result<Outcome, (Trouble, usize)> {
-    Ok(match buried {
+fn archive_outcome(
+    archive_outcome: Result<(), ShareError>,
+) -> Result<Outcome, (DeadLetterError, usize)> {
+    Ok(match archive_outcome {
         Ok(()) => Outcome::Written,
         Err(_) => Outcome::Lost,
     })
 }
 
 /// Returns `None` if this broker no longer leads the partition.
-fn write_letters(
+fn build_batch(
     cluster: &Cluster,
     from: &Topic,
     source: &Source,
     (group, to): (&GroupValues, &Topic),
-    dead: &[Dead],
-) -> Result<Option<Letters>, Trouble> {
-    let Ok(found) = find_led(cluster, from, source.partition, -1) else {
+    dead: &[DeadRecord],
+) -> Result<Option<DeadLetterBatch>, DeadLetterError> {
+    let Ok(found) = find_leader(cluster, from, source.partition, -1) else {
         return Ok(None);
     };
-    let terms = Terms {
-        joined_bytes: JOINED_BYTES,
-        bytes_max: cluster.settings().topic(to).max_message_bytes,
+    let params = BatchParams {
+        target_bytes: TARGET_BATCH_BYTES,
+        max_bytes: cluster.settings().topic(to).max_message_bytes,
         now_ms: now_ms(),
     };
     let origin = Origin {
@@ -296,7 +298,7 @@ fn write_letters(
     };
     let copies = group.errors_deadletterqueue_copy_record_enable;
     let write = || {
-        crate::dead_letters::letters::write(origin, dead, terms, |offset| {
+        crate::dead_letters::record::write(origin, dead, params, |offset| {
             if copies {
                 batch_at(&found.partition, offset)
             } else {
@@ -305,10 +307,10 @@ fn write_letters(
         })
     };
     // Copying records may read from disk and compress.
-    let letters = if copies { blocking(write) } else { write() };
-    letters.map(Some).map_err(|error| {
+    let built = if copies { blocking(write) } else { write() };
+    built.map(Some).map_err(|error| {
         tracing::error!("cannot read the records to copy into dead letters: {error}");
-        Trouble::Unreadable
+        DeadLetterError::Unreadable
     })
 }
 
@@ -320,14 +322,14 @@ fn batch_at(partition: &Arc<Partition>, offset: i64) -> Result<Option<Slice>, St
         Err(StorageError::OffsetOutOfRange { .. }) => return Ok(None),
         Err(error) => {
             if matches!(error, StorageError::Corrupt { .. }) {
-                partition.mend(offset);
+                partition.repair(offset);
             }
             return Err(error);
         }
     };
-    let holds = |batch: &Slice| {
+    let contains_offset = |batch: &Slice| {
         let header = BatchHeader::parse(batch);
         header.is_ok_and(|header| header.base_offset <= offset && offset <= header.last_offset())
     };
-    Ok(read.slices.into_iter().next().filter(holds))
+    Ok(read.slices.into_iter().next().filter(contains_offset))
 }

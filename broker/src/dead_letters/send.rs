@@ -2,11 +2,11 @@
 
 use crate::metadata::Topic;
 use crate::partitions::find::PartitionError;
-use crate::peer_calls::{self, AppendLetters, PeerCall, Told};
 use crate::produce::Appender;
-use crate::produce::{ProduceError, Producing, RequestBudget};
+use crate::produce::{ProduceContext, ProduceError, RequestBudget};
+use crate::rpc::{self, AppendDeadLetters, ForwardResponse, PeerCall};
 use crate::shares::dead_letters::topic;
-use crate::shares::dead_letters::topic::Trouble;
+use crate::shares::dead_letters::topic::DeadLetterError;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use tokio::time::timeout;
 
 /// Maximum batch size regardless of the topic's limit, because a batch is sent to another broker in
 /// one message.
-pub const BYTES_MAX: usize = 32 << 20;
+pub const MAX_BATCH_BYTES: usize = 32 << 20;
 /// How long to wait for the partition's leader.
-const CALL_LIMIT: Duration = Duration::from_secs(30);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Appends a batch to a partition of `topic` on its leader. The batch may have been written even if
 /// this fails.
@@ -33,9 +33,9 @@ pub async fn append(
 ) -> Result<(), (ResponseError, String)> {
     let cluster = &appender.cluster;
     let too_large = ResponseError::MessageTooLarge;
-    if records.len() > BYTES_MAX {
+    if records.len() > MAX_BATCH_BYTES {
         let reason = format!(
-            "the batch has {} bytes, the limit is {BYTES_MAX}",
+            "the batch has {} bytes, the limit is {MAX_BATCH_BYTES}",
             records.len()
         );
         return Err((too_large, reason));
@@ -45,83 +45,83 @@ pub async fn append(
         let reason = format!("partition {partition} has no leader");
         (ResponseError::LeaderNotAvailable, reason)
     })?;
-    let letters = AppendLetters {
+    let request = AppendDeadLetters {
         topic: topic.name.clone(),
         partition: partition as i32,
         records,
     };
-    let told = if leader.leader == cluster.id {
-        let told = timeout(CALL_LIMIT, append_here(appender, letters)).await;
-        told.map_err(|_| {
+    let response = if leader.leader == cluster.id {
+        let response = timeout(APPEND_TIMEOUT, append_local(appender, request)).await;
+        response.map_err(|_| {
             let reason =
-                format!("the append to partition {partition} timed out after {CALL_LIMIT:?}");
+                format!("the append to partition {partition} timed out after {APPEND_TIMEOUT:?}");
             (ResponseError::RequestTimedOut, reason)
         })?
     } else {
-        let call = PeerCall::AppendLetters(letters);
+        let call = PeerCall::AppendDeadLetters(request);
         let to = leader.leader;
-        let reply = peer_calls::ask(cluster, to, call, CALL_LIMIT).await;
+        let reply = rpc::send(cluster, to, call, APPEND_TIMEOUT).await;
         let reply = reply.map_err(|error| (error, format!("broker {to} is unreachable")))?;
-        reply.told.ok_or_else(|| {
+        reply.forwarded.ok_or_else(|| {
             let reason = format!("broker {to} does not support dead letters; upgrade it");
             (ResponseError::UnsupportedVersion, reason)
         })?
     };
-    match i16::try_from(told.code).map(ResponseError::try_from_code) {
+    match i16::try_from(response.code).map(ResponseError::try_from_code) {
         Ok(None) => Ok(()),
-        Ok(Some(error)) => Err((error, told.reason)),
-        Err(_) => Err((ResponseError::UnknownServerError, told.reason)),
+        Ok(Some(error)) => Err((error, response.reason)),
+        Err(_) => Err((ResponseError::UnknownServerError, response.reason)),
     }
 }
 
 /// Appends a batch to a partition that this broker leads. The leader makes the final check that the
 /// topic accepts dead letters.
-pub async fn append_here(appender: &Arc<Appender>, letters: AppendLetters) -> Told {
-    let refused = |error: ResponseError, reason: String| Told {
+pub async fn append_local(appender: &Arc<Appender>, request: AppendDeadLetters) -> ForwardResponse {
+    let rejected = |error: ResponseError, reason: String| ForwardResponse {
         code: error.code().into(),
         reason,
-        ..Told::default()
+        ..ForwardResponse::default()
     };
-    let topic = match topic::check(&appender.cluster, &letters.topic) {
+    let topic = match topic::check(&appender.cluster, &request.topic) {
         Ok(topic) => topic,
-        Err(trouble) => return refused(code_of(&trouble), trouble.to_string()),
+        Err(error) => return rejected(error_code(&error), error.to_string()),
     };
     let appending = {
-        let mut producing = Producing {
+        let mut producing = ProduceContext {
             appender,
-            in_sync: true,
-            without_codec: None,
+            enforce_min_insync: true,
+            unsupported_codec: None,
             transaction: None,
             trace: None,
             budget: RequestBudget::default(),
         };
         let config = appender.cluster.settings().topic(&topic);
-        producing.append(&topic, &config, letters.partition, Some(letters.records))
+        producing.append(&topic, &config, request.partition, Some(request.records))
     };
     let outcome = match appending {
         Ok(appending) => appending.outcome().await,
         Err(error) => Err(error),
     };
     match outcome {
-        Ok(_) => Told::default(),
+        Ok(_) => ForwardResponse::default(),
         Err(error) => {
             let code = match &error {
                 ProduceError::Batch(
                     BatchError::TooLarge { .. } | BatchError::DecompressedTooLarge { .. },
                 ) => ResponseError::MessageTooLarge,
-                ProduceError::Partition(PartitionError::NotHere) => {
+                ProduceError::Partition(PartitionError::NotLeaderOrFollower) => {
                     ResponseError::NotLeaderOrFollower
                 }
                 _ => ResponseError::UnknownServerError,
             };
-            refused(code, error.to_string())
+            rejected(code, error.to_string())
         }
     }
 }
 
-fn code_of(trouble: &Trouble) -> ResponseError {
-    match trouble {
-        Trouble::Missing(_) => ResponseError::UnknownTopicOrPartition,
+fn error_code(error: &DeadLetterError) -> ResponseError {
+    match error {
+        DeadLetterError::Missing(_) => ResponseError::UnknownTopicOrPartition,
         _ => ResponseError::TopicAuthorizationFailed,
     }
 }

@@ -1,13 +1,13 @@
 //! Renders the broker's metrics for Prometheus: the counters of [`crate::metrics`], and the gauges
 //! that are read for each scrape.
 
-mod login;
-mod numbers;
+mod authentication;
 pub mod page;
 mod process;
 mod quotas;
 mod records;
 mod renamed;
+mod scalars;
 mod shares;
 #[cfg(test)]
 mod tests;

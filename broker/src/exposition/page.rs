@@ -1,6 +1,6 @@
 //! Renders the response of `/metrics`.
 
-use super::{login, numbers, process, quotas, records, renamed, shares, tls};
+use super::{authentication, process, quotas, records, renamed, scalars, shares, tls};
 use crate::broker::Broker;
 use std::fmt::Write as _;
 use tidelog_storage::journal::JournalMetrics;
@@ -18,15 +18,15 @@ pub fn render(broker: &Broker) -> String {
     let end = "# EOF\n";
     text.truncate(text.len() - if text.ends_with(end) { end.len() } else { 0 });
     let node = broker.cluster.node.metrics();
-    numbers::render(&mut text, broker, &node);
+    scalars::render(&mut text, broker, &node);
     journal_latency(&mut text, &node.journal);
     tls::render(&mut text, &broker.tls);
     quotas::render(&mut text, &broker.quotas);
-    login::render(&mut text, &broker.gates);
+    authentication::render(&mut text, &broker.sasl_listeners);
     shares::render(&mut text, broker);
     records::render(
         &mut text,
-        &broker.figures.history,
+        &broker.stats.history,
         &broker.cluster.metadata.load(),
     );
     process::render(&mut text);

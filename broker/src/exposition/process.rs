@@ -35,12 +35,12 @@ pub fn render(text: &mut String) {
         number_after(&limits, "Max open files"),
         booted.zip(started).map(|(booted, after)| booted + after),
     ];
-    for ((name, kind, ending, help), value) in METRICS.into_iter().zip(values) {
+    for ((name, kind, suffix, help), value) in METRICS.into_iter().zip(values) {
         if let Some(value) = value {
             let _ = writeln!(
                 text,
                 "# HELP process_{name} {help}.\n# TYPE process_{name} {kind}\n\
-                 process_{name}{ending} {value}"
+                 process_{name}{suffix} {value}"
             );
         }
     }
@@ -51,7 +51,7 @@ fn times(stat: &str) -> Option<(f64, f64)> {
     // The program name is in parentheses and may contain any character.
     let (_, fields) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = fields.split_whitespace().collect();
-    let ticks = |place: usize| fields.get(place)?.parse::<f64>().ok();
+    let ticks = |index: usize| fields.get(index)?.parse::<f64>().ok();
     let used = ticks(11)? + ticks(12)?;
     Some((used / TICKS_PER_SECOND, ticks(19)? / TICKS_PER_SECOND))
 }
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_system_writes_is_read() {
+    fn proc_files_are_parsed() {
         let stat = "7 (a) b) S 1 7 7 0 -1 0 9 0 0 0 250 50 0 0 20 0 8 0 4200 1000 300";
         assert_eq!(times(stat), Some((3.0, 42.0)));
         let limits = "Max processes  5  6  processes\nMax open files  1024  4096  files\n";
@@ -76,11 +76,11 @@ mod tests {
     }
 
     #[test]
-    fn this_process_has_all_of_them() {
+    fn all_process_metrics_are_reported() {
         let mut text = String::new();
         render(&mut text);
-        for (name, _, ending, _) in METRICS {
-            let line = format!("\nprocess_{name}{ending} ");
+        for (name, _, suffix, _) in METRICS {
+            let line = format!("\nprocess_{name}{suffix} ");
             let (_, value) = text.split_once(&line).expect(name);
             let value = value.lines().next().and_then(|v| v.parse::<f64>().ok());
             let least = if name == "cpu_seconds" { 0.0 } else { 1.0 };

@@ -1,10 +1,10 @@
 //! Throttling metrics by quota entity.
 
 pub(super) use crate::metrics::label::escaped;
-use crate::quotas::{Ledger, Pauses};
+use crate::quotas::{QuotaTracker, ThrottleTotals};
 use std::fmt::Write as _;
 
-type Read = fn(&Pauses) -> String;
+type Read = fn(&ThrottleTotals) -> String;
 
 /// Name, help text, value.
 pub const METRICS: [(&str, &str, Read); 2] = [
@@ -12,24 +12,26 @@ pub const METRICS: [(&str, &str, Read); 2] = [
         "quota_throttles",
         "Times a client or address was throttled for exceeding its quota, for the 200 most \
          recently throttled",
-        |pauses| pauses.times.to_string(),
+        |throttles| throttles.count.to_string(),
     ),
-    ("quota_throttle_seconds", "Total throttle time", |pauses| {
-        format!("{:.3}", pauses.total_ms as f64 / 1000.0)
-    }),
+    (
+        "quota_throttle_seconds",
+        "Total throttle time",
+        |throttles| format!("{:.3}", throttles.total_ms as f64 / 1000.0),
+    ),
 ];
 
-pub fn render(text: &mut String, quotas: &Ledger) {
+pub fn render(text: &mut String, quotas: &QuotaTracker) {
     let all = quotas
-        .past
+        .throttle_stats
         .all()
         .into_iter()
-        .map(|(quota, account, pauses)| {
+        .map(|(quota, entity, throttles)| {
             let mut labels = format!("quota=\"{}\"", quota.name());
-            for (name, value) in account.parts() {
+            for (name, value) in entity.labels() {
                 let _ = write!(labels, ",{name}=\"{}\"", escaped(&value));
             }
-            (labels, pauses)
+            (labels, throttles)
         });
     let mut all: Vec<_> = all.collect();
     all.sort_by(|(a, _), (b, _)| a.cmp(b));
@@ -40,8 +42,8 @@ pub fn render(text: &mut String, quotas: &Ledger) {
                 "# HELP tidelog_{name} {help}.\n# TYPE tidelog_{name} counter"
             );
         }
-        for (labels, pauses) in &all {
-            let _ = writeln!(text, "tidelog_{name}_total{{{labels}}} {}", read(pauses));
+        for (labels, throttles) in &all {
+            let _ = writeln!(text, "tidelog_{name}_total{{{labels}}} {}", read(throttles));
         }
     }
 }
@@ -50,16 +52,18 @@ pub fn render(text: &mut String, quotas: &Ledger) {
 mod tests {
     use super::*;
     use crate::config::BrokerConfig;
-    use crate::quotas::{Account, Quota};
+    use crate::quotas::{Quota, QuotaEntity};
 
     #[test]
     fn names_cannot_break_out_of_their_labels() {
-        let quotas = Ledger::of(&BrokerConfig::default());
+        let quotas = QuotaTracker::of(&BrokerConfig::default());
         let mut text = String::new();
         render(&mut text, &quotas);
         assert_eq!(text, "");
-        let account = Account::UserAndClient("an\"n".to_owned(), "a\n\\".to_owned());
-        quotas.past.note(Quota::Produce, account, 0, 1500);
+        let entity = QuotaEntity::UserAndClient("an\"n".to_owned(), "a\n\\".to_owned());
+        quotas
+            .throttle_stats
+            .record(Quota::Produce, entity, 0, 1500);
         render(&mut text, &quotas);
         let labels = r#"{quota="producer_byte_rate",user="an\"n",client_id="a\n\\"}"#;
         assert!(

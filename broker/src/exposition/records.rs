@@ -2,8 +2,8 @@
 //! bounds the number of series.
 
 use super::quotas::escaped;
-use crate::figures::Figures;
 use crate::metadata::MetadataImage;
+use crate::stats::Stats;
 use std::fmt::{Display, Write as _};
 
 /// Name, help text, label.
@@ -28,9 +28,9 @@ const BYTES: Gauge = (
 #[cfg(test)]
 pub const METRICS: [Gauge; 3] = [LAG, RECORDS, BYTES];
 
-pub fn render(text: &mut String, figures: &Figures, image: &MetadataImage) {
-    let (busiest, latest) = figures.first(image);
-    let lags = latest.iter().map(|lag| (&*lag.group, lag.records));
+pub fn render(text: &mut String, stats: &Stats, image: &MetadataImage) {
+    let (busiest, most_lagging) = stats.top(image);
+    let lags = most_lagging.iter().map(|lag| (&*lag.group, lag.records));
     write(text, LAG, lags);
     let records = busiest.iter().map(|t| (&*t.topic, t.records));
     write(text, RECORDS, records);
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_there_is_nothing_of_is_left_out() {
+    fn metrics_without_series_are_omitted() {
         let mut text = String::new();
         write(&mut text, LAG, std::iter::empty::<(&str, i64)>());
         assert_eq!(text, "");

@@ -3,7 +3,7 @@
 
 use super::quotas::escaped;
 use crate::broker::Broker;
-use crate::shares::QueueStatus;
+use crate::shares::SharePartitionStatus;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use tidelog_values::clock::now_ms;
@@ -11,10 +11,10 @@ use uuid::Uuid;
 
 /// The totals of one group over all partitions of one topic.
 #[derive(Debug, Default, PartialEq)]
-pub struct Queues {
+pub struct ShareTotals {
     lag: i64,
     in_flight: usize,
-    tried: usize,
+    awaiting_redelivery: usize,
     /// The age of the oldest acquisition lock.
     oldest_lock_ms: i64,
     redelivered: u64,
@@ -23,14 +23,14 @@ pub struct Queues {
     exhausted: u64,
     lost: u64,
     dead_letters: u64,
-    dead: usize,
+    pending_dead_letters: usize,
 }
 
-impl Queues {
-    fn add(&mut self, status: &QueueStatus, (now_ms, lock_ms): (i64, i64)) {
+impl ShareTotals {
+    fn add(&mut self, status: &SharePartitionStatus, (now_ms, lock_ms): (i64, i64)) {
         self.lag += status.lag;
         self.in_flight += status.in_flight;
-        self.tried += status.tried;
+        self.awaiting_redelivery += status.released;
         let locked_ms = status.lock_end_ms.map_or(0, |end| now_ms - (end - lock_ms));
         self.oldest_lock_ms = self.oldest_lock_ms.max(locked_ms);
         self.redelivered += status.tally.redelivered;
@@ -39,11 +39,11 @@ impl Queues {
         self.exhausted += status.tally.exhausted;
         self.lost += status.tally.lost;
         self.dead_letters += status.tally.dead_letters;
-        self.dead += status.dead;
+        self.pending_dead_letters += status.dead;
     }
 }
 
-type Read = fn(&Queues) -> Vec<(&'static str, String)>;
+type Read = fn(&ShareTotals) -> Vec<(&'static str, String)>;
 
 /// Name, type, help text, and the values with their labels in addition to group and topic.
 pub const METRICS: [(&str, &str, &str, Read); 8] = [
@@ -51,49 +51,49 @@ pub const METRICS: [(&str, &str, &str, Read); 8] = [
         "share_group_lag",
         "gauge",
         "Records that a share group has not yet acknowledged or archived",
-        |queues| vec![("", queues.lag.to_string())],
+        |totals| vec![("", totals.lag.to_string())],
     ),
     (
         "share_group_in_flight",
         "gauge",
         "Records acquired by members of a share group",
-        |queues| vec![("", queues.in_flight.to_string())],
+        |totals| vec![("", totals.in_flight.to_string())],
     ),
     (
         "share_group_released",
         "gauge",
         "Released records waiting for redelivery",
-        |queues| vec![("", queues.tried.to_string())],
+        |totals| vec![("", totals.awaiting_redelivery.to_string())],
     ),
     (
         "share_group_oldest_lock_seconds",
         "gauge",
         "Age of the oldest acquisition lock",
-        |queues| vec![("", format!("{:.3}", queues.oldest_lock_ms as f64 / 1000.0))],
+        |totals| vec![("", format!("{:.3}", totals.oldest_lock_ms as f64 / 1000.0))],
     ),
     (
         "share_group_dead_letters_waiting",
         "gauge",
         "Archived records whose dead letters are not written yet",
-        |queues| vec![("", queues.dead.to_string())],
+        |totals| vec![("", totals.pending_dead_letters.to_string())],
     ),
     (
         "share_group_redeliveries",
         "counter",
         "Records redelivered",
-        |queues| vec![("", queues.redelivered.to_string())],
+        |totals| vec![("", totals.redelivered.to_string())],
     ),
     (
         "share_group_completed",
         "counter",
         "Records that a share group has finished, by outcome: rejected and exhausted records \
          were archived, lost records were deleted before they were acknowledged",
-        |queues| {
+        |totals| {
             vec![
-                (",how=\"acknowledged\"", queues.acknowledged.to_string()),
-                (",how=\"rejected\"", queues.rejected.to_string()),
-                (",how=\"exhausted\"", queues.exhausted.to_string()),
-                (",how=\"lost\"", queues.lost.to_string()),
+                (",how=\"acknowledged\"", totals.acknowledged.to_string()),
+                (",how=\"rejected\"", totals.rejected.to_string()),
+                (",how=\"exhausted\"", totals.exhausted.to_string()),
+                (",how=\"lost\"", totals.lost.to_string()),
             ]
         },
     ),
@@ -101,32 +101,32 @@ pub const METRICS: [(&str, &str, &str, Read); 8] = [
         "share_group_dead_letters",
         "counter",
         "Dead letters written",
-        |queues| vec![("", queues.dead_letters.to_string())],
+        |totals| vec![("", totals.dead_letters.to_string())],
     ),
 ];
 
 pub fn render(text: &mut String, broker: &Broker) {
     let (shares, cluster) = (&broker.shares, &broker.cluster);
     let (image, settings, now_ms) = (cluster.metadata.load(), cluster.settings(), now_ms());
-    let mut all: BTreeMap<(String, Uuid), Queues> = BTreeMap::new();
+    let mut all: BTreeMap<(String, Uuid), ShareTotals> = BTreeMap::new();
     for (source, status) in shares.statuses() {
         let lock_ms = settings.group(&source.group).share_record_lock_duration_ms;
-        let queues = all.entry((source.group, source.topic)).or_default();
-        queues.add(&status, (now_ms, lock_ms.into()));
+        let totals = all.entry((source.group, source.topic)).or_default();
+        totals.add(&status, (now_ms, lock_ms.into()));
     }
-    let named = all.into_iter().filter_map(|((group, topic), queues)| {
+    let named = all.into_iter().filter_map(|((group, topic), totals)| {
         let topic = image.topic_by_id(topic)?;
         let labels = format!(
             "group=\"{}\",topic=\"{}\"",
             escaped(&group),
             escaped(&topic.name)
         );
-        Some((labels, queues))
+        Some((labels, totals))
     });
     write(text, &named.collect::<Vec<_>>());
 }
 
-fn write(text: &mut String, all: &[(String, Queues)]) {
+fn write(text: &mut String, all: &[(String, ShareTotals)]) {
     if all.is_empty() {
         return;
     }
@@ -136,8 +136,8 @@ fn write(text: &mut String, all: &[(String, Queues)]) {
             "# HELP tidelog_{name} {help}.\n# TYPE tidelog_{name} {kind}"
         );
         let end = if kind == "counter" { "_total" } else { "" };
-        for (labels, queues) in all {
-            for (more, value) in read(queues) {
+        for (labels, totals) in all {
+            for (more, value) in read(totals) {
                 let _ = writeln!(text, "tidelog_{name}{end}{{{labels}{more}}} {value}");
             }
         }
@@ -147,29 +147,29 @@ fn write(text: &mut String, all: &[(String, Queues)]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidelog_storage::log::Tally;
+    use tidelog_storage::log::ShareTotals;
 
     #[test]
     fn partitions_of_a_topic_are_one_series() {
-        let status = |lag, lock_end_ms, rejected| QueueStatus {
+        let status = |lag, lock_end_ms, rejected| SharePartitionStatus {
             lag,
             in_flight: 2,
             lock_end_ms,
-            tally: Tally {
+            tally: ShareTotals {
                 rejected,
-                ..Tally::default()
+                ..ShareTotals::default()
             },
-            ..QueueStatus::default()
+            ..SharePartitionStatus::default()
         };
-        let mut queues = Queues::default();
+        let mut totals = ShareTotals::default();
         let now = (100_000, 30_000);
-        queues.add(&status(5, Some(110_000), 1), now);
-        queues.add(&status(7, Some(129_000), 2), now);
-        queues.add(&status(0, None, 0), now);
+        totals.add(&status(5, Some(110_000), 1), now);
+        totals.add(&status(7, Some(129_000), 2), now);
+        totals.add(&status(0, None, 0), now);
         let mut text = String::new();
         write(&mut text, &[]);
         assert_eq!(text, "");
-        write(&mut text, &[("group=\"g\"".to_owned(), queues)]);
+        write(&mut text, &[("group=\"g\"".to_owned(), totals)]);
         for line in [
             "tidelog_share_group_lag{group=\"g\"} 12\n",
             "tidelog_share_group_in_flight{group=\"g\"} 6\n",

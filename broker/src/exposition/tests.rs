@@ -14,7 +14,7 @@ fn families() -> BTreeMap<String, (String, String)> {
         families.insert(format!("{prefix}{name}"), (kind.to_owned(), help));
     };
     let metrics = Metrics::new();
-    metrics.request("Produce", Duration::ZERO, 0, 0);
+    metrics.record_request("Produce", Duration::ZERO, 0, 0);
     let text = metrics.encode();
     let lines = |prefix| {
         text.lines()
@@ -29,11 +29,15 @@ fn families() -> BTreeMap<String, (String, String)> {
         "histogram",
         "Duration of journal syncs",
     );
-    let own = (numbers::GAUGES.iter().map(|m| (m.0, "gauge", m.1)))
-        .chain(numbers::COUNTERS.iter().map(|m| (m.0, "counter", m.1)))
+    let own = (scalars::GAUGES.iter().map(|m| (m.0, "gauge", m.1)))
+        .chain(scalars::COUNTERS.iter().map(|m| (m.0, "counter", m.1)))
         .chain(tls::METRICS.iter().map(|m| (m.0, m.1, m.3)))
         .chain(quotas::METRICS.iter().map(|m| (m.0, "counter", m.1)))
-        .chain(login::METRICS.iter().map(|m| (m.0, "counter", m.1)))
+        .chain(
+            authentication::METRICS
+                .iter()
+                .map(|m| (m.0, "counter", m.1)),
+        )
         .chain(shares::METRICS.iter().map(|m| (m.0, m.1, m.2)))
         .chain(records::METRICS.iter().map(|m| (m.0, "gauge", m.1)));
     own.for_each(|(name, kind, help)| add("tidelog_", name, kind, help));
@@ -78,17 +82,18 @@ fn every_renamed_metric_exists_under_its_current_name() {
 }
 
 #[test]
-fn dashboard_and_alerts_ask_for_metrics_that_there_are() {
+fn dashboard_and_alerts_use_existing_metrics() {
     let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
     let name = Regex::new(r"\b(?:tidelog|process)_\w+").expect("valid");
     let known = names();
     for file in ["grafana/tidelog.json", "prometheus/alerts.yml"] {
         let text = std::fs::read_to_string(deploy.join(file)).expect(file);
-        let asked: BTreeSet<&str> = name.find_iter(&text).map(|found| found.as_str()).collect();
-        assert!(asked.len() > 10, "{file} has {asked:?}");
-        for series in asked {
-            let endings = ["_total", "_bucket", "_sum", "_count"].into_iter();
-            let mut plain = endings.filter_map(|ending| series.strip_suffix(ending));
+        let referenced: BTreeSet<&str> =
+            name.find_iter(&text).map(|found| found.as_str()).collect();
+        assert!(referenced.len() > 10, "{file} has {referenced:?}");
+        for series in referenced {
+            let suffixes = ["_total", "_bucket", "_sum", "_count"].into_iter();
+            let mut plain = suffixes.filter_map(|suffix| series.strip_suffix(suffix));
             let is_known = known.contains(series) || plain.any(|name| known.contains(name));
             assert!(is_known, "{file}: {series}");
         }

@@ -28,7 +28,7 @@ pub const METRICS: [(&str, &str, &str, &str, Read); 3] = [
         "counter",
         "_total",
         "Failed TLS handshakes",
-        |tls| tls.refused.load(Ordering::Relaxed) as i64,
+        |tls| tls.failed_handshakes.load(Ordering::Relaxed) as i64,
     ),
 ];
 
@@ -36,7 +36,7 @@ pub fn render(text: &mut String, listeners: &[Arc<Tls>]) {
     if listeners.is_empty() {
         return;
     }
-    for (name, kind, ending, help, read) in METRICS {
+    for (name, kind, suffix, help, read) in METRICS {
         let _ = writeln!(
             text,
             "# HELP tidelog_{name} {help}.\n# TYPE tidelog_{name} {kind}"
@@ -45,7 +45,7 @@ pub fn render(text: &mut String, listeners: &[Arc<Tls>]) {
             let (listener, value) = (&tls.listener, read(tls));
             let _ = writeln!(
                 text,
-                "tidelog_{name}{ending}{{listener=\"{listener}\"}} {value}"
+                "tidelog_{name}{suffix}{{listener=\"{listener}\"}} {value}"
             );
         }
     }

@@ -1,13 +1,13 @@
 //! Finds unhealthy partitions in a single pass, because each pass over tens of thousands is
 //! expensive.
 
-use super::{Detail, listed};
+use super::{Detail, format_names};
 use crate::cluster::Cluster;
 use crate::metadata::MetadataImage;
-use crate::peer_calls::TopicIndex;
+use crate::rpc::TopicIndex;
 
 /// The most under-replicated partitions that are listed by name.
-const BEHIND_NAMED_MAX: usize = 20;
+const MAX_LISTED_UNDER_REPLICATED: usize = 20;
 
 /// The health of all partitions known to this broker.
 #[derive(Debug, Default)]
@@ -15,12 +15,12 @@ pub struct Partitions {
     /// Directory names of the partitions without a leader.
     leaderless: Vec<String>,
     /// Partitions led by this broker that reject writes.
-    refusing: Vec<String>,
+    unwritable: Vec<String>,
     /// The number of under-replicated partitions that this broker leads.
-    pub behind: u32,
-    pub first_behind: Vec<TopicIndex>,
+    pub under_replicated: u32,
+    pub first_under_replicated: Vec<TopicIndex>,
     /// The number of partitions that this broker leads with no other replica in sync.
-    pub alone: u32,
+    pub single_in_sync: u32,
 }
 
 impl Partitions {
@@ -30,36 +30,38 @@ impl Partitions {
         for topic in image.topics.values() {
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let Some(info) = node.leader_of(partition.group) else {
-                    let name = MetadataImage::folder(&topic.name, index);
+                    let name = MetadataImage::partition_dir_name(&topic.name, index);
                     found.leaderless.push(name);
                     continue;
                 };
                 if info.leader != cluster.id {
                     continue;
                 }
-                let all = partition.least_replicas();
-                if all == 1 {
-                    found.alone += 1;
+                let replica_count = partition.min_replica_count();
+                if replica_count == 1 {
+                    found.single_in_sync += 1;
                     continue;
                 }
                 let Some(replica) = node.partition(partition.group) else {
                     continue;
                 };
                 let in_sync = replica.in_sync_replicas().len();
-                found.alone += u32::from(in_sync <= 1);
-                if in_sync >= all {
+                found.single_in_sync += u32::from(in_sync <= 1);
+                if in_sync >= replica_count {
                     continue;
                 }
-                found.behind += 1;
-                if found.first_behind.len() < BEHIND_NAMED_MAX {
-                    found.first_behind.push(TopicIndex {
+                found.under_replicated += 1;
+                if found.first_under_replicated.len() < MAX_LISTED_UNDER_REPLICATED {
+                    found.first_under_replicated.push(TopicIndex {
                         topic: topic.name.clone(),
                         partition: index as i32,
                     });
                 }
-                if in_sync < needed(all, settings.topic(topic).min_insync_replicas) {
-                    let name = MetadataImage::folder(&topic.name, index);
-                    found.refusing.push(name);
+                if in_sync
+                    < required_replicas(replica_count, settings.topic(topic).min_insync_replicas)
+                {
+                    let name = MetadataImage::partition_dir_name(&topic.name, index);
+                    found.unwritable.push(name);
                 }
             }
         }
@@ -70,14 +72,14 @@ impl Partitions {
     pub fn notes(&self, detail: Detail) -> Vec<String> {
         let mut notes = Vec::new();
         if !self.leaderless.is_empty() {
-            let leaderless = listed(&self.leaderless, detail);
+            let leaderless = format_names(&self.leaderless, detail);
             notes.push(format!("partitions without a leader: {leaderless}"));
         }
-        if !self.refusing.is_empty() {
-            let refusing = listed(&self.refusing, detail);
+        if !self.unwritable.is_empty() {
+            let unwritable = format_names(&self.unwritable, detail);
             notes.push(format!(
                 "partitions led by this broker that reject writes because too few replicas are \
-                 in sync: {refusing}"
+                 in sync: {unwritable}"
             ));
         }
         notes
@@ -86,7 +88,7 @@ impl Partitions {
 
 /// The number of replicas that an `acks=all` write needs: a majority, or `min.insync.replicas` if
 /// that is higher.
-fn needed(replicas: usize, min_insync: usize) -> usize {
+fn required_replicas(replicas: usize, min_insync: usize) -> usize {
     min_insync.min(replicas).max(replicas / 2 + 1)
 }
 
@@ -95,11 +97,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_take_a_majority_whatever_the_minimum_is() {
-        assert_eq!(needed(3, 1), 2);
-        assert_eq!(needed(3, 3), 3);
+    fn writes_need_a_majority_regardless_of_the_minimum() {
+        assert_eq!(required_replicas(3, 1), 2);
+        assert_eq!(required_replicas(3, 3), 3);
         // A minimum above the replication factor means all replicas.
-        assert_eq!(needed(3, 5), 3);
-        assert_eq!(needed(1, 2), 1);
+        assert_eq!(required_replicas(3, 5), 3);
+        assert_eq!(required_replicas(1, 2), 1);
     }
 }

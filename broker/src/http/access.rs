@@ -1,9 +1,9 @@
 //! Access control for `/metrics`.
 
-use super::callers::Caller;
+use super::accept::Caller;
 use crate::config::ports::HttpCertificates;
 use crate::config::{Address, BrokerConfig, Secret};
-use crate::security::sasl::credential::is_same;
+use crate::security::sasl::credential::constant_time_eq;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
@@ -39,12 +39,13 @@ impl Access {
 
     /// Returns a warning if the port is reachable from other hosts and insufficiently secured.
     pub fn warning(&self, listener: &str) -> Option<String> {
-        let is_closed = listener.parse::<Address>().is_ok_and(|a| a.is_loopback());
-        if is_closed {
+        let is_loopback = listener.parse::<Address>().is_ok_and(|a| a.is_loopback());
+        if is_loopback {
             return None;
         }
-        let is_open = self.password.is_empty() && self.certificates == HttpCertificates::Ignored;
-        let warning = if is_open {
+        let is_unauthenticated =
+            self.password.is_empty() && self.certificates == HttpCertificates::Ignored;
+        let warning = if is_unauthenticated {
             "/metrics can be read without authentication: set http.password"
         } else if !self.needs_tls {
             "the password for /metrics is sent in plain text: set http.tls"
@@ -56,24 +57,26 @@ impl Access {
 
     /// # Errors
     /// Returns the requirement that the request fails.
-    pub fn check(&self, caller: &Caller, asked: &HeaderMap) -> Result<(), Denied> {
+    pub fn check(&self, caller: &Caller, headers: &HeaderMap) -> Result<(), Denied> {
         if self.needs_tls && !caller.has_tls {
             return Err(Denied::Encryption);
         }
         match self.certificates {
-            HttpCertificates::Enough if caller.has_certificate => return Ok(()),
-            HttpCertificates::Enough if self.password.is_empty() => {
+            HttpCertificates::Sufficient if caller.has_certificate => return Ok(()),
+            HttpCertificates::Sufficient if self.password.is_empty() => {
                 return Err(Denied::Certificate);
             }
-            HttpCertificates::Needed if !caller.has_certificate => return Err(Denied::Certificate),
+            HttpCertificates::Required if !caller.has_certificate => {
+                return Err(Denied::Certificate);
+            }
             _ => {}
         }
         if self.password.is_empty() {
             return Ok(());
         }
-        let (user, password) = login(asked).ok_or(Denied::Password(None))?;
+        let (user, password) = basic_credentials(headers).ok_or(Denied::Password(None))?;
         if user == self.user
-            && is_same(
+            && constant_time_eq(
                 password.reveal().as_bytes(),
                 self.password.reveal().as_bytes(),
             )
@@ -86,9 +89,9 @@ impl Access {
 }
 
 /// Parses the user name and password of HTTP Basic authentication (RFC 7617).
-fn login(asked: &HeaderMap) -> Option<(String, Secret)> {
-    let given = asked.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, encoded) = given.split_once(' ')?;
+fn basic_credentials(headers: &HeaderMap) -> Option<(String, Secret)> {
+    let authorization = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, encoded) = authorization.split_once(' ')?;
     if !scheme.eq_ignore_ascii_case("basic") {
         return None;
     }
@@ -108,10 +111,10 @@ impl IntoResponse for Denied {
                 (StatusCode::FORBIDDEN, text).into_response()
             }
             Denied::Password(_) => {
-                let asks = [(header::WWW_AUTHENTICATE, "Basic realm=\"Tidelog\"")];
+                let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"Tidelog\"")];
                 let text = "/metrics requires the user and password set in http.user and \
                      http.password\n";
-                (StatusCode::UNAUTHORIZED, asks, text).into_response()
+                (StatusCode::UNAUTHORIZED, challenge, text).into_response()
             }
         }
     }
@@ -130,8 +133,8 @@ mod tests {
         Access::of(&config.expect("valid"))
     }
 
-    fn with(login: &str) -> HeaderMap {
-        let value = format!("Basic {}", STANDARD.encode(login));
+    fn basic_auth_headers(basic_credentials: &str) -> HeaderMap {
+        let value = format!("Basic {}", STANDARD.encode(basic_credentials));
         let value = HeaderValue::from_str(&value).expect("a value");
         HeaderMap::from_iter([(header::AUTHORIZATION, value)])
     }
@@ -140,13 +143,16 @@ mod tests {
     type Case<'a> = (&'a [&'a str], bool, bool, &'a HeaderMap, Option<Denied>);
 
     #[test]
-    fn metrics_take_what_the_settings_say() {
+    fn metrics_access_follows_the_settings() {
         const PASSWORD: &str = "http.password=a:b";
         const TLS: &str = "http.tls=true";
         const REQUESTED: &str = "http.ssl.client.auth=requested";
         const REQUIRED: &str = "http.ssl.client.auth=required";
         let nothing = HeaderMap::new();
-        let (good, bad) = (with("metrics:a:b"), with("metrics:a"));
+        let (good, bad) = (
+            basic_auth_headers("metrics:a:b"),
+            basic_auth_headers("metrics:a"),
+        );
         let wrong = Denied::Password(Some("metrics".to_owned()));
         let cases: [Case<'_>; 16] = [
             (&[], false, false, &nothing, None),
@@ -208,19 +214,19 @@ mod tests {
                 Some(Denied::Password(None)),
             ),
         ];
-        for (set, has_tls, has_certificate, asked, missing) in cases {
+        for (set, has_tls, has_certificate, headers, missing) in cases {
             let caller = Caller {
                 address: ([127, 0, 0, 1], 1).into(),
                 has_tls,
                 has_certificate,
             };
-            let checked = access(set).check(&caller, asked);
+            let checked = access(set).check(&caller, headers);
             assert_eq!(checked.err(), missing, "{set:?} {caller:?}");
         }
     }
 
     #[test]
-    fn a_port_for_others_that_shows_metrics_is_warned_of() {
+    fn an_exposed_metrics_port_causes_a_warning() {
         let warning = |set: &[&str], listener| access(set).warning(listener).unwrap_or_default();
         let password = "http.password=x";
         assert_eq!(warning(&[], "127.0.0.1:9292"), "");

@@ -4,7 +4,7 @@
 //! stream of the console can last for any time. Otherwise it is idle: also during the TLS handshake
 //! and while a request's header or body arrives.
 
-use super::callers::{self, Caller};
+use super::accept::{self, Caller};
 use crate::listeners::tls::Tls;
 use axum::Router;
 use axum::extract::ConnectInfo;
@@ -24,7 +24,7 @@ use tokio::sync::watch;
 
 /// The backoff after a failed accept. The usual cause is a lack of file descriptors, which may be
 /// temporary.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// Bounds the header of a request.
 const BUFFER_BYTES_MAX: usize = 128 * 1024;
 
@@ -49,7 +49,7 @@ impl Port {
                 Ok((stream, address)) => (Stream::Tcp(stream), address),
                 Err(error) => {
                     tracing::warn!("http.listener: {error}");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                     continue;
                 }
             };
@@ -62,7 +62,7 @@ impl Port {
             let (tls, routes, stop) = (self.tls.clone(), routes.clone(), stop.clone());
             let activity = slot.activity();
             let served = async move {
-                let (stream, caller) = callers::open(stream, address, tls.as_deref()).await?;
+                let (stream, caller) = accept::open(stream, address, tls.as_deref()).await?;
                 serve_requests(stream, caller, routes, activity, stop)
                     .await
                     .ok()

@@ -5,8 +5,8 @@ use super::listener::Bound;
 use super::session::Session;
 use crate::acl::Principal;
 use crate::cluster::Cluster;
-use crate::config::connections::allowed;
-use crate::quotas::{Arrival, Ledger};
+use crate::config::connections::caps_for;
+use crate::quotas::{Admission, QuotaTracker};
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const START_WAIT: Duration = Duration::from_secs(5);
 pub async fn serve<S, C>(
     listeners: Vec<Bound>,
     cluster: Arc<Cluster>,
-    (limits, quotas): (Arc<Limits>, Arc<Ledger>),
+    (limits, quotas): (Arc<Limits>, Arc<QuotaTracker>),
     mut stop: watch::Receiver<bool>,
     serve: S,
 ) where
@@ -32,7 +32,7 @@ pub async fn serve<S, C>(
     // Metadata can be stale at startup: it may contain deleted topics, whose equally stale replicas
     // can elect a leader. Like Kafka, the broker serves no clients until it has caught up.
     tokio::select! {
-        known = cluster.knows_the_metadata(START_WAIT) => if !known {
+        known = cluster.wait_for_metadata(START_WAIT) => if !known {
             tracing::warn!(
                 "no majority of brokers responded within {START_WAIT:?}; serving clients with \
                  possibly stale metadata, and only super users if ACLs are enabled; SASL \
@@ -52,7 +52,7 @@ async fn accept<S, C>(
         socket,
     }: Bound,
     cluster: &Cluster,
-    (limits, quotas): (&Arc<Limits>, &Ledger),
+    (limits, quotas): (&Arc<Limits>, &QuotaTracker),
     mut stop: watch::Receiver<bool>,
     serve: &S,
 ) where
@@ -68,21 +68,21 @@ async fn accept<S, C>(
             Ok((stream, peer)) => {
                 let settings = cluster.settings();
                 let rate_max = settings.broker.max_connection_creation_rate;
-                match quotas.arrival(peer.ip(), &listener.name, rate_max) {
-                    Arrival::After(Duration::ZERO) => {}
-                    Arrival::After(pause) => tokio::select! {
-                        () = tokio::time::sleep(pause) => {}
+                match quotas.admit(peer.ip(), &listener.name, rate_max) {
+                    Admission::AcceptAfter(Duration::ZERO) => {}
+                    Admission::AcceptAfter(delay) => tokio::select! {
+                        () = tokio::time::sleep(delay) => {}
                         _ = stop.wait_for(|s| *s) => return,
                     },
-                    Arrival::ClosedAfter(pause) => {
+                    Admission::CloseAfter(delay) => {
                         tokio::spawn(async move {
-                            tokio::time::sleep(pause).await;
+                            tokio::time::sleep(delay).await;
                             drop(stream);
                         });
                         continue;
                     }
                 }
-                let allowed = allowed(&settings.broker, peer.ip());
+                let allowed = caps_for(&settings.broker, peer.ip());
                 let Some(admitted) = limits.admit(&listener, peer.ip(), allowed) else {
                     tracing::warn!(
                         "rejected connection from {peer} on listener {}: too many connections",

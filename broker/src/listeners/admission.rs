@@ -1,7 +1,7 @@
 //! Limits the number of client connections.
 
 use super::listener::Listener;
-use crate::config::connections::Allowed;
+use crate::config::connections::ConnectionCaps;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -28,22 +28,22 @@ impl Limits {
         self: &Arc<Self>,
         listener: &Arc<Listener>,
         address: IpAddr,
-        allowed: Allowed,
+        allowed: ConnectionCaps,
     ) -> Option<Admitted> {
         // A dual-stack listener sees IPv4 addresses as IPv4-mapped IPv6 addresses.
         let address = address.to_canonical();
         let mut counts = self.counts.lock();
-        let here = counts.by_address.get(&address).copied().unwrap_or(0);
+        let from_address = counts.by_address.get(&address).copied().unwrap_or(0);
         let by_listener = counts.by_listener.get(&listener.name);
         let by_listener = by_listener.copied().unwrap_or(0);
-        if counts.total >= allowed.in_all
-            || here >= allowed.from_address
+        if counts.total >= allowed.total
+            || from_address >= allowed.per_address
             || by_listener >= listener.connections_max
         {
             return None;
         }
         counts.total += 1;
-        counts.by_address.insert(address, here + 1);
+        counts.by_address.insert(address, from_address + 1);
         let name = listener.name.clone();
         counts.by_listener.insert(name, by_listener + 1);
         Some(Admitted {
@@ -91,7 +91,7 @@ mod tests {
             name: name.to_owned(),
             idle_max: Duration::MAX,
             connections_max,
-            login: None,
+            sasl: None,
         })
     }
 
@@ -99,9 +99,9 @@ mod tests {
     fn a_listener_has_a_limit_of_its_own() {
         let limits = Arc::<Limits>::default();
         let address: IpAddr = [127, 0, 0, 1].into();
-        let allowed = Allowed {
-            in_all: 3,
-            from_address: 9,
+        let allowed = ConnectionCaps {
+            total: 3,
+            per_address: 9,
         };
         let (few, many) = (listener("FEW", 1), listener("MANY", usize::MAX));
         let admit = |listener| limits.admit(listener, address, allowed);
@@ -119,31 +119,31 @@ mod tests {
         let limits = Arc::<Limits>::default();
         let a: IpAddr = [127, 0, 0, 1].into();
         let b: IpAddr = [127, 0, 0, 2].into();
-        let by = listener("PLAINTEXT", usize::MAX);
-        let allowed = |in_all, from_address| Allowed {
-            in_all,
-            from_address,
+        let plaintext = listener("PLAINTEXT", usize::MAX);
+        let allowed = |in_all, from_address| ConnectionCaps {
+            total: in_all,
+            per_address: from_address,
         };
-        let first = limits.admit(&by, a, allowed(3, 2)).expect("first");
-        let _second = limits.admit(&by, a, allowed(3, 2)).expect("second");
+        let first = limits.admit(&plaintext, a, allowed(3, 2)).expect("first");
+        let _second = limits.admit(&plaintext, a, allowed(3, 2)).expect("second");
         let a_by_ipv6 = "::ffff:127.0.0.1".parse().expect("an address");
         for a in [a, a_by_ipv6] {
-            let third = limits.admit(&by, a, allowed(3, 2));
+            let third = limits.admit(&plaintext, a, allowed(3, 2));
             assert!(third.is_none(), "two from one address");
         }
         let _third = limits
-            .admit(&by, b, allowed(3, 2))
+            .admit(&plaintext, b, allowed(3, 2))
             .expect("another address");
         assert!(
-            limits.admit(&by, b, allowed(3, 2)).is_none(),
+            limits.admit(&plaintext, b, allowed(3, 2)).is_none(),
             "three in total"
         );
         drop(first);
         assert!(
-            limits.admit(&by, b, allowed(2, 2)).is_none(),
+            limits.admit(&plaintext, b, allowed(2, 2)).is_none(),
             "the limit was lowered"
         );
-        assert!(limits.admit(&by, b, allowed(3, 2)).is_some());
+        assert!(limits.admit(&plaintext, b, allowed(3, 2)).is_some());
         assert_eq!(limits.connections(), 2);
     }
 }

@@ -1,6 +1,6 @@
 //! The settings shared by all connections of a listener.
 
-use super::login::Gate;
+use super::authentication::SaslListener;
 use super::tls::Tls;
 use crate::config::{BrokerConfig, ClientListener, Endpoint};
 use crate::start_error::StartError;
@@ -19,7 +19,7 @@ pub struct Listener {
     /// The limit on concurrent connections, in addition to the broker-wide limits.
     pub connections_max: usize,
     /// Set if the listener requires SASL authentication.
-    pub login: Option<Arc<Gate>>,
+    pub sasl: Option<Arc<SaslListener>>,
 }
 
 /// A listener with its bound socket.
@@ -32,17 +32,17 @@ pub struct Bound {
 
 impl Listener {
     pub fn of(config: &BrokerConfig, name: &str) -> Listener {
-        let idle = config.int_of_listener(name, "connections.max.idle.ms");
+        let idle = config.listener_override_int(name, "connections.max.idle.ms");
         let idle_ms = idle.map_or(config.fixed.connections_max_idle_ms, |ms| {
             ms.try_into().ok()
         });
-        let connections = config.int_of_listener(name, "max.connections");
+        let connections = config.listener_override_int(name, "max.connections");
         let connections = connections.and_then(|count| usize::try_from(count).ok());
         Listener {
             name: name.to_owned(),
             idle_max: idle_ms.map_or(Duration::MAX, Duration::from_millis),
             connections_max: connections.unwrap_or(usize::MAX),
-            login: None,
+            sasl: None,
         }
     }
 }
@@ -57,14 +57,14 @@ pub async fn bind(
 ) -> Result<(Vec<Bound>, Vec<Endpoint>), StartError> {
     let (mut bound, mut endpoints) = (Vec::new(), Vec::new());
     let listeners = config.client_listeners();
-    for listener in listeners.map_err(|(_, reason)| StartError::Refused(reason))? {
+    for listener in listeners.map_err(|(_, reason)| StartError::InvalidConfig(reason))? {
         let (name, protocol) = (&listener.name, listener.protocol);
         let tls = protocol.has_tls.then(|| Tls::of(config, name));
         let tls = tls.transpose();
-        let tls = tls.map_err(|error| StartError::Refused(error.to_string()))?;
-        let login = protocol.has_login.then(|| Gate::of(config, name));
-        let login = login.transpose();
-        let login = login.map_err(|error| StartError::Refused(error.to_string()))?;
+        let tls = tls.map_err(|error| StartError::InvalidConfig(error.to_string()))?;
+        let sasl = protocol.has_sasl.then(|| SaslListener::of(config, name));
+        let sasl = sasl.transpose();
+        let sasl = sasl.map_err(|error| StartError::InvalidConfig(error.to_string()))?;
         let address = listener.address.to_string();
         let socket = network.bind(&address).await;
         let socket = socket.map_err(|cause| StartError::Listen {
@@ -72,24 +72,24 @@ pub async fn bind(
             address,
             cause,
         })?;
-        if config.is_open(&listener) {
+        if config.is_unsecured(&listener) {
             tracing::warn!(
                 "listener {name} ({}) gives unauthenticated clients full access: restrict it \
                  to a trusted network, or require authentication with SASL_SSL",
                 listener.address
             );
         }
-        endpoints.push(told(config, &listener, socket.port()));
+        endpoints.push(advertised_endpoint(config, &listener, socket.port()));
         bound.push(Bound {
             listener: Arc::new(Listener {
-                login: login.map(Arc::new),
+                sasl: sasl.map(Arc::new),
                 ..Listener::of(config, name)
             }),
             tls: tls.map(Arc::new),
             socket,
         });
     }
-    for name in config.of_kafkas_brokers() {
+    for name in config.kafka_inter_broker_settings() {
         tracing::info!(
             "{name} has no effect: brokers communicate over peer.listener, which is {}",
             config.fixed.peer_listener
@@ -99,12 +99,16 @@ pub async fn bind(
 }
 
 /// Returns a listener's advertised endpoint. `port` is the port that it is bound to.
-fn told(config: &BrokerConfig, listener: &ClientListener, port: Option<u16>) -> Endpoint {
+fn advertised_endpoint(
+    config: &BrokerConfig,
+    listener: &ClientListener,
+    port: Option<u16>,
+) -> Endpoint {
     let mut address = listener.advertised.clone();
     if address.port == 0 {
         address.port = port.unwrap_or(0);
     }
-    if config.misleads_clients(listener) {
+    if config.advertises_loopback_by_default(listener) {
         tracing::warn!(
             "the advertised address {address} reaches this broker only from its own machine: \
              set advertised.listeners to a HOST:PORT that all clients can reach"
@@ -126,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_a_listener_count_before_those_of_the_broker() {
+    fn listener_settings_override_broker_settings() {
         let config = config(&[
             "listeners=IN://:1,OUT://:2",
             "listener.security.protocol.map=IN:PLAINTEXT,OUT:PLAINTEXT",
@@ -147,7 +151,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clients_are_told_the_ports_that_the_listeners_got() {
+    async fn bound_ports_are_advertised() {
         let config = config(&[
             "listeners=IN://127.0.0.1:0,OUT://127.0.0.1:0",
             "listener.security.protocol.map=IN:PLAINTEXT,OUT:PLAINTEXT",

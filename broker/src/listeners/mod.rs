@@ -6,7 +6,7 @@
 
 pub mod accept;
 pub mod admission;
+pub mod authentication;
 pub mod listener;
-pub mod login;
 pub mod session;
 pub mod tls;

@@ -1,7 +1,7 @@
 //! The identity of a client connection.
 
+use super::authentication::AuthState;
 use super::listener::Listener;
-use super::login::Login;
 use crate::acl::Principal;
 use std::fmt;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ pub struct Session {
     /// The name and version of the client software, once the client has sent them.
     pub software: OnceLock<(String, String)>,
     /// Set if the listener requires SASL authentication.
-    pub login: Option<Arc<Login>>,
+    pub auth: Option<Arc<AuthState>>,
 }
 
 impl Session {
@@ -26,37 +26,37 @@ impl Session {
         Session {
             principal,
             peer,
-            login: listener.login.is_some().then(Arc::default),
+            auth: listener.sasl.is_some().then(Arc::default),
             listener,
             software: OnceLock::new(),
         }
     }
 
     /// Returns the same session with the authenticated principal.
-    pub fn of(&self, principal: Principal) -> Session {
+    pub fn with_principal(&self, principal: Principal) -> Session {
         Session {
             principal,
             peer: self.peer,
             listener: self.listener.clone(),
             software: self.software.clone(),
-            login: self.login.clone(),
+            auth: self.auth.clone(),
         }
     }
 
     /// Whether the client authenticated with a delegation token.
     pub fn is_by_token(&self) -> bool {
-        self.login.as_ref().is_some_and(|login| login.is_by_token())
+        self.auth.as_ref().is_some_and(|auth| auth.is_by_token())
     }
 
     /// Whether the connection must be closed without a response, so that the client authenticates
     /// again.
     pub fn is_outdated(&self) -> bool {
-        self.login.as_ref().is_some_and(|login| login.is_outdated())
+        self.auth.as_ref().is_some_and(|auth| auth.is_outdated())
     }
 
     /// Whether authentication has failed and the connection must be closed.
-    pub fn is_refused(&self) -> bool {
-        self.login.as_ref().is_some_and(|login| login.is_refused())
+    pub fn is_rejected(&self) -> bool {
+        self.auth.as_ref().is_some_and(|auth| auth.is_rejected())
     }
 }
 

@@ -7,7 +7,7 @@
 mod reload;
 mod stores;
 
-pub use stores::Unusable;
+pub use stores::InvalidStore;
 
 use crate::acl::Principal;
 use crate::background::in_background;
@@ -21,17 +21,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
-use stores::{Files, Stores, no_suite};
+use stores::{Files, Stores, invalid_cipher_suites};
 use tidelog_net::Stream;
-use tidelog_net::tls::{Acceptor, Client, Connector, Load, Refused};
+use tidelog_net::tls::{Acceptor, Client, Connector, HandshakeError, Load};
 use tidelog_replication::{PeerKeys, PeerTls};
 use tokio::sync::watch;
 
 /// A client that has not completed the handshake by then is stalling or gone.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// New files take effect after two or three intervals.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
-const SECONDS_A_DAY: i64 = 86_400;
+const RELOAD_INTERVAL: Duration = Duration::from_secs(3);
+const SECONDS_PER_DAY: i64 = 86_400;
 /// The broker warns about a certificate that expires within this many days.
 const WARN_DAYS: i64 = 14;
 
@@ -47,23 +47,23 @@ pub struct Tls {
     /// The number of reloads that failed.
     pub failed_reloads: AtomicU64,
     /// The number of failed handshakes.
-    pub refused: Arc<AtomicU64>,
+    pub failed_handshakes: Arc<AtomicU64>,
 }
 
 /// Tracks the warnings about an expiring certificate.
 #[derive(Default)]
 struct Expiry {
     /// The days left at the last warning. `None` if no warning was due.
-    told_days: Option<i64>,
+    warned_days: Option<i64>,
 }
 
 impl Expiry {
     /// Returns the days left if a warning is due: once a day, shortly before expiry.
-    fn news(&mut self, expires_at: i64, now: i64) -> Option<i64> {
-        let days = (expires_at - now).div_euclid(SECONDS_A_DAY);
+    fn warning_due(&mut self, expires_at: i64, now: i64) -> Option<i64> {
+        let days = (expires_at - now).div_euclid(SECONDS_PER_DAY);
         let days = (days < WARN_DAYS).then_some(days);
-        let told = std::mem::replace(&mut self.told_days, days);
-        days.filter(|_| days != told)
+        let warned = std::mem::replace(&mut self.warned_days, days);
+        days.filter(|_| days != warned)
     }
 }
 
@@ -73,7 +73,7 @@ pub enum TlsError {
     #[error(transparent)]
     Setting(#[from] ConfigError),
     #[error(transparent)]
-    Unusable(#[from] Unusable),
+    Unusable(#[from] InvalidStore),
 }
 
 impl Tls {
@@ -89,7 +89,7 @@ impl Tls {
     ///
     /// # Errors
     /// Returns the first invalid setting.
-    pub fn of_http(config: &BrokerConfig) -> Result<Tls, TlsError> {
+    pub fn for_http(config: &BrokerConfig) -> Result<Tls, TlsError> {
         Tls::for_clients(HTTP, config.tls_of_http()?)
     }
 
@@ -98,7 +98,7 @@ impl Tls {
     ///
     /// # Errors
     /// Returns the first invalid setting.
-    pub fn of_peers(config: &BrokerConfig) -> Result<Option<(Tls, PeerTls)>, TlsError> {
+    pub fn for_peers(config: &BrokerConfig) -> Result<Option<(Tls, PeerTls)>, TlsError> {
         let mode = config.peer_tls();
         if mode == Mode::Off {
             return Ok(None);
@@ -111,10 +111,10 @@ impl Tls {
         let (sender, keys) = watch::channel(Arc::new(keys));
         let tls = Tls::with(PEERS, settings, (files, stores), acceptor, Some(sender));
         let peers = PeerTls {
-            calls: mode != Mode::Accept,
-            takes_plain_text: mode != Mode::Require,
+            connects_with_tls: mode != Mode::Accept,
+            accepts_plaintext: mode != Mode::Require,
             keys,
-            refused: tls.refused.clone(),
+            rejected_connections: tls.failed_handshakes.clone(),
         };
         Ok(Some((tls, peers)))
     }
@@ -141,9 +141,9 @@ impl Tls {
             peers,
             expiry: Mutex::default(),
             failed_reloads: AtomicU64::new(0),
-            refused: Arc::default(),
+            failed_handshakes: Arc::default(),
         };
-        tls.tell_of_expiry();
+        tls.warn_if_expiring();
         tls
     }
 
@@ -156,8 +156,8 @@ impl Tls {
     pub async fn open(&self, stream: Stream, peer: SocketAddr) -> Option<(Stream, Principal)> {
         let acceptor = self.acceptor.load_full();
         let handshake = in_background(async move { acceptor.accept(stream).await });
-        let shaken = tokio::time::timeout(HANDSHAKE_LIMIT, handshake).await;
-        let refused = match shaken {
+        let result = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await;
+        let reason = match result {
             Ok(Ok(Client { stream, name, .. })) => {
                 let principal = self.principal(name);
                 tracing::debug!(
@@ -166,13 +166,13 @@ impl Tls {
                 );
                 return Some((stream, principal));
             }
-            Ok(Err(Refused::Silent)) => return None,
-            Ok(Err(refused)) => refused.to_string(),
-            Err(_) => format!("no TLS handshake within {HANDSHAKE_LIMIT:?}"),
+            Ok(Err(HandshakeError::NoHandshake)) => return None,
+            Ok(Err(reason)) => reason.to_string(),
+            Err(_) => format!("no TLS handshake within {HANDSHAKE_TIMEOUT:?}"),
         };
-        self.refused.fetch_add(1, Ordering::Relaxed);
+        self.failed_handshakes.fetch_add(1, Ordering::Relaxed);
         tracing::warn!(
-            "rejected connection from {peer} on listener {}: {refused}",
+            "rejected connection from {peer} on listener {}: {reason}",
             self.listener
         );
         None
@@ -181,34 +181,34 @@ impl Tls {
     fn principal(&self, name: Option<String>) -> Principal {
         let rules = self.settings.clients.as_ref().map(|clients| &clients.rules);
         // The handshake has already rejected certificates that match no principal mapping rule.
-        let user = rules.zip(name).and_then(|(rules, name)| rules.user(&name));
+        let user = rules.zip(name).and_then(|(rules, name)| rules.map(&name));
         user.map_or_else(Principal::anonymous, |user| Principal::named(&user))
     }
 
     /// Reads the files again and applies them if they are new and valid.
-    fn look(&self, now: i64) {
+    fn reload(&self, now: i64) {
         let mut reloader = self.reloader.lock();
         let Some(new) = reloader.check(now).transpose() else {
             return;
         };
-        match new.and_then(|stores| self.renewed(stores)) {
+        match new.and_then(|stores| self.rebuild_acceptor(stores)) {
             Ok(acceptor) => {
                 tracing::info!("listener {} reloaded its certificates", self.listener);
                 self.acceptor.store(Arc::new(acceptor));
             }
-            Err(unusable) => {
+            Err(error) => {
                 self.failed_reloads.fetch_add(1, Ordering::Relaxed);
                 tracing::error!(
-                    "listener {} keeps its old certificates: {unusable}",
+                    "listener {} keeps its old certificates: {error}",
                     self.listener
                 );
             }
         }
     }
 
-    fn tell_of_expiry(&self) {
+    fn warn_if_expiring(&self) {
         let listener = &self.listener;
-        match self.expiry.lock().news(self.expires_at(), now()) {
+        match self.expiry.lock().warning_due(self.expires_at(), now()) {
             None => {}
             Some(days) if days < 0 => tracing::error!(
                 "the certificate of listener {listener} has expired: clients will reject it"
@@ -220,7 +220,7 @@ impl Tls {
     }
 
     /// Builds the acceptor from reloaded stores. For the peer port, also publishes the new keys.
-    fn renewed(&self, stores: &Stores) -> Result<Acceptor, Unusable> {
+    fn rebuild_acceptor(&self, stores: &Stores) -> Result<Acceptor, InvalidStore> {
         let Some(peers) = &self.peers else {
             return acceptor(&self.settings, stores);
         };
@@ -232,22 +232,22 @@ impl Tls {
 }
 
 /// Watches the files of all listeners until `stop` is set.
-pub async fn follow_files(all: Vec<Arc<Tls>>, mut stop: watch::Receiver<bool>) {
+pub async fn watch_files(all: Vec<Arc<Tls>>, mut stop: watch::Receiver<bool>) {
     if all.is_empty() {
         return;
     }
     loop {
         tokio::select! {
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(RELOAD_INTERVAL) => {}
             _ = stop.wait_for(|s| *s) => return,
         }
         let all = all.clone();
-        let look = |tls: &Arc<Tls>| {
-            tls.look(now());
-            tls.tell_of_expiry();
+        let reload = |tls: &Arc<Tls>| {
+            tls.reload(now());
+            tls.warn_if_expiring();
         };
-        let looks = tokio::task::spawn_blocking(move || all.iter().for_each(look));
-        if looks.await.is_err() {
+        let task = tokio::task::spawn_blocking(move || all.iter().for_each(reload));
+        if task.await.is_err() {
             tracing::error!("the certificate reload task panicked");
         }
     }
@@ -259,15 +259,15 @@ fn now() -> i64 {
     now.map_or(0, |now| now.as_secs() as i64)
 }
 
-fn acceptor(settings: &TlsSettings, stores: &Stores) -> Result<Acceptor, Unusable> {
-    Acceptor::new(stores.offer(settings, Load::Clients)).map_err(no_suite)
+fn acceptor(settings: &TlsSettings, stores: &Stores) -> Result<Acceptor, InvalidStore> {
+    Acceptor::new(stores.offer(settings, Load::Clients)).map_err(invalid_cipher_suites)
 }
 
-fn peer_keys(settings: &TlsSettings, stores: &Stores) -> Result<PeerKeys, Unusable> {
+fn peer_keys(settings: &TlsSettings, stores: &Stores) -> Result<PeerKeys, InvalidStore> {
     let offer = stores.offer(settings, Load::Bulk);
     Ok(PeerKeys {
-        connector: Connector::new(&offer).map_err(no_suite)?,
-        acceptor: Acceptor::new(offer).map_err(no_suite)?,
+        connector: Connector::new(&offer).map_err(invalid_cipher_suites)?,
+        acceptor: Acceptor::new(offer).map_err(invalid_cipher_suites)?,
     })
 }
 

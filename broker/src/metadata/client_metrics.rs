@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use tidelog_replication::BrokerId;
 
 /// No broker has a negative id. 16 is Kafka's code for this resource type.
-pub(crate) const KEEPER: BrokerId = BrokerId(-16);
+pub(crate) const PSEUDO_BROKER: BrokerId = BrokerId(-16);
 
 /// Settings of a subscription.
 pub type Settings = BTreeMap<String, String>;
@@ -18,14 +18,14 @@ pub type Settings = BTreeMap<String, String>;
 impl MetadataImage {
     /// The stored settings of all subscriptions, keyed by `SETTING/SUBSCRIPTION`. Sufficient to
     /// detect a change.
-    pub fn kept_client_metrics(&self) -> Option<&Settings> {
-        self.broker_configs.get(&Some(KEEPER))
+    pub fn raw_client_metrics(&self) -> Option<&Settings> {
+        self.broker_configs.get(&Some(PSEUDO_BROKER))
     }
 
     /// The subscriptions by name. A subscription exists while any of its settings is set.
     pub fn client_metrics(&self) -> BTreeMap<String, Settings> {
         let mut all: BTreeMap<String, Settings> = BTreeMap::new();
-        for (key, value) in self.kept_client_metrics().into_iter().flatten() {
+        for (key, value) in self.raw_client_metrics().into_iter().flatten() {
             // A subscription name may itself contain a slash.
             if let Some((setting, name)) = key.split_once('/') {
                 let settings = all.entry(name.to_owned()).or_default();
@@ -40,14 +40,14 @@ impl MetadataImage {
 pub mod tests {
     use super::*;
     use crate::metadata::command::{AlterConfigs, Command, ConfigChange, Envelope, Snapshot};
-    use crate::metadata::machine::apply;
+    use crate::metadata::state_machine::apply;
     use crate::metadata::version::FIRST;
 
     /// Sets or deletes `SETTING/SUBSCRIPTION`.
     pub fn set(image: &mut MetadataImage, key: &str, value: Option<&str>) {
         let command = Command::AlterConfigs(AlterConfigs {
             topic: None,
-            broker: Some(KEEPER.0),
+            broker: Some(PSEUDO_BROKER.0),
             changes: vec![ConfigChange {
                 name: key.to_owned(),
                 value: value.map(str::to_owned),
@@ -58,7 +58,7 @@ pub mod tests {
     }
 
     #[test]
-    fn a_subscription_is_there_as_long_as_any_of_its_settings() {
+    fn a_subscription_exists_while_it_has_settings() {
         let mut image = MetadataImage::default();
         set(&mut image, "metrics/a/b", Some("*"));
         set(&mut image, "interval.ms/a/b", Some("1000"));

@@ -1,14 +1,14 @@
 //! Commands of the metadata group and their replies, as they are journaled and sent.
 
 use super::access::AccessRecord;
+use super::access::acls::AlterAcls;
 use super::access::quotas::AlterQuotas;
-use super::access::rules::AlterRules;
 use super::access::tokens::AlterTokens;
 use super::access::users::AlterUsers;
-use super::features::known_of;
+use super::features::supported_levels;
 use super::image::{BrokerMeta, Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
 use crate::config::{Address, Endpoint};
-use crate::sorted::Sorted;
+use crate::sorted::SortedMap;
 use prost::{Message, Oneof};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ pub enum Command {
     #[prost(message, tag = "26")]
     AlterUsers(AlterUsers),
     #[prost(message, tag = "27")]
-    AlterRules(AlterRules),
+    AlterAcls(AlterAcls),
     #[prost(message, tag = "28")]
     AlterQuotas(AlterQuotas),
     #[prost(message, tag = "29")]
@@ -131,7 +131,7 @@ pub struct UpdateFeatures {
     /// Brokers whose peer handshake shows support for the new `metadata.version`. From version 2
     /// on, the metadata records what each broker supports.
     #[prost(int32, repeated, tag = "3")]
-    pub asked: Vec<i32>,
+    pub supporting_brokers: Vec<i32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -244,7 +244,7 @@ pub struct AlterReassignments {
     pub changes: Vec<ReassignmentChange>,
     /// Whether a target may change the replication factor.
     #[prost(bool, tag = "2")]
-    pub factor_may_change: bool,
+    pub allow_factor_change: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -299,7 +299,7 @@ pub struct FinishSpread {
 /// Why a command was rejected, in Kafka's terms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
-pub enum Refusal {
+pub enum Rejection {
     None = 0,
     TopicAlreadyExists = 1,
     UnknownTopic = 2,
@@ -323,7 +323,7 @@ pub enum Refusal {
 /// The outcome of one change in a command.
 #[derive(Clone, PartialEq, Message)]
 pub struct Outcome {
-    #[prost(enumeration = "Refusal", tag = "1")]
+    #[prost(enumeration = "Rejection", tag = "1")]
     pub refusal: i32,
     #[prost(string, tag = "2")]
     pub message: String,
@@ -331,7 +331,7 @@ pub struct Outcome {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Reply {
-    #[prost(enumeration = "Refusal", tag = "1")]
+    #[prost(enumeration = "Rejection", tag = "1")]
     pub refusal: i32,
     #[prost(string, tag = "2")]
     pub message: String,
@@ -390,7 +390,7 @@ pub struct DroppedReplica {
     #[prost(uint64, tag = "2")]
     pub group: u64,
     #[prost(string, tag = "3")]
-    pub folder: String,
+    pub dir_name: String,
     #[prost(bool, tag = "4")]
     pub removing: bool,
 }
@@ -417,7 +417,7 @@ pub struct DeletedPartition {
     pub group: u64,
     /// The name of the partition's directory.
     #[prost(string, tag = "2")]
-    pub folder: String,
+    pub dir_name: String,
 }
 
 pub fn brokers_of(ids: &[i32]) -> Vec<BrokerId> {
@@ -465,10 +465,10 @@ impl Replicas {
                 .filter(|b| !self.added.contains(&b.0))
                 .collect(),
             replicas,
-            reassignment: self.reassignment.as_ref().map(|moving| Reassignment {
-                target: brokers_of(&moving.target),
-                original: brokers_of(&moving.original),
-                id: moving.id,
+            reassignment: self.reassignment.as_ref().map(|reassignment| Reassignment {
+                target: brokers_of(&reassignment.target),
+                original: brokers_of(&reassignment.original),
+                id: reassignment.id,
             }),
         }
     }
@@ -480,10 +480,10 @@ impl Replicas {
             reassignment: partition
                 .reassignment
                 .as_ref()
-                .map(|moving| ReassignmentRecord {
-                    target: ids_of(&moving.target),
-                    original: ids_of(&moving.original),
-                    id: moving.id,
+                .map(|reassignment| ReassignmentRecord {
+                    target: ids_of(&reassignment.target),
+                    original: ids_of(&reassignment.original),
+                    id: reassignment.id,
                 }),
             added: partition
                 .replicas
@@ -498,7 +498,7 @@ impl Replicas {
 impl DroppedReplica {
     fn dropped(&self) -> Dropped {
         Dropped {
-            folder: self.folder.clone(),
+            dir_name: self.dir_name.clone(),
             removing: self.removing,
         }
     }
@@ -595,9 +595,9 @@ impl Snapshot {
             deleted: image
                 .deleted
                 .iter()
-                .map(|(group, folder)| DeletedPartition {
+                .map(|(group, dir_name)| DeletedPartition {
                     group: group.0,
-                    folder: folder.to_owned(),
+                    dir_name: dir_name.to_owned(),
                 })
                 .collect(),
             group_configs: image
@@ -614,7 +614,7 @@ impl Snapshot {
                 .map(|((broker, group), dropped)| DroppedReplica {
                     broker: broker.0,
                     group: group.0,
-                    folder: dropped.folder.clone(),
+                    dir_name: dropped.dir_name.clone(),
                     removing: dropped.removing,
                 })
                 .collect(),
@@ -625,7 +625,7 @@ impl Snapshot {
     }
 
     pub fn image(&self) -> MetadataImage {
-        let topics: Sorted<String, Arc<Topic>> = self
+        let topics: SortedMap<String, Arc<Topic>> = self
             .topics
             .iter()
             .map(|t| (t.name.clone(), Arc::new(t.topic())))
@@ -660,14 +660,14 @@ impl Snapshot {
                 .brokers
                 .iter()
                 .filter(|b| !b.features.is_empty())
-                .map(|b| (BrokerId(b.id), known_of(&b.features)))
+                .map(|b| (BrokerId(b.id), supported_levels(&b.features)))
                 .collect(),
             next_group: self.next_group,
             next_producer_id: self.next_producer_id,
             deleted: self
                 .deleted
                 .iter()
-                .map(|d| (GroupId(d.group), d.folder.clone()))
+                .map(|d| (GroupId(d.group), d.dir_name.clone()))
                 .collect(),
             dropped: self
                 .dropped

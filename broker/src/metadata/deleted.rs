@@ -9,43 +9,43 @@ use std::sync::Arc;
 use tidelog_replication::GroupId;
 
 /// The number of consecutive group ids in one chunk.
-const GROUPS_A_PART: u64 = 512;
+const GROUPS_PER_CHUNK: u64 = 512;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Deleted {
-    parts: BTreeMap<u64, Arc<Part>>,
+    chunks: BTreeMap<u64, Arc<Chunk>>,
     len: usize,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Part {
+struct Chunk {
     groups: BTreeMap<GroupId, Arc<str>>,
     /// How many groups had each directory name.
-    folders: BTreeMap<Arc<str>, usize>,
+    dir_names: BTreeMap<Arc<str>, usize>,
 }
 
-impl Part {
-    fn insert(&mut self, group: GroupId, folder: &str) -> bool {
-        let known = self.folders.get_key_value(folder);
-        let folder = known.map_or_else(|| Arc::from(folder), |(folder, _)| folder.clone());
-        *self.folders.entry(folder.clone()).or_default() += 1;
-        let replaced = self.groups.insert(group, folder);
+impl Chunk {
+    fn insert(&mut self, group: GroupId, dir_name: &str) -> bool {
+        let known = self.dir_names.get_key_value(dir_name);
+        let dir_name = known.map_or_else(|| Arc::from(dir_name), |(dir_name, _)| dir_name.clone());
+        *self.dir_names.entry(dir_name.clone()).or_default() += 1;
+        let replaced = self.groups.insert(group, dir_name);
         let is_new = replaced.is_none();
-        self.count_out(replaced);
+        self.release_dir_name(replaced);
         is_new
     }
 
     fn remove_first(&mut self) {
         let first = self.groups.pop_first();
-        self.count_out(first.map(|(_, folder)| folder));
+        self.release_dir_name(first.map(|(_, dir_name)| dir_name));
     }
 
-    fn count_out(&mut self, folder: Option<Arc<str>>) {
-        let Some(folder) = folder else { return };
-        if let Some(count) = self.folders.get_mut(&folder) {
+    fn release_dir_name(&mut self, dir_name: Option<Arc<str>>) {
+        let Some(dir_name) = dir_name else { return };
+        if let Some(count) = self.dir_names.get_mut(&dir_name) {
             *count -= 1;
             if *count == 0 {
-                self.folders.remove(&folder);
+                self.dir_names.remove(&dir_name);
             }
         }
     }
@@ -59,58 +59,60 @@ impl Deleted {
         self.len
     }
 
-    pub fn insert(&mut self, group: GroupId, folder: &str) {
-        let part = self.parts.entry(group.0 / GROUPS_A_PART).or_default();
-        if Arc::make_mut(part).insert(group, folder) {
+    pub fn insert(&mut self, group: GroupId, dir_name: &str) {
+        let chunk = self.chunks.entry(group.0 / GROUPS_PER_CHUNK).or_default();
+        if Arc::make_mut(chunk).insert(group, dir_name) {
             self.len += 1;
         }
     }
 
     /// Evicts the group with the lowest id.
-    pub fn forget_first(&mut self) {
-        let Some(mut entry) = self.parts.first_entry() else {
+    pub fn evict_first(&mut self) {
+        let Some(mut entry) = self.chunks.first_entry() else {
             return;
         };
-        let part = Arc::make_mut(entry.get_mut());
-        part.remove_first();
+        let chunk = Arc::make_mut(entry.get_mut());
+        chunk.remove_first();
         self.len -= 1;
-        if part.groups.is_empty() {
+        if chunk.groups.is_empty() {
             entry.remove();
         }
     }
 
     /// Iterates in group order.
     pub fn iter(&self) -> impl Iterator<Item = (GroupId, &str)> {
-        let groups = self.parts.values().flat_map(|part| &part.groups);
-        groups.map(|(group, folder)| (*group, &**folder))
+        let groups = self.chunks.values().flat_map(|chunk| &chunk.groups);
+        groups.map(|(group, dir_name)| (*group, &**dir_name))
     }
 
     /// Returns the entries that `earlier` does not have.
     pub fn since<'a>(&'a self, earlier: &'a Deleted) -> impl Iterator<Item = (GroupId, &'a str)> {
-        let changed = self.parts.iter().filter_map(|(number, part)| {
-            let before = earlier.parts.get(number);
-            let is_same = before.is_some_and(|before| Arc::ptr_eq(before, part));
-            (!is_same).then_some((part, before))
+        let changed = self.chunks.iter().filter_map(|(number, chunk)| {
+            let before = earlier.chunks.get(number);
+            let is_same = before.is_some_and(|before| Arc::ptr_eq(before, chunk));
+            (!is_same).then_some((chunk, before))
         });
-        changed.flat_map(|(part, before)| {
+        changed.flat_map(|(chunk, before)| {
             let is_new =
                 move |group: &GroupId| before.is_none_or(|b| !b.groups.contains_key(group));
-            let new = part.groups.iter().filter(move |(group, _)| is_new(group));
-            new.map(|(group, folder)| (*group, &**folder))
+            let new = chunk.groups.iter().filter(move |(group, _)| is_new(group));
+            new.map(|(group, dir_name)| (*group, &**dir_name))
         })
     }
 
     /// Whether a deleted partition had this directory name.
-    pub fn had_folder(&self, folder: &str) -> bool {
-        self.parts.values().any(|p| p.folders.contains_key(folder))
+    pub fn had_dir(&self, dir_name: &str) -> bool {
+        self.chunks
+            .values()
+            .any(|p| p.dir_names.contains_key(dir_name))
     }
 }
 
 impl FromIterator<(GroupId, String)> for Deleted {
     fn from_iter<T: IntoIterator<Item = (GroupId, String)>>(deleted: T) -> Deleted {
         let mut all = Deleted::default();
-        for (group, folder) in deleted {
-            all.insert(group, &folder);
+        for (group, dir_name) in deleted {
+            all.insert(group, &dir_name);
         }
         all
     }
@@ -120,11 +122,11 @@ impl FromIterator<(GroupId, String)> for Deleted {
 mod tests {
     use super::*;
 
-    fn some(groups: impl IntoIterator<Item = u64>) -> Deleted {
-        let folder = |group: u64| format!("topic-{}", group % 3);
+    fn deleted_of(groups: impl IntoIterator<Item = u64>) -> Deleted {
+        let dir_name = |group: u64| format!("topic-{}", group % 3);
         groups
             .into_iter()
-            .map(|g| (GroupId(g), folder(g)))
+            .map(|g| (GroupId(g), dir_name(g)))
             .collect()
     }
 
@@ -133,8 +135,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_new_is_found_and_the_rest_is_shared() {
-        let earlier = some((0..5_000).filter(|g| g % 2 == 0));
+    fn new_entries_are_found_and_unchanged_chunks_are_shared() {
+        let earlier = deleted_of((0..5_000).filter(|g| g % 2 == 0));
         let mut later = earlier.clone();
         later.insert(GroupId(4_001), "topic-0");
         later.insert(GroupId(6_000), "topic-1");
@@ -142,28 +144,28 @@ mod tests {
         assert_eq!(groups(later.since(&earlier)), [1, 4_001, 6_000]);
         assert_eq!(groups(later.since(&Deleted::default())).len(), 2_503);
         assert!(groups(later.since(&later)).is_empty());
-        let shared = |(number, part): &(&u64, &Arc<Part>)| {
-            let before = earlier.parts.get(number);
-            before.is_some_and(|before| Arc::ptr_eq(before, part))
+        let shared = |(number, chunk): &(&u64, &Arc<Chunk>)| {
+            let before = earlier.chunks.get(number);
+            before.is_some_and(|before| Arc::ptr_eq(before, chunk))
         };
-        assert_eq!(later.parts.iter().filter(shared).count(), 8, "of ten");
+        assert_eq!(later.chunks.iter().filter(shared).count(), 8, "of ten");
         assert_eq!(later.len(), 2_503);
     }
 
     #[test]
-    fn the_lowest_are_forgotten_first_and_their_folders_with_them() {
-        let mut deleted = some([7, 600, 8, 1_300]);
+    fn the_lowest_groups_are_evicted_first_with_their_directory_names() {
+        let mut deleted = deleted_of([7, 600, 8, 1_300]);
         deleted.insert(GroupId(2), "other-0");
         deleted.insert(GroupId(2), "another-0");
-        assert!(deleted.had_folder("another-0") && !deleted.had_folder("other-0"));
+        assert!(deleted.had_dir("another-0") && !deleted.had_dir("other-0"));
         assert_eq!(groups(deleted.iter()), [2, 7, 8, 600, 1_300]);
         for left in [4, 3, 2, 1, 0] {
-            deleted.forget_first();
+            deleted.evict_first();
             assert_eq!((deleted.len(), deleted.iter().count()), (left, left));
-            assert!(!deleted.had_folder("another-0"));
-            assert_eq!(deleted.had_folder("topic-1"), left > 0, "1300's");
+            assert!(!deleted.had_dir("another-0"));
+            assert_eq!(deleted.had_dir("topic-1"), left > 0, "1300's");
         }
-        deleted.forget_first();
+        deleted.evict_first();
         assert_eq!(deleted, Deleted::default());
     }
 }

@@ -2,10 +2,10 @@
 
 use super::access::Access;
 use super::deleted::Deleted;
-use super::features::Known;
+use super::features::SupportedLevels;
 use super::version::FIRST_WITH_SPREADING;
 use crate::config::{BrokerConfigs, DECOMMISSION, Endpoint, MAINTENANCE};
-use crate::sorted::Sorted;
+use crate::sorted::SortedMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_replication::{BrokerId, GroupId};
@@ -79,19 +79,21 @@ impl PartitionMeta {
     /// The replicas that the partition will have after any reassignment completes.
     pub fn target(&self) -> &[BrokerId] {
         match &self.reassignment {
-            Some(moving) => &moving.target,
+            Some(reassignment) => &reassignment.target,
             None => &self.replicas,
         }
     }
 
     /// Kafka's *adding replicas*.
     pub fn adding(&self) -> Vec<BrokerId> {
-        self.reassignment.as_ref().map_or_else(Vec::new, |moving| {
-            let new = moving.target.iter();
-            new.copied()
-                .filter(|b| !moving.original.contains(b))
-                .collect()
-        })
+        self.reassignment
+            .as_ref()
+            .map_or_else(Vec::new, |reassignment| {
+                let new = reassignment.target.iter();
+                new.copied()
+                    .filter(|b| !reassignment.original.contains(b))
+                    .collect()
+            })
     }
 
     /// Kafka's *removing replicas*.
@@ -102,11 +104,11 @@ impl PartitionMeta {
     }
 
     /// The minimum number of replicas at any stage of a reassignment.
-    pub fn least_replicas(&self) -> usize {
+    pub fn min_replica_count(&self) -> usize {
         self.reassignment
             .as_ref()
-            .map_or(self.replicas.len(), |moving| {
-                moving.target.len().min(moving.original.len())
+            .map_or(self.replicas.len(), |reassignment| {
+                reassignment.target.len().min(reassignment.original.len())
             })
     }
 }
@@ -132,9 +134,9 @@ pub struct MetadataImage {
     pub cluster_id: String,
     pub brokers: BTreeMap<BrokerId, BrokerMeta>,
     /// By name, sorted.
-    pub topics: Sorted<String, Arc<Topic>>,
+    pub topics: SortedMap<String, Arc<Topic>>,
     /// Name by topic id.
-    pub topic_names: Sorted<Uuid, String>,
+    pub topic_names: SortedMap<Uuid, String>,
     /// Dynamic broker configs; `None` is the cluster-wide default entry.
     pub broker_configs: BrokerConfigs,
     /// Explicit configs of consumer groups, by group id. The group itself need not exist.
@@ -144,7 +146,7 @@ pub struct MetadataImage {
     /// Counts changes of `features`.
     pub features_epoch: i64,
     /// The feature levels that each registered broker supports.
-    pub broker_features: BTreeMap<BrokerId, Known>,
+    pub broker_features: BTreeMap<BrokerId, SupportedLevels>,
     pub next_group: u64,
     pub next_producer_id: i64,
     /// The Raft groups and directories of deleted partitions, so that a broker that was offline
@@ -164,7 +166,7 @@ pub struct MetadataImage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dropped {
     /// The name of the replica's directory.
-    pub folder: String,
+    pub dir_name: String,
     /// Whether the broker has begun the removal. The old data is then unusable, and a new replica
     /// cannot be placed there yet.
     pub removing: bool,
@@ -174,8 +176,8 @@ impl MetadataImage {
     /// Returns false if no topic has been deleted since `earlier`, without inspecting every topic.
     pub fn may_have_deleted_since(&self, earlier: &MetadataImage) -> bool {
         // At the limit, a deletion can be evicted as soon as it is recorded.
-        let forgets = self.deleted.len() >= Deleted::MAX;
-        forgets || self.deleted.since(&earlier.deleted).next().is_some()
+        let is_full = self.deleted.len() >= Deleted::MAX;
+        is_full || self.deleted.since(&earlier.deleted).next().is_some()
     }
 
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
@@ -183,28 +185,31 @@ impl MetadataImage {
     }
 
     /// The name of a partition's directory under `DATA/partitions`.
-    pub fn folder(topic: &str, partition: usize) -> String {
+    pub fn partition_dir_name(topic: &str, partition: usize) -> String {
         format!("{topic}-{partition}")
     }
 
     /// How many of `replicas` are in the rack of `broker`. Brokers without a rack share one.
     pub fn count_in_rack_of(&self, broker: BrokerId, replicas: &[BrokerId]) -> usize {
         let rack = |id: BrokerId| self.brokers.get(&id).and_then(|b| b.rack.as_deref());
-        let wanted = rack(broker);
-        replicas.iter().filter(|id| rack(**id) == wanted).count()
+        let target_rack = rack(broker);
+        replicas
+            .iter()
+            .filter(|id| rack(**id) == target_rack)
+            .count()
     }
 
     /// The brokers that must not lead partitions, because `broker.maintenance` is set.
     pub fn in_maintenance(&self) -> BTreeSet<BrokerId> {
-        self.with_switch(MAINTENANCE)
+        self.brokers_with_flag(MAINTENANCE)
     }
 
     /// The brokers that must not hold replicas, because `broker.decommission` is set.
-    pub fn leaving(&self) -> BTreeSet<BrokerId> {
-        self.with_switch(DECOMMISSION)
+    pub fn decommissioning(&self) -> BTreeSet<BrokerId> {
+        self.brokers_with_flag(DECOMMISSION)
     }
 
-    fn with_switch(&self, name: &str) -> BTreeSet<BrokerId> {
+    fn brokers_with_flag(&self, name: &str) -> BTreeSet<BrokerId> {
         let set = self.broker_configs.iter().filter(|(_, configs)| {
             let value = configs.get(name);
             value.is_some_and(|value| value == "true")
@@ -213,7 +218,7 @@ impl MetadataImage {
     }
 
     /// Requests that replicas be spread evenly, if the `metadata.version` supports such requests.
-    pub fn ask_to_spread(&mut self) {
+    pub fn request_spread(&mut self) {
         if self.metadata_version() >= FIRST_WITH_SPREADING {
             self.spread = Some(self.applied_index + 1);
         }

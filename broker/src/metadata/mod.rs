@@ -18,9 +18,9 @@ pub mod command;
 pub(crate) mod deleted;
 pub mod features;
 pub mod image;
-pub mod machine;
 pub mod placement;
 pub mod reassign;
+pub mod state_machine;
 pub mod version;
 
 pub use image::{BrokerMeta, MetadataImage, PartitionMeta, Topic};

@@ -7,7 +7,7 @@ use tidelog_replication::BrokerId;
 
 /// Partitions that have been placed but are not in the metadata yet.
 #[derive(Default)]
-pub struct Ahead {
+pub struct PlannedReplicas {
     /// Counts by preferred leader, so that topics created together do not all start at the same
     /// broker.
     leaders: Mutex<BTreeMap<BrokerId, usize>>,
@@ -15,17 +15,17 @@ pub struct Ahead {
     replicas: Mutex<Option<BTreeMap<BrokerId, usize>>>,
 }
 
-impl Ahead {
+impl PlannedReplicas {
     /// Reserves capacity for the replicas of new partitions. Each broker may have up to `limit`
     /// replicas.
     ///
     /// # Errors
     /// Fails if a broker would exceed the limit.
-    pub fn take_room(
+    pub fn reserve(
         &self,
         image: &MetadataImage,
         sets: &[Vec<BrokerId>],
-        most: usize,
+        limit: usize,
     ) -> Result<(), String> {
         let mut taken = self.replicas.lock();
         let mut replicas = taken.take().unwrap_or_else(|| {
@@ -35,10 +35,10 @@ impl Ahead {
         for (broker, new) in count(sets.iter().flatten()) {
             let all = replicas.entry(broker).or_default();
             *all += new;
-            if *all > most {
+            if *all > limit {
                 // The next call recounts from the metadata.
                 return Err(format!(
-                    "broker {broker} would have {all} replicas, more than max.broker.replicas = {most}"
+                    "broker {broker} would have {all} replicas, more than max.broker.replicas = {limit}"
                 ));
             }
         }
@@ -69,7 +69,7 @@ pub fn place(
     alive: &[BrokerId],
     count: usize,
     replication_factor: usize,
-    ahead: &Ahead,
+    planned: &PlannedReplicas,
 ) -> Result<Vec<Vec<BrokerId>>, String> {
     let mut brokers = alternate_racks(image, |broker| alive.contains(&broker));
     let mut dead = alternate_racks(image, |broker| !alive.contains(&broker));
@@ -84,9 +84,9 @@ pub fn place(
         brokers = std::mem::take(&mut dead);
     }
     let n = brokers.len();
-    let mut ahead = ahead.leaders.lock();
-    let of_broker = |broker| ahead.get(broker).copied().unwrap_or(0);
-    let mut load: Vec<usize> = brokers.iter().map(of_broker).collect();
+    let mut planned = planned.leaders.lock();
+    let planned_leaders = |broker| planned.get(broker).copied().unwrap_or(0);
+    let mut load: Vec<usize> = brokers.iter().map(planned_leaders).collect();
     for partition in image.topics.values().flat_map(|t| &t.partitions) {
         let leader = partition.replicas.first();
         if let Some(at) = brokers.iter().position(|b| Some(b) == leader) {
@@ -97,14 +97,14 @@ pub fn place(
     Ok((0..count)
         .map(|partition| {
             let first = (start + partition) % n;
-            *ahead.entry(brokers[first]).or_default() += 1;
+            *planned.entry(brokers[first]).or_default() += 1;
             // The followers' distance shifts with every round, so that one broker's followers are
             // spread over all the others.
             let shift = partition / n;
-            let living = (0..n - 1).map(|i| brokers[(first + 1 + (shift + i) % (n - 1)) % n]);
+            let live = (0..n - 1).map(|i| brokers[(first + 1 + (shift + i) % (n - 1)) % n]);
             let dead = (0..dead.len()).map(|i| dead[(partition + i) % dead.len()]);
             let mut replicas = vec![brokers[first]];
-            add_followers(image, &mut replicas, living.collect(), replication_factor);
+            add_followers(image, &mut replicas, live.collect(), replication_factor);
             add_followers(image, &mut replicas, dead.collect(), replication_factor);
             replicas
         })
@@ -116,9 +116,9 @@ fn add_followers(
     image: &MetadataImage,
     replicas: &mut Vec<BrokerId>,
     mut candidates: Vec<BrokerId>,
-    wanted: usize,
+    target: usize,
 ) {
-    while replicas.len() < wanted {
+    while replicas.len() < target {
         let in_rack = |at: &usize| image.count_in_rack_of(candidates[*at], replicas);
         let Some(best) = (0..candidates.len()).min_by_key(in_rack) else {
             return;
@@ -131,7 +131,7 @@ fn add_followers(
 /// racks where possible.
 fn alternate_racks(image: &MetadataImage, selected: impl Fn(BrokerId) -> bool) -> Vec<BrokerId> {
     let mut racks: BTreeMap<Option<&str>, Vec<BrokerId>> = BTreeMap::new();
-    let leaving = image.leaving();
+    let leaving = image.decommissioning();
     for broker in image.brokers.values() {
         if selected(broker.id) && !leaving.contains(&broker.id) {
             let rack = racks.entry(broker.rack.as_deref()).or_default();
@@ -177,7 +177,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn replicas_are_on_living_brokers_and_spread_over_racks(
+        fn replicas_are_on_live_brokers_and_spread_over_racks(
             brokers in proptest::collection::vec((0_usize..4, proptest::bool::weighted(0.75)), 1..10),
             count in 1_usize..40,
             factor in 1_usize..6,
@@ -189,17 +189,17 @@ mod tests {
             let mut alive = all(&image);
             alive.retain(|b| brokers[b.0 as usize - 1].1);
             let factor = factor.min(brokers.len());
-            let sets = place(&image, &alive, count, factor, &Ahead::default()).expect("enough brokers");
-            let living_racks: BTreeSet<_> = alive.iter().map(rack).collect();
+            let sets = place(&image, &alive, count, factor, &PlannedReplicas::default()).expect("enough brokers");
+            let live_racks: BTreeSet<_> = alive.iter().map(rack).collect();
             for set in &sets {
                 prop_assert_eq!(set.iter().collect::<BTreeSet<_>>().len(), factor);
-                let living: Vec<_> = set.iter().copied().take_while(|b| alive.contains(b)).collect();
-                prop_assert_eq!(living.len(), factor.min(alive.len()), "{:?}", set);
-                let used: BTreeSet<_> = living.iter().map(rack).collect();
-                prop_assert_eq!(used.len(), factor.min(living_racks.len()), "{:?}", set);
+                let live: Vec<_> = set.iter().copied().take_while(|b| alive.contains(b)).collect();
+                prop_assert_eq!(live.len(), factor.min(alive.len()), "{:?}", set);
+                let used: BTreeSet<_> = live.iter().map(rack).collect();
+                prop_assert_eq!(used.len(), factor.min(live_racks.len()), "{:?}", set);
                 // No rack has two replicas more than a rack with an unused live broker.
-                let in_rack = |b: &BrokerId| living.iter().filter(|r| rack(r) == rack(b)).count();
-                let fullest = living.iter().map(in_rack).max().unwrap_or(0);
+                let in_rack = |b: &BrokerId| live.iter().filter(|r| rack(r) == rack(b)).count();
+                let fullest = live.iter().map(in_rack).max().unwrap_or(0);
                 for unused in alive.iter().filter(|b| !set.contains(b)) {
                     prop_assert!(in_rack(unused) + 1 >= fullest, "{:?}", set);
                 }
@@ -211,7 +211,7 @@ mod tests {
         #[test]
         fn replicas_are_distinct_and_leaders_even(brokers in 1_usize..8, count in 1_usize..60, rf in 1_usize..8) {
             let image = image(&vec![None; brokers]);
-            match place(&image, &all(&image), count, rf, &Ahead::default()) {
+            match place(&image, &all(&image), count, rf, &PlannedReplicas::default()) {
                 Err(_) => prop_assert!(rf > brokers),
                 Ok(sets) => {
                     prop_assert!(rf <= brokers);
@@ -223,9 +223,9 @@ mod tests {
                         prop_assert_eq!(distinct.len(), rf);
                         *leaders.entry(set[0]).or_default() += 1;
                     }
-                    let most = leaders.values().max().copied().unwrap_or(0);
+                    let limit = leaders.values().max().copied().unwrap_or(0);
                     let least = if leaders.len() < brokers { 0 } else { leaders.values().min().copied().unwrap_or(0) };
-                    prop_assert!(most - least <= 1);
+                    prop_assert!(limit - least <= 1);
                 }
             }
         }
@@ -233,28 +233,31 @@ mod tests {
 
     #[test]
     fn topics_that_are_created_at_once_begin_at_different_brokers() {
-        let (image, ahead) = (image(&[None; 3]), Ahead::default());
-        let first = |_| place(&image, &all(&image), 1, 3, &ahead).expect("enough brokers")[0][0].0;
+        let (image, planned) = (image(&[None; 3]), PlannedReplicas::default());
+        let first =
+            |_| place(&image, &all(&image), 1, 3, &planned).expect("enough brokers")[0][0].0;
         assert_eq!((0..6).map(first).collect::<Vec<_>>(), [1, 2, 3, 1, 2, 3]);
     }
 
     #[test]
-    fn a_broker_gets_no_more_replicas_than_it_may_have() {
-        let (image, ahead) = (image(&[None; 3]), Ahead::default());
+    fn the_replica_limit_per_broker_is_enforced() {
+        let (image, planned) = (image(&[None; 3]), PlannedReplicas::default());
         let set = |brokers: [i32; 2]| brokers.map(BrokerId).to_vec();
-        let take = |ahead: &Ahead, sets: &[Vec<BrokerId>]| ahead.take_room(&image, sets, 3);
-        assert_eq!(take(&ahead, &[set([1, 2]), set([1, 3])]), Ok(()));
-        let refused = "broker 1 would have 4 replicas, more than max.broker.replicas = 3";
+        let take =
+            |planned: &PlannedReplicas, sets: &[Vec<BrokerId>]| planned.reserve(&image, sets, 3);
+        assert_eq!(take(&planned, &[set([1, 2]), set([1, 3])]), Ok(()));
+        let error = "broker 1 would have 4 replicas, more than max.broker.replicas = 3";
         let more = [set([2, 1]), set([3, 1])];
-        assert_eq!(take(&ahead, &more), Err(refused.to_owned()));
+        assert_eq!(take(&planned, &more), Err(error.to_owned()));
         // The earlier reservations are in the metadata by now, or never will be.
-        assert_eq!(take(&ahead, &more), Ok(()));
+        assert_eq!(take(&planned, &more), Ok(()));
     }
 
     #[test]
     fn equal_racks_get_equal_numbers_of_replicas() {
         let image = image(&["a", "a", "b", "b", "c", "c"].map(Some));
-        let sets = place(&image, &all(&image), 24, 3, &Ahead::default()).expect("enough brokers");
+        let sets = place(&image, &all(&image), 24, 3, &PlannedReplicas::default())
+            .expect("enough brokers");
         let replicas = count(sets.iter().flatten());
         assert!(replicas.values().all(|count| *count == 12), "{replicas:?}");
     }
@@ -262,7 +265,9 @@ mod tests {
     #[test]
     fn racks_alternate() {
         let image = image(&[Some("a"), Some("a"), Some("b"), Some("b")]);
-        for set in place(&image, &all(&image), 4, 2, &Ahead::default()).expect("enough brokers") {
+        for set in
+            place(&image, &all(&image), 4, 2, &PlannedReplicas::default()).expect("enough brokers")
+        {
             let rack = |b: &BrokerId| image.brokers[b].rack.clone();
             assert_ne!(rack(&set[0]), rack(&set[1]));
         }

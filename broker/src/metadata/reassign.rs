@@ -3,24 +3,24 @@
 //! does, even if the reassignment is cancelled.
 
 use super::command::{
-    AlterReassignments, FinishReassignment, Outcome, ReassignmentChange, Refusal, ReplicaRemoved,
+    AlterReassignments, FinishReassignment, Outcome, ReassignmentChange, Rejection, ReplicaRemoved,
     Reply, brokers_of,
 };
 use super::image::{Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
-use super::machine::{find, refused};
+use super::state_machine::{find, rejected};
 use std::sync::Arc;
 use tidelog_replication::{BrokerId, GroupId};
 
-type Refused = (Refusal, String);
+type Rejection = (Rejection, String);
 
 /// Starts, changes and cancels reassignments.
 pub fn alter(image: &mut MetadataImage, command: &AlterReassignments) -> Reply {
     let outcomes = command.changes.iter().map(|change| {
-        let outcome = alter_one(image, change, command.factor_may_change);
+        let outcome = alter_one(image, change, command.allow_factor_change);
         outcome
             .err()
-            .map_or_else(Outcome::default, |(refusal, message)| Outcome {
-                refusal: refusal as i32,
+            .map_or_else(Outcome::default, |(rejection, message)| Outcome {
+                refusal: rejection as i32,
                 message,
             })
     });
@@ -33,11 +33,11 @@ pub fn alter(image: &mut MetadataImage, command: &AlterReassignments) -> Reply {
 fn alter_one(
     image: &mut MetadataImage,
     change: &ReassignmentChange,
-    factor_may_change: bool,
-) -> Result<(), Refused> {
+    allow_factor_change: bool,
+) -> Result<(), Rejection> {
     let (topic, index) = partition(image, &change.topic_id, change.partition).ok_or_else(|| {
         (
-            Refusal::UnknownTopic,
+            Rejection::UnknownTopic,
             "Unable to find the partition.".to_owned(),
         )
     })?;
@@ -46,15 +46,15 @@ fn alter_one(
     // A command starts at most one reassignment per partition, so its index is a unique id.
     let id = image.applied_index + 1;
     let moved = if target.is_empty() {
-        let moving = meta.reassignment.as_ref().ok_or_else(|| {
+        let reassignment = meta.reassignment.as_ref().ok_or_else(|| {
             let none = "No reassignment is in progress.".to_owned();
-            (Refusal::NoReassignmentInProgress, none)
+            (Rejection::NoReassignmentInProgress, none)
         })?;
-        let original = moving.original.clone();
-        to(meta, original, id)
+        let original = reassignment.original.clone();
+        with_target(meta, original, id)
     } else {
-        check(image, meta, &target, factor_may_change)?;
-        to(meta, target, id)
+        check(image, meta, &target, allow_factor_change)?;
+        with_target(meta, target, id)
     };
     for broker in &moved.replicas {
         // A dropped replica that is assigned again continues with its existing data.
@@ -68,20 +68,20 @@ fn check(
     image: &MetadataImage,
     meta: &PartitionMeta,
     target: &[BrokerId],
-    factor_may_change: bool,
-) -> Result<(), Refused> {
+    allow_factor_change: bool,
+) -> Result<(), Rejection> {
     for (at, broker) in target.iter().enumerate() {
         if target[..at].contains(broker) {
             let twice = format!(
                 "The manual partition assignment includes the broker {broker} more than once."
             );
-            return Err((Refusal::InvalidReplicaAssignment, twice));
+            return Err((Rejection::InvalidReplicaAssignment, twice));
         }
         if !image.brokers.contains_key(broker) {
             let unknown = format!(
                 "The manual partition assignment includes broker {broker}, but no such broker is registered."
             );
-            return Err((Refusal::InvalidReplicaAssignment, unknown));
+            return Err((Rejection::InvalidReplicaAssignment, unknown));
         }
     }
     let removing = target.iter().find(|broker| {
@@ -92,25 +92,25 @@ fn check(
         let busy = format!(
             "Broker {broker} is still removing the replica it had before; try again shortly."
         );
-        return Err((Refusal::InvalidReplicaAssignment, busy));
+        return Err((Rejection::InvalidReplicaAssignment, busy));
     }
     let before = meta
         .reassignment
         .as_ref()
         .map_or(&meta.replicas, |m| &m.original);
-    if !factor_may_change && before.len() != target.len() {
+    if !allow_factor_change && before.len() != target.len() {
         let changes = format!(
             "The replication factor is changed from {} to {}",
             before.len(),
             target.len()
         );
-        return Err((Refusal::InvalidReplicationFactor, changes));
+        return Err((Rejection::InvalidReplicationFactor, changes));
     }
     Ok(())
 }
 
 /// Returns the partition with a reassignment to `target`, replacing any in progress.
-fn to(meta: &PartitionMeta, target: Vec<BrokerId>, id: u64) -> PartitionMeta {
+fn with_target(meta: &PartitionMeta, target: Vec<BrokerId>, id: u64) -> PartitionMeta {
     let mut moved = meta.clone();
     if meta.reassignment.is_none() && meta.replicas.len() == target.len() {
         let same = meta.replicas.iter().all(|b| target.contains(b));
@@ -140,24 +140,24 @@ fn to(meta: &PartitionMeta, target: Vec<BrokerId>, id: u64) -> PartitionMeta {
 /// Completes a reassignment and marks the removed replicas as dropped.
 pub fn finish(image: &mut MetadataImage, command: &FinishReassignment) -> Reply {
     let Some((topic, index)) = partition(image, &command.topic_id, command.partition) else {
-        return refused(Refusal::UnknownTopic, "The partition does not exist.");
+        return rejected(Rejection::UnknownTopic, "The partition does not exist.");
     };
     let meta = &topic.partitions[index];
-    let Some(moving) = meta.reassignment.as_ref().filter(|m| m.id == command.id) else {
-        return refused(
-            Refusal::NoReassignmentInProgress,
+    let Some(reassignment) = meta.reassignment.as_ref().filter(|m| m.id == command.id) else {
+        return rejected(
+            Rejection::NoReassignmentInProgress,
             "The reassignment was replaced or is no longer in progress.",
         );
     };
-    let target = moving.target.clone();
-    let folder = MetadataImage::folder(&topic.name, index);
+    let target = reassignment.target.clone();
+    let dir_name = MetadataImage::partition_dir_name(&topic.name, index);
     let mut settled = meta.clone();
-    for gone in meta.removing() {
+    for broker in meta.removing() {
         let dropped = Dropped {
-            folder: folder.clone(),
+            dir_name: dir_name.clone(),
             removing: false,
         };
-        image.dropped.insert((gone, meta.group), dropped);
+        image.dropped.insert((broker, meta.group), dropped);
     }
     settled.replicas = target;
     settled.reassignment = None;
@@ -169,8 +169,8 @@ pub fn finish(image: &mut MetadataImage, command: &FinishReassignment) -> Reply 
 pub fn removed(image: &mut MetadataImage, command: &ReplicaRemoved) -> Reply {
     let replica = (BrokerId(command.broker), GroupId(command.group));
     let Some(dropped) = image.dropped.get_mut(&replica) else {
-        return refused(
-            Refusal::NoReassignmentInProgress,
+        return rejected(
+            Rejection::NoReassignmentInProgress,
             "The replica was assigned to the broker again, or was already removed.",
         );
     };

@@ -23,10 +23,10 @@
 //! of journal entry needs the next version: raise [`NEWEST`], extend the table above, and update
 //! [`Command::version`].
 
-use super::command::{Command, Envelope, Refusal, Reply};
+use super::command::{Command, Envelope, Rejection, Reply};
 use super::features;
 use super::image::MetadataImage;
-use super::machine::refused;
+use super::state_machine::rejected;
 use prost::Message as _;
 
 /// The feature name is Kafka's. The levels are Tidelog's own.
@@ -78,7 +78,7 @@ impl Command {
             Command::UpdateFeatures(_) => FIRST_WITH_FEATURES,
             Command::FinishSpread(_) => FIRST_WITH_SPREADING,
             Command::AlterUsers(_)
-            | Command::AlterRules(_)
+            | Command::AlterAcls(_)
             | Command::AlterQuotas(_)
             | Command::AlterTokens(_) => FIRST_WITH_ACCESS,
         }
@@ -103,17 +103,17 @@ pub fn check(image: &MetadataImage, command: &Command) -> Result<(), String> {
 }
 
 /// The result of decoding a committed command.
-pub enum Read {
+pub enum Decoded {
     Command(Envelope),
     /// Every broker skips the command.
-    Refused(Reply),
+    Rejected(Reply),
     /// Other brokers may apply the command, so this broker must stop.
-    Unknown(String),
+    Unsupported(String),
 }
 
 /// Decodes a command from an entry of the metadata group. `versioned` is the flag that it was
 /// proposed with.
-pub fn read(bytes: &[u8], versioned: bool) -> Read {
+pub fn decode(bytes: &[u8], versioned: bool) -> Decoded {
     let envelope = Envelope::decode(bytes);
     if !versioned {
         // Version 1 builds skip unknown commands, so every build skips them in unversioned entries.
@@ -123,23 +123,25 @@ pub fn read(bytes: &[u8], versioned: bool) -> Read {
         });
         return known.map_or_else(
             || {
-                Read::Refused(refused(
-                    Refusal::UnsupportedVersion,
+                Decoded::Rejected(rejected(
+                    Rejection::UnsupportedVersion,
                     "unknown metadata command",
                 ))
             },
-            Read::Command,
+            Decoded::Command,
         );
     }
     match envelope {
-        Ok(envelope) if envelope.version > NEWEST => Read::Unknown(too_new(envelope.version)),
-        Ok(envelope) if envelope.command.is_some() => Read::Command(envelope),
-        Ok(_) => Read::Unknown(
+        Ok(envelope) if envelope.version > NEWEST => {
+            Decoded::Unsupported(too_new(envelope.version))
+        }
+        Ok(envelope) if envelope.command.is_some() => Decoded::Command(envelope),
+        Ok(_) => Decoded::Unsupported(
             "this build does not support a command in the metadata log: start this broker with \
              the build of the other brokers"
                 .to_owned(),
         ),
-        Err(error) => Read::Unknown(format!(
+        Err(error) => Decoded::Unsupported(format!(
             "cannot decode a command in the metadata log: {error}"
         )),
     }
@@ -155,7 +157,11 @@ pub fn too_new(version: u32) -> String {
 
 /// Sets the initial levels of a new cluster: the highest that its first broker supports and
 /// `version` allows.
-pub(super) fn begin(image: &mut MetadataImage, version: u32, known: &features::Known) {
+pub(super) fn init_features(
+    image: &mut MetadataImage,
+    version: u32,
+    known: &features::SupportedLevels,
+) {
     if version < FIRST_WITH_FEATURES {
         return;
     }

@@ -3,7 +3,7 @@
 
 pub(crate) mod label;
 
-use crate::figures::Counts;
+use crate::stats::Counters;
 use prometheus_client::encoding::{EncodeLabelSet, text::encode};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -29,8 +29,8 @@ pub struct Metrics {
     latency: Family<Api, Histogram>,
     bytes_in: Counter,
     bytes_out: Counter,
-    /// The counters that [`crate::figures`] samples.
-    pub counts: Arc<Counts>,
+    /// The counters that [`crate::stats`] samples.
+    pub counters: Arc<Counters>,
 }
 
 impl Default for Metrics {
@@ -59,18 +59,20 @@ impl Metrics {
             latency,
             bytes_in,
             bytes_out,
-            counts: Arc::default(),
+            counters: Arc::default(),
         }
     }
 
     /// Counts one completed request.
-    pub fn request(&self, api: &str, took: Duration, bytes_in: usize, bytes_out: usize) {
-        self.counts.request(api, took);
+    pub fn record_request(&self, api: &str, elapsed: Duration, bytes_in: usize, bytes_out: usize) {
+        self.counters.record_request(api, elapsed);
         let api = Api {
             api: api.to_owned(),
         };
         self.requests.get_or_create(&api).inc();
-        self.latency.get_or_create(&api).observe(took.as_secs_f64());
+        self.latency
+            .get_or_create(&api)
+            .observe(elapsed.as_secs_f64());
         self.bytes_in.inc_by(bytes_in as u64);
         self.bytes_out.inc_by(bytes_out as u64);
     }

@@ -15,19 +15,19 @@ pub enum PartitionError {
     UnknownTopicId,
     /// Another broker is the leader, has the replica, or may have more of the log.
     #[error("this broker does not serve the partition")]
-    NotHere,
+    NotLeaderOrFollower,
     #[error("stale leader epoch")]
-    OldEpoch,
+    FencedEpoch,
     /// This broker has not learned of that leader epoch yet.
     #[error("unknown leader epoch")]
-    NewEpoch,
+    UnknownEpoch,
 }
 
 /// A local replica, with its leader epoch and role.
-pub struct Found {
+pub struct LocalReplica {
     pub partition: Arc<Partition>,
     pub epoch: i32,
-    pub leads: bool,
+    pub is_leader: bool,
 }
 
 /// Finds the topic that a request names, by id if the request version has topic ids.
@@ -56,7 +56,7 @@ pub fn find_replica(
     cluster
         .node
         .partition(partition.group)
-        .ok_or(PartitionError::NotHere)
+        .ok_or(PartitionError::NotLeaderOrFollower)
 }
 
 /// This broker's replica of a partition, ready to serve. `expected_epoch` is the client's current
@@ -66,41 +66,41 @@ pub fn find_partition(
     topic: &Topic,
     index: i32,
     expected_epoch: i32,
-) -> Result<Found, PartitionError> {
+) -> Result<LocalReplica, PartitionError> {
     let partition = find_replica(cluster, topic, index)?;
-    let (leads, epoch) = match partition.role() {
+    let (is_leader, epoch) = match partition.role() {
         Role::Leader { epoch, ready } => {
             if !ready {
-                return Err(PartitionError::NotHere);
+                return Err(PartitionError::NotLeaderOrFollower);
             }
             (true, epoch)
         }
         Role::Follower { epoch, .. } => (false, epoch),
     };
     if expected_epoch >= 0 && expected_epoch < epoch {
-        return Err(PartitionError::OldEpoch);
+        return Err(PartitionError::FencedEpoch);
     }
     if expected_epoch > epoch {
-        return Err(PartitionError::NewEpoch);
+        return Err(PartitionError::UnknownEpoch);
     }
-    Ok(Found {
+    Ok(LocalReplica {
         partition,
         epoch,
-        leads,
+        is_leader,
     })
 }
 
 /// As [`find_partition`], but only on the leader.
-pub fn find_led(
+pub fn find_leader(
     cluster: &Cluster,
     topic: &Topic,
     index: i32,
     expected_epoch: i32,
-) -> Result<Found, PartitionError> {
+) -> Result<LocalReplica, PartitionError> {
     let found = find_partition(cluster, topic, index, expected_epoch)?;
-    if found.leads {
+    if found.is_leader {
         Ok(found)
     } else {
-        Err(PartitionError::NotHere)
+        Err(PartitionError::NotLeaderOrFollower)
     }
 }

@@ -5,7 +5,7 @@
 //! reached the end. A leader gives that response only while it holds a lease, and a follower only
 //! when it has caught up with its leader.
 
-use super::find::{Found, PartitionError, find_partition, find_topic};
+use super::find::{LocalReplica, PartitionError, find_partition, find_topic};
 use crate::blocking::blocking;
 use crate::cluster::Cluster;
 use crate::metadata::{MetadataImage, Topic};
@@ -23,15 +23,15 @@ const COLD_BYTES: u64 = 64 * 1024 * 1024;
 
 /// A fetch with at least this minimum size is not read again until enough data may be available.
 /// Otherwise every new batch would cause all earlier ones to be read again.
-const COUNTED_BYTES_MIN: usize = 64 * 1024;
+const ESTIMATE_THRESHOLD_BYTES: usize = 64 * 1024;
 
-const PAUSE_SHARE: f64 = 4.0;
+const MAX_DELAY_FACTOR: f64 = 4.0;
 /// The longest that a cold fetch is delayed in favor of producers.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const MAX_COLD_DELAY: Duration = Duration::from_millis(500);
 
 /// The parameters of a fetch that apply to all its partitions.
 #[derive(Debug, Clone, Copy)]
-pub struct Terms<'a> {
+pub struct FetchParams<'a> {
     /// How long to wait for `bytes_min`.
     pub wait: Duration,
     pub bytes_min: usize,
@@ -47,7 +47,7 @@ pub struct Terms<'a> {
 
 /// The part of a fetch for one partition.
 #[derive(Debug, Clone, Copy)]
-pub struct Wanted<'a> {
+pub struct PartitionRequest<'a> {
     /// The topic name. `topic_id` takes precedence if it is set.
     pub topic: &'a str,
     pub topic_id: Option<Uuid>,
@@ -70,19 +70,19 @@ pub enum ReadError {
     /// The consumer may have learned of the offset from the leader, and must not reset its
     /// position.
     #[error("the replica does not have that offset yet")]
-    NotYet,
+    OffsetNotAvailable,
     #[error("the log cannot be read")]
     Storage,
 }
 
 /// The fetch result for one partition.
 #[derive(Debug, Default)]
-pub struct Read {
+pub struct PartitionRead {
     pub error: Option<ReadError>,
     /// The log's offsets. `None` if the partition was not found.
-    pub ends: Option<Ends>,
+    pub ends: Option<LogOffsets>,
     /// A replica in the consumer's rack.
-    pub better: Option<BrokerId>,
+    pub preferred_replica: Option<BrokerId>,
     /// The `(epoch, end offset)` at which the consumer's log diverges from this one.
     pub diverging: Option<(i32, i64)>,
     /// The current leader and epoch, if the consumer's are out of date.
@@ -95,7 +95,7 @@ pub struct Read {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ends {
+pub struct LogOffsets {
     pub log_start: i64,
     pub last_stable: i64,
     pub high_watermark: i64,
@@ -105,10 +105,10 @@ pub struct Ends {
 /// passes. Returns the results in request order, and the time spent waiting.
 pub async fn read(
     cluster: &Cluster,
-    wanted: &[Wanted<'_>],
-    terms: Terms<'_>,
-) -> (Vec<Read>, Duration) {
-    let deadline = Instant::now() + terms.wait;
+    requested: &[PartitionRequest<'_>],
+    params: FetchParams<'_>,
+) -> (Vec<PartitionRead>, Duration) {
+    let deadline = Instant::now() + params.wait;
     let mut waited = Duration::ZERO;
     let mut waiter = Arc::new(Notify::new());
     let mut is_first = true;
@@ -117,21 +117,25 @@ pub async fn read(
         let mut pass = Pass {
             cluster,
             image: &image,
-            terms,
+            params,
             bytes: 0,
             available: 0,
-            behind: Duration::ZERO,
-            answer_now: false,
+            cold_read_time: Duration::ZERO,
+            respond_now: false,
             unconfirmed: Vec::new(),
         };
         let is_late = || Instant::now() >= deadline;
-        if is_first || is_late() || pass.may_end(wanted, &waiter) {
+        if is_first || is_late() || pass.may_complete(requested, &waiter) {
             is_first = false;
-            let mut read = pass.read_all(wanted, &waiter);
-            let enough = pass.available >= pass.bytes_min(wanted) || wanted.is_empty();
-            if enough || pass.answer_now || is_late() {
-                pass.confirm_ends(wanted, &mut read).await;
-                rest(pause_after(pass.behind, cluster.node.journal_load())).await;
+            let mut read = pass.read_all(requested, &waiter);
+            let enough = pass.available >= pass.bytes_min(requested) || requested.is_empty();
+            if enough || pass.respond_now || is_late() {
+                pass.confirm_ends(requested, &mut read).await;
+                sleep_unless_negligible(cold_fetch_delay(
+                    pass.cold_read_time,
+                    cluster.node.journal_load(),
+                ))
+                .await;
                 return (read, waited);
             }
         }
@@ -147,21 +151,21 @@ pub async fn read(
 struct Pass<'a> {
     cluster: &'a Cluster,
     image: &'a MetadataImage,
-    terms: Terms<'a>,
+    params: FetchParams<'a>,
     bytes: usize,
     /// The bytes available, up to the limits. Only whole batches are read, so a response can be
     /// below its limit although more data exists.
     available: usize,
     /// The time spent on cold reads.
-    behind: Duration,
+    cold_read_time: Duration,
     /// Respond without waiting: there is an error, a preferred replica, or a consumer that is
     /// behind the active segment.
-    answer_now: bool,
+    respond_now: bool,
     /// Partitions that this broker leads and that have no records for the consumer.
-    unconfirmed: Vec<Unconfirmed>,
+    unconfirmed: Vec<UnconfirmedEnd>,
 }
 
-struct Unconfirmed {
+struct UnconfirmedEnd {
     /// Position in the request.
     position: usize,
     partition: Arc<Partition>,
@@ -172,102 +176,111 @@ type FoundTopic = Result<Arc<Topic>, PartitionError>;
 
 impl Pass<'_> {
     /// The minimum size to wait for, capped at what fits into a response.
-    fn bytes_min(&self, wanted: &[Wanted<'_>]) -> usize {
-        let limits = wanted.iter().map(|w| w.bytes_max);
-        let fits = self.terms.bytes_max.min(limits.sum()).max(1);
-        fits.min(self.terms.bytes_min)
+    fn bytes_min(&self, requested: &[PartitionRequest<'_>]) -> usize {
+        let limits = requested.iter().map(|w| w.bytes_max);
+        let fits = self.params.bytes_max.min(limits.sum()).max(1);
+        fits.min(self.params.bytes_min)
     }
 
-    fn topic(&self, wanted: &Wanted<'_>) -> FoundTopic {
-        find_topic(self.image, wanted.topic, wanted.topic_id)
+    fn topic(&self, requested: &PartitionRequest<'_>) -> FoundTopic {
+        find_topic(self.image, requested.topic, requested.topic_id)
     }
 
     /// Estimates, without reading, whether a read could complete the fetch.
-    fn may_end(&self, wanted: &[Wanted<'_>], waiter: &Arc<Notify>) -> bool {
-        let bytes_min = self.bytes_min(wanted);
-        if bytes_min < COUNTED_BYTES_MIN {
+    fn may_complete(&self, requested: &[PartitionRequest<'_>], waiter: &Arc<Notify>) -> bool {
+        let bytes_min = self.bytes_min(requested);
+        if bytes_min < ESTIMATE_THRESHOLD_BYTES {
             return true;
         }
         let mut bytes = 0;
-        for one in wanted {
+        for item in requested {
             let found = self
-                .topic(one)
-                .and_then(|topic| find_partition(self.cluster, &topic, one.partition, one.epoch));
+                .topic(item)
+                .and_then(|topic| find_partition(self.cluster, &topic, item.partition, item.epoch));
             let Ok(found) = found else {
                 return true;
             };
             found.partition.notify_on_change(waiter);
             let log = found.partition.log();
-            let (from, end) = (one.offset, log.log_end_offset());
+            let (from, end) = (item.offset, log.log_end_offset());
             if from == end {
                 continue;
             }
             // The offset is out of range or in a closed segment, or another replica is preferred.
-            if from > end || log.is_behind(from) || self.better_replica(&found).is_some() {
+            if from > end || log.is_behind(from) || self.preferred_replica(&found).is_some() {
                 return true;
             }
-            bytes += one.bytes_max.min(log.bytes_behind(from) as usize);
+            bytes += item.bytes_max.min(log.bytes_behind(from) as usize);
         }
         bytes >= bytes_min
     }
 
-    fn read_all(&mut self, wanted: &[Wanted<'_>], waiter: &Arc<Notify>) -> Vec<Read> {
-        let mut last: Option<(&Wanted<'_>, FoundTopic)> = None;
-        let mut all = Vec::with_capacity(wanted.len());
-        for one in wanted {
+    fn read_all(
+        &mut self,
+        requested: &[PartitionRequest<'_>],
+        waiter: &Arc<Notify>,
+    ) -> Vec<PartitionRead> {
+        let mut last: Option<(&PartitionRequest<'_>, FoundTopic)> = None;
+        let mut all = Vec::with_capacity(requested.len());
+        for item in requested {
             // Consecutive partitions usually have the same topic.
             let topic = match &last {
-                Some((of, topic)) if of.topic_id == one.topic_id && of.topic == one.topic => {
+                Some((of, topic)) if of.topic_id == item.topic_id && of.topic == item.topic => {
                     topic.clone()
                 }
-                _ => self.topic(one),
+                _ => self.topic(item),
             };
             all.push(match &topic {
-                Ok(topic) => self.read(topic, (all.len(), one), waiter),
+                Ok(topic) => self.read(topic, (all.len(), item), waiter),
                 Err(error) => self.failed((*error).into()),
             });
-            last = Some((one, topic));
+            last = Some((item, topic));
         }
         all
     }
 
-    fn failed(&mut self, error: ReadError) -> Read {
-        self.answer_now = true;
-        Read {
+    fn failed(&mut self, error: ReadError) -> PartitionRead {
+        self.respond_now = true;
+        PartitionRead {
             error: Some(error),
-            ..Read::default()
+            ..PartitionRead::default()
         }
     }
 
     fn read(
         &mut self,
         topic: &Topic,
-        (position, wanted): (usize, &Wanted<'_>),
+        (position, requested): (usize, &PartitionRequest<'_>),
         waiter: &Arc<Notify>,
-    ) -> Read {
-        let found = match find_partition(self.cluster, topic, wanted.partition, wanted.epoch) {
+    ) -> PartitionRead {
+        let found = match find_partition(self.cluster, topic, requested.partition, requested.epoch)
+        {
             Ok(found) => found,
-            Err(error) => return self.turn_away(topic, wanted.partition, error),
+            Err(error) => return self.redirect(topic, requested.partition, error),
         };
         // Register before reading, so that no later append is missed.
         found.partition.notify_on_change(waiter);
-        if let Some(replica) = self.better_replica(&found) {
-            self.answer_now = true;
-            return Read {
+        if let Some(replica) = self.preferred_replica(&found) {
+            self.respond_now = true;
+            return PartitionRead {
                 ends: Some(ends(found.partition.log())),
-                better: Some(replica),
-                ..Read::default()
+                preferred_replica: Some(replica),
+                ..PartitionRead::default()
             };
         }
         // Also checked before reading, so that it holds for the data that is read.
-        let knows_end = found.leads || found.partition.is_abreast();
-        let read = self.read_log(wanted, &found);
+        let knows_end = found.is_leader || found.partition.is_caught_up_follower();
+        let read = self.read_log(requested, &found);
         if !knows_end && read.error.is_none() && read.records.is_empty() {
-            return self.turn_away(topic, wanted.partition, PartitionError::NotHere);
+            return self.redirect(
+                topic,
+                requested.partition,
+                PartitionError::NotLeaderOrFollower,
+            );
         }
         // OFFSET_OUT_OF_RANGE is a statement about the end too: the reader resets its position.
-        if found.leads && read.records.is_empty() {
-            self.unconfirmed.push(Unconfirmed {
+        if found.is_leader && read.records.is_empty() {
+            self.unconfirmed.push(UnconfirmedEnd {
                 position,
                 partition: found.partition,
                 epoch: found.epoch,
@@ -278,9 +291,13 @@ impl Pass<'_> {
 
     /// Replaces the empty results of leaders that cannot confirm their leadership with an error.
     /// Their successors may have acknowledged records that this broker has never seen.
-    async fn confirm_ends(&mut self, wanted: &[Wanted<'_>], reads: &mut [Read]) {
+    async fn confirm_ends(
+        &mut self,
+        requested: &[PartitionRequest<'_>],
+        reads: &mut [PartitionRead],
+    ) {
         let mut unconfirmed = std::mem::take(&mut self.unconfirmed);
-        unconfirmed.retain(|one| !one.partition.holds_lease(one.epoch));
+        unconfirmed.retain(|item| !item.partition.holds_lease(item.epoch));
         if unconfirmed.is_empty() {
             return;
         }
@@ -289,39 +306,52 @@ impl Pass<'_> {
             .map(|u| (&*u.partition, u.epoch))
             .collect();
         let confirmed = self.cluster.node.confirm_leaders(&led).await;
-        for (one, _) in unconfirmed.iter().zip(confirmed).filter(|(_, ok)| !ok) {
-            let wanted = &wanted[one.position];
-            let mut read = match self.topic(wanted) {
-                Ok(topic) => self.turn_away(&topic, wanted.partition, PartitionError::NotHere),
+        for (item, _) in unconfirmed.iter().zip(confirmed).filter(|(_, ok)| !ok) {
+            let requested = &requested[item.position];
+            let mut read = match self.topic(requested) {
+                Ok(topic) => self.redirect(
+                    &topic,
+                    requested.partition,
+                    PartitionError::NotLeaderOrFollower,
+                ),
                 Err(error) => self.failed(error.into()),
             };
             read.leader.take_if(|(id, _)| *id == self.cluster.id);
-            reads[one.position] = read;
+            reads[item.position] = read;
         }
     }
 
     /// Returns an error without offsets, because librdkafka treats a high watermark equal to its
     /// position as the end of the partition, whatever the error.
-    fn turn_away(&mut self, topic: &Topic, index: i32, error: PartitionError) -> Read {
-        let is_misled = matches!(error, PartitionError::NotHere | PartitionError::OldEpoch);
-        Read {
-            leader: is_misled.then(|| self.leader_of(topic, index)).flatten(),
+    fn redirect(&mut self, topic: &Topic, index: i32, error: PartitionError) -> PartitionRead {
+        let has_stale_leader = matches!(
+            error,
+            PartitionError::NotLeaderOrFollower | PartitionError::FencedEpoch
+        );
+        PartitionRead {
+            leader: has_stale_leader
+                .then(|| self.leader_of(topic, index))
+                .flatten(),
             ..self.failed(error.into())
         }
     }
 
-    fn read_log(&mut self, wanted: &Wanted<'_>, found: &Found) -> Read {
+    fn read_log(
+        &mut self,
+        requested: &PartitionRequest<'_>,
+        found: &LocalReplica,
+    ) -> PartitionRead {
         let log = found.partition.log();
         let ends = ends(log);
-        let mut read = Read {
+        let mut read = PartitionRead {
             ends: Some(ends),
-            ..Read::default()
+            ..PartitionRead::default()
         };
-        if let Some(last_epoch) = wanted.last_epoch {
+        if let Some(last_epoch) = requested.last_epoch {
             match log.epoch_end_offset(last_epoch, found.epoch) {
-                Some((epoch, end)) if epoch < last_epoch || end < wanted.offset => {
+                Some((epoch, end)) if epoch < last_epoch || end < requested.offset => {
                     read.diverging = Some((epoch, end));
-                    self.answer_now = true;
+                    self.respond_now = true;
                     return read;
                 }
                 Some(_) => {}
@@ -329,23 +359,23 @@ impl Pass<'_> {
                 None => return self.failed(ReadError::OutOfRange),
             }
         }
-        let upper = if self.terms.committed {
+        let upper = if self.params.committed {
             ends.last_stable
         } else {
             ends.high_watermark
         };
-        let whole_left = self.terms.bytes_max.saturating_sub(self.bytes);
-        let bytes_max = whole_left.min(wanted.bytes_max);
+        let whole_left = self.params.bytes_max.saturating_sub(self.bytes);
+        let bytes_max = whole_left.min(requested.bytes_max);
         let first = self.bytes == 0;
-        if !found.leads {
+        if !found.is_leader {
             // A consumer reads from this follower and will read new records soon.
-            log.note_reader();
+            log.record_follower_fetch();
         }
-        let (batches, took) = read_batches(log, wanted.offset, upper, bytes_max, first);
-        self.behind += took;
+        let (batches, elapsed) = read_batches(log, requested.offset, upper, bytes_max, first);
+        self.cold_read_time += elapsed;
         let batches = batches.and_then(|batches| {
-            if self.terms.committed {
-                let aborted = log.aborted_transactions(wanted.offset, batches.next_offset)?;
+            if self.params.committed {
+                let aborted = log.aborted_transactions(requested.offset, batches.next_offset)?;
                 let listed = aborted.iter().map(|a| (a.producer_id, a.first_offset));
                 read.aborted = Some(listed.collect());
             }
@@ -358,24 +388,26 @@ impl Pass<'_> {
                 if self.bytes > 0 {
                     let is_cut = batches.next_offset < upper;
                     self.available += batches.bytes.max(if is_cut { bytes_max } else { 0 });
-                    self.answer_now |= batches.is_behind;
+                    self.respond_now |= batches.is_behind;
                 }
-                read.offsets = (batches.next_offset - wanted.offset).max(0).unsigned_abs();
+                read.offsets = (batches.next_offset - requested.offset)
+                    .max(0)
+                    .unsigned_abs();
                 read.records = batches.slices;
             }
             Err(error) => {
-                self.answer_now = true;
+                self.respond_now = true;
                 read.error = Some(match error {
                     StorageError::OffsetOutOfRange { .. }
-                        if !found.leads && wanted.offset > ends.high_watermark =>
+                        if !found.is_leader && requested.offset > ends.high_watermark =>
                     {
-                        ReadError::NotYet
+                        ReadError::OffsetNotAvailable
                     }
                     StorageError::OffsetOutOfRange { .. } => ReadError::OutOfRange,
                     error => {
                         tracing::error!("cannot read log for fetch: {error}");
                         if matches!(error, StorageError::Corrupt { .. }) {
-                            found.partition.mend(wanted.offset);
+                            found.partition.repair(requested.offset);
                         }
                         ReadError::Storage
                     }
@@ -387,14 +419,14 @@ impl Pass<'_> {
 
     /// Returns a replica in the consumer's rack, if this broker is the leader and is in another
     /// rack.
-    fn better_replica(&self, found: &Found) -> Option<BrokerId> {
-        let rack = self.terms.rack;
-        if rack.is_empty() || !found.leads {
+    fn preferred_replica(&self, found: &LocalReplica) -> Option<BrokerId> {
+        let rack = self.params.rack;
+        if rack.is_empty() || !found.is_leader {
             return None;
         }
         let in_rack = |id: &BrokerId| {
             let broker = self.image.brokers.get(id);
-            let reached = broker.filter(|b| b.address_for(self.terms.listener).is_some());
+            let reached = broker.filter(|b| b.address_for(self.params.listener).is_some());
             reached.and_then(|b| b.rack.as_deref()) == Some(rack)
         };
         if in_rack(&self.cluster.id) {
@@ -410,9 +442,9 @@ impl Pass<'_> {
     }
 }
 
-fn ends(log: &PartitionLog) -> Ends {
-    let ends = log.readable_ends();
-    Ends {
+fn ends(log: &PartitionLog) -> LogOffsets {
+    let ends = log.watermarks();
+    LogOffsets {
         log_start: log.log_start_offset(),
         last_stable: ends.last_stable_offset,
         high_watermark: ends.high_watermark,
@@ -421,15 +453,16 @@ fn ends(log: &PartitionLog) -> Ends {
 
 /// How long to delay a cold fetch whose read took `read`, to leave disk and CPU to producers: from
 /// zero if the journal is idle, to `MAX_DELAY_FACTOR` times the read time if it is always busy.
-fn pause_after(read: Duration, journal_load: f64) -> Duration {
-    read.mul_f64(PAUSE_SHARE * journal_load).min(PAUSE_MAX)
+fn cold_fetch_delay(read: Duration, journal_load: f64) -> Duration {
+    read.mul_f64(MAX_DELAY_FACTOR * journal_load)
+        .min(MAX_COLD_DELAY)
 }
 
 /// Sleeps unless the delay is below a millisecond. Timers round up, so even a zero delay would take
 /// one or two milliseconds.
-async fn rest(pause: Duration) {
-    if pause >= Duration::from_millis(1) {
-        tokio::time::sleep(pause).await;
+async fn sleep_unless_negligible(delay: Duration) {
+    if delay >= Duration::from_millis(1) {
+        tokio::time::sleep(delay).await;
     }
 }
 
@@ -449,10 +482,10 @@ pub fn read_batches(
         return (batches(), Duration::ZERO);
     }
     let began = Instant::now();
-    let there = log
+    let range_bytes = log
         .bytes_behind(from)
         .saturating_sub(log.bytes_behind(upper));
-    let bytes = bytes_max.min((there + INDEX_STEP_MAX) as usize);
+    let bytes = bytes_max.min((range_bytes + INDEX_STEP_MAX) as usize);
     let batches = if log.is_in_page_cache(from, bytes as u64) {
         batches()
     } else {
@@ -475,18 +508,18 @@ mod tests {
     use futures_util::FutureExt;
 
     #[test]
-    fn readers_of_old_records_give_way_to_what_is_written() {
+    fn cold_fetches_yield_to_producers() {
         let read = Duration::from_millis(10);
-        assert_eq!(pause_after(read, 0.0), Duration::ZERO);
-        assert_eq!(pause_after(read, 0.5), 2 * read);
-        assert_eq!(pause_after(read, 1.0), 4 * read);
-        assert_eq!(pause_after(60 * read, 1.0), PAUSE_MAX);
-        assert_eq!(pause_after(Duration::ZERO, 1.0), Duration::ZERO);
+        assert_eq!(cold_fetch_delay(read, 0.0), Duration::ZERO);
+        assert_eq!(cold_fetch_delay(read, 0.5), 2 * read);
+        assert_eq!(cold_fetch_delay(read, 1.0), 4 * read);
+        assert_eq!(cold_fetch_delay(60 * read, 1.0), MAX_COLD_DELAY);
+        assert_eq!(cold_fetch_delay(Duration::ZERO, 1.0), Duration::ZERO);
     }
 
     #[tokio::test]
-    async fn who_need_not_give_way_is_answered_at_once() {
-        let is_over = |pause| rest(pause).now_or_never().is_some();
+    async fn a_negligible_delay_does_not_sleep() {
+        let is_over = |delay| sleep_unless_negligible(delay).now_or_never().is_some();
         assert!(is_over(Duration::ZERO));
         assert!(is_over(Duration::from_micros(900)));
         assert!(!is_over(Duration::from_millis(10)));

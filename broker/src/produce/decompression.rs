@@ -49,7 +49,7 @@ impl Slot {
         };
         let permit = slots.acquire().await.ok()?;
         // The work keeps the slot even if the caller stops waiting.
-        let done = host.disk_work(move || {
+        let done = host.spawn_blocking(move || {
             let _permit = permit;
             work()
         });

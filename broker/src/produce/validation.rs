@@ -9,7 +9,7 @@ use tidelog_storage::batch::{
 use tidelog_storage::compression::Compression;
 
 /// The most invalid records that an error lists. A small batch may hold millions.
-const NAMED_MAX: usize = 10_000;
+const MAX_LISTED: usize = 10_000;
 /// The most that librdkafka decompresses with default settings (`receive.message.max.bytes`).
 const DECOMPRESSED_BYTES_DEFAULT: usize = 100_000_000;
 /// For zstd, librdkafka triples its buffer until it exceeds that limit, so only a third is certain
@@ -24,36 +24,38 @@ pub enum ValidationError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// The reason for the batch, and the index and reason of each invalid record.
-    #[error("{}", .0.text())]
-    Records(WrongRecord, Vec<(i32, WrongRecord)>),
+    #[error("{}", .0.batch_message())]
+    Records(InvalidRecord, Vec<(i32, InvalidRecord)>),
 }
 
 /// Why the topic does not accept a well-formed record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WrongRecord {
+pub enum InvalidRecord {
     /// A record without a key in a compacted topic.
-    Keyless,
-    TimestampFar {
+    MissingKey,
+    TimestampOutOfRange {
         timestamp: i64,
     },
 }
 
-impl WrongRecord {
+impl InvalidRecord {
     /// The message for the whole batch.
-    pub(super) fn text(self) -> String {
+    pub(super) fn batch_message(self) -> String {
         match self {
-            WrongRecord::Keyless => self.about_record().to_owned(),
-            WrongRecord::TimestampFar { timestamp } => {
+            InvalidRecord::MissingKey => self.record_message().to_owned(),
+            InvalidRecord::TimestampOutOfRange { timestamp } => {
                 format!("timestamp {timestamp} is too far from the broker's clock")
             }
         }
     }
 
     /// The message for one record.
-    pub fn about_record(self) -> &'static str {
+    pub fn record_message(self) -> &'static str {
         match self {
-            WrongRecord::Keyless => "Compacted topic cannot accept message without key.",
-            WrongRecord::TimestampFar { .. } => "The timestamp is too far from the broker's clock.",
+            InvalidRecord::MissingKey => "Compacted topic cannot accept message without key.",
+            InvalidRecord::TimestampOutOfRange { .. } => {
+                "The timestamp is too far from the broker's clock."
+            }
         }
     }
 }
@@ -82,20 +84,20 @@ pub fn inspect(
     now_ms: i64,
     max_bytes: usize,
 ) -> Result<ValidatedRecords, ValidationError> {
-    let mut wrong = Vec::new();
+    let mut invalid = Vec::new();
     let summary = batch::validate_records(header, records, max_bytes, |record| {
         if let Some(reason) = check_record(record, config, now_ms)
-            && wrong.len() < NAMED_MAX
+            && invalid.len() < MAX_LISTED
         {
-            wrong.push((record.index, reason));
+            invalid.push((record.index, reason));
         }
     })?;
-    if !wrong.is_empty() {
+    if !invalid.is_empty() {
         // As in Kafka, an invalid timestamp decides the error code of the batch.
-        let mut reasons = wrong.iter().map(|(_, reason)| *reason);
-        let reason = reasons.find(|reason| *reason != WrongRecord::Keyless);
-        let reason = reason.unwrap_or(WrongRecord::Keyless);
-        return Err(ValidationError::Records(reason, wrong));
+        let mut reasons = invalid.iter().map(|(_, reason)| *reason);
+        let reason = reasons.find(|reason| *reason != InvalidRecord::MissingKey);
+        let reason = reason.unwrap_or(InvalidRecord::MissingKey);
+        return Err(ValidationError::Records(reason, invalid));
     }
     Ok(summary)
 }
@@ -143,14 +145,14 @@ pub fn prepare(
 }
 
 #[inline]
-fn check_record(record: RecordSummary, config: &TopicConfig, now_ms: i64) -> Option<WrongRecord> {
+fn check_record(record: RecordSummary, config: &TopicConfig, now_ms: i64) -> Option<InvalidRecord> {
     if config.compact && !record.has_key {
-        return Some(WrongRecord::Keyless);
+        return Some(InvalidRecord::MissingKey);
     }
     let timestamp = record.timestamp;
     let is_far = !config.log_append_time
         && timestamp >= 0
         && (timestamp.saturating_sub(now_ms) > config.timestamp_after_max_ms
             || now_ms.saturating_sub(timestamp) > config.timestamp_before_max_ms);
-    is_far.then_some(WrongRecord::TimestampFar { timestamp })
+    is_far.then_some(InvalidRecord::TimestampOutOfRange { timestamp })
 }

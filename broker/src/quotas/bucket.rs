@@ -29,7 +29,7 @@ impl Bucket {
     ///
     /// # Errors
     /// Returns the milliseconds until the debt is repaid.
-    pub fn take_if_any(
+    pub fn try_take(
         &mut self,
         window: Window,
         now_ms: u64,
@@ -38,7 +38,7 @@ impl Bucket {
     ) -> Result<(), u64> {
         self.refill(window, now_ms, limit);
         if self.tokens < 0.0 {
-            return Err(self.pause_ms(limit).max(1));
+            return Err(self.throttle_ms(limit).max(1));
         }
         self.tokens -= amount;
         Ok(())
@@ -48,30 +48,30 @@ impl Bucket {
     pub fn take(&mut self, window: Window, now_ms: u64, limit: f64, amount: f64) -> u64 {
         self.refill(window, now_ms, limit);
         self.tokens -= amount;
-        self.pause_ms(limit)
+        self.throttle_ms(limit)
     }
 
     /// Whether the bucket is equivalent to a new one.
     pub fn is_full(&self, window: Window, now_ms: u64) -> bool {
         let mut later = *self;
         later.refill(window, now_ms, self.limit);
-        later.tokens >= holds(window, self.limit)
+        later.tokens >= capacity(window, self.limit)
     }
 
     fn refill(&mut self, window: Window, now_ms: u64, limit: f64) {
         let new = limit * seconds(now_ms.saturating_sub(self.at_ms));
-        self.tokens = (self.tokens + new).min(holds(window, limit));
+        self.tokens = (self.tokens + new).min(capacity(window, limit));
         self.at_ms = now_ms.max(self.at_ms);
         self.limit = limit;
     }
 
-    fn pause_ms(&self, limit: f64) -> u64 {
+    fn throttle_ms(&self, limit: f64) -> u64 {
         (-self.tokens / limit * 1000.0).round().max(0.0) as u64
     }
 }
 
 /// The number of tokens in a full bucket.
-fn holds(window: Window, limit: f64) -> f64 {
+fn capacity(window: Window, limit: f64) -> f64 {
     seconds(window.length_ms()) * limit
 }
 
@@ -86,10 +86,10 @@ mod tests {
     };
 
     #[test]
-    fn what_is_left_lets_a_large_request_pass_and_the_next_one_wait() {
+    fn a_large_request_passes_and_delays_the_next_one() {
         let mut bucket = Bucket::default();
         let take =
-            |bucket: &mut Bucket, now_ms, amount| bucket.take_if_any(WINDOW, now_ms, 2.0, amount);
+            |bucket: &mut Bucket, now_ms, amount| bucket.try_take(WINDOW, now_ms, 2.0, amount);
         assert_eq!(take(&mut bucket, 0, 22.0), Ok(()));
         assert_eq!(take(&mut bucket, 0, 10.0), Ok(()), "nothing is owed yet");
         assert_eq!(take(&mut bucket, 1000, 1.0), Err(4000));
@@ -101,7 +101,7 @@ mod tests {
     proptest! {
         /// Compares with a model that refills every millisecond.
         #[test]
-        fn tokens_come_back_one_by_one(
+        fn refill_matches_a_stepwise_model(
             limit in 1_u32..20,
             steps in prop::collection::vec((0_u64..400, 0_u32..30), 1..40),
         ) {
@@ -114,7 +114,7 @@ mod tests {
                 }
                 now_ms += wait_ms;
                 let owed = tokens < -1e-9;
-                let taken = bucket.take_if_any(window, now_ms, limit.into(), amount.into());
+                let taken = bucket.try_take(window, now_ms, limit.into(), amount.into());
                 // Near zero, rounding allows either result.
                 if tokens.abs() > 1e-9 {
                     prop_assert_eq!(taken.is_err(), owed);

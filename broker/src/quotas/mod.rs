@@ -8,20 +8,20 @@
 //! Measurement follows Kafka: bytes, time and connections use a sampled [`Rate`], and partition
 //! mutations use a token [`Bucket`].
 
-mod account;
-mod bill;
 mod bucket;
-mod ledger;
+mod entity;
 mod limits;
-mod past;
 mod quota;
 mod rate;
+mod throttle_stats;
+mod tracker;
+mod usage;
 
-pub use account::Account;
-pub use bill::Bill;
 pub use bucket::Bucket;
-pub use ledger::{Arrival, Ledger};
+pub use entity::QuotaEntity;
 pub use limits::Limits;
-pub use past::{Past, Pauses};
 pub use quota::Quota;
 pub use rate::{Rate, Window};
+pub use throttle_stats::{ThrottleStats, ThrottleTotals};
+pub use tracker::{Admission, QuotaTracker};
+pub use usage::RequestUsage;

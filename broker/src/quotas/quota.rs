@@ -17,14 +17,14 @@ pub enum Quota {
 
 impl Quota {
     /// The quotas that apply to users and client IDs.
-    pub const OF_CLIENTS: [Quota; 4] = [
+    pub const CLIENT_QUOTAS: [Quota; 4] = [
         Quota::Produce,
         Quota::Fetch,
         Quota::Requests,
         Quota::Partitions,
     ];
     /// The quotas that apply to addresses.
-    pub const OF_ADDRESSES: [Quota; 1] = [Quota::Connections];
+    pub const ADDRESS_QUOTAS: [Quota; 1] = [Quota::Connections];
 
     /// Kafka's name for the quota.
     pub fn name(self) -> &'static str {

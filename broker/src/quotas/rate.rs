@@ -12,7 +12,7 @@ pub struct Window {
 impl Window {
     /// How many seconds' worth of its quota an idle client may use at once: all samples but the
     /// current one.
-    pub fn seconds_at_once(self) -> f64 {
+    pub fn burst_seconds(self) -> f64 {
         let whole = self.samples.saturating_sub(1).max(1);
         seconds(whole.saturating_mul(self.sample_ms))
     }
@@ -44,7 +44,7 @@ pub struct Rate {
 
 impl Rate {
     pub fn add(&mut self, window: Window, now_ms: u64, amount: f64) {
-        self.forget_old(window, now_ms);
+        self.remove_expired(window, now_ms);
         match self.samples.back_mut() {
             Some(last) if now_ms.saturating_sub(last.began_ms) < window.sample_ms => {
                 last.last_ms = now_ms;
@@ -59,7 +59,7 @@ impl Rate {
     }
 
     /// Reverts the last addition, whose usage was rejected.
-    pub fn take_back(&mut self, amount: f64) {
+    pub fn revert(&mut self, amount: f64) {
         if let Some(last) = self.samples.back_mut() {
             last.used -= amount;
         }
@@ -69,26 +69,26 @@ impl Rate {
     pub fn is_unused(&self, window: Window, now_ms: u64) -> bool {
         let mut counting = self.samples.iter();
         // Allow for rounding errors. The threshold is below any real usage.
-        counting.all(|sample| is_old(sample, window, now_ms) || sample.used < 1e-6)
+        counting.all(|sample| is_expired(sample, window, now_ms) || sample.used < 1e-6)
     }
 
     /// How long the client must be throttled until its rate falls to `limit` per second. 0 if it is
     /// within the limit.
-    pub fn pause_ms(&mut self, window: Window, now_ms: u64, limit: f64) -> u64 {
-        self.forget_old(window, now_ms);
+    pub fn throttle_ms(&mut self, window: Window, now_ms: u64, limit: f64) -> u64 {
+        self.remove_expired(window, now_ms);
         let Some(oldest) = self.samples.front() else {
             return 0;
         };
         let used: f64 = self.samples.iter().map(|sample| sample.used).sum();
         let counted_ms = counted_ms(window, now_ms.saturating_sub(oldest.began_ms));
         // (measured - limit) / limit * window, with measured = used / window.
-        let pause_ms = used / limit * 1000.0 - counted_ms as f64;
-        pause_ms.round().max(0.0) as u64
+        let throttle_ms = used / limit * 1000.0 - counted_ms as f64;
+        throttle_ms.round().max(0.0) as u64
     }
 
-    fn forget_old(&mut self, window: Window, now_ms: u64) {
+    fn remove_expired(&mut self, window: Window, now_ms: u64) {
         while let Some(oldest) = self.samples.front()
-            && is_old(oldest, window, now_ms)
+            && is_expired(oldest, window, now_ms)
         {
             self.samples.pop_front();
         }
@@ -96,7 +96,7 @@ impl Rate {
 }
 
 /// A sample counts while any of its usage is within the window.
-fn is_old(sample: &Sample, window: Window, now_ms: u64) -> bool {
+fn is_expired(sample: &Sample, window: Window, now_ms: u64) -> bool {
     now_ms.saturating_sub(sample.last_ms) >= window.length_ms()
 }
 
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const KAFKAS: Window = Window {
+    const KAFKA_DEFAULT: Window = Window {
         samples: 11,
         sample_ms: 1000,
     };
@@ -123,13 +123,13 @@ mod tests {
     #[test]
     fn ten_seconds_of_a_quota_can_be_used_at_once() {
         let mut rate = Rate::default();
-        rate.add(KAFKAS, 5, 10_000.0);
-        assert_eq!(rate.pause_ms(KAFKAS, 5, 1000.0), 0);
-        rate.add(KAFKAS, 5, 2000.0);
-        assert_eq!(rate.pause_ms(KAFKAS, 5, 1000.0), 2000);
-        rate.take_back(2000.0);
-        assert_eq!(rate.pause_ms(KAFKAS, 5, 1000.0), 0);
-        assert!(!rate.is_unused(KAFKAS, 11_004) && rate.is_unused(KAFKAS, 11_005));
+        rate.add(KAFKA_DEFAULT, 5, 10_000.0);
+        assert_eq!(rate.throttle_ms(KAFKA_DEFAULT, 5, 1000.0), 0);
+        rate.add(KAFKA_DEFAULT, 5, 2000.0);
+        assert_eq!(rate.throttle_ms(KAFKA_DEFAULT, 5, 1000.0), 2000);
+        rate.revert(2000.0);
+        assert_eq!(rate.throttle_ms(KAFKA_DEFAULT, 5, 1000.0), 0);
+        assert!(!rate.is_unused(KAFKA_DEFAULT, 11_004) && rate.is_unused(KAFKA_DEFAULT, 11_005));
     }
 
     /// A reference measurement computed from the full usage history.
@@ -157,7 +157,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_pause_is_as_long_as_kafkas_formula_says(
+        fn throttle_time_matches_kafkas_formula(
             samples in 1_u64..12,
             sample_ms in prop::sample::select(vec![1_u64, 10, 1000]),
             limit in 1_u32..500,
@@ -174,11 +174,11 @@ mod tests {
                 for later_ms in [0, sample_ms / 2, sample_ms * 4] {
                     let now_ms = now_ms + later_ms;
                     let expected = measured(window, &used, now_ms).map_or(0.0, |(used, over_ms)| {
-                        let a_second = used / (over_ms as f64 / 1000.0);
-                        ((a_second - limit) / limit * over_ms as f64).max(0.0)
+                        let per_second = used / (over_ms as f64 / 1000.0);
+                        ((per_second - limit) / limit * over_ms as f64).max(0.0)
                     });
-                    let pause_ms = rate.clone().pause_ms(window, now_ms, limit) as f64;
-                    prop_assert!((pause_ms - expected).abs() <= 0.51, "{pause_ms} for {expected}");
+                    let throttle_ms = rate.clone().throttle_ms(window, now_ms, limit) as f64;
+                    prop_assert!((throttle_ms - expected).abs() <= 0.51, "{throttle_ms} for {expected}");
                 }
                 prop_assert!(rate.samples.len() as u64 <= samples + 1);
             }

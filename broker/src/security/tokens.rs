@@ -16,17 +16,22 @@ const SALT_BYTES: usize = 32;
 
 /// The SCRAM credential of a delegation token and the user it authenticates.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TokenLogin {
+pub struct TokenCredential {
     pub credential: Credential,
     /// The user's name.
     pub owner: String,
     /// Milliseconds since the Unix epoch.
-    pub ends_at_ms: i64,
+    pub expires_at_ms: i64,
 }
 
 /// The credential of token `id`, or `None` if the token is unknown or has expired. Takes about a
 /// millisecond.
-pub fn find(secret: &str, image: &MetadataImage, id: &str, hash: ScramHash) -> Option<TokenLogin> {
+pub fn find(
+    secret: &str,
+    image: &MetadataImage,
+    id: &str,
+    hash: ScramHash,
+) -> Option<TokenCredential> {
     let token = image.access.tokens.get(id)?;
     if secret.is_empty() || token.expires_at <= now_ms() {
         return None;
@@ -36,10 +41,10 @@ pub fn find(secret: &str, image: &MetadataImage, id: &str, hash: ScramHash) -> O
     salt.truncate(SALT_BYTES);
     let password = BASE64.encode(hmac_of(secret, id));
     let salted = credential::salted(password.as_bytes(), &salt, ITERATIONS, hash);
-    Some(TokenLogin {
-        credential: credential::of_salted(&salted, salt, ITERATIONS, hash),
+    Some(TokenCredential {
+        credential: credential::from_salted(&salted, salt, ITERATIONS, hash),
         owner: token.owner.clone(),
-        ends_at_ms: token.expires_at,
+        expires_at_ms: token.expires_at,
     })
 }
 
@@ -50,11 +55,11 @@ pub fn hmac_of(secret: &str, id: &str) -> Vec<u8> {
 }
 
 /// Finds the token with the given HMAC.
-pub fn of_hmac(secret: &str, image: &MetadataImage, code: &[u8]) -> Option<TokenRecord> {
+pub fn find_by_hmac(secret: &str, image: &MetadataImage, code: &[u8]) -> Option<TokenRecord> {
     let key = hmac::Key::new(hmac::HMAC_SHA512, secret.as_bytes());
     let mut tokens = image.access.tokens.values();
-    let is_its = |token: &&TokenRecord| hmac::verify(&key, token.id.as_bytes(), code).is_ok();
-    tokens.find(is_its).cloned()
+    let has_hmac = |token: &&TokenRecord| hmac::verify(&key, token.id.as_bytes(), code).is_ok();
+    tokens.find(has_hmac).cloned()
 }
 
 #[cfg(test)]
@@ -64,7 +69,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn a_token_lets_in_whoever_knows_its_hmac_until_its_end() {
+    fn a_token_authenticates_with_its_hmac_until_it_expires() {
         let token = |id: &str, expires_at| {
             let token = TokenRecord {
                 id: id.to_owned(),
@@ -82,9 +87,10 @@ mod tests {
         let password = BASE64.encode(&code);
         for hash in [ScramHash::Sha256, ScramHash::Sha512] {
             let login = find("secret", &image, "new", hash).expect("a token");
-            assert_eq!((&*login.owner, login.ends_at_ms), ("ann", i64::MAX));
-            let is_of =
-                |password: &str| credential::is_of(&login.credential, password.as_bytes(), hash);
+            assert_eq!((&*login.owner, login.expires_at_ms), ("ann", i64::MAX));
+            let is_of = |password: &str| {
+                credential::matches_password(&login.credential, password.as_bytes(), hash)
+            };
             assert!(is_of(&password) && !is_of(&BASE64.encode(hmac_of("other", "new"))));
             assert_eq!(find("secret", &image, "new", hash).as_ref(), Some(&login));
             assert_eq!(find("secret", &image, "old", hash), None);
@@ -96,7 +102,7 @@ mod tests {
             );
         }
 
-        let found = |secret, code: &[u8]| of_hmac(secret, &image, code).map(|token| token.id);
+        let found = |secret, code: &[u8]| find_by_hmac(secret, &image, code).map(|token| token.id);
         assert_eq!(found("secret", &code).as_deref(), Some("new"));
         assert_eq!(found("secret", &code[1..]), None);
         assert_eq!(found("other", &code), None);

@@ -9,7 +9,7 @@
 //!   the start of a share session, each broker waits for a different time. A restarted consumer then
 //!   receives the suspects of different brokers one after another.
 
-use super::Queue;
+use super::SharePartition;
 use super::sessions::ShareSession;
 use crate::cluster::Cluster;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub fn stagger_ms(cluster: &Cluster) -> i64 {
 pub fn blocked_until<'a>(
     cluster: &Cluster,
     session: &ShareSession,
-    queues: impl Iterator<Item = &'a Arc<Queue>>,
+    queues: impl Iterator<Item = &'a Arc<SharePartition>>,
     deadline: Instant,
 ) -> Option<Instant> {
     match queues.map(|queue| queue.suspects(session.member())).max()? {

@@ -1,9 +1,12 @@
 //! Requests to partition leaders that read or change a share group's state.
 
 use super::Shares;
-use crate::api_error::Refused;
-use crate::peer_calls::{self, AskQueue, AskQueues, Offsets, PeerCall, QueueAsked, ToldQueue};
-use crate::shares::{QueueRun, QueueStatus, ShareError};
+use crate::api_error::ApiError;
+use crate::rpc::{
+    self, Offsets, PeerCall, QueueOperation, SharePartitionRequest, SharePartitionResponse,
+    SharePartitionsRequest,
+};
+use crate::shares::{OffsetRun, ShareError, SharePartitionStatus};
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
@@ -17,77 +20,77 @@ use tidelog_replication::BrokerId;
 use tokio::time::Instant;
 
 /// Timeout for one call to another broker.
-const CALL_LIMIT: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Total time to retry while leadership is moving.
-const LIMIT: Duration = Duration::from_secs(10);
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// The response version in which descriptions are encoded between brokers.
 const DESCRIPTION_VERSION: i16 = 1;
 
 /// A leader's result for one partition.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Told {
+pub struct LeaderResult {
     /// The offsets requested for redelivery that are no longer in the log.
-    pub gone: Vec<i64>,
+    pub missing_offsets: Vec<i64>,
     /// Set if a description was requested.
     pub description: Option<wire::ResponsePartition>,
 }
 
 /// Sends the requests to the leaders of all partitions, and returns the results in order. Returns
 /// within seconds, even if a partition has no leader.
-pub async fn ask(
+pub async fn call_leaders(
     shares: &Arc<Shares>,
     group: &str,
-    partitions: Vec<AskQueue>,
-) -> Vec<Result<Told, Refused>> {
-    let give_up = Instant::now() + LIMIT;
-    let mut told: Vec<Option<Result<Told, Refused>>> = vec![None; partitions.len()];
+    partitions: Vec<SharePartitionRequest>,
+) -> Vec<Result<LeaderResult, ApiError>> {
+    let deadline = Instant::now() + TOTAL_TIMEOUT;
+    let mut result: Vec<Option<Result<LeaderResult, ApiError>>> = vec![None; partitions.len()];
     loop {
         let mut by_leader: BTreeMap<BrokerId, Vec<usize>> = BTreeMap::new();
-        for (at, asked) in partitions.iter().enumerate() {
-            if told[at].as_ref().is_none_or(is_passing) {
-                match leader(shares, asked) {
+        for (at, request) in partitions.iter().enumerate() {
+            if result[at].as_ref().is_none_or(is_transient) {
+                match leader(shares, request) {
                     Ok(leader) => by_leader.entry(leader).or_default().push(at),
-                    Err(error) => told[at] = Some(Err(Refused::new(error, error.to_string()))),
+                    Err(error) => result[at] = Some(Err(ApiError::new(error, error.to_string()))),
                 }
             }
         }
-        let calls = by_leader.into_iter().map(async |(leader, places)| {
-            let asked = AskQueues {
+        let calls = by_leader.into_iter().map(async |(leader, indexes)| {
+            let request = SharePartitionsRequest {
                 group: group.to_owned(),
-                partitions: places.iter().map(|at| partitions[*at].clone()).collect(),
+                partitions: indexes.iter().map(|at| partitions[*at].clone()).collect(),
             };
-            let answers = ask_at(shares, leader, asked).await;
-            (places, answers)
+            let responses = call_leader(shares, leader, request).await;
+            (indexes, responses)
         });
-        for (places, answers) in join_all(calls).await {
-            for (at, answer) in places.into_iter().zip(answers) {
-                told[at] = Some(answer);
+        for (indexes, responses) in join_all(calls).await {
+            for (at, response) in indexes.into_iter().zip(responses) {
+                result[at] = Some(response);
             }
         }
-        let is_done = !told.iter().flatten().any(is_passing);
-        if is_done || Instant::now() + RETRY_PAUSE >= give_up {
+        let is_done = !result.iter().flatten().any(is_transient);
+        if is_done || Instant::now() + RETRY_BACKOFF >= deadline {
             break;
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
-    told.into_iter().flatten().collect()
+    result.into_iter().flatten().collect()
 }
 
 /// Whether the error is transient, so that a retry may reach another leader.
-fn is_passing(told: &Result<Told, Refused>) -> bool {
-    let error = told.as_ref().err().map(|refused| refused.error);
+fn is_transient(result: &Result<LeaderResult, ApiError>) -> bool {
+    let error = result.as_ref().err().map(|rejection| rejection.error);
     matches!(
         error,
         Some(ResponseError::NotLeaderOrFollower | ResponseError::NetworkException)
     )
 }
 
-fn leader(shares: &Shares, asked: &AskQueue) -> Result<BrokerId, ResponseError> {
+fn leader(shares: &Shares, request: &SharePartitionRequest) -> Result<BrokerId, ResponseError> {
     let image = shares.cluster.metadata.load();
-    let topic = image.topic(&asked.topic);
+    let topic = image.topic(&request.topic);
     let partition = topic.and_then(|topic| {
-        let index = usize::try_from(asked.partition).ok()?;
+        let index = usize::try_from(request.partition).ok()?;
         topic.partitions.get(index)
     });
     let partition = partition.ok_or(ResponseError::UnknownTopicOrPartition)?;
@@ -95,89 +98,102 @@ fn leader(shares: &Shares, asked: &AskQueue) -> Result<BrokerId, ResponseError> 
     Ok(leader.ok_or(ResponseError::NotLeaderOrFollower)?.leader)
 }
 
-async fn ask_at(
+async fn call_leader(
     shares: &Arc<Shares>,
     leader: BrokerId,
-    asked: AskQueues,
-) -> Vec<Result<Told, Refused>> {
-    let count = asked.partitions.len();
-    let answers = if leader == shares.cluster.id {
-        Ok(answer(shares, asked).await)
+    request: SharePartitionsRequest,
+) -> Vec<Result<LeaderResult, ApiError>> {
+    let count = request.partitions.len();
+    let responses = if leader == shares.cluster.id {
+        Ok(handle(shares, request).await)
     } else {
-        let call = PeerCall::AskQueues(asked);
-        let reply = peer_calls::ask(&shares.cluster, leader, call, CALL_LIMIT).await;
+        let call = PeerCall::SharePartitions(request);
+        let reply = rpc::send(&shares.cluster, leader, call, CALL_TIMEOUT).await;
         reply.map(|reply| reply.queues)
     };
-    match answers {
-        Ok(answers) if answers.len() == count => answers.into_iter().map(read).collect(),
+    match responses {
+        Ok(responses) if responses.len() == count => {
+            responses.into_iter().map(decode_result).collect()
+        }
         // A broker whose version has no queues returns no results.
         _ => {
             let error = ResponseError::NetworkException;
-            vec![Err(Refused::new(error, "The partition leader did not respond.")); count]
+            vec![
+                Err(ApiError::new(
+                    error,
+                    "The partition leader did not respond."
+                ));
+                count
+            ]
         }
     }
 }
 
-fn read(told: ToldQueue) -> Result<Told, Refused> {
-    peer_calls::outcome(told.code).map_err(|error| Refused::new(error, told.reason))?;
-    let mut description = told.description;
+fn decode_result(result: SharePartitionResponse) -> Result<LeaderResult, ApiError> {
+    rpc::outcome(result.code).map_err(|error| ApiError::new(error, result.reason))?;
+    let mut description = result.description;
     let described = (!description.is_empty())
         .then(|| DescribeShareGroupOffsetsResponse::decode(&mut description, DESCRIPTION_VERSION))
         .transpose()
-        .map_err(|error| Refused::new(ResponseError::UnknownServerError, error.to_string()))?;
+        .map_err(|error| ApiError::new(ResponseError::UnknownServerError, error.to_string()))?;
     let mut groups = described.map_or(Vec::new(), |described| described.groups);
     let topic = groups.pop().and_then(|mut group| group.topics.pop());
-    Ok(Told {
-        gone: told.gone,
+    Ok(LeaderResult {
+        missing_offsets: result.missing_offsets,
         description: topic.and_then(|mut topic| topic.partitions.pop()),
     })
 }
 
 /// Handles the requests for the partitions that this broker leads.
-pub async fn answer(shares: &Arc<Shares>, asked: AskQueues) -> Vec<ToldQueue> {
-    let group = asked.group.as_str();
-    let each = asked.partitions.into_iter().map(async |partition| {
-        let told = answer_one(shares, group, partition).await;
-        told.unwrap_or_else(|error| ToldQueue {
+pub async fn handle(
+    shares: &Arc<Shares>,
+    request: SharePartitionsRequest,
+) -> Vec<SharePartitionResponse> {
+    let group = request.group.as_str();
+    let each = request.partitions.into_iter().map(async |partition| {
+        let result = handle_partition(shares, group, partition).await;
+        result.unwrap_or_else(|error| SharePartitionResponse {
             code: i32::from(ResponseError::from(&error).code()),
             reason: error.to_string(),
-            ..ToldQueue::default()
+            ..SharePartitionResponse::default()
         })
     });
     join_all(each).await
 }
 
-async fn answer_one(
+async fn handle_partition(
     shares: &Arc<Shares>,
     group: &str,
-    asked: AskQueue,
-) -> Result<ToldQueue, ShareError> {
-    let index = asked.partition;
+    request: SharePartitionRequest,
+) -> Result<SharePartitionResponse, ShareError> {
+    let index = request.partition;
     let image = shares.cluster.metadata.load_full();
-    let topic = crate::partitions::find::find_topic(&image, &asked.topic, None)?;
-    let mut told = ToldQueue::default();
-    match asked.asked {
-        Some(QueueAsked::Describe(())) => {
+    let topic = crate::partitions::find::find_topic(&image, &request.topic, None)?;
+    let mut result = SharePartitionResponse::default();
+    match request.operation {
+        Some(QueueOperation::Describe(())) => {
             let queue = shares.find(&topic, index, group)?;
-            let trouble = shares.dead_letters.trouble(topic.id, index, group);
+            let dead_letter_error = shares.dead_letters.error(topic.id, index, group);
             let status = queue.map(|queue| queue.status());
-            told.description = written(description(index, status, trouble));
+            result.description = encode_description(description(index, status, dead_letter_error));
         }
-        Some(QueueAsked::BeginAt(start)) => shares.begin_at(&topic, index, group, start).await?,
-        Some(QueueAsked::OfferAgain(Offsets { offsets })) => {
+        Some(QueueOperation::ResetTo(start)) => {
+            shares.reset_to(&topic, index, group, start).await?
+        }
+        Some(QueueOperation::Redeliver(Offsets { offsets })) => {
             let queue = shares.open(&topic, index, group).await?;
-            told.gone = queue.offer_again(&offsets).await?;
+            result.missing_offsets = queue.redeliver(&offsets).await?;
         }
-        Some(QueueAsked::Forget(())) => shares.forget(&topic, index, group).await?,
+        Some(QueueOperation::Delete(())) => shares.delete_progress(&topic, index, group).await?,
         None => {
             let message = "this broker's version does not support the requested operation";
             return Err(ShareError::InvalidRequest(message.to_owned()));
         }
     }
-    Ok(told)
+    Ok(result)
 }
 
-fn written(partition: wire::ResponsePartition) -> Bytes {
+fn encode_description(partition: wire::ResponsePartition) -> Bytes {
     let topic = wire::ResponseTopic {
         partitions: vec![partition],
         ..wire::ResponseTopic::default()
@@ -203,8 +219,8 @@ fn written(partition: wire::ResponsePartition) -> Bytes {
 /// Without a `status`, the group has no state in the partition.
 fn description(
     index: i32,
-    status: Option<QueueStatus>,
-    trouble: Option<String>,
+    status: Option<SharePartitionStatus>,
+    dead_letter_error: Option<String>,
 ) -> wire::ResponsePartition {
     let Some(status) = status else {
         return wire::ResponsePartition {
@@ -221,7 +237,7 @@ fn description(
         lag: status.lag,
         queue: Some(wire::Queue {
             in_flight: count(status.in_flight),
-            tried: count(status.tried),
+            released: count(status.released),
             oldest_ms: status.oldest_ms.unwrap_or(-1),
             acknowledged: tally.acknowledged as i64,
             rejected: tally.rejected as i64,
@@ -230,7 +246,7 @@ fn description(
             dead_letters: tally.dead_letters as i64,
             next_offset: status.next,
             dead: count(status.dead),
-            trouble: trouble.map(StrBytes::from_string),
+            dead_letter_error: dead_letter_error.map(StrBytes::from_string),
             records: status.runs.into_iter().map(records).collect(),
         }),
         ..wire::ResponsePartition::default()
@@ -241,7 +257,7 @@ fn count(records: usize) -> i32 {
     i32::try_from(records).unwrap_or(i32::MAX)
 }
 
-fn records(run: QueueRun) -> wire::QueueRecords {
+fn records(run: OffsetRun) -> wire::QueueRecords {
     wire::QueueRecords {
         first_offset: run.first,
         last_offset: run.last,

@@ -2,7 +2,7 @@
 //!
 //! A group's progress in a partition is part of the partition's log and is replicated with it
 //! ([`tidelog_storage::log::ShareProgress`]), so it moves, recovers and upgrades with the records.
-//! The leader has a [`Queue`] for each group that uses a partition. It applies a change in memory,
+//! The leader has a [`SharePartition`] for each group that uses a partition. It applies a change in memory,
 //! proposes it, and responds once it is committed. If a change is rejected or leadership moves, the
 //! share partition is discarded and rebuilt from the replicated progress, so nothing is ever rolled
 //! back.
@@ -15,39 +15,40 @@
 //! `delay` how long new records are withheld, and `isolation` separates records that may crash a
 //! consumer. Rejected and exhausted records become [`dead_letters`].
 
+mod acquired;
+mod cache;
 pub mod dead_letters;
 mod delay;
-pub mod forget;
-mod in_hand;
+pub mod delete_offsets;
 mod isolation;
 pub mod leaders;
-mod opening;
-mod queue;
+mod partition;
 pub mod sessions;
 
-use crate::config::Beginning;
-pub use opening::COMMITTED_WITHIN;
-pub use queue::{
-    AcknowledgeType, Acknowledgement, Acquired, AcquiredRange, Appetite, Committed, Dead, Given,
-    InLine, Queue, QueueRun, QueueStatus, Unwritten, Waiting,
+use crate::config::OffsetReset;
+pub use cache::COMMIT_TIMEOUT;
+pub use partition::{
+    AcknowledgeType, Acknowledgement, Acquired, AcquiredRange, Committed, DeadRecord, DeferredAck,
+    EarlyAcquisition, FetchLimits, OffsetRun, SharePartition, SharePartitionStatus,
+    WaitRegistration, WaitingMember,
 };
 
 use crate::blocking::blocking;
 use crate::cluster::Cluster;
 use crate::coordinator::Coordinator;
 use crate::coordinator::group::GroupShard;
-use crate::coordinator::group::share::begins_at_zero;
+use crate::coordinator::group::share::starts_at_zero;
 use crate::coordinator::topic::ensure;
 use crate::metadata::Topic;
 use crate::metadata::features::SHARE_VERSION;
 use crate::metadata::version::FIRST_WITH_SHARES;
-use crate::partitions::find::{Found, PartitionError, find_led};
+use crate::partitions::find::{LocalReplica, PartitionError, find_leader};
 use crate::topic_name::CONSUMER_OFFSETS;
+use cache::Slot;
 use dead_letters::{DeadLetters, Source};
 use kafka_protocol::error::ResponseError;
-use opening::Slot;
 use parking_lot::Mutex;
-use queue::Place;
+use partition::ShareContext;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidelog_replication::{GroupId, Partition, ProposeError};
@@ -72,7 +73,7 @@ pub enum ShareError {
 
 /// Maximum attempts for a change that no other change depends on. An in-flight change of an earlier
 /// share partition may be applied first, after which a retry succeeds.
-const TRIES: usize = 4;
+const MAX_ATTEMPTS: usize = 4;
 
 /// The share partitions of the partitions that this broker leads.
 pub struct Shares {
@@ -107,27 +108,29 @@ impl Shares {
         topic: &Topic,
         partition: i32,
         group: &str,
-    ) -> Result<Arc<Queue>, ShareError> {
-        let found = find_led(&self.cluster, topic, partition, -1)?;
-        if let Some(queue) = self.deciding(&found, group) {
+    ) -> Result<Arc<SharePartition>, ShareError> {
+        let found = find_leader(&self.cluster, topic, partition, -1)?;
+        if let Some(queue) = self.active(&found, group) {
             return Ok(queue);
         }
         // Declared before the slot, so that the slot is dropped first.
-        let _tidying = self.tidying(&found, group);
+        let _cleanup = self.cleanup_guard(&found, group);
         let slot = self.slot(&found, group);
         let _opening = slot.opening().await;
-        if let Some(queue) = slot.deciding(&found) {
+        if let Some(queue) = slot.active(&found) {
             return Ok(queue);
         }
         let replica = &found.partition;
         let progress = match take_over(replica, group).await? {
             Some(progress) => progress,
             None => {
-                let start = self.beginning(topic, partition, replica, group).await?;
-                begin(replica, group, start).await?
+                let start = self
+                    .initial_offset(topic, partition, replica, group)
+                    .await?;
+                initialize(replica, group, start).await?
             }
         };
-        let queue = Queue::start(self.place(topic, partition, group, found), progress);
+        let queue = SharePartition::start(self.context(topic, partition, group, found), progress);
         slot.replace(Some(queue.clone()));
         Ok(queue)
     }
@@ -142,18 +145,21 @@ impl Shares {
         topic: &Topic,
         partition: i32,
         group: &str,
-    ) -> Result<Option<Arc<Queue>>, ShareError> {
-        let found = find_led(&self.cluster, topic, partition, -1)?;
-        if let Some(queue) = self.deciding(&found, group) {
+    ) -> Result<Option<Arc<SharePartition>>, ShareError> {
+        let found = find_leader(&self.cluster, topic, partition, -1)?;
+        if let Some(queue) = self.active(&found, group) {
             return Ok(Some(queue));
         }
         let progress = found.partition.log().share_progress(group);
-        let place = self.place(topic, partition, group, found);
-        Ok(progress.map(|progress| Queue::view(place, progress)))
+        let context = self.context(topic, partition, group, found);
+        Ok(progress.map(|progress| SharePartition::view(context, progress)))
     }
 
     /// Returns the share partition of an initialized group, taking it over if necessary.
-    async fn known(self: &Arc<Self>, source: &Source) -> Result<Option<Arc<Queue>>, ShareError> {
+    async fn open_existing(
+        self: &Arc<Self>,
+        source: &Source,
+    ) -> Result<Option<Arc<SharePartition>>, ShareError> {
         let image = self.cluster.metadata.load_full();
         let topic = image.topic_by_id(source.topic);
         let topic = topic.ok_or(PartitionError::UnknownTopicId)?;
@@ -161,7 +167,7 @@ impl Shares {
         if found.is_none() {
             return Ok(None);
         }
-        let opened = self.open_soon(topic, source.partition, &source.group);
+        let opened = self.open_with_timeout(topic, source.partition, &source.group);
         opened.await.map(Some)
     }
 
@@ -169,48 +175,48 @@ impl Shares {
     ///
     /// # Errors
     /// Fails if this broker does not lead the partition or loses leadership.
-    pub async fn begin_at(
+    pub async fn reset_to(
         &self,
         topic: &Topic,
         partition: i32,
         group: &str,
         start: i64,
     ) -> Result<(), ShareError> {
-        let found = find_led(&self.cluster, topic, partition, -1)?;
-        let _tidying = self.tidying(&found, group);
+        let found = find_leader(&self.cluster, topic, partition, -1)?;
+        let _cleanup = self.cleanup_guard(&found, group);
         let slot = self.slot(&found, group);
         let _opening = slot.opening().await;
         slot.replace(None);
         let log = found.partition.log();
         let start = start.min(log.log_end_offset()).max(log.log_start_offset());
-        let begun = begin(&found.partition, group, start).await;
-        begun.map(|_| ())
+        let initialized = initialize(&found.partition, group, start).await;
+        initialized.map(|_| ())
     }
 
     /// Deletes the progress of `group` in the partition.
     ///
     /// # Errors
     /// Fails if this broker does not lead the partition or loses leadership.
-    pub async fn forget(
+    pub async fn delete_progress(
         &self,
         topic: &Topic,
         partition: i32,
         group: &str,
     ) -> Result<(), ShareError> {
-        let found = find_led(&self.cluster, topic, partition, -1)?;
-        let _tidying = self.tidying(&found, group);
+        let found = find_leader(&self.cluster, topic, partition, -1)?;
+        let _cleanup = self.cleanup_guard(&found, group);
         let slot = self.slot(&found, group);
         let _opening = slot.opening().await;
         slot.replace(None);
-        let forget = |follows| ShareChange::Forget {
+        let deletion = |follows| ShareChange::Delete {
             group: group.to_owned(),
             follows,
         };
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let Some(progress) = found.partition.log().share_progress(group) else {
                 return Ok(());
             };
-            let proposal = found.partition.propose_share(&forget(progress.version));
+            let proposal = found.partition.propose_share(&deletion(progress.version));
             if changed(proposal.await)?.is_some() {
                 return Ok(());
             }
@@ -219,12 +225,12 @@ impl Shares {
     }
 
     /// The status of every share partition that this broker leads.
-    pub fn statuses(self: &Arc<Self>) -> Vec<(Source, QueueStatus)> {
+    pub fn statuses(self: &Arc<Self>) -> Vec<(Source, SharePartitionStatus)> {
         let image = self.cluster.metadata.load_full();
         let mut all = Vec::new();
         for topic in image.topics.values() {
             for index in 0..topic.partitions.len() as i32 {
-                let Ok(found) = find_led(&self.cluster, topic, index, -1) else {
+                let Ok(found) = find_leader(&self.cluster, topic, index, -1) else {
                     continue;
                 };
                 for group in found.partition.log().share_groups() {
@@ -237,8 +243,14 @@ impl Shares {
         all
     }
 
-    fn place(self: &Arc<Self>, topic: &Topic, index: i32, group: &str, found: Found) -> Place {
-        Place {
+    fn context(
+        self: &Arc<Self>,
+        topic: &Topic,
+        index: i32,
+        group: &str,
+        found: LocalReplica,
+    ) -> ShareContext {
+        ShareContext {
             shares: Arc::downgrade(self),
             cluster: self.cluster.clone(),
             partition: found.partition,
@@ -252,7 +264,7 @@ impl Shares {
     }
 
     /// The start offset for a group that reads a partition for the first time.
-    async fn beginning(
+    async fn initial_offset(
         &self,
         topic: &Topic,
         index: i32,
@@ -265,8 +277,8 @@ impl Shares {
                 "The group id is empty.".to_owned(),
             ));
         }
-        let is_on = image.feature_level(SHARE_VERSION) > 0;
-        if !is_on || image.metadata_version() < FIRST_WITH_SHARES {
+        let is_enabled = image.feature_level(SHARE_VERSION) > 0;
+        if !is_enabled || image.metadata_version() < FIRST_WITH_SHARES {
             let message = "share groups are disabled because the cluster's share.version is 0";
             return Err(ShareError::InvalidRequest(message.to_owned()));
         }
@@ -275,8 +287,8 @@ impl Shares {
         groups.map_err(|_| ShareError::Lost)?;
         // All records of a partition that is newer than the subscription are for the group, even
         // those written before its members learned of the partition.
-        let reset = match begins_at_zero(&self.groups, group, topic.id, index).await {
-            Ok(true) => Beginning::Earliest,
+        let reset = match starts_at_zero(&self.groups, group, topic.id, index).await {
+            Ok(true) => OffsetReset::Earliest,
             Ok(false) => {
                 let settings = self.cluster.settings().group(group);
                 let reset = settings.share_auto_offset_reset.parse();
@@ -288,7 +300,7 @@ impl Shares {
             }
             Err(_) => return Err(ShareError::Lost),
         };
-        blocking(|| reset.in_log(partition.log())).map_err(|error| {
+        blocking(|| reset.resolve(partition.log())).map_err(|error| {
             tracing::error!("share group {group}: {error}");
             ShareError::Storage
         })
@@ -301,7 +313,7 @@ async fn take_over(
     partition: &Partition,
     group: &str,
 ) -> Result<Option<ShareProgress>, ShareError> {
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let Some(mut progress) = partition.log().share_progress(group) else {
             return Ok(None);
         };
@@ -318,16 +330,16 @@ async fn take_over(
 }
 
 /// Initializes the group at `start`, replacing any existing progress.
-async fn begin(
+async fn initialize(
     partition: &Partition,
     group: &str,
     start: i64,
 ) -> Result<ShareProgress, ShareError> {
-    for _ in 0..TRIES {
-        let present = partition.log().share_progress(group);
+    for _ in 0..MAX_ATTEMPTS {
+        let current = partition.log().share_progress(group);
         let proposal = partition.propose_share(&ShareChange::Begin {
             group: group.to_owned(),
-            follows: present.map(|progress| progress.version).unwrap_or_default(),
+            follows: current.map(|progress| progress.version).unwrap_or_default(),
             start,
         });
         if let Some(since) = changed(proposal.await)? {

@@ -4,12 +4,12 @@
 //! ones count from 1, and −1 closes it. It lives as long as the connection that last used it; then
 //! the member's acquired records are released ([`release`]). [`poll`] waits for records.
 
-mod hands;
 pub mod poll;
+mod release;
 #[cfg(test)]
 mod tests;
 
-use super::in_hand::Hands;
+use super::acquired::MemberLock;
 use crate::listeners::session::Session as Connection;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -18,14 +18,14 @@ use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-pub use super::in_hand::Place;
+pub use super::acquired::TopicIdPartition;
 
 /// The epochs that open and close a session.
 pub const FIRST_EPOCH: i32 = 0;
 pub const LAST_EPOCH: i32 = -1;
 
 /// Maximum number of partitions across all sessions. They use memory even if they do not exist.
-const PLACES_MAX: usize = 1_000_000;
+const MAX_PARTITIONS: usize = 1_000_000;
 
 /// Why a request cannot use a share session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -55,10 +55,10 @@ pub struct ShareSession<C = Connection> {
     opened: Instant,
     has_acknowledged: AtomicBool,
     state: Mutex<State<C>>,
-    over: watch::Sender<bool>,
-    hands: Arc<Hands>,
+    closed: watch::Sender<bool>,
+    member_lock: Arc<MemberLock>,
     /// The number of partitions across all sessions.
-    places_of_all: Arc<AtomicUsize>,
+    total_partitions: Arc<AtomicUsize>,
 }
 
 struct State<C> {
@@ -67,9 +67,9 @@ struct State<C> {
     /// The connection that last used the session.
     connection: Weak<C>,
     /// In fetch order.
-    places: Vec<Place>,
+    partitions: Vec<TopicIdPartition>,
     /// Partitions whose error has already been reported to the member.
-    failed: BTreeSet<Place>,
+    failed: BTreeSet<TopicIdPartition>,
 }
 
 impl<C> ShareSession<C> {
@@ -91,76 +91,79 @@ impl<C> ShareSession<C> {
     }
 
     /// The session's partitions, in fetch order.
-    pub fn places(&self) -> Vec<Place> {
-        self.state.lock().places.clone()
+    pub fn partitions(&self) -> Vec<TopicIdPartition> {
+        self.state.lock().partitions.clone()
     }
 
     /// Moves the partitions that returned records to the end, for fairness.
-    pub fn had_their_turn(&self, gave: &BTreeSet<Place>) {
-        let places = &mut self.state.lock().places;
-        places.sort_by_key(|place| gave.contains(place));
+    pub fn rotate(&self, served: &BTreeSet<TopicIdPartition>) {
+        let partitions = &mut self.state.lock().partitions;
+        partitions.sort_by_key(|partition| served.contains(partition));
     }
 
     /// Records the partitions whose errors are being reported. Returns whether any of them is new
     /// to the member.
-    pub fn hears_of_failed(&self, failed: BTreeSet<Place>) -> bool {
+    pub fn report_failed(&self, failed: BTreeSet<TopicIdPartition>) -> bool {
         let known = &mut self.state.lock().failed;
-        let is_news = !failed.is_subset(known);
+        let has_new = !failed.is_subset(known);
         *known = failed;
-        is_news
+        has_new
     }
 
     fn is_connected(&self) -> bool {
         self.state.lock().connection.strong_count() > 0
     }
 
-    pub fn is_over(&self) -> bool {
-        *self.over.borrow()
+    pub fn is_closed(&self) -> bool {
+        *self.closed.borrow()
     }
 
     /// Waits until the session ends.
     pub async fn ended(&self) {
-        let mut over = self.over.subscribe();
+        let mut closed = self.closed.subscribe();
         // Cannot fail, because `self` holds the sender.
-        let _ = over.wait_for(|over| *over).await;
+        let _ = closed.wait_for(|closed| *closed).await;
     }
 
     fn end(&self) {
-        self.over.send_replace(true);
+        self.closed.send_replace(true);
     }
 
     /// Adds `added`, then removes `forgotten`.
-    fn change(
+    fn update_partitions(
         &self,
         state: &mut State<C>,
-        mut added: Vec<Place>,
-        forgotten: &[Place],
+        mut added: Vec<TopicIdPartition>,
+        forgotten: &[TopicIdPartition],
     ) -> Result<(), SessionError> {
         if added.is_empty() && forgotten.is_empty() {
             return Ok(());
         }
-        let before = state.places.len();
-        let mut known: HashSet<Place> = state.places.iter().copied().collect();
-        added.retain(|place| known.insert(*place));
-        if self.places_of_all.load(Ordering::Relaxed) + added.len() > PLACES_MAX {
+        let before = state.partitions.len();
+        let mut known: HashSet<TopicIdPartition> = state.partitions.iter().copied().collect();
+        added.retain(|partition| known.insert(*partition));
+        if self.total_partitions.load(Ordering::Relaxed) + added.len() > MAX_PARTITIONS {
             return Err(SessionError::LimitReached);
         }
-        state.places.append(&mut added);
+        state.partitions.append(&mut added);
         if !forgotten.is_empty() {
             let forgotten: HashSet<_> = forgotten.iter().collect();
-            state.places.retain(|place| !forgotten.contains(place));
+            state
+                .partitions
+                .retain(|partition| !forgotten.contains(partition));
         }
-        self.places_of_all
-            .fetch_add(state.places.len(), Ordering::Relaxed);
-        self.places_of_all.fetch_sub(before, Ordering::Relaxed);
+        self.total_partitions
+            .fetch_add(state.partitions.len(), Ordering::Relaxed);
+        self.total_partitions.fetch_sub(before, Ordering::Relaxed);
         Ok(())
     }
 }
 
 impl<C> Drop for ShareSession<C> {
     fn drop(&mut self) {
-        let places = self.state.get_mut().places.len();
-        self.places_of_all.fetch_sub(places, Ordering::Relaxed);
+        let partitions = self.state.get_mut().partitions.len();
+        self.total_partitions
+            .fetch_sub(partitions, Ordering::Relaxed);
     }
 }
 
@@ -168,7 +171,7 @@ impl<C> Drop for ShareSession<C> {
 pub struct Sessions<C = Connection> {
     all: Mutex<HashMap<Key, Arc<ShareSession<C>>>>,
     last_number: AtomicU64,
-    places: Arc<AtomicUsize>,
+    partitions: Arc<AtomicUsize>,
 }
 
 impl<C> Default for Sessions<C> {
@@ -176,19 +179,19 @@ impl<C> Default for Sessions<C> {
         Sessions {
             all: Mutex::default(),
             last_number: AtomicU64::new(0),
-            places: Arc::default(),
+            partitions: Arc::default(),
         }
     }
 }
 
 /// The group, member and connection of a request.
-pub struct Asker<'a, C = Connection> {
+pub struct Requester<'a, C = Connection> {
     pub group: &'a str,
     pub member: &'a str,
     pub connection: &'a Arc<C>,
 }
 
-impl<C> Asker<'_, C> {
+impl<C> Requester<'_, C> {
     fn key(&self) -> Key {
         Key {
             group: self.group.to_owned(),
@@ -214,15 +217,15 @@ impl<C> Sessions<C> {
     /// Fails if other members have `max` sessions, or there are too many partitions.
     pub fn open(
         &self,
-        asker: &Asker<'_, C>,
-        places: Vec<Place>,
+        requester: &Requester<'_, C>,
+        partitions: Vec<TopicIdPartition>,
         max: usize,
     ) -> Result<Arc<ShareSession<C>>, SessionError> {
-        let key = asker.key();
+        let key = requester.key();
         let mut all = self.all.lock();
         if all.len() >= max && !all.contains_key(&key) {
             // Evict the sessions of connections that were dropped without cleanup.
-            all.retain(|_, session| session.is_over() || session.is_connected());
+            all.retain(|_, session| session.is_closed() || session.is_connected());
             if all.len() >= max {
                 return Err(SessionError::LimitReached);
             }
@@ -234,16 +237,16 @@ impl<C> Sessions<C> {
             opened: Instant::now(),
             has_acknowledged: AtomicBool::new(false),
             state: Mutex::new(State {
-                epoch: following(FIRST_EPOCH),
-                connection: Arc::downgrade(asker.connection),
-                places: Vec::new(),
+                epoch: next_epoch(FIRST_EPOCH),
+                connection: Arc::downgrade(requester.connection),
+                partitions: Vec::new(),
                 failed: BTreeSet::new(),
             }),
-            over: watch::Sender::new(false),
-            hands: before.map_or_else(Arc::default, |before| before.hands.clone()),
-            places_of_all: self.places.clone(),
+            closed: watch::Sender::new(false),
+            member_lock: before.map_or_else(Arc::default, |before| before.member_lock.clone()),
+            total_partitions: self.partitions.clone(),
         });
-        session.change(&mut session.state.lock(), places, &[])?;
+        session.update_partitions(&mut session.state.lock(), partitions, &[])?;
         if let Some(before) = before {
             before.end();
         }
@@ -258,53 +261,53 @@ impl<C> Sessions<C> {
     /// Fails if there is no session, the epoch is wrong, or there are too many partitions.
     pub fn next(
         &self,
-        asker: &Asker<'_, C>,
+        requester: &Requester<'_, C>,
         epoch: i32,
-        added: Vec<Place>,
-        forgotten: &[Place],
+        added: Vec<TopicIdPartition>,
+        forgotten: &[TopicIdPartition],
     ) -> Result<Arc<ShareSession<C>>, SessionError> {
-        let session = self.all.lock().get(&asker.key()).cloned();
-        let session = session.filter(|session| !session.is_over());
+        let session = self.all.lock().get(&requester.key()).cloned();
+        let session = session.filter(|session| !session.is_closed());
         let session = session.ok_or(SessionError::NotFound)?;
         let mut state = session.state.lock();
         if epoch != LAST_EPOCH {
             if state.epoch != epoch {
                 return Err(SessionError::WrongEpoch);
             }
-            session.change(&mut state, added, forgotten)?;
-            state.epoch = following(epoch);
+            session.update_partitions(&mut state, added, forgotten)?;
+            state.epoch = next_epoch(epoch);
         }
-        state.connection = Arc::downgrade(asker.connection);
+        state.connection = Arc::downgrade(requester.connection);
         drop(state);
         Ok(session)
     }
 
     /// Ends the sessions that `connection` used last. They are removed once their records have been
     /// released.
-    fn end_of(&self, connection: &Arc<C>) -> Vec<Arc<ShareSession<C>>> {
+    fn end_for_connection(&self, connection: &Arc<C>) -> Vec<Arc<ShareSession<C>>> {
         let all = self.all.lock();
         if all.is_empty() {
             return Vec::new();
         }
         let connection = Arc::downgrade(connection);
-        let is_its = |session: &&Arc<ShareSession<C>>| {
-            !session.is_over() && session.state.lock().connection.ptr_eq(&connection)
+        let uses_connection = |session: &&Arc<ShareSession<C>>| {
+            !session.is_closed() && session.state.lock().connection.ptr_eq(&connection)
         };
-        let ended: Vec<_> = all.values().filter(is_its).cloned().collect();
+        let ended: Vec<_> = all.values().filter(uses_connection).cloned().collect();
         ended.iter().for_each(|session| session.end());
         ended
     }
 
-    fn forget(&self, session: &ShareSession<C>) {
+    fn remove(&self, session: &ShareSession<C>) {
         let mut all = self.all.lock();
-        let present = all.get(&session.key);
-        if present.is_some_and(|present| present.number == session.number) {
+        let current = all.get(&session.key);
+        if current.is_some_and(|current| current.number == session.number) {
             all.remove(&session.key);
         }
     }
 }
 
 /// The next epoch. Wraps to 1, because 0 and −1 are reserved.
-fn following(epoch: i32) -> i32 {
+fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }

@@ -11,30 +11,30 @@ use tidelog_replication::host::Host;
 use tidelog_storage::batch::{BatchBuilder, BatchHeader};
 use tokio::sync::Notify;
 
-mod in_line;
+mod waiters;
 
 const LIMIT: Duration = Duration::from_secs(20);
 const GROUP: &str = "jobs";
 
-const SOME: Appetite = Appetite {
+const FETCH_LIMITS: FetchLimits = FetchLimits {
     records: 10,
-    strictly: true,
+    is_strict: true,
     bytes: 1 << 20,
     at_least_one: true,
 };
 
 /// A broker with one partition.
-struct World {
+struct Fixture {
     running: RunningBroker,
     topic: Arc<Topic>,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
-impl World {
-    async fn start(set: &[&str]) -> World {
-        let folder = tempfile::tempdir().expect("a temporary directory");
+impl Fixture {
+    async fn start(set: &[&str]) -> Fixture {
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let mut settings = vec![
-            format!("data.dir={}", folder.path().display()),
+            format!("data.dir={}", dir.path().display()),
             "listeners=127.0.0.1:0".to_owned(),
             "peer.listener=127.0.0.1:0".to_owned(),
             "journal.file.bytes=8388608".to_owned(),
@@ -44,7 +44,7 @@ impl World {
         let running = RunningBroker::start_on(Host::System, config).await;
         let running = running.expect("a broker");
         let cluster = &running.broker.cluster;
-        assert!(cluster.knows_the_metadata(LIMIT).await);
+        assert!(cluster.wait_for_metadata(LIMIT).await);
         let new = NewTopic {
             name: "t".to_owned(),
             partitions: Some(1),
@@ -52,14 +52,14 @@ impl World {
         };
         let topic = create_topic(cluster, &new, LIMIT).await.expect("a topic");
         let deadline = tokio::time::Instant::now() + LIMIT;
-        while let Err(error) = find_led(cluster, &topic, 0, -1) {
+        while let Err(error) = find_leader(cluster, &topic, 0, -1) {
             assert!(tokio::time::Instant::now() < deadline, "{error}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        World {
+        Fixture {
             running,
             topic,
-            _folder: folder,
+            _dir: dir,
         }
     }
 
@@ -67,13 +67,13 @@ impl World {
         &self.running.broker.shares
     }
 
-    async fn queue(&self) -> Arc<Queue> {
+    async fn queue(&self) -> Arc<SharePartition> {
         let opened = self.shares().open(&self.topic, 0, GROUP).await;
         opened.expect("a queue")
     }
 
     fn partition(&self) -> Arc<Partition> {
-        let found = find_led(&self.running.broker.cluster, &self.topic, 0, -1);
+        let found = find_leader(&self.running.broker.cluster, &self.topic, 0, -1);
         found.expect("a leader").partition
     }
 
@@ -85,8 +85,8 @@ impl World {
     }
 }
 
-async fn take(queue: &Arc<Queue>, member: &str) -> Vec<(i64, i64, u16)> {
-    let acquired = queue.acquire(&Arc::from(member), SOME).await;
+async fn acquire(queue: &Arc<SharePartition>, member: &str) -> Vec<(i64, i64, u16)> {
+    let acquired = queue.acquire(&Arc::from(member), FETCH_LIMITS).await;
     let acquired = acquired.expect("an acquisition");
     let ranges = acquired.ranges.iter();
     ranges
@@ -100,12 +100,12 @@ fn all_of(first: i64, last: i64, kind: AcknowledgeType) -> [Acknowledgement; 1] 
 }
 
 /// Retries until records are acquired, as a long poll does.
-async fn wait_and_take(queue: &Arc<Queue>, member: &str) -> Vec<(i64, i64, u16)> {
+async fn wait_and_acquire(queue: &Arc<SharePartition>, member: &str) -> Vec<(i64, i64, u16)> {
     let deadline = tokio::time::Instant::now() + LIMIT;
     loop {
         let waiter = Arc::new(Notify::new());
         queue.notify_on_change(&waiter);
-        let taken = take(queue, member).await;
+        let taken = acquire(queue, member).await;
         if !taken.is_empty() {
             return taken;
         }
@@ -115,19 +115,19 @@ async fn wait_and_take(queue: &Arc<Queue>, member: &str) -> Vec<(i64, i64, u16)>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_go_to_one_member_until_it_is_done_with_them() {
-    let world = World::start(&[]).await;
-    world.produce(3).await;
+async fn a_record_belongs_to_one_member_until_it_is_acknowledged() {
+    let fixture = Fixture::start(&[]).await;
+    fixture.produce(3).await;
     // By default a group starts at the log end.
-    let queue = world.queue().await;
-    assert_eq!(take(&queue, "ann").await, []);
+    let queue = fixture.queue().await;
+    assert_eq!(acquire(&queue, "ann").await, []);
     let waiting = tokio::spawn({
         let queue = queue.clone();
-        async move { wait_and_take(&queue, "ann").await }
+        async move { wait_and_acquire(&queue, "ann").await }
     });
-    world.produce(5).await;
+    fixture.produce(5).await;
     assert_eq!(waiting.await.expect("acquired"), [(3, 7, 1)]);
-    assert_eq!(take(&queue, "ben").await, []);
+    assert_eq!(acquire(&queue, "ben").await, []);
 
     let accepted = queue.acknowledge("ann", &all_of(3, 4, AcknowledgeType::Accept));
     assert_eq!(accepted.await, Ok(()));
@@ -138,11 +138,11 @@ async fn records_go_to_one_member_until_it_is_done_with_them() {
     assert!(matches!(others.await, Err(ShareError::InvalidState(_))));
     let released = queue.acknowledge("ann", &all_of(6, 6, AcknowledgeType::Release));
     assert_eq!(released.await, Ok(()));
-    assert_eq!(take(&queue, "ben").await, [(6, 6, 2)]);
+    assert_eq!(acquire(&queue, "ben").await, [(6, 6, 2)]);
     let status = queue.status();
     assert_eq!((status.start, status.next, status.lag), (5, 8, 3));
     assert_eq!(
-        (status.in_flight, status.tried, status.oldest_ms),
+        (status.in_flight, status.released, status.oldest_ms),
         (3, 0, Some(1000))
     );
     let tally = status.tally;
@@ -155,24 +155,24 @@ async fn records_go_to_one_member_until_it_is_done_with_them() {
         [(5, 1, ann), (6, 2, ben), (7, 1, ann)]
     );
     assert_eq!(queue.release("ann").await, Ok(()));
-    assert_eq!(take(&queue, "ben").await, [(5, 5, 2), (7, 7, 2)]);
-    let statuses = world.shares().statuses();
+    assert_eq!(acquire(&queue, "ben").await, [(5, 5, 2), (7, 7, 2)]);
+    let statuses = fixture.shares().statuses();
     let statuses = statuses.iter();
     let statuses = statuses.map(|(source, status)| (source, status.start, status.in_flight));
     assert_eq!(statuses.collect::<Vec<_>>(), [(queue.source(), 5, 3)]);
-    world.running.stop().await;
+    fixture.running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_others_decide_for_is_made_anew_with_all_it_knew() {
-    let world = World::start(&[]).await;
-    let queue = world.queue().await;
-    world.produce(4).await;
-    assert_eq!(take(&queue, "ann").await, [(0, 3, 1)]);
+async fn a_superseded_share_partition_is_rebuilt_with_its_state() {
+    let fixture = Fixture::start(&[]).await;
+    let queue = fixture.queue().await;
+    fixture.produce(4).await;
+    assert_eq!(acquire(&queue, "ann").await, [(0, 3, 1)]);
     let accepted = queue.acknowledge("ann", &all_of(0, 0, AcknowledgeType::Accept));
     assert_eq!(accepted.await, Ok(()));
 
-    let taken_over = take_over(&world.partition(), GROUP).await;
+    let taken_over = take_over(&fixture.partition(), GROUP).await;
     assert!(matches!(taken_over, Ok(Some(_))));
     let waiter = Arc::new(Notify::new());
     queue.notify_on_change(&waiter);
@@ -186,157 +186,160 @@ async fn a_queue_that_others_decide_for_is_made_anew_with_all_it_knew() {
         .await
         .expect("notified");
     assert!(matches!(
-        queue.acquire(&Arc::from("ben"), SOME).await,
+        queue.acquire(&Arc::from("ben"), FETCH_LIMITS).await,
         Err(ShareError::Lost)
     ));
 
-    let next = world.queue().await;
+    let next = fixture.queue().await;
     assert!(!Arc::ptr_eq(&queue, &next));
-    assert_eq!(take(&next, "ben").await, []);
+    assert_eq!(acquire(&next, "ben").await, []);
     let accepted = next.acknowledge("ann", &all_of(1, 2, AcknowledgeType::Accept));
     assert_eq!(accepted.await, Ok(()));
     assert_eq!(next.release("ann").await, Ok(()));
-    assert_eq!(take(&next, "ben").await, [(3, 3, 2)]);
-    world.running.stop().await;
+    assert_eq!(acquire(&next, "ben").await, [(3, 3, 2)]);
+    fixture.running.stop().await;
 }
 
 /// The group's replicated start offset and its number of changes.
-fn replicated(world: &World) -> (i64, u64) {
-    let progress = world.partition().log().share_progress(GROUP);
+fn replicated(fixture: &Fixture) -> (i64, u64) {
+    let progress = fixture.partition().log().share_progress(GROUP);
     let progress = progress.expect("the group is initialized");
     (progress.start, progress.version.changes)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn acknowledgements_are_written_with_the_next_hand_out() {
-    let world = World::start(&[]).await;
-    let queue = world.queue().await;
-    world.produce(9).await;
-    let take_one = async || {
-        let one = Appetite { records: 1, ..SOME };
+async fn acknowledgements_are_written_with_the_next_acquisition() {
+    let fixture = Fixture::start(&[]).await;
+    let queue = fixture.queue().await;
+    fixture.produce(9).await;
+    let acquire_one = async || {
+        let one = FetchLimits {
+            records: 1,
+            ..FETCH_LIMITS
+        };
         let acquired = queue.acquire(&Arc::from("ann"), one).await;
         acquired.expect("an acquisition").ranges[0].first
     };
     let done = |offset| {
-        let said = all_of(offset, offset, AcknowledgeType::Accept);
-        queue.acknowledge_aside("ann", &said)
+        let acks = all_of(offset, offset, AcknowledgeType::Accept);
+        queue.acknowledge_deferred("ann", &acks)
     };
-    assert_eq!(take_one().await, 0);
+    assert_eq!(acquire_one().await, 0);
     let (first, _) = done(0);
     assert_eq!(
-        queue.standing().start,
+        queue.memory_status().start,
         1,
         "the acknowledgement takes effect at once"
     );
-    assert_eq!(take_one().await, 1);
+    assert_eq!(acquire_one().await, 1);
     assert_eq!(first.now_or_never(), Some(Ok(())), "both are one change");
-    assert_eq!(replicated(&world), (1, 2));
+    assert_eq!(replicated(&fixture), (1, 2));
 
     // An explicit flush writes the acknowledgement.
-    let (second, unwritten) = done(1);
-    let unwritten = unwritten.expect("deferred");
-    unwritten.write();
-    unwritten.write();
+    let (second, deferred) = done(1);
+    let deferred = deferred.expect("deferred");
+    deferred.flush();
+    deferred.flush();
     assert_eq!(second.await, Ok(()));
-    assert_eq!(replicated(&world), (2, 3));
+    assert_eq!(replicated(&fixture), (2, 3));
 
     // Without a flush or an acquisition, the timer writes it.
-    assert_eq!(take_one().await, 2);
+    assert_eq!(acquire_one().await, 2);
     let (third, _) = done(2);
     assert_eq!(tokio::time::timeout(LIMIT, third).await, Ok(Ok(())));
-    assert_eq!(replicated(&world), (3, 5));
+    assert_eq!(replicated(&fixture), (3, 5));
 
     // Releases and repeated acknowledgements are not deferred.
-    assert_eq!(take_one().await, 3);
-    let back = all_of(3, 3, AcknowledgeType::Release);
-    let (back, unwritten) = queue.acknowledge_aside("ann", &back);
-    assert!(unwritten.is_none());
-    assert_eq!(back.await, Ok(()));
-    assert_eq!(take_one().await, 3);
+    assert_eq!(acquire_one().await, 3);
+    let release = all_of(3, 3, AcknowledgeType::Release);
+    let (release, deferred) = queue.acknowledge_deferred("ann", &release);
+    assert!(deferred.is_none());
+    assert_eq!(release.await, Ok(()));
+    assert_eq!(acquire_one().await, 3);
     let (fourth, _) = done(3);
-    let (again, unwritten) = done(3);
-    assert!(unwritten.is_none());
+    let (again, deferred) = done(3);
+    assert!(deferred.is_none());
     assert_eq!((again.await, fourth.await), (Ok(()), Ok(())));
 
     // A deferred acknowledgement is lost if the group is taken over.
-    assert_eq!(take_one().await, 4);
+    assert_eq!(acquire_one().await, 4);
     let (fifth, _) = done(4);
-    let taken_over = take_over(&world.partition(), GROUP).await;
+    let taken_over = take_over(&fixture.partition(), GROUP).await;
     assert!(matches!(taken_over, Ok(Some(_))));
     assert_eq!(fifth.await, Err(ShareError::Lost));
-    world.running.stop().await;
+    fixture.running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn locks_end_by_themselves() {
+async fn locks_expire() {
     let short = [
         "group.share.min.record.lock.duration.ms=50",
         "group.share.record.lock.duration.ms=50",
     ];
-    let world = World::start(&short).await;
-    let queue = world.queue().await;
-    world.produce(2).await;
-    assert_eq!(take(&queue, "ann").await, [(0, 1, 1)]);
-    assert_eq!(wait_and_take(&queue, "ben").await, [(0, 1, 2)]);
-    world.running.stop().await;
+    let fixture = Fixture::start(&short).await;
+    let queue = fixture.queue().await;
+    fixture.produce(2).await;
+    assert_eq!(acquire(&queue, "ann").await, [(0, 1, 1)]);
+    assert_eq!(wait_and_acquire(&queue, "ben").await, [(0, 1, 2)]);
+    fixture.running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_begins_where_it_is_told_to_and_offers_again_what_it_is_asked_for() {
-    let world = World::start(&[]).await;
-    world.produce(6).await;
-    let (shares, topic) = (world.shares(), &world.topic);
+async fn a_group_can_be_reset_and_records_redelivered() {
+    let fixture = Fixture::start(&[]).await;
+    fixture.produce(6).await;
+    let (shares, topic) = (fixture.shares(), &fixture.topic);
     assert!(
         shares
             .find(topic, 0, GROUP)
             .is_ok_and(|queue| queue.is_none())
     );
-    assert_eq!(shares.begin_at(topic, 0, GROUP, 2).await, Ok(()));
+    assert_eq!(shares.reset_to(topic, 0, GROUP, 2).await, Ok(()));
     let view = || {
         let view = shares.find(topic, 0, GROUP).expect("led here");
         view.expect("initialized")
     };
     assert_eq!((view().status().start, view().status().lag), (2, 4));
-    let moved = world.partition().propose_log_start(3).await;
+    let moved = fixture.partition().propose_log_start(3).await;
     moved.expect("moved");
     assert_eq!((view().status().start, view().status().tally.lost), (3, 1));
     let view = view();
 
-    let queue = world.queue().await;
-    assert_eq!(take(&queue, "ann").await, [(3, 5, 1)]);
+    let queue = fixture.queue().await;
+    assert_eq!(acquire(&queue, "ann").await, [(3, 5, 1)]);
     let accepted = queue.acknowledge("ann", &all_of(3, 5, AcknowledgeType::Accept));
     assert_eq!(accepted.await, Ok(()));
     // Redelivery also works through a read-only view.
-    let gone = view.offer_again(&[5, 3, 1, 17]).await;
-    assert_eq!(gone, Ok(vec![1, 17]));
-    assert_eq!(take(&queue, "ann").await, [(3, 3, 1), (5, 5, 1)]);
+    let missing = view.redeliver(&[5, 3, 1, 17]).await;
+    assert_eq!(missing, Ok(vec![1, 17]));
+    assert_eq!(acquire(&queue, "ann").await, [(3, 3, 1), (5, 5, 1)]);
 
-    assert_eq!(shares.forget(topic, 0, GROUP).await, Ok(()));
+    assert_eq!(shares.delete_progress(topic, 0, GROUP).await, Ok(()));
     assert!(
         shares
             .find(topic, 0, GROUP)
             .is_ok_and(|queue| queue.is_none())
     );
     assert!(matches!(queue.release("ann").await, Err(ShareError::Lost)));
-    world.running.stop().await;
+    fixture.running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_members_at_once_get_each_record_once() {
-    let world = World::start(&[]).await;
-    let queue = world.queue().await;
+async fn concurrent_members_get_each_record_once() {
+    let fixture = Fixture::start(&[]).await;
+    let queue = fixture.queue().await;
     for _ in 0..20 {
-        world.produce(7).await;
+        fixture.produce(7).await;
     }
     let members = (0..8).map(|member| {
         let (queue, member) = (queue.clone(), format!("m{member}"));
         tokio::spawn(async move {
-            let mut had = Vec::new();
+            let mut received = Vec::new();
             loop {
-                let acquired = queue.acquire(&Arc::from(&*member), SOME).await;
+                let acquired = queue.acquire(&Arc::from(&*member), FETCH_LIMITS).await;
                 let acquired = acquired.expect("an acquisition");
                 if acquired.ranges.is_empty() {
-                    return had;
+                    return received;
                 }
                 let batches = acquired
                     .records
@@ -344,45 +347,45 @@ async fn many_members_at_once_get_each_record_once() {
                     .map(|slice| BatchHeader::parse(slice));
                 assert!(batches.flatten().all(|batch| batch.record_count == 7));
                 for range in acquired.ranges {
-                    had.extend(range.first..=range.last);
+                    received.extend(range.first..=range.last);
                     let all = all_of(range.first, range.last, AcknowledgeType::Accept);
                     assert_eq!(queue.acknowledge(&member, &all).await, Ok(()));
                 }
             }
         })
     });
-    let mut had = Vec::new();
+    let mut received = Vec::new();
     for member in members.collect::<Vec<_>>() {
-        had.extend(member.await.expect("a member"));
+        received.extend(member.await.expect("a member"));
     }
-    had.sort_unstable();
-    assert_eq!(had, (0..140).collect::<Vec<i64>>());
-    let progress = world.partition().log().share_progress(GROUP);
+    received.sort_unstable();
+    assert_eq!(received, (0..140).collect::<Vec<i64>>());
+    let progress = fixture.partition().log().share_progress(GROUP);
     let progress = progress.expect("the group is initialized");
     assert_eq!(
         (progress.start, progress.len(), progress.tally.acknowledged),
         (140, 0, 140)
     );
-    world.running.stop().await;
+    fixture.running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_cannot_be_opened_keeps_nobody_waiting_and_leaves_nothing() {
-    let world = World::start(&[]).await;
-    let (shares, topic) = (world.shares(), &world.topic);
+async fn a_failed_open_neither_blocks_requests_nor_leaks_a_slot() {
+    let fixture = Fixture::start(&[]).await;
+    let (shares, topic) = (fixture.shares(), &fixture.topic);
     // The request is cancelled while opening.
     assert!(shares.open(topic, 0, GROUP).now_or_never().is_none());
     assert!(shares.queues.lock().is_empty());
 
-    let found = find_led(&world.running.broker.cluster, topic, 0, -1).expect("a leader");
+    let found = find_leader(&fixture.running.broker.cluster, topic, 0, -1).expect("a leader");
     let slot = shares.slot(&found, GROUP);
     let opening = slot.opening().await;
-    *slot.since.lock() = tokio::time::Instant::now().checked_sub(opening::PATIENCE);
-    let opened = shares.open_soon(topic, 0, GROUP).now_or_never();
+    *slot.since.lock() = tokio::time::Instant::now().checked_sub(cache::OPEN_TIMEOUT);
+    let opened = shares.open_with_timeout(topic, 0, GROUP).now_or_never();
     assert!(matches!(opened, Some(Err(ShareError::Lost))));
     drop(opening);
     drop(slot);
-    assert!(shares.open_soon(topic, 0, GROUP).await.is_ok());
+    assert!(shares.open_with_timeout(topic, 0, GROUP).await.is_ok());
     assert_eq!(shares.queues.lock().len(), 1);
-    world.running.stop().await;
+    fixture.running.stop().await;
 }

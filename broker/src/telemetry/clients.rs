@@ -1,8 +1,8 @@
 //! The clients that have requested a telemetry subscription, and the latest metrics of each.
 
-use super::pace::Pace;
+use super::rate_limit::RateLimit;
 use super::series::Series;
-use super::wanted::{Origin, Subscriptions, Wanted};
+use super::subscriptions::{ClientSubscription, Origin, Subscriptions};
 use crate::metadata::MetadataImage;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::PushTelemetryRequest;
@@ -14,26 +14,26 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 /// The same limit as in Kafka. Beyond it, the client that has been inactive longest is evicted.
-const CLIENTS_MAX: usize = 16_384;
+const MAX_CLIENTS: usize = 16_384;
 /// A client's metrics are retained for three push intervals, and at least long enough to be scraped
 /// once.
-const KEPT_MIN: Duration = Duration::from_secs(60);
-const KEPT_INTERVALS: u32 = 3;
+const MIN_RETENTION: Duration = Duration::from_secs(60);
+const RETAINED_INTERVALS: u32 = 3;
 
 #[derive(Default)]
 pub struct Clients {
     subscriptions: Subscriptions,
-    known: HashMap<Uuid, Client>,
+    by_id: HashMap<Uuid, Client>,
 }
 
 struct Client {
-    wanted: Wanted,
-    pace: Pace,
+    subscription: ClientSubscription,
+    rate_limit: RateLimit,
     /// The time of the client's last request.
-    seen: Instant,
+    last_seen: Instant,
     series: Arc<Series>,
     /// When `series` was pushed.
-    sent: Instant,
+    last_push: Instant,
 }
 
 impl Clients {
@@ -43,25 +43,25 @@ impl Clients {
     }
 
     fn client(&mut self, id: Uuid, origin: &Origin, now: Instant) -> &mut Client {
-        if self.known.len() >= CLIENTS_MAX && !self.known.contains_key(&id) {
-            let silent = self.known.iter().min_by_key(|(_, client)| client.seen);
-            if let Some(silent) = silent.map(|(id, _)| *id) {
-                self.known.remove(&silent);
+        if self.by_id.len() >= MAX_CLIENTS && !self.by_id.contains_key(&id) {
+            let oldest = self.by_id.iter().min_by_key(|(_, client)| client.last_seen);
+            if let Some(oldest) = oldest.map(|(id, _)| *id) {
+                self.by_id.remove(&oldest);
             }
         }
         let subscriptions = &self.subscriptions;
-        let client = self.known.entry(id).or_insert_with(|| Client {
-            wanted: subscriptions.wanted(id, origin),
-            pace: Pace::default(),
-            seen: now,
+        let client = self.by_id.entry(id).or_insert_with(|| Client {
+            subscription: subscriptions.for_client(id, origin),
+            rate_limit: RateLimit::default(),
+            last_seen: now,
             series: Arc::default(),
-            sent: now,
+            last_push: now,
         });
-        if client.wanted.version != subscriptions.version {
-            client.wanted = subscriptions.wanted(id, origin);
-            client.pace.restart();
+        if client.subscription.version != subscriptions.version {
+            client.subscription = subscriptions.for_client(id, origin);
+            client.rate_limit.reset();
         }
-        client.seen = now;
+        client.last_seen = now;
         client
     }
 
@@ -69,15 +69,17 @@ impl Clients {
     ///
     /// # Errors
     /// Fails if the client requests it too early.
-    pub fn ask(
+    pub fn get_subscription(
         &mut self,
         id: Uuid,
         origin: &Origin,
         now: Instant,
-    ) -> Result<Wanted, ResponseError> {
+    ) -> Result<ClientSubscription, ResponseError> {
         let client = self.client(id, origin, now);
-        client.pace.ask(client.wanted.interval, now)?;
-        Ok(client.wanted.clone())
+        client
+            .rate_limit
+            .subscribe(client.subscription.interval, now)?;
+        Ok(client.subscription.clone())
     }
 
     /// Validates a push, with Kafka's checks in Kafka's order.
@@ -88,7 +90,7 @@ impl Clients {
         &mut self,
         push: &PushTelemetryRequest,
         origin: &Origin,
-        bytes_max: usize,
+        max_bytes: usize,
         now: Instant,
     ) -> Result<(), ResponseError> {
         // Kafka reserves these two ids and never assigns them to a client.
@@ -96,64 +98,64 @@ impl Clients {
             return Err(ResponseError::InvalidRequest);
         }
         let client = self.client(push.client_instance_id, origin, now);
-        let wanted = &client.wanted;
+        let subscription = &client.subscription;
         let check = || {
-            if push.subscription_id != wanted.subscription_id {
+            if push.subscription_id != subscription.subscription_id {
                 Err(ResponseError::UnknownSubscriptionId)
             } else if Compression::from_id(push.compression_type.into()).is_none() {
                 Err(ResponseError::UnsupportedCompressionType)
-            } else if push.metrics.len() > bytes_max {
+            } else if push.metrics.len() > max_bytes {
                 Err(ResponseError::TelemetryTooLarge)
             } else {
                 Ok(())
             }
         };
         client
-            .pace
-            .push(push.terminating, wanted.interval, now, check)
+            .rate_limit
+            .push(push.terminating, subscription.interval, now, check)
     }
 
     /// The series that a client pushed last, and the number of series of all other clients.
-    pub fn before(&self, id: Uuid) -> (Arc<Series>, usize) {
-        let series = self.known.get(&id).map(|client| client.series.clone());
+    pub fn previous_series(&self, id: Uuid) -> (Arc<Series>, usize) {
+        let series = self.by_id.get(&id).map(|client| client.series.clone());
         let series = series.unwrap_or_default();
         let others = self.series_count() - series.count;
         (series, others)
     }
 
     /// Replaces a client's series.
-    pub fn keep(&mut self, id: Uuid, series: Series, now: Instant) {
-        if let Some(client) = self.known.get_mut(&id) {
-            (client.series, client.sent) = (Arc::new(series), now);
+    pub fn store(&mut self, id: Uuid, series: Series, now: Instant) {
+        if let Some(client) = self.by_id.get_mut(&id) {
+            (client.series, client.last_push) = (Arc::new(series), now);
         }
     }
 
     /// Removes inactive clients and outdated series.
     pub fn expire(&mut self, now: Instant) {
-        self.known.retain(|_, client| {
-            let kept = KEPT_MIN.max(client.wanted.interval * KEPT_INTERVALS);
-            let series_kept = if client.pace.has_ended() {
-                KEPT_MIN
+        self.by_id.retain(|_, client| {
+            let retention = MIN_RETENTION.max(client.subscription.interval * RETAINED_INTERVALS);
+            let series_retention = if client.rate_limit.has_terminated() {
+                MIN_RETENTION
             } else {
-                kept
+                retention
             };
-            if now.duration_since(client.sent) >= series_kept {
+            if now.duration_since(client.last_push) >= series_retention {
                 client.series = Arc::default();
             }
-            now.duration_since(client.seen) < kept
+            now.duration_since(client.last_seen) < retention
         });
     }
 
     pub fn count(&self) -> usize {
-        self.known.len()
+        self.by_id.len()
     }
 
     pub fn series_count(&self) -> usize {
-        self.known.values().map(|client| client.series.count).sum()
+        self.by_id.values().map(|client| client.series.count).sum()
     }
 
     pub fn series(&self) -> Vec<Arc<Series>> {
-        let series = self.known.values().map(|client| client.series.clone());
+        let series = self.by_id.values().map(|client| client.series.clone());
         series.collect()
     }
 }

@@ -8,11 +8,11 @@
 
 mod clients;
 pub(crate) mod otlp;
-mod pace;
+mod rate_limit;
 mod series;
-mod wanted;
+mod subscriptions;
 
-pub use wanted::{Origin, Wanted};
+pub use subscriptions::{ClientSubscription, Origin};
 
 use crate::blocking::blocking;
 use crate::config::BrokerConfig;
@@ -38,7 +38,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 /// Interval between scans for inactive clients.
-const PAUSE: Duration = Duration::from_secs(10);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A client instance id in the format of Kafka's clients and tools.
 fn instance(id: Uuid) -> String {
@@ -48,31 +48,31 @@ fn instance(id: Uuid) -> String {
 /// The metrics that clients have pushed to this broker.
 pub struct Telemetry {
     /// `telemetry.max.bytes`.
-    pub bytes_max: i32,
-    series_max: usize,
+    pub max_bytes: i32,
+    max_series: usize,
     metadata: Arc<ArcSwap<MetadataImage>>,
     clients: Mutex<Clients>,
     /// Serializes decoding, because a decoded payload may take thirty times its size in memory.
-    reading: tokio::sync::Mutex<()>,
-    left_out: AtomicU64,
+    decode_lock: tokio::sync::Mutex<()>,
+    dropped: AtomicU64,
 }
 
 /// Counts for the broker's own metrics.
 pub struct Counts {
     pub clients: u64,
     pub series: u64,
-    pub left_out: u64,
+    pub dropped: u64,
 }
 
 impl Telemetry {
     pub fn new(config: &BrokerConfig, metadata: Arc<ArcSwap<MetadataImage>>) -> Telemetry {
         Telemetry {
-            bytes_max: config.fixed.telemetry_max_bytes,
-            series_max: config.fixed.telemetry_max_series,
+            max_bytes: config.fixed.telemetry_max_bytes,
+            max_series: config.fixed.telemetry_max_series,
             metadata,
             clients: Mutex::default(),
-            reading: tokio::sync::Mutex::default(),
-            left_out: AtomicU64::new(0),
+            decode_lock: tokio::sync::Mutex::default(),
+            dropped: AtomicU64::new(0),
         }
     }
 
@@ -87,8 +87,12 @@ impl Telemetry {
     ///
     /// # Errors
     /// Fails if the client requests it too early.
-    pub fn ask(&self, id: Uuid, origin: &Origin) -> Result<Wanted, ResponseError> {
-        self.clients().ask(id, origin, Instant::now())
+    pub fn subscription(
+        &self,
+        id: Uuid,
+        origin: &Origin,
+    ) -> Result<ClientSubscription, ResponseError> {
+        self.clients().get_subscription(id, origin, Instant::now())
     }
 
     /// Accepts a client's pushed metrics.
@@ -100,21 +104,21 @@ impl Telemetry {
         push: &PushTelemetryRequest,
         origin: &Origin,
     ) -> Result<(), ResponseError> {
-        let bytes_max = self.bytes_max as usize;
+        let max_bytes = self.max_bytes as usize;
         self.clients()
-            .admit(push, origin, bytes_max, Instant::now())?;
+            .admit(push, origin, max_bytes, Instant::now())?;
         if push.metrics.is_empty() {
             return Ok(());
         }
-        let _alone = self.reading.lock().await;
-        blocking(|| self.read(push, origin, bytes_max))
+        let _decoding = self.decode_lock.lock().await;
+        blocking(|| self.read(push, origin, max_bytes))
     }
 
     fn read(
         &self,
         push: &PushTelemetryRequest,
         origin: &Origin,
-        bytes_max: usize,
+        max_bytes: usize,
     ) -> Result<(), ResponseError> {
         let id = push.client_instance_id;
         // Logged because this error makes the client stop pushing.
@@ -126,7 +130,7 @@ impl Telemetry {
         let codec = Compression::from_id(push.compression_type.into())
             .ok_or(ResponseError::UnsupportedCompressionType)?;
         let bytes = codec
-            .decompress(&push.metrics, bytes_max)
+            .decompress(&push.metrics, max_bytes)
             .map_err(|error| match error.kind() {
                 io::ErrorKind::FileTooLarge => ResponseError::TelemetryTooLarge,
                 _ => unreadable(&error),
@@ -135,11 +139,11 @@ impl Telemetry {
         let mut labels = Labels::default();
         labels.add("client_id", &origin.client_id);
         labels.add("client_instance_id", &instance(id));
-        let (before, others) = self.clients.lock().before(id);
-        let room = self.series_max.saturating_sub(others);
-        let read = Series::read(&sent, labels, &before, room);
-        self.left_out.fetch_add(read.left_out, Ordering::Relaxed);
-        self.clients.lock().keep(id, read.series, Instant::now());
+        let (before, others) = self.clients.lock().previous_series(id);
+        let capacity = self.max_series.saturating_sub(others);
+        let read = Series::read(&sent, labels, &before, capacity);
+        self.dropped.fetch_add(read.dropped, Ordering::Relaxed);
+        self.clients.lock().store(id, read.series, Instant::now());
         Ok(())
     }
 
@@ -148,7 +152,7 @@ impl Telemetry {
         Counts {
             clients: clients.count() as u64,
             series: clients.series_count() as u64,
-            left_out: self.left_out.load(Ordering::Relaxed),
+            dropped: self.dropped.load(Ordering::Relaxed),
         }
     }
 
@@ -162,7 +166,7 @@ impl Telemetry {
     pub async fn run(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
         loop {
             tokio::select! {
-                () = tokio::time::sleep(PAUSE) => {}
+                () = tokio::time::sleep(EXPIRY_INTERVAL) => {}
                 _ = stop.wait_for(|s| *s) => return,
             }
             self.clients.lock().expire(Instant::now());

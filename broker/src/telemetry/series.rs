@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 /// The prefix of Kafka's standard client metrics. Other metrics get a prefix that separates them
 /// from the broker's own.
-const KAFKAS: &str = "org_apache_kafka_";
-const OTHERS: &str = "client_";
+const KAFKA_PREFIX: &str = "org_apache_kafka_";
+const CLIENT_PREFIX: &str = "client_";
 /// Maximum size of a series' name and labels.
-const SERIES_BYTES_MAX: usize = 2048;
+const MAX_SERIES_BYTES: usize = 2048;
 
 /// In output order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,16 +28,16 @@ struct Family {
 }
 
 /// Replaces everything except letters and digits with underscores.
-fn word(text: &str) -> String {
-    let word = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
-    text.chars().map(word).collect()
+fn sanitize(text: &str) -> String {
+    let sanitize = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
+    text.chars().map(sanitize).collect()
 }
 
 impl Family {
     fn of(metric: &str, kind: Kind) -> Family {
-        let mut name = word(metric);
-        if !name.starts_with(KAFKAS) {
-            name.insert_str(0, OTHERS);
+        let mut name = sanitize(metric);
+        if !name.starts_with(KAFKA_PREFIX) {
+            name.insert_str(0, CLIENT_PREFIX);
         }
         if kind == Kind::Counter && name.ends_with("_total") {
             name.truncate(name.len() - "_total".len());
@@ -56,12 +56,12 @@ pub struct Labels {
 impl Labels {
     /// Adds a label, unless its name is taken or the labels are already too long.
     pub fn add(&mut self, name: &str, value: &str) {
-        let mut name = word(name);
+        let mut name = sanitize(name);
         // Prometheus reserves names that start with two underscores.
         if !name.starts_with(|c: char| c.is_ascii_alphabetic()) {
             name.insert_str(0, "attribute_");
         }
-        if value.is_empty() || self.text.len() > SERIES_BYTES_MAX || self.names.contains(&name) {
+        if value.is_empty() || self.text.len() > MAX_SERIES_BYTES || self.names.contains(&name) {
             return;
         }
         if !self.text.is_empty() {
@@ -95,25 +95,30 @@ pub struct Series {
 }
 
 /// The result of converting a push.
-pub struct Read {
+pub struct Conversion {
     pub series: Series,
     /// The number of series dropped because of the count or size limit.
-    pub left_out: u64,
+    pub dropped: u64,
 }
 
 impl Series {
     /// Converts a push into at most `max_count` series. `client` has the client's labels, and
     /// `before` its previous series.
-    pub fn read(sent: &MetricsData, mut client: Labels, before: &Series, count_max: usize) -> Read {
-        let mut read = Read {
+    pub fn read(
+        sent: &MetricsData,
+        mut client: Labels,
+        before: &Series,
+        max_count: usize,
+    ) -> Conversion {
+        let mut read = Conversion {
             series: Series::default(),
-            left_out: 0,
+            dropped: 0,
         };
         for resource in &sent.resource_metrics {
             let attributes = resource.resource.as_ref().map(|r| &r.attributes[..]);
             client.with(attributes.unwrap_or_default(), |labels| {
                 for metric in resource.scope_metrics.iter().flat_map(|s| &s.metrics) {
-                    read.metric(metric, labels, before, count_max);
+                    read.metric(metric, labels, before, max_count);
                 }
             });
         }
@@ -121,8 +126,8 @@ impl Series {
     }
 }
 
-impl Read {
-    fn metric(&mut self, metric: &Metric, labels: &mut Labels, before: &Series, count_max: usize) {
+impl Conversion {
+    fn metric(&mut self, metric: &Metric, labels: &mut Labels, before: &Series, max_count: usize) {
         let (kind, points, is_delta) = if let Some(gauge) = &metric.gauge {
             (Kind::Gauge, &gauge.data_points, false)
         } else if let Some(sum) = &metric.sum {
@@ -134,7 +139,7 @@ impl Read {
             let is_delta = sum.temporality() == Temporality::Delta;
             (kind, &sum.data_points, is_delta)
         } else {
-            self.left_out += 1;
+            self.dropped += 1;
             return;
         };
         let family = Family::of(&metric.name, kind);
@@ -148,20 +153,20 @@ impl Read {
             let Some(value) = value.filter(is_value) else {
                 continue;
             };
-            if self.series.count >= count_max {
-                self.left_out += 1;
+            if self.series.count >= max_count {
+                self.dropped += 1;
                 continue;
             }
             labels.with(&point.attributes, |labels| {
                 let before = before.and_then(|b| b.get(&labels.text));
-                self.keep(&family, &labels.text, value + before.unwrap_or(&0.0));
+                self.insert(&family, &labels.text, value + before.unwrap_or(&0.0));
             });
         }
     }
 
-    fn keep(&mut self, family: &Family, labels: &str, value: f64) {
-        if family.name.len() + labels.len() > SERIES_BYTES_MAX {
-            self.left_out += 1;
+    fn insert(&mut self, family: &Family, labels: &str, value: f64) {
+        if family.name.len() + labels.len() > MAX_SERIES_BYTES {
+            self.dropped += 1;
             return;
         }
         let values = self.series.families.entry(family.clone()).or_default();

@@ -1,4 +1,4 @@
-use super::series::tests::OF_JAVA;
+use super::series::tests::JAVA_PAYLOAD;
 use super::*;
 use crate::metadata::client_metrics::tests::set;
 
@@ -15,32 +15,32 @@ async fn push(codec: Compression, bytes: &[u8]) -> (Result<(), ResponseError>, S
         peer: ([127, 0, 0, 1], 9).into(),
     };
     let id = Uuid::from_u128(77);
-    let wanted = telemetry.ask(id, &origin).expect("the first");
-    let packed = codec.compress(bytes, Vec::new()).expect("compressed");
+    let subscription = telemetry.subscription(id, &origin).expect("the first");
+    let compressed = codec.compress(bytes, Vec::new()).expect("compressed");
     let request = PushTelemetryRequest::default()
         .with_client_instance_id(id)
-        .with_subscription_id(wanted.subscription_id)
+        .with_subscription_id(subscription.subscription_id)
         .with_compression_type(codec.id() as i8)
-        .with_metrics(packed.into());
-    let told = telemetry.push(&request, &origin).await;
-    let mut shown = String::new();
-    telemetry.render(&mut shown);
-    (told, shown)
+        .with_metrics(compressed.into());
+    let result = telemetry.push(&request, &origin).await;
+    let mut rendered = String::new();
+    telemetry.render(&mut rendered);
+    (result, rendered)
 }
 
 #[tokio::test]
-async fn what_is_sent_is_read_in_every_codec_and_within_bounds() {
+async fn pushes_are_decoded_with_every_codec_up_to_the_size_limit() {
     for codec in Compression::ALL {
-        let (told, shown) = push(codec, &series::tests::bytes_of(OF_JAVA)).await;
-        assert_eq!(told, Ok(()), "{codec}");
+        let (result, rendered) = push(codec, &series::tests::bytes_of(JAVA_PAYLOAD)).await;
+        assert_eq!(result, Ok(()), "{codec}");
         let line = "record_send_total{client_id=\"c\",\
             client_instance_id=\"AAAAAAAAAAAAAAAAAAAATQ\",client_rack=\"b\"} 12.0\n";
-        assert!(shown.contains(line), "{codec}: {shown}");
-        let (told, shown) = push(codec, b"no metrics").await;
-        assert_eq!(told, Err(ResponseError::InvalidRecord), "{codec}");
-        assert_eq!(shown, "");
+        assert!(rendered.contains(line), "{codec}: {rendered}");
+        let (result, rendered) = push(codec, b"no metrics").await;
+        assert_eq!(result, Err(ResponseError::InvalidRecord), "{codec}");
+        assert_eq!(rendered, "");
         // With any codec, only the decompressed size exceeds the limit.
-        let (told, _) = push(codec, &vec![0; (1 << 20) + 1]).await;
-        assert_eq!(told, Err(ResponseError::TelemetryTooLarge), "{codec}");
+        let (result, _) = push(codec, &vec![0; (1 << 20) + 1]).await;
+        assert_eq!(result, Err(ResponseError::TelemetryTooLarge), "{codec}");
     }
 }

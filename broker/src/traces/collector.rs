@@ -1,7 +1,7 @@
 //! Exports spans to a collector, using OTLP over HTTP with protobuf.
 
 use super::Traces;
-use super::otlp::{Export, Exported, ResourceSpans, Scope, ScopeSpans, Span, text};
+use super::otlp::{ExportRequest, ExportResponse, ResourceSpans, Scope, ScopeSpans, Span, text};
 use crate::config::collector::CollectorSettings;
 use crate::telemetry::otlp::Resource;
 use bytes::Bytes;
@@ -9,46 +9,46 @@ use prost::Message as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tidelog_http_client::{Answer, Fetcher};
+use tidelog_http_client::{Fetcher, HttpResponse};
 use tidelog_replication::BrokerId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use uuid::Uuid;
 
 /// Maximum number of spans per export request.
-const BATCH_MAX: usize = 512;
+const MAX_BATCH_SPANS: usize = 512;
 /// How long a span waits for others to fill its batch.
-const GATHERED_FOR: Duration = Duration::from_millis(500);
+const LINGER: Duration = Duration::from_millis(500);
 /// The backoffs between retries. After the last retry, the batch is dropped.
-const PAUSES: [Duration; 3] = [
+const BACKOFFS: [Duration; 3] = [
     Duration::from_secs(1),
     Duration::from_secs(5),
     Duration::from_secs(15),
 ];
 /// A longer `Retry-After` is treated as a mistake and capped at this.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
-const TIME_MAX: Duration = Duration::from_secs(10);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the final export at shutdown.
-const LAST_TIME_MAX: Duration = Duration::from_secs(1);
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 /// HTTP statuses that are retryable.
-const PASSING: [u16; 4] = [429, 502, 503, 504];
+const RETRYABLE: [u16; 4] = [429, 502, 503, 504];
 
 pub struct Collector {
     settings: CollectorSettings,
     fetcher: Fetcher,
     resource: Resource,
     /// Whether the last export succeeded. Changes are logged.
-    takes: bool,
+    is_healthy: bool,
     /// The collector has asked for no requests before this time.
     throttled_until: Instant,
 }
 
 /// Why an export failed.
-struct Refused {
+struct ExportError {
     reason: String,
     /// Whether the export may be retried.
-    is_passing: bool,
+    is_retryable: bool,
     /// From the `Retry-After` header.
     retry_after: Option<Duration>,
 }
@@ -57,9 +57,9 @@ impl Collector {
     pub fn new(settings: CollectorSettings, broker: BrokerId) -> Collector {
         Collector {
             fetcher: Fetcher {
-                authorities: settings.trusted.clone(),
-                time_max: TIME_MAX,
-                bytes_max: ANSWER_BYTES_MAX,
+                trust_roots: settings.trust_roots.clone(),
+                timeout: EXPORT_TIMEOUT,
+                max_response_bytes: MAX_RESPONSE_BYTES,
             },
             resource: Resource {
                 attributes: vec![
@@ -69,7 +69,7 @@ impl Collector {
                 ],
             },
             settings,
-            takes: true,
+            is_healthy: true,
             throttled_until: Instant::now(),
         }
     }
@@ -91,7 +91,7 @@ impl Collector {
         }
         if !batch.is_empty() {
             let (count, message) = (batch.len(), self.message(&mut batch));
-            let sent = timeout(LAST_TIME_MAX, self.post(message)).await;
+            let sent = timeout(SHUTDOWN_TIMEOUT, self.post(message)).await;
             self.count(count, sent.ok().and_then(Result::ok), &traces);
         }
     }
@@ -102,13 +102,14 @@ impl Collector {
         batch: &mut Vec<Span>,
         traces: &Traces,
     ) {
-        while spans.recv_many(batch, BATCH_MAX).await > 0 {
+        while spans.recv_many(batch, MAX_BATCH_SPANS).await > 0 {
             let gathering = async {
-                while batch.len() < BATCH_MAX
-                    && spans.recv_many(batch, BATCH_MAX - batch.len()).await > 0
-                {}
+                while batch.len() < MAX_BATCH_SPANS
+                    && spans.recv_many(batch, MAX_BATCH_SPANS - batch.len()).await > 0
+                {
+                }
             };
-            let _ = timeout(GATHERED_FOR, gathering).await;
+            let _ = timeout(LINGER, gathering).await;
             let (count, message) = (batch.len(), self.message(batch));
             let rejected = self.send(message).await;
             self.count(count, rejected, traces);
@@ -120,7 +121,7 @@ impl Collector {
             name: "tidelog".to_owned(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
-        let export = Export {
+        let export = ExportRequest {
             resource_spans: vec![ResourceSpans {
                 resource: Some(self.resource.clone()),
                 scope_spans: vec![ScopeSpans {
@@ -135,11 +136,11 @@ impl Collector {
     /// Sends a message, with retries. Returns the number of rejected spans, or `None` if the export
     /// failed.
     async fn send(&mut self, message: Bytes) -> Option<usize> {
-        let mut pauses = PAUSES.into_iter();
+        let mut backoffs = BACKOFFS.into_iter();
         loop {
-            let refused = match self.post(message.clone()).await {
+            let failure = match self.post(message.clone()).await {
                 Ok(rejected) => {
-                    if !std::mem::replace(&mut self.takes, true) {
+                    if !std::mem::replace(&mut self.is_healthy, true) {
                         tracing::info!(
                             "the trace collector at {} is accepting spans again",
                             self.settings.url
@@ -147,36 +148,36 @@ impl Collector {
                     }
                     return Some(rejected);
                 }
-                Err(refused) => refused,
+                Err(failure) => failure,
             };
-            if std::mem::replace(&mut self.takes, false) {
-                let reason = refused.reason;
+            if std::mem::replace(&mut self.is_healthy, false) {
+                let reason = failure.reason;
                 tracing::warn!("cannot export traces; spans will be dropped: {reason}");
             }
-            if !refused.is_passing {
+            if !failure.is_retryable {
                 return None;
             }
-            if let Some(delay) = refused.retry_after {
-                self.throttled_until = Instant::now() + with_jitter(delay.min(RETRY_AFTER_MAX));
+            if let Some(delay) = failure.retry_after {
+                self.throttled_until = Instant::now() + with_jitter(delay.min(MAX_RETRY_AFTER));
             }
-            sleep(with_jitter(pauses.next()?)).await;
+            sleep(with_jitter(backoffs.next()?)).await;
         }
     }
 
-    async fn post(&self, message: Bytes) -> Result<usize, Refused> {
+    async fn post(&self, message: Bytes) -> Result<usize, ExportError> {
         sleep_until(self.throttled_until).await;
         let kind = ("content-type", "application/x-protobuf");
         let headers = self.settings.headers.iter();
         let headers = headers.map(|(name, value)| (name.as_str(), value.reveal()));
         let headers: Vec<(&str, &str)> = headers.chain([kind]).collect();
         let url = &self.settings.url;
-        let answer = self.fetcher.post(url, &headers, message).await;
-        let answer = answer.map_err(|error| Refused {
+        let response = self.fetcher.post(url, &headers, message).await;
+        let response = response.map_err(|error| ExportError {
             reason: error.to_string(),
-            is_passing: true,
+            is_retryable: true,
             retry_after: None,
         })?;
-        rejected(url, answer)
+        rejected(url, response)
     }
 
     /// Updates the counters after exporting `count` spans. `rejected` is `None` if all were lost.
@@ -184,7 +185,7 @@ impl Collector {
         let lost = rejected.map_or(count, |rejected| rejected.min(count));
         let sent = (count - lost) as u64;
         traces.counts.sent.fetch_add(sent, Ordering::Relaxed);
-        traces.counts.lose(lost);
+        traces.counts.add_lost(lost);
     }
 }
 
@@ -195,18 +196,20 @@ fn with_jitter(pause: Duration) -> Duration {
 }
 
 /// Parses the collector's response and returns the number of spans that it rejected.
-fn rejected(url: &str, answer: Answer) -> Result<usize, Refused> {
-    let (status, retry_after) = (answer.status, answer.retry_after);
-    let body = answer.document().map_err(|reason| Refused {
+fn rejected(url: &str, response: HttpResponse) -> Result<usize, ExportError> {
+    let (status, retry_after) = (response.status, response.retry_after);
+    let body = response.document().map_err(|reason| ExportError {
         reason: format!("{url}: {reason}"),
-        is_passing: PASSING.contains(&status),
+        is_retryable: RETRYABLE.contains(&status),
         retry_after,
     })?;
-    let partly = Exported::decode(body).ok().and_then(|e| e.partial_success);
-    let Some(partly) = partly.filter(|partly| partly.rejected_spans > 0) else {
+    let partial = ExportResponse::decode(body)
+        .ok()
+        .and_then(|e| e.partial_success);
+    let Some(partial) = partial.filter(|partial| partial.rejected_spans > 0) else {
         return Ok(0);
     };
-    let (count, reason) = (partly.rejected_spans, partly.error_message);
+    let (count, reason) = (partial.rejected_spans, partial.error_message);
     tracing::warn!("{url} rejected {count} spans: {reason}");
     Ok(usize::try_from(count).unwrap_or(usize::MAX))
 }
@@ -219,8 +222,8 @@ mod tests {
     #[test]
     fn jitter_varies_and_never_shortens_a_pause() {
         let pause = Duration::from_secs(10);
-        let pauses: BTreeSet<_> = (0..100).map(|_| with_jitter(pause)).collect();
-        assert!(pauses.len() > 50);
-        assert!(pauses.iter().all(|p| (pause..=pause * 3 / 2).contains(p)));
+        let backoffs: BTreeSet<_> = (0..100).map(|_| with_jitter(pause)).collect();
+        assert!(backoffs.len() > 50);
+        assert!(backoffs.iter().all(|p| (pause..=pause * 3 / 2).contains(p)));
     }
 }

@@ -25,9 +25,9 @@ impl Context {
         let (trace, span) = (hex(parts.next()?)?, hex(parts.next()?)?);
         let [flags]: [u8; 1] = hex(parts.next()?)?;
         // Later versions may append fields.
-        let is_whole = parts.next().is_none() || version > 0;
+        let is_complete = parts.next().is_none() || version > 0;
         let is_valid = version != 0xff && trace != TraceId::default() && span != SpanId::default();
-        (is_whole && is_valid).then_some(Context {
+        (is_complete && is_valid).then_some(Context {
             trace,
             span,
             is_sampled: flags & 1 == 1,
@@ -35,7 +35,7 @@ impl Context {
     }
 
     /// The root span of a new, random trace.
-    pub fn begin() -> Context {
+    pub fn new_root() -> Context {
         Context {
             trace: *Uuid::new_v4().as_bytes(),
             span: new_span_id(),
@@ -45,15 +45,15 @@ impl Context {
 
     /// The root span for a batch whose records have no trace context. It is derived from the
     /// batch's position, so that every broker that serves the batch continues the same trace.
-    pub fn of_place(topic: Uuid, partition: i32, offset: i64) -> Context {
-        let mut place = digest::Context::new(&SHA256);
-        place.update(topic.as_bytes());
-        place.update(&partition.to_be_bytes());
-        place.update(&offset.to_be_bytes());
-        let place = place.finish();
+    pub fn of_position(topic: Uuid, partition: i32, offset: i64) -> Context {
+        let mut position = digest::Context::new(&SHA256);
+        position.update(topic.as_bytes());
+        position.update(&partition.to_be_bytes());
+        position.update(&offset.to_be_bytes());
+        let position = position.finish();
         let (mut trace, mut span) = (TraceId::default(), SpanId::default());
-        trace.copy_from_slice(&place.as_ref()[..16]);
-        span.copy_from_slice(&place.as_ref()[16..24]);
+        trace.copy_from_slice(&position.as_ref()[..16]);
+        span.copy_from_slice(&position.as_ref()[16..24]);
         Context {
             trace,
             span,
@@ -92,7 +92,7 @@ mod tests {
     const EXAMPLE: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
     #[test]
-    fn a_traceparent_is_read_as_the_standard_has_it() {
+    fn parses_the_w3c_example() {
         let context = Context::parse(EXAMPLE.as_bytes()).expect("valid");
         assert_eq!(context.trace[..2], [0x4b, 0xf9]);
         assert_eq!(context.span, [0, 0xf0, 0x67, 0xaa, 0x0b, 0xa9, 0x02, 0xb7]);
@@ -108,8 +108,8 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_none() {
-        for wrong in [
+    fn rejects_invalid_headers() {
+        for invalid in [
             "",
             "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7",
             "00-4BF92F3577B34DA6A3CE929D0E0E4736-00f067aa0ba902b7-01",
@@ -119,7 +119,7 @@ mod tests {
             "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01-x",
             "00-4bf92f3577b34da6a3ce929d0e0e473-600f067aa0ba902b7-01",
         ] {
-            assert_eq!(Context::parse(wrong.as_bytes()), None, "{wrong}");
+            assert_eq!(Context::parse(invalid.as_bytes()), None, "{invalid}");
         }
     }
 }

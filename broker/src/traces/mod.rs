@@ -12,7 +12,7 @@ mod request;
 mod sampler;
 mod spans;
 
-pub use request::{Decision, Failure, Request};
+pub use request::{AppendResult, Failure, RequestTrace};
 
 use crate::blocking::blocking;
 use crate::cluster::Cluster;
@@ -27,16 +27,16 @@ use tidelog_replication::BrokerId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 /// Limit on the batches awaiting inspection, in KiB. A single request may have 55 MiB of them.
-const WAITING_KIB_MAX: usize = 64 * 1024;
+const MAX_QUEUED_KIB: usize = 64 * 1024;
 /// Limit on the spans awaiting export, about 1 KiB each.
-const SPANS_MAX: usize = 4096;
+const MAX_QUEUED_SPANS: usize = 4096;
 /// Client ids are truncated to this many characters.
-const CLIENT_ID_MAX: usize = 200;
+const MAX_CLIENT_ID_CHARS: usize = 200;
 
 /// The broker's trace exporter.
 pub struct Traces {
-    answered: mpsc::UnboundedSender<Answered>,
-    waiting: Arc<Semaphore>,
+    completed: mpsc::UnboundedSender<CompletedRequest>,
+    queued_kib: Arc<Semaphore>,
     pub counts: Counts,
 }
 
@@ -50,17 +50,17 @@ pub struct Counts {
 }
 
 impl Counts {
-    fn lose(&self, count: usize) {
+    fn add_lost(&self, count: usize) {
         self.lost.fetch_add(count as u64, Ordering::Relaxed);
     }
 }
 
 /// A request whose response has been sent.
-struct Answered {
-    request: Arc<Request>,
+struct CompletedRequest {
+    request: Arc<RequestTrace>,
     steps: Vec<request::Step>,
     sent: Instant,
-    _waiting: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Traces {
@@ -70,56 +70,61 @@ impl Traces {
         broker: BrokerId,
         stop: watch::Receiver<bool>,
     ) -> Arc<Traces> {
-        let (answered, to_look_into) = mpsc::unbounded_channel();
-        let (found, to_send) = mpsc::channel(SPANS_MAX);
+        let (completed, to_inspect) = mpsc::unbounded_channel();
+        let (span_sender, to_send) = mpsc::channel(MAX_QUEUED_SPANS);
         let traces = Arc::new(Traces {
-            answered,
-            waiting: Arc::new(Semaphore::new(WAITING_KIB_MAX)),
+            completed,
+            queued_kib: Arc::new(Semaphore::new(MAX_QUEUED_KIB)),
             counts: Counts::default(),
         });
         let collector = Collector::new(settings, broker);
-        tokio::spawn(look_into(to_look_into, found, traces.clone(), stop.clone()));
+        tokio::spawn(build_spans(
+            to_inspect,
+            span_sender,
+            traces.clone(),
+            stop.clone(),
+        ));
         tokio::spawn(collector.run(to_send, traces.clone(), stop));
         traces
     }
 
     /// Starts tracing a request that arrived at `began`.
-    pub fn begin(&self, cluster: &Cluster, client_id: &str, began: Instant) -> Arc<Request> {
+    pub fn begin(&self, cluster: &Cluster, client_id: &str, began: Instant) -> Arc<RequestTrace> {
         let ratio = cluster.settings().broker.otel_traces_sampler_arg;
-        let client_id: String = client_id.chars().take(CLIENT_ID_MAX).collect();
-        Arc::new(Request::new(client_id, Sampler::new(ratio), began))
+        let client_id: String = client_id.chars().take(MAX_CLIENT_ID_CHARS).collect();
+        Arc::new(RequestTrace::new(client_id, Sampler::new(ratio), began))
     }
 
     /// Queues a request for inspection after its response has been sent.
-    pub fn end(&self, request: &Arc<Request>) {
+    pub fn end(&self, request: &Arc<RequestTrace>) {
         let steps = request.steps();
         if steps.is_empty() {
             return;
         }
         let bytes: usize = steps.iter().map(|step| step.batches.len()).sum();
-        let kib = (bytes / 1024 + 1).min(WAITING_KIB_MAX) as u32;
-        let Ok(waiting) = self.waiting.clone().try_acquire_many_owned(kib) else {
-            return self.counts.lose(steps.len());
+        let kib = (bytes / 1024 + 1).min(MAX_QUEUED_KIB) as u32;
+        let Ok(permit) = self.queued_kib.clone().try_acquire_many_owned(kib) else {
+            return self.counts.add_lost(steps.len());
         };
-        let _ = self.answered.send(Answered {
+        let _ = self.completed.send(CompletedRequest {
             request: request.clone(),
             steps,
             sent: Instant::now(),
-            _waiting: waiting,
+            _permit: permit,
         });
     }
 }
 
 /// Builds spans from completed requests.
-async fn look_into(
-    mut answered: mpsc::UnboundedReceiver<Answered>,
-    found: mpsc::Sender<Span>,
+async fn build_spans(
+    mut completed: mpsc::UnboundedReceiver<CompletedRequest>,
+    span_sender: mpsc::Sender<Span>,
     traces: Arc<Traces>,
     mut stop: watch::Receiver<bool>,
 ) {
     loop {
         let next = tokio::select! {
-            next = answered.recv() => next,
+            next = completed.recv() => next,
             _ = stop.wait_for(|s| *s) => return,
         };
         let Some(done) = next else { return };
@@ -127,9 +132,9 @@ async fn look_into(
         let spans = blocking(|| spans::of(&done.request, &done.steps, done.sent));
         let mut lost = 0;
         for span in spans {
-            lost += usize::from(found.try_send(span).is_err());
+            lost += usize::from(span_sender.try_send(span).is_err());
         }
-        traces.counts.lose(lost);
+        traces.counts.add_lost(lost);
     }
 }
 

@@ -6,7 +6,7 @@ use crate::telemetry::otlp::{AnyValue, KeyValue, Resource, Value};
 use prost::Message;
 
 #[derive(Clone, PartialEq, Message)]
-pub struct Export {
+pub struct ExportRequest {
     #[prost(message, repeated, tag = "1")]
     pub resource_spans: Vec<ResourceSpans>,
 }
@@ -89,7 +89,7 @@ pub enum Code {
 
 /// The collector's response.
 #[derive(Clone, PartialEq, Message)]
-pub struct Exported {
+pub struct ExportResponse {
     #[prost(message, optional, tag = "1")]
     pub partial_success: Option<PartialSuccess>,
 }

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 /// A client request that writes or reads records.
 #[derive(Debug)]
-pub struct Request {
+pub struct RequestTrace {
     pub client_id: String,
     pub sampler: Sampler,
     pub began: Instant,
@@ -34,7 +34,7 @@ pub struct Step {
 pub enum StepKind {
     Write {
         proposed: Instant,
-        decision: Decision,
+        append_result: AppendResult,
     },
     Read {
         /// When records became available.
@@ -46,7 +46,7 @@ pub enum StepKind {
 
 /// The result of an append and the time it became known. Empty until then.
 #[derive(Debug, Clone, Default)]
-pub struct Decision(Arc<OnceLock<(Instant, Result<i64, Failure>)>>);
+pub struct AppendResult(Arc<OnceLock<(Instant, Result<i64, Failure>)>>);
 
 /// Why a batch was not written: an error class and a human-readable reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,9 +55,9 @@ pub struct Failure {
     pub reason: String,
 }
 
-impl Request {
-    pub fn new(client_id: String, sampler: Sampler, began: Instant) -> Request {
-        Request {
+impl RequestTrace {
+    pub fn new(client_id: String, sampler: Sampler, began: Instant) -> RequestTrace {
+        RequestTrace {
             client_id,
             sampler,
             began,
@@ -67,29 +67,34 @@ impl Request {
 
     /// Records a proposed batch if it may belong to a trace. The caller must report the result as
     /// soon as it is known.
-    pub fn writes(&self, topic: &Topic, partition: i32, batch: Bytes) -> Option<Decision> {
+    pub fn record_write(
+        &self,
+        topic: &Topic,
+        partition: i32,
+        batch: Bytes,
+    ) -> Option<AppendResult> {
         let header = BatchHeader::parse(&batch).ok()?;
-        if !self.sampler.may_find(&header, &batch) {
+        if !self.sampler.may_be_traced(&header, &batch) {
             return None;
         }
-        let decision = Decision::default();
+        let append_result = AppendResult::default();
         let kind = StepKind::Write {
             proposed: Instant::now(),
-            decision: decision.clone(),
+            append_result: append_result.clone(),
         };
-        self.note(topic, partition, batch, kind);
-        Some(decision)
+        self.push_step(topic, partition, batch, kind);
+        Some(append_result)
     }
 
     /// Records the batches fetched from a partition. `waited` is the time spent waiting for
     /// records.
-    pub fn reads(&self, topic: &Topic, partition: i32, records: &[Slice], waited: Duration) {
-        self.reads_only((topic, partition), records, None, waited);
+    pub fn record_read(&self, topic: &Topic, partition: i32, records: &[Slice], waited: Duration) {
+        self.record_partial_read((topic, partition), records, None, waited);
     }
 
     /// Like [`record_read`](Self::record_read), but only the inclusive offset ranges in `only` were
     /// delivered.
-    pub fn reads_only(
+    pub fn record_partial_read(
         &self,
         (topic, partition): (&Topic, i32),
         records: &[Slice],
@@ -101,11 +106,11 @@ impl Request {
                 found: self.began + waited,
                 only: only.map(<[_]>::to_vec),
             };
-            self.note(topic, partition, slice.bytes().clone(), kind);
+            self.push_step(topic, partition, slice.bytes().clone(), kind);
         }
     }
 
-    fn note(&self, topic: &Topic, partition: i32, batches: Bytes, kind: StepKind) {
+    fn push_step(&self, topic: &Topic, partition: i32, batches: Bytes, kind: StepKind) {
         self.steps.lock().push(Step {
             topic: topic.name.clone(),
             topic_id: topic.id,
@@ -135,8 +140,8 @@ impl StepKind {
     }
 }
 
-impl Decision {
-    pub fn note(&self, outcome: Result<i64, Failure>) {
+impl AppendResult {
+    pub fn set(&self, outcome: Result<i64, Failure>) {
         let _ = self.0.set((Instant::now(), outcome));
     }
 

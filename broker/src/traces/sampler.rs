@@ -13,12 +13,12 @@ const TRACES_MAX: usize = 32;
 #[derive(Debug, Clone, Copy)]
 pub struct Sampler {
     /// The threshold, out of 2^32 checksums.
-    chosen_below: u64,
+    threshold: u64,
 }
 
 /// A trace that records of a batch belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Found {
+pub struct FoundTrace {
     /// The context of the first such record, or `None` if the batch starts a new trace.
     pub context: Option<Context>,
     /// That record's offset relative to the batch's base offset.
@@ -29,52 +29,54 @@ impl Sampler {
     /// `ratio` is from 0 to 1.
     pub fn new(ratio: f64) -> Sampler {
         Sampler {
-            chosen_below: (ratio * 2_f64.powi(32)) as u64,
+            threshold: (ratio * 2_f64.powi(32)) as u64,
         }
     }
 
-    fn chooses(self, header: &BatchHeader) -> bool {
-        u64::from(header.crc) < self.chosen_below
+    fn samples(self, header: &BatchHeader) -> bool {
+        u64::from(header.crc) < self.threshold
     }
 
     /// Whether a batch may belong to a trace, judged without decompressing it.
-    pub fn may_find(self, header: &BatchHeader, batch: &[u8]) -> bool {
-        let is_packed = header.compression() != Ok(Compression::None);
-        self.chooses(header) || !is_packed && memmem::find(batch, TRACEPARENT.as_bytes()).is_some()
+    pub fn may_be_traced(self, header: &BatchHeader, batch: &[u8]) -> bool {
+        let is_compressed = header.compression() != Ok(Compression::None);
+        self.samples(header)
+            || !is_compressed && memmem::find(batch, TRACEPARENT.as_bytes()).is_some()
     }
 
     /// The sampled traces that a batch's records refer to. If no record has a trace context, a
     /// sampled batch starts a new trace. Considers only offsets for which `include` returns true.
-    pub fn find(self, batch: &[u8], wanted: impl Fn(i64) -> bool) -> Vec<Found> {
-        let mut found: Vec<Found> = Vec::new();
+    pub fn find(self, batch: &[u8], include: impl Fn(i64) -> bool) -> Vec<FoundTrace> {
+        let mut found: Vec<FoundTrace> = Vec::new();
         let Ok(header) = BatchHeader::parse(batch) else {
             return found;
         };
-        if header.is_control() || header.is_filler() || !self.may_find(&header, batch) {
+        if header.is_control() || header.is_filler() || !self.may_be_traced(&header, batch) {
             return found;
         }
         let mut first = None;
-        let mut names_any = false;
+        let mut has_context = false;
         let read = for_each_record(batch, |record| {
             let offset_delta = record.offset - header.base_offset;
-            if wanted(record.offset) {
+            if include(record.offset) {
                 first.get_or_insert(offset_delta);
             }
             let Some(context) = context_of(&record) else {
                 return true;
             };
-            names_any = true;
-            let is_known = |found: &Found| found.context.is_some_and(|c| c.trace == context.trace);
-            if context.is_sampled && wanted(record.offset) && !found.iter().any(is_known) {
-                found.push(Found {
+            has_context = true;
+            let is_known =
+                |found: &FoundTrace| found.context.is_some_and(|c| c.trace == context.trace);
+            if context.is_sampled && include(record.offset) && !found.iter().any(is_known) {
+                found.push(FoundTrace {
                     context: Some(context),
                     offset_delta,
                 });
             }
             found.len() < TRACES_MAX
         });
-        if read.is_ok() && !names_any && self.chooses(&header) {
-            found.extend(first.map(|offset_delta| Found {
+        if read.is_ok() && !has_context && self.samples(&header) {
+            found.extend(first.map(|offset_delta| FoundTrace {
                 context: None,
                 offset_delta,
             }));

@@ -5,8 +5,8 @@
 
 use super::context::{Context, SpanId, TraceId, new_span_id};
 use super::otlp::{Code, Kind, Span, Status, number, text};
-use super::request::{Failure, Request, Step, StepKind};
-use super::sampler::Found;
+use super::request::{Failure, RequestTrace, Step, StepKind};
+use super::sampler::FoundTrace;
 use crate::telemetry::otlp::KeyValue;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use tidelog_storage::batch::BatchHeader;
@@ -20,10 +20,10 @@ struct Clock {
 
 impl Clock {
     fn now() -> Clock {
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
         Clock {
             instant: Instant::now(),
-            unix_ns: since_1970.map_or(0, |d| d.as_nanos() as u64),
+            unix_ns: since_epoch.map_or(0, |d| d.as_nanos() as u64),
         }
     }
 
@@ -36,7 +36,7 @@ impl Clock {
 
 /// One batch of a step, in one trace.
 struct Part<'a> {
-    request: &'a Request,
+    request: &'a RequestTrace,
     clock: &'a Clock,
     step: &'a Step,
     header: BatchHeader,
@@ -45,7 +45,7 @@ struct Part<'a> {
 }
 
 /// The spans of a request whose response was sent at `sent`.
-pub fn of(request: &Request, steps: &[Step], sent: Instant) -> Vec<Span> {
+pub fn of(request: &RequestTrace, steps: &[Step], sent: Instant) -> Vec<Span> {
     let clock = Clock::now();
     let mut spans = Vec::new();
     for step in steps {
@@ -56,7 +56,10 @@ pub fn of(request: &Request, steps: &[Step], sent: Instant) -> Vec<Span> {
             };
             rest = after;
             // A rejected batch may expand far beyond the topic's limit.
-            if let StepKind::Write { decision, .. } = &step.kind
+            if let StepKind::Write {
+                append_result: decision,
+                ..
+            } = &step.kind
                 && !matches!(decision.get(), Some((_, Ok(_))))
                 && header.compression() != Ok(Compression::None)
             {
@@ -78,21 +81,24 @@ pub fn of(request: &Request, steps: &[Step], sent: Instant) -> Vec<Span> {
 }
 
 impl Part<'_> {
-    fn add_spans(mut self, found: Found, sent: Instant, spans: &mut Vec<Span>) {
+    fn add_spans(mut self, found: FoundTrace, sent: Instant, spans: &mut Vec<Span>) {
         let (id, partition) = (self.step.topic_id, self.step.partition);
-        let begun_by = |base_offset| Context::of_place(id, partition, base_offset);
+        let root_of = |base_offset| Context::of_position(id, partition, base_offset);
         match &self.step.kind {
             StepKind::Read { found: since, .. } => {
                 let base_offset = self.header.base_offset;
                 self.offset = Some(base_offset + found.offset_delta);
-                let parent = found.context.unwrap_or_else(|| begun_by(base_offset));
-                let place = (parent.trace, new_span_id(), Some(parent.span));
-                spans.push(self.span("fetch", place, (*since, sent), None));
+                let parent = found.context.unwrap_or_else(|| root_of(base_offset));
+                let ids = (parent.trace, new_span_id(), Some(parent.span));
+                spans.push(self.span("fetch", ids, (*since, sent), None));
             }
-            StepKind::Write { proposed, decision } => {
+            StepKind::Write {
+                proposed,
+                append_result: decision,
+            } => {
                 let (decided, outcome) = match decision.get() {
                     Some((decided, outcome)) => (*decided, outcome.clone()),
-                    None => (sent, Err(undecided())),
+                    None => (sent, Err(unknown_result())),
                 };
                 let base_offset = outcome.as_ref().ok().copied();
                 self.offset = base_offset.map(|offset| offset + found.offset_delta);
@@ -101,16 +107,16 @@ impl Part<'_> {
                     // A batch that was not written has no offset and no readers, so it gets a
                     // random trace.
                     None => {
-                        let first = base_offset.map_or_else(Context::begin, begun_by);
+                        let first = base_offset.map_or_else(Context::new_root, root_of);
                         (first.trace, first.span, None)
                     }
                 };
                 let failure = outcome.err();
                 let times = (self.request.began, sent);
                 spans.push(self.span("produce", (trace, produce, parent), times, failure.as_ref()));
-                let place = (trace, new_span_id(), Some(produce));
+                let ids = (trace, new_span_id(), Some(produce));
                 let times = (*proposed, decided);
-                spans.push(self.span("replicate", place, times, failure.as_ref()));
+                spans.push(self.span("replicate", ids, times, failure.as_ref()));
             }
         }
     }
@@ -175,7 +181,7 @@ impl Part<'_> {
 }
 
 /// The failure for a batch whose result was still unknown when the response was sent.
-fn undecided() -> Failure {
+fn unknown_result() -> Failure {
     Failure {
         class: "timeout",
         reason: "the result was unknown when the produce response was sent".to_owned(),

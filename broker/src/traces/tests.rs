@@ -1,4 +1,4 @@
-use super::otlp::{Code, Export, Exported, PartialSuccess};
+use super::otlp::{Code, ExportRequest, ExportResponse, PartialSuccess};
 use super::*;
 use crate::metadata::Topic;
 use crate::produce::{ProduceError, failure};
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tidelog_http_client::Authorities;
+use tidelog_http_client::TrustRoots;
 use tidelog_replication::ProposeError;
 use tidelog_storage::batch::BatchBuilder;
 use tidelog_storage::batch::rebuild::recompressed;
@@ -43,25 +43,25 @@ fn topic() -> Topic {
     }
 }
 
-fn request(ratio: f64) -> Request {
-    Request::new("shop".to_owned(), Sampler::new(ratio), Instant::now())
+fn request(ratio: f64) -> RequestTrace {
+    RequestTrace::new("shop".to_owned(), Sampler::new(ratio), Instant::now())
 }
 
-fn spans_of(request: &Request) -> Vec<Span> {
+fn spans_of(request: &RequestTrace) -> Vec<Span> {
     spans::of(request, &request.steps(), Instant::now())
 }
 
 fn written(ratio: f64, batch: Bytes, outcome: Result<i64, ProposeError>) -> Vec<Span> {
     let request = request(ratio);
-    if let Some(decision) = request.writes(&topic(), 3, batch) {
-        decision.note(outcome.map_err(|error| failure(&ProduceError::from(error))));
+    if let Some(decision) = request.record_write(&topic(), 3, batch) {
+        decision.set(outcome.map_err(|error| failure(&ProduceError::from(error))));
     }
     spans_of(&request)
 }
 
 fn read(ratio: f64, batch: Bytes) -> Vec<Span> {
     let request = request(ratio);
-    request.reads(&topic(), 3, &[batch.into()], Duration::ZERO);
+    request.record_read(&topic(), 3, &[batch.into()], Duration::ZERO);
     spans_of(&request)
 }
 
@@ -77,7 +77,7 @@ fn attribute(span: &Span, key: &str) -> String {
 }
 
 #[test]
-fn what_happens_to_a_record_is_part_of_its_trace() {
+fn produce_and_fetch_spans_join_the_records_trace() {
     let traced = parent("01");
     let parents = [None, Some(&*traced), Some(&*traced)];
     let spans = written(0.0, batch(0, &parents), Ok(40));
@@ -106,7 +106,7 @@ fn what_happens_to_a_record_is_part_of_its_trace() {
 }
 
 #[test]
-fn a_chosen_batch_without_a_trace_begins_one_that_readers_go_on_with() {
+fn a_sampled_batch_starts_a_trace_that_fetches_continue() {
     assert_eq!(written(0.0, batch(0, &[None]), Ok(5)), []);
     assert_eq!(read(0.0, batch(5, &[None])), []);
     let spans = written(1.0, batch(0, &[None]), Ok(5));
@@ -119,19 +119,19 @@ fn a_chosen_batch_without_a_trace_begins_one_that_readers_go_on_with() {
 }
 
 #[test]
-fn who_does_not_want_a_trace_gets_none() {
+fn an_unsampled_context_produces_no_spans() {
     let parent = parent("00");
     assert_eq!(written(1.0, batch(0, &[Some(&*parent), None]), Ok(0)), []);
 }
 
 #[test]
-fn only_chosen_batches_are_unpacked() {
+fn only_sampled_batches_are_decompressed() {
     let parent = parent("01");
     let plain = batch(0, &[Some(&*parent)]);
     for codec in [Compression::Gzip, Compression::Zstd] {
-        let packed = Bytes::from(recompressed(&plain, codec).expect("compressed"));
-        assert_eq!(read(0.0, packed.clone()), []);
-        assert_eq!(hex(&read(1.0, packed)[0].trace_id), TRACE);
+        let compressed = Bytes::from(recompressed(&plain, codec).expect("compressed"));
+        assert_eq!(read(0.0, compressed.clone()), []);
+        assert_eq!(hex(&read(1.0, compressed)[0].trace_id), TRACE);
     }
 }
 
@@ -149,7 +149,7 @@ fn each_trace_of_a_batch_has_its_own_spans() {
 }
 
 #[test]
-fn a_worker_of_a_queue_has_the_traces_of_its_own_records() {
+fn a_share_fetch_traces_only_its_acquired_records() {
     let parent = parent("01");
     for (ratio, batch) in [
         (0.0, batch(5, &[None, Some(&*parent), None])),
@@ -159,7 +159,7 @@ fn a_worker_of_a_queue_has_the_traces_of_its_own_records() {
             let request = request(ratio);
             let records = [batch.clone().into()];
             let only = Some(&[(first, last)][..]);
-            request.reads_only((&topic(), 0), &records, only, Duration::ZERO);
+            request.record_partial_read((&topic(), 0), &records, only, Duration::ZERO);
             let spans = spans_of(&request).into_iter();
             let offsets = spans.map(|span| attribute(&span, "messaging.kafka.offset"));
             offsets.collect::<Vec<_>>()
@@ -170,7 +170,7 @@ fn a_worker_of_a_queue_has_the_traces_of_its_own_records() {
 }
 
 #[test]
-fn what_was_not_written_says_why() {
+fn a_failed_append_has_an_error_status() {
     let parent = parent("01");
     let spans = written(0.0, batch(0, &[Some(&*parent)]), Err(ProposeError::Timeout));
     for span in &spans {
@@ -184,7 +184,11 @@ fn what_was_not_written_says_why() {
 }
 
 /// A mock collector that serves one request and returns it.
-async fn collect(listener: &TcpListener, status: &str, answer: Exported) -> (String, Export) {
+async fn collect(
+    listener: &TcpListener,
+    status: &str,
+    response: ExportResponse,
+) -> (String, ExportRequest) {
     let (mut stream, _) = listener.accept().await.expect("a connection");
     let mut read = Vec::new();
     let (head, body) = loop {
@@ -201,12 +205,12 @@ async fn collect(listener: &TcpListener, status: &str, answer: Exported) -> (Str
             break (head, read.split_off(end + 4));
         }
     };
-    let answer = answer.encode_to_vec();
-    let length = answer.len();
+    let response = response.encode_to_vec();
+    let length = response.len();
     let start = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n");
-    let answer = [start.as_bytes(), &answer].concat();
-    stream.write_all(&answer).await.expect("response sent");
-    (head, Export::decode(&body[..]).expect("spans"))
+    let response = [start.as_bytes(), &response].concat();
+    stream.write_all(&response).await.expect("response sent");
+    (head, ExportRequest::decode(&body[..]).expect("spans"))
 }
 
 /// Starts exporting three spans to the returned listener, until the sender is dropped.
@@ -216,14 +220,14 @@ async fn three_spans() -> (TcpListener, Arc<Traces>, watch::Sender<bool>) {
     let settings = CollectorSettings {
         url: format!("http://{address}/v1/traces"),
         headers: vec![("x-key".to_owned(), "secret".into())],
-        trusted: Authorities::System,
+        trust_roots: TrustRoots::System,
         service: "shop-log".to_owned(),
     };
     let (stop, stopped) = watch::channel(false);
     let traces = Traces::start(settings, BrokerId(2), stopped);
     let request = Arc::new(request(1.0));
-    request.writes(&topic(), 0, batch(0, &[None]));
-    request.reads(&topic(), 1, &[batch(0, &[None]).into()], Duration::ZERO);
+    request.record_write(&topic(), 0, batch(0, &[None]));
+    request.record_read(&topic(), 1, &[batch(0, &[None]).into()], Duration::ZERO);
     traces.end(&request);
     (listener, traces, stop)
 }
@@ -232,19 +236,19 @@ async fn three_spans() -> (TcpListener, Arc<Traces>, watch::Sender<bool>) {
 async fn a_retry_waits_as_long_as_the_collector_asks() {
     let (listener, _traces, _stop) = three_spans().await;
     let status = "429 Too Many Requests\r\nretry-after: 3";
-    let (_, first) = collect(&listener, status, Exported::default()).await;
+    let (_, first) = collect(&listener, status, ExportResponse::default()).await;
     // The runtime has one thread, so the sender has not read the response yet.
     let throttled_at = Instant::now();
-    let (_, second) = collect(&listener, "200 OK", Exported::default()).await;
+    let (_, second) = collect(&listener, "200 OK", ExportResponse::default()).await;
     assert!(throttled_at.elapsed() >= Duration::from_secs(3));
     assert_eq!(first, second);
 }
 
 /// Exports three spans to a mock collector. Returns its request and the counts of sent and lost
 /// spans.
-async fn send(status: &str, answer: Exported) -> (String, Export, (u64, u64)) {
+async fn send(status: &str, response: ExportResponse) -> (String, ExportRequest, (u64, u64)) {
     let (listener, traces, stop) = three_spans().await;
-    let (head, export) = collect(&listener, status, answer).await;
+    let (head, export) = collect(&listener, status, response).await;
     let counts = || {
         let counts = [&traces.counts.sent, &traces.counts.lost];
         counts.map(|count| count.load(Ordering::Relaxed))
@@ -258,17 +262,17 @@ async fn send(status: &str, answer: Exported) -> (String, Export, (u64, u64)) {
 }
 
 #[tokio::test]
-async fn a_collector_gets_the_spans_and_says_which_it_takes() {
-    let partly = Exported {
+async fn exported_and_rejected_spans_are_counted() {
+    let partial = ExportResponse {
         partial_success: Some(PartialSuccess {
             rejected_spans: 1,
             error_message: "too old".to_owned(),
         }),
     };
     let (all, some, none) = tokio::join!(
-        send("200 OK", Exported::default()),
-        send("200 OK", partly),
-        send("400 Bad Request", Exported::default()),
+        send("200 OK", ExportResponse::default()),
+        send("200 OK", partial),
+        send("400 Bad Request", ExportResponse::default()),
     );
     assert_eq!([all.2, some.2, none.2], [(3, 0), (2, 1), (0, 3)]);
     let (head, export, _) = all;
@@ -286,16 +290,16 @@ async fn a_collector_gets_the_spans_and_says_which_it_takes() {
 }
 
 #[tokio::test]
-async fn nobody_waits_for_traces_that_are_too_many() {
-    let (answered, _kept) = mpsc::unbounded_channel();
+async fn excess_traces_are_dropped_without_blocking() {
+    let (completed, _kept) = mpsc::unbounded_channel();
     let traces = Traces {
-        answered,
-        waiting: Arc::new(Semaphore::new(1)),
+        completed,
+        queued_kib: Arc::new(Semaphore::new(1)),
         counts: Counts::default(),
     };
     for lost in [0, 1, 2] {
         let request = Arc::new(request(1.0));
-        request.writes(&topic(), 0, batch(0, &[None]));
+        request.record_write(&topic(), 0, batch(0, &[None]));
         traces.end(&request);
         assert_eq!(traces.counts.lost.load(Ordering::Relaxed), lost);
     }

@@ -4,15 +4,15 @@
 use kafka_protocol::messages::ApiKey;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use tidelog_broker::protocols::kafka::api::served;
+use tidelog_broker::protocols::kafka::api::supported;
 use tidelog_broker::protocols::kafka::wire::layout::{Field, Kind};
 use tidelog_proto_kafka::TABLES;
 
 /// Requests and responses by name.
 fn definitions() -> BTreeMap<String, Value> {
-    let folder = std::env::var("KAFKA_MESSAGES")
+    let dir = std::env::var("KAFKA_MESSAGES")
         .expect("KAFKA_MESSAGES names the directory of the definitions");
-    let files = std::fs::read_dir(folder).expect("the directory");
+    let files = std::fs::read_dir(dir).expect("the directory");
     let paths = files.map(|file| file.expect("a file").path());
     let paths = paths.filter(|path| path.extension().is_some_and(|e| e == "json"));
     let texts = paths.map(|path| std::fs::read_to_string(path).expect("a text"));
@@ -34,10 +34,10 @@ fn text<'a>(of: &'a Value, key: &str) -> &'a str {
 
 /// Parses `3+`, `0-7` or `5` into an inclusive range. Returns `None` for `none`.
 fn versions(of: &Value, key: &str) -> Option<(i16, i16)> {
-    let said = text(of, key);
-    let (first, last) = match said.strip_suffix('+') {
+    let range = text(of, key);
+    let (first, last) = match range.strip_suffix('+') {
         Some(first) => (first, "32767"),
-        None => said.split_once('-').unwrap_or((said, said)),
+        None => range.split_once('-').unwrap_or((range, range)),
     };
     Some((first.parse().ok()?, last.parse().ok()?))
 }
@@ -54,8 +54,8 @@ fn fields<'a>(message: &'a Value, of: &'a Value) -> &'a [Value] {
 /// struct's name.
 fn defined(message: &Value, of: &Value, prefix: &str, rows: &mut Vec<String>) {
     let lowest = versions(message, "validVersions").map_or(0, |(lowest, _)| lowest);
-    let is_there = |field: &&Value| versions(field, "versions").is_some_and(|v| v.1 >= lowest);
-    for field in fields(message, of).iter().filter(is_there) {
+    let exists = |field: &&Value| versions(field, "versions").is_some_and(|v| v.1 >= lowest);
+    for field in fields(message, of).iter().filter(exists) {
         let mut name = prefix.to_owned();
         for letter in text(field, "name").chars() {
             if letter.is_uppercase() && !name.is_empty() && !name.ends_with('.') {
@@ -103,12 +103,12 @@ fn row(
 const OWN_TAGS: u32 = 10_000;
 
 fn ours(fields: &[Field], prefix: &str, rows: &mut Vec<String>) {
-    let is_kafkas = |field: &&Field| field.tag.is_none_or(|tag| tag < OWN_TAGS);
-    for field in fields.iter().filter(is_kafkas) {
+    let is_standard = |field: &&Field| field.tag.is_none_or(|tag| tag < OWN_TAGS);
+    for field in fields.iter().filter(is_standard) {
         let name = format!("{prefix}{}", field.name);
         let mut kind = field.rust_type.replace(' ', "");
-        for (rust, kafkas) in [("Option<", ""), ("Vec<", "[]"), (">", "")] {
-            kind = kind.replace(rust, kafkas);
+        for (rust, kafka_type) in [("Option<", ""), ("Vec<", "[]"), (">", "")] {
+            kind = kind.replace(rust, kafka_type);
         }
         let array = if kind.starts_with("[]") { "[]" } else { "" };
         let kind = match kind.trim_start_matches("[]") {
@@ -142,7 +142,7 @@ fn ours(fields: &[Field], prefix: &str, rows: &mut Vec<String>) {
 
 #[test]
 #[ignore = "needs Kafka's definitions: tests/interop/run messages"]
-fn tables_are_as_kafka_defines_them() {
+fn tables_match_kafkas_definitions() {
     let definitions = definitions();
     for table in TABLES {
         let definition = definitions.get(table.name).expect(table.name);
@@ -155,15 +155,15 @@ fn tables_are_as_kafka_defines_them() {
         let flexible =
             versions(definition, "flexibleVersions").map_or(i16::MAX, |(since, _)| since);
         assert_eq!(flexible, table.shape.flexible, "{}", table.name);
-        let (mut theirs, mut rows) = (Vec::new(), Vec::new());
-        defined(definition, definition, "", &mut theirs);
+        let (mut kafka_rows, mut rows) = (Vec::new(), Vec::new());
+        defined(definition, definition, "", &mut kafka_rows);
         ours(table.shape.fields, "", &mut rows);
         // Struct names may omit the API name.
         let api = table.name.trim_end_matches("Request");
         let api = api.trim_end_matches("Response");
         let shortened = |rows: Vec<String>| rows.join("\n").replace(api, "");
-        let (theirs, rows) = (shortened(theirs), shortened(rows));
-        assert_eq!(theirs, rows, "{}", table.name);
+        let (kafka_rows, rows) = (shortened(kafka_rows), shortened(rows));
+        assert_eq!(kafka_rows, rows, "{}", table.name);
     }
 }
 
@@ -172,7 +172,7 @@ fn tables_are_as_kafka_defines_them() {
 #[ignore = "needs Kafka's definitions: tests/interop/run messages"]
 fn versions_beyond_a_codec_change_nothing() {
     let definitions = definitions();
-    for api in served::all() {
+    for api in supported::all() {
         let (_, served) = api.versions;
         for side in ["Request", "Response"] {
             let name = format!("{}{side}", api.name());
@@ -199,23 +199,23 @@ fn versions_beyond_a_codec_change_nothing() {
 #[ignore = "needs Kafka's definitions: tests/interop/run messages"]
 fn the_protocol_document_has_kafkas_versions() {
     let definitions = definitions();
-    let is_listened_to = |message: &&Value| {
+    let is_broker_api = |message: &&Value| {
         let mut listeners = message["listeners"].as_array().into_iter().flatten();
         listeners.any(|listener| listener == "broker")
     };
-    let mut theirs: Vec<_> = definitions
+    let mut kafka_rows: Vec<_> = definitions
         .values()
-        .filter(is_listened_to)
+        .filter(is_broker_api)
         .map(|message| {
             let (min, max) = versions(message, "validVersions").expect("versions");
             let name = text(message, "name").trim_end_matches("Request");
             (message["apiKey"].as_i64(), name, min, max)
         })
         .collect();
-    theirs.sort_unstable();
+    kafka_rows.sort_unstable();
     let rows = super::KAFKA.iter();
     let rows: Vec<_> = rows
         .map(|(key, name, min, max, _)| (Some(i64::from(*key)), *name, *min, *max))
         .collect();
-    assert_eq!(theirs, rows);
+    assert_eq!(kafka_rows, rows);
 }

@@ -1,23 +1,23 @@
 //! `tidelog acl`: manages and tests ACLs, which are specified with the options in [`rights`].
 
-mod missing;
-mod rights;
+mod denied_hints;
+mod options;
 
-pub use missing::{note_purpose, note_user, remedy};
-pub use tidelog_ops::acl::words::quoted;
+pub use denied_hints::{remedy, set_topic_operation, set_user};
+pub use tidelog_ops::acl::format::quoted;
 
 use crate::color::plain;
 use crate::output::{Table, Target};
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use rights::{Actions, Sets, Things, rights};
+use options::{OperationSets, Operations, Resources, permissions};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::IpAddr;
-use tidelog_client::{Admin, NameFilter, NamePattern, Rule, RuleFilter};
-use tidelog_ops::acl::words::{self, host, names, option, sentence, user, word};
-use tidelog_ops::acl::{verdict, warnings};
+use tidelog_client::{AclBinding, AclBindingFilter, Admin, NameFilter, NamePattern};
+use tidelog_ops::acl::format::{self, host, names, option, sentence, user, word};
+use tidelog_ops::acl::{evaluate, warnings};
 
 #[derive(Debug, Args)]
 #[command(
@@ -69,7 +69,7 @@ struct List {
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     #[command(flatten)]
-    things: Things,
+    things: Resources,
 }
 
 #[derive(Debug, Args)]
@@ -86,11 +86,11 @@ struct Add {
     #[arg(long)]
     deny: bool,
     #[command(flatten)]
-    things: Things,
+    things: Resources,
     #[command(flatten)]
-    actions: Actions,
+    actions: Operations,
     #[command(flatten)]
-    sets: Sets,
+    sets: OperationSets,
 }
 
 #[derive(Debug, Args)]
@@ -105,11 +105,11 @@ struct Remove {
     #[arg(long)]
     deny: bool,
     #[command(flatten)]
-    things: Things,
+    things: Resources,
     #[command(flatten)]
-    actions: Actions,
+    actions: Operations,
     #[command(flatten)]
-    sets: Sets,
+    sets: OperationSets,
 }
 
 #[derive(Debug, Args)]
@@ -121,11 +121,11 @@ struct Test {
     #[arg(long, value_name = "IP")]
     host: Option<IpAddr>,
     #[command(flatten)]
-    things: Things,
+    things: Resources,
     #[command(flatten)]
-    actions: Actions,
+    actions: Operations,
     #[command(flatten)]
-    sets: Sets,
+    sets: OperationSets,
 }
 
 impl Acl {
@@ -148,24 +148,24 @@ fn principal(name: &str) -> String {
 }
 
 /// An ACL as JSON.
-fn object(rule: &Rule) -> Value {
+fn to_json(acl: &AclBinding) -> Value {
     json!({
-        "user": user(&rule.principal), "host": rule.host, "allows": !rule.denies,
-        "operation": option(rule.operation), "kind": words::option_of(rule.kind),
-        "name": rule.names.name(), "prefix": matches!(rule.names, NamePattern::Prefixed(_)),
+        "user": user(&acl.principal), "host": acl.host, "allows": !acl.denies,
+        "operation": option(acl.operation), "kind": format::resource_option(acl.kind),
+        "name": acl.names.name(), "prefix": matches!(acl.names, NamePattern::Prefixed(_)),
     })
 }
 
 /// Prints ACLs with the action taken, each as a sentence or a JSON object.
-fn done(rules: &[Rule], action: &str, json: bool) -> Result<()> {
+fn print_changes(acls: &[AclBinding], action: &str, json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
-    for rule in rules {
+    for acl in acls {
         if json {
-            let mut line = object(rule);
+            let mut line = to_json(acl);
             line["done"] = json!(action);
             writeln!(out, "{line}")?;
         } else {
-            writeln!(out, "{action}: {}", plain(&sentence(rule)))?;
+            writeln!(out, "{action}: {}", plain(&sentence(acl)))?;
         }
     }
     Ok(())
@@ -173,47 +173,47 @@ fn done(rules: &[Rule], action: &str, json: bool) -> Result<()> {
 
 impl List {
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        let mut filter = RuleFilter::default();
+        let mut filter = AclBindingFilter::default();
         filter.principal = self.user.as_deref().map(principal);
-        let mut rules = Vec::new();
-        let things = self.things.all()?;
-        for (kind, pattern) in &things {
+        let mut acls = Vec::new();
+        let resources = self.things.all()?;
+        for (kind, pattern) in &resources {
             filter.kind = Some(*kind);
             filter.names = match pattern {
                 NamePattern::Literal(name) if name != "*" => NameFilter::Covers(name.clone()),
                 pattern => NameFilter::Is(pattern.clone()),
             };
-            rules.extend(admin.describe_rules(&filter).await?);
+            acls.extend(admin.describe_acls(&filter).await?);
         }
-        if things.is_empty() {
-            rules = admin.describe_rules(&filter).await?;
+        if resources.is_empty() {
+            acls = admin.describe_acls(&filter).await?;
         }
-        rules.sort();
-        rules.dedup();
-        print(&rules, json)?;
-        for rule in rules.iter().filter(|rule| warnings::is_for_nothing(rule)) {
+        acls.sort();
+        acls.dedup();
+        print(&acls, json)?;
+        for acl in acls.iter().filter(|acl| warnings::has_star_prefix(acl)) {
             let star = "only matches names that start with an asterisk; use '*' without --prefix to \
                  match all names";
-            eprintln!("tidelog: {:?} {star}", sentence(rule));
+            eprintln!("tidelog: {:?} {star}", sentence(acl));
         }
         Ok(())
     }
 }
 
 /// Prints ACLs. The table has one row for all operations of one user on one resource.
-fn print(rules: &[Rule], json: bool) -> Result<()> {
+fn print(acls: &[AclBinding], json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     if json {
-        for rule in rules {
-            writeln!(out, "{}", object(rule))?;
+        for acl in acls {
+            writeln!(out, "{}", to_json(acl))?;
         }
         return Ok(());
     }
     let mut rows: BTreeMap<_, Vec<&str>> = BTreeMap::new();
-    for rule in rules {
-        let whose = (&rule.principal, rule.kind, &rule.names, &rule.host);
-        let row = rows.entry((whose, rule.denies)).or_default();
-        row.push(option(rule.operation));
+    for acl in acls {
+        let owner = (&acl.principal, acl.kind, &acl.names, &acl.host);
+        let row = rows.entry((owner, acl.denies)).or_default();
+        row.push(option(acl.operation));
     }
     let mut table = Table::new([
         "USER",
@@ -238,24 +238,24 @@ fn print(rules: &[Rule], json: bool) -> Result<()> {
 
 impl Add {
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        let rights = rights(&self.things.all()?, &self.actions, &self.sets)?;
-        let mut rules = Vec::new();
+        let permissions = permissions(&self.things.all()?, &self.actions, &self.sets)?;
+        let mut acls = Vec::new();
         for name in &self.user {
-            for ((kind, pattern), operation) in &rights {
-                let mut rule = Rule::allow(user(name), *operation, *kind, pattern.clone());
+            for ((kind, pattern), operation) in &permissions {
+                let mut acl = AclBinding::allow(user(name), *operation, *kind, pattern.clone());
                 if self.deny {
-                    rule = rule.denied();
+                    acl = acl.denied();
                 }
                 if self.host.is_empty() {
-                    rules.push(rule.clone());
+                    acls.push(acl.clone());
                 }
                 let hosts = self.host.iter();
-                rules.extend(hosts.map(|host| rule.clone().from_host(host)));
+                acls.extend(hosts.map(|host| acl.clone().from_host(host)));
             }
         }
-        let warnings = warnings::of(admin, &rules).await;
-        admin.create_rules(&rules).await?;
-        done(&rules, "added", json)?;
+        let warnings = warnings::for_addition(admin, &acls).await;
+        admin.create_acls(&acls).await?;
+        print_changes(&acls, "added", json)?;
         for warning in warnings {
             eprintln!("tidelog: {}", plain(&warning));
         }
@@ -265,35 +265,36 @@ impl Add {
 
 impl Remove {
     /// One filter for each user and permission.
-    fn filters(&self) -> Result<Vec<RuleFilter>> {
-        let things = self.things.all()?;
+    fn filters(&self) -> Result<Vec<AclBindingFilter>> {
+        let resources = self.things.all()?;
         let sets = &self.sets;
-        let some_right = !self.actions.given().is_empty() || sets.any();
-        let mut about = Vec::new();
-        if some_right {
-            let rights = rights(&things, &self.actions, sets)?.into_iter();
-            about.extend(rights.map(|(thing, operation)| (Some(thing), Some(operation))));
+        let has_operation = !self.actions.selected().is_empty() || sets.any();
+        let mut targets = Vec::new();
+        if has_operation {
+            let permissions = permissions(&resources, &self.actions, sets)?.into_iter();
+            targets
+                .extend(permissions.map(|(resource, operation)| (Some(resource), Some(operation))));
         } else {
-            about.extend(things.into_iter().map(|thing| (Some(thing), None)));
+            targets.extend(resources.into_iter().map(|resource| (Some(resource), None)));
         }
-        if about.is_empty() {
+        if targets.is_empty() {
             if self.user.is_empty() {
                 bail!("no ACLs selected; specify --user NAME or a resource such as --topic NAME");
             }
-            about.push((None, None));
+            targets.push((None, None));
         }
         let users: Vec<_> = self.user.iter().map(|name| Some(principal(name))).collect();
         let users = if users.is_empty() { vec![None] } else { users };
         let mut filters = Vec::new();
         for user in users {
-            for (thing, operation) in &about {
-                let mut filter = RuleFilter::default();
+            for (resource, operation) in &targets {
+                let mut filter = AclBindingFilter::default();
                 filter.principal = user.clone();
                 filter.host = self.host.clone();
                 filter.operation = *operation;
                 // Revoking a permission must not also remove a deny ACL for it.
-                filter.denies = (self.deny || some_right).then_some(self.deny);
-                if let Some((kind, pattern)) = thing {
+                filter.denies = (self.deny || has_operation).then_some(self.deny);
+                if let Some((kind, pattern)) = resource {
                     filter.kind = Some(*kind);
                     filter.names = NameFilter::Is(pattern.clone());
                 }
@@ -304,66 +305,66 @@ impl Remove {
     }
 
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        let removed = admin.delete_rules(&self.filters()?).await?;
+        let removed = admin.delete_acls(&self.filters()?).await?;
         if removed.is_empty() {
             bail!("no matching ACL found; `tidelog acl list` shows the existing ACLs");
         }
-        done(&removed, "removed", json)
+        print_changes(&removed, "removed", json)
     }
 }
 
 impl Test {
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        let things = self.things.all()?;
-        if let Some((kind, pattern)) = things.iter().find(|(_, p)| names(p).ends_with('*')) {
+        let resources = self.things.all()?;
+        if let Some((kind, pattern)) = resources.iter().find(|(_, p)| names(p).ends_with('*')) {
             bail!(
                 "{} matches more than one name; specify a single name to test",
-                words::thing(*kind, pattern)
+                format::resource_text(*kind, pattern)
             );
         }
-        let known = verdict::Known::ask(admin).await?;
-        let mut refused = Vec::new();
-        for ((kind, pattern), operation) in rights(&things, &self.actions, &self.sets)? {
+        let evaluator = evaluate::AclEvaluator::load(admin).await?;
+        let mut remedies = Vec::new();
+        for ((kind, pattern), operation) in permissions(&resources, &self.actions, &self.sets)? {
             let name = pattern.name();
-            let asked = verdict::Asked {
+            let request = evaluate::AccessRequest {
                 principal: &principal(&self.user),
                 host: self.host,
                 operation,
                 kind,
                 name,
             };
-            let verdict = known.decide(&asked);
-            let because = known.because(&verdict, &asked);
-            let mut rule = Rule::allow(user(&self.user), operation, kind, pattern.clone());
+            let verdict = evaluator.decide(&request);
+            let reason = evaluator.reason(&verdict, &request);
+            let mut acl = AclBinding::allow(user(&self.user), operation, kind, pattern.clone());
             if let Some(host) = self.host {
-                rule = rule.from_host(host.to_string());
+                acl = acl.from_host(host.to_string());
             }
-            let is_allowed = known.allows(&verdict);
+            let is_allowed = evaluator.allows(&verdict);
             if !is_allowed {
-                rule = rule.denied();
-                let remedy = match verdict.rule() {
-                    Some(rule) => words::removal(rule),
-                    None => words::command(user(&self.user), operation, kind, name),
+                acl = acl.denied();
+                let remedy = match verdict.acl() {
+                    Some(acl) => format::remove_command(acl),
+                    None => format::grant_command(user(&self.user), operation, kind, name),
                 };
-                refused.push(format!("`{remedy}`"));
+                remedies.push(format!("`{remedy}`"));
             }
             let mut out = std::io::stdout().lock();
             if json {
-                let mut line = object(&rule);
-                line["because"] = json!(because);
-                line["rule"] = json!(verdict.rule().map(object));
+                let mut line = to_json(&acl);
+                line["because"] = json!(reason);
+                line["rule"] = json!(verdict.acl().map(to_json));
                 writeln!(out, "{line}")?;
             } else {
                 let answer = if is_allowed { "yes" } else { "no" };
-                let told = format!("{answer}: {}, because {because}", sentence(&rule));
-                writeln!(out, "{}", plain(&told))?;
+                let message = format!("{answer}: {}, because {reason}", sentence(&acl));
+                writeln!(out, "{}", plain(&message))?;
             }
         }
-        if let Some(unknown) = known.unknown() {
-            eprintln!("tidelog: {unknown}");
+        if let Some(caveat) = evaluator.caveat() {
+            eprintln!("tidelog: {caveat}");
         }
-        if !refused.is_empty() {
-            bail!("not allowed; to allow it, run {}", refused.join(", "));
+        if !remedies.is_empty() {
+            bail!("not allowed; to allow it, run {}", remedies.join(", "));
         }
         Ok(())
     }
@@ -374,19 +375,19 @@ mod tests {
     use super::*;
     use clap::{Command, FromArgMatches};
 
-    fn filters(typed: &str) -> Result<Vec<RuleFilter>> {
+    fn filters(typed: &str) -> Result<Vec<AclBindingFilter>> {
         let command = Remove::augment_args(Command::new("t").no_binary_name(true));
         let matches = command.try_get_matches_from(typed.split_whitespace())?;
         Remove::from_arg_matches(&matches)?.filters()
     }
 
     #[test]
-    fn what_is_removed_has_to_be_said() {
+    fn remove_requires_a_user_or_resource() {
         filters("").unwrap_err();
         filters("--write").unwrap_err();
         let all = filters("--user ann --user User:bob").unwrap();
-        let whose: Vec<_> = all.iter().map(|f| f.principal.as_deref()).collect();
-        assert_eq!(whose, [Some("User:ann"), Some("User:bob")]);
+        let owner: Vec<_> = all.iter().map(|f| f.principal.as_deref()).collect();
+        assert_eq!(owner, [Some("User:ann"), Some("User:bob")]);
         assert!(
             all.iter()
                 .all(|f| f.kind.is_none() && f.names == NameFilter::All)

@@ -25,10 +25,10 @@ const SHARED: [&str; 16] = [
 const SHARED_FLAGS: [&str; 3] = ["--json", "--tls", "--tls-any-host"];
 const SHARED_SHORT: &str = "-b";
 /// An option of `tidelog` itself that takes a value.
-const OWN: &str = "--color";
+const TOP_LEVEL: &str = "--color";
 
 /// Returns the arguments with any leading shared options moved to directly after the command.
-pub fn in_order<T: AsRef<OsStr>>(words: impl IntoIterator<Item = T>) -> Vec<T> {
+pub fn reorder<T: AsRef<OsStr>>(words: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut words = words.into_iter();
     let mut ordered: Vec<T> = words.next().into_iter().collect();
     let mut moved = Vec::new();
@@ -47,7 +47,7 @@ pub fn in_order<T: AsRef<OsStr>>(words: impl IntoIterator<Item = T>) -> Vec<T> {
             continue;
         }
         ordered.push(word);
-        if text == OWN {
+        if text == TOP_LEVEL {
             ordered.extend(words.next());
         } else if !text.starts_with('-') {
             break;
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_before_the_command_go_behind_it() {
+    fn leading_options_move_after_the_command() {
         for (typed, ordered) in [
             ("tidelog -b a:1 topic list", "tidelog topic -b a:1 list"),
             (
@@ -88,7 +88,7 @@ mod tests {
             ("tidelog", "tidelog"),
             ("", ""),
         ] {
-            assert_eq!(in_order(typed.split(' ')).join(" "), ordered);
+            assert_eq!(reorder(typed.split(' ')).join(" "), ordered);
         }
     }
 }

@@ -3,9 +3,9 @@
 mod decommission;
 mod maintenance;
 
-use crate::amounts;
 use crate::output::{Table, Target};
 use crate::settings::{self, Changes};
+use crate::units;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use futures_util::future::join_all;
@@ -38,8 +38,8 @@ enum Command {
     )]
     Describe {
         /// Broker id, or `all` for the cluster-wide defaults
-        #[arg(value_parser = which)]
-        id: Which,
+        #[arg(value_parser = parse_selector)]
+        id: BrokerSelector,
         /// Include settings that have their default value
         #[arg(long = "all-configs", alias = "all")]
         all: bool,
@@ -55,7 +55,7 @@ enum Command {
         /// Whether to enter or leave maintenance mode
         switch: maintenance::Switch,
         /// Seconds to wait for leadership to move
-        #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = amounts::seconds)]
+        #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = units::seconds)]
         wait: u64,
     },
     /// Move all replicas off a broker so that it can be removed from the cluster
@@ -69,8 +69,8 @@ enum Command {
     )]
     Alter {
         /// Broker id, or `all` for the cluster-wide defaults
-        #[arg(value_parser = which)]
-        id: Which,
+        #[arg(value_parser = parse_selector)]
+        id: BrokerSelector,
         #[command(flatten)]
         changes: Changes,
     },
@@ -87,30 +87,30 @@ enum Command {
 
 /// One broker, or the cluster-wide defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Which {
+enum BrokerSelector {
     One(i32),
     All,
 }
 
-fn which(text: &str) -> Result<Which, String> {
+fn parse_selector(text: &str) -> Result<BrokerSelector, String> {
     if text == "all" {
-        return Ok(Which::All);
+        return Ok(BrokerSelector::All);
     }
     let id = text.parse().ok().filter(|&id: &i32| id >= 0);
-    id.map(Which::One)
+    id.map(BrokerSelector::One)
         .ok_or_else(|| "must be a broker id or `all`".to_owned())
 }
 
-impl Which {
+impl BrokerSelector {
     /// Checks that the broker is up: only it can serve its settings, so a request would otherwise
     /// time out.
     async fn resource(self, admin: &Admin) -> Result<ConfigResource> {
         match self {
-            Which::One(id) => {
+            BrokerSelector::One(id) => {
                 check_listed(admin, id).await?;
                 Ok(ConfigResource::Broker(id))
             }
-            Which::All => Ok(ConfigResource::AllBrokers),
+            BrokerSelector::All => Ok(ConfigResource::AllBrokers),
         }
     }
 }
@@ -133,13 +133,17 @@ impl Broker {
                 Command::Decommission(decommission) => decommission.run(admin, json).await,
                 Command::Unregister { id } => {
                     admin.unregister_broker(id).await?;
-                    settings::done(json, "broker", id, "unregistered")
+                    settings::print_result(json, "broker", id, "unregistered")
                 }
                 Command::Alter { id, changes } => {
-                    let action = changes.make(admin, &id.resource(admin).await?).await?;
+                    let action = changes.apply(admin, &id.resource(admin).await?).await?;
                     match id {
-                        Which::One(id) => settings::done(json, "broker", id, action),
-                        Which::All => settings::done(json, "broker", "all", action),
+                        BrokerSelector::One(id) => {
+                            settings::print_result(json, "broker", id, action)
+                        }
+                        BrokerSelector::All => {
+                            settings::print_result(json, "broker", "all", action)
+                        }
                     }
                 }
             })
@@ -198,10 +202,10 @@ async fn disk(admin: &Admin, id: i32, json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     let mut table = Table::new(["TOPIC", "PARTITION", "BYTES", "LAG", "DIRECTORY"]);
     for replica in replicas {
-        let place = replica.partition;
+        let topic_partition = replica.partition;
         if json {
             let line = json!({
-                "broker": id, "topic": &*place.topic, "partition": place.partition,
+                "broker": id, "topic": &*topic_partition.topic, "partition": topic_partition.partition,
                 "bytes": replica.bytes, "lag_records": replica.lag_records,
                 "directory": replica.folder,
                 "folder": replica.folder,
@@ -209,8 +213,8 @@ async fn disk(admin: &Admin, id: i32, json: bool) -> Result<()> {
             writeln!(out, "{line}")?;
         }
         table.row([
-            place.topic.to_string(),
-            place.partition.to_string(),
+            topic_partition.topic.to_string(),
+            topic_partition.partition.to_string(),
             replica.bytes.to_string(),
             replica.lag_records.to_string(),
             replica.folder,

@@ -1,10 +1,10 @@
 //! `tidelog cluster`: the state of the cluster.
 
 mod backup;
+pub mod diagnosis;
 mod feature;
 mod quorum;
 mod status;
-pub mod trouble;
 
 use crate::output::{self, Target};
 use anyhow::Result;

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_of_others_cannot_steer_the_terminal() {
+    fn control_characters_in_untrusted_text_are_escaped() {
         assert_eq!(plain("a\x1b[31m\r\u{9b}b"), "a\\u{1b}[31m\\r\\u{9b}b");
         assert_eq!(plain("ünï\n\t\"x\""), "ünï\n\t\"x\"");
     }

@@ -4,15 +4,15 @@
 //! The scripts call a hidden command ([`Complete`]) on every completion, so they need no
 //! regeneration after an upgrade and can complete names from the cluster.
 
-mod words;
+mod candidates;
 
 use crate::output;
 use anyhow::{Context, Result, bail};
+use candidates::{Expected, Line};
 use clap::{Args, Command};
 use clap_complete::Shell;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use words::{Expected, Line};
 
 #[derive(Debug, Args)]
 #[command(
@@ -133,9 +133,13 @@ impl Complete {
         command.build();
         let line = Line::read(&command, &self.line);
         let words = match line.expected {
-            Expected::Words(words) => words,
+            Expected::Candidates(words) => words,
             Expected::File => bail!("a file name is expected here"),
-            Expected::Names { names, head, begun } => {
+            Expected::Names {
+                names,
+                head,
+                prefix: begun,
+            } => {
                 let mut listed = Vec::new();
                 // An unreachable cluster yields no candidates rather than an error.
                 let _unreachable = output::run(async {
@@ -145,7 +149,7 @@ impl Complete {
                 // Internal names are offered only after a leading underscore.
                 listed.retain(|name| begun.starts_with('_') || !name.starts_with('_'));
                 listed.retain(|name| !name.contains(char::is_control));
-                words::fitting(
+                candidates::matching(
                     &head,
                     &begun,
                     listed.into_iter().map(|n| (n, String::new())),
@@ -154,7 +158,11 @@ impl Complete {
         };
         let mut out = Vec::new();
         for word in words {
-            writeln!(out, "{}", words::show(&word, self.shell, &line.current))?;
+            writeln!(
+                out,
+                "{}",
+                candidates::show(&word, self.shell, &line.current)
+            )?;
         }
         Ok(std::io::stdout().write_all(&out)?)
     }
@@ -169,16 +177,16 @@ pub struct Man {
 
 impl Man {
     pub fn run(self, mut command: Command) -> Result<()> {
-        let folder = &self.folder;
-        std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
+        let dir = &self.folder;
+        std::fs::create_dir_all(dir).with_context(|| format!("create {}", dir.display()))?;
         command.build();
-        write_pages(&command, "tidelog", folder)
+        write_pages(&command, "tidelog", dir)
     }
 }
 
 /// Writes one page for the command and one for each subcommand.
-fn write_pages(command: &Command, name: &str, folder: &Path) -> Result<()> {
-    let page = folder.join(format!("{name}.1"));
+fn write_pages(command: &Command, name: &str, dir: &Path) -> Result<()> {
+    let page = dir.join(format!("{name}.1"));
     let mut text = Vec::new();
     let title = clap_mangen::Man::new(command.clone()).title(name.to_uppercase());
     title.render(&mut text)?;
@@ -189,7 +197,7 @@ fn write_pages(command: &Command, name: &str, folder: &Path) -> Result<()> {
         write_pages(
             subcommand,
             &format!("{name}-{}", subcommand.get_name()),
-            folder,
+            dir,
         )?;
     }
     Ok(())

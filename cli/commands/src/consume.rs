@@ -1,14 +1,14 @@
 //! `tidelog consume`: prints the records of topics.
 //!
-//! [`reader`] consumes up to the [`ends`], optionally as a group [`member`], and picks up new
-//! partitions through [`newcomers`]. [`printer`] prints records in a [`format`], and [`interrupt`]
+//! [`reader`] consumes up to the [`bounds`], optionally as a group [`member`], and picks up new
+//! partitions through [`discovery`]. [`printer`] prints records in a [`format`], and [`interrupt`]
 //! handles Ctrl-C.
 
-pub(crate) mod ends;
+pub(crate) mod bounds;
+mod discovery;
 pub(crate) mod format;
 mod interrupt;
 mod member;
-mod newcomers;
 mod printer;
 mod reader;
 
@@ -16,14 +16,14 @@ pub use format::insert_bytes;
 
 use crate::acl;
 use crate::output::{self, Target};
-use crate::places::position::{Position, position, seconds_hint};
-use crate::places::{Places, places};
+use crate::partitions::position::{Position, position, seconds_hint};
+use crate::partitions::{PartitionSelector, parse_selector};
 use anyhow::Result;
 use clap::Args;
 use format::{Format, format};
 use interrupt::Interrupt;
 use printer::Printer;
-use reader::{Ended, Reader};
+use reader::{Reader, StopReason};
 use tidelog_client::Operation;
 
 #[derive(Debug, Args)]
@@ -38,7 +38,7 @@ pub struct Consume {
     /// Topics, each as TOPIC or TOPIC:PARTITION,...; in a quoted name, * matches any characters and
     /// ? matches one
     #[arg(required = true, value_name = "TOPIC", value_parser = topics)]
-    topics: Vec<Places>,
+    topics: Vec<PartitionSelector>,
     /// Start at the first record (the default without --follow). With --group, applies to
     /// partitions without a committed offset
     #[arg(long, conflicts_with = "offset")]
@@ -82,21 +82,21 @@ pub struct Consume {
 }
 
 /// Parses one topic argument. Rejects format strings, which other tools accept after `-f`.
-fn topics(text: &str) -> Result<Places, String> {
+fn topics(text: &str) -> Result<PartitionSelector, String> {
     if text.contains('%') {
         return Err(
             "a topic name cannot contain %; use --format to format records (-f means --follow)"
                 .to_owned(),
         );
     }
-    places(text)
+    parse_selector(text)
 }
 
 impl Consume {
     pub fn run(self) -> Result<()> {
-        acl::note_purpose(Operation::Read);
-        let places = [self.offset, self.until].into_iter().flatten();
-        for hint in places.filter_map(seconds_hint) {
+        acl::set_topic_operation(Operation::Read);
+        let positions = [self.offset, self.until].into_iter().flatten();
+        for hint in positions.filter_map(seconds_hint) {
             eprintln!("tidelog: {hint}");
         }
         output::run(async move {
@@ -110,7 +110,7 @@ impl Consume {
             let next = reader.next().clone();
             reader.close().await;
             let ended = ended?;
-            if let (Ended::LeftOut, Some(group)) = (ended, &self.group) {
+            if let (StopReason::Unassigned, Some(group)) = (ended, &self.group) {
                 eprintln!(
                     "tidelog: all partitions are assigned to other members of group {group:?}; \
                      `tidelog group describe {group}` shows them"

@@ -7,7 +7,7 @@ mod offsets_file;
 mod reset;
 
 use crate::output::{Table, Target};
-use crate::places::{Places, places};
+use crate::partitions::{PartitionSelector, parse_selector};
 use crate::settings::{self, Changes};
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
@@ -61,8 +61,8 @@ enum Command {
     DeleteOffsets {
         group: String,
         /// TOPIC or TOPIC:PARTITION,... Can be repeated
-        #[arg(long, required = true, value_parser = places)]
-        topic: Vec<Places>,
+        #[arg(long, required = true, value_parser = parse_selector)]
+        topic: Vec<PartitionSelector>,
     },
     /// Show a group's settings
     #[command(after_help = "Example:\n  tidelog group settings billing --all")]
@@ -104,9 +104,9 @@ impl Group {
                     settings::show(admin, &ConfigResource::Group(group), all, json).await
                 }
                 Command::Alter { group, changes } => {
-                    let of = ConfigResource::Group(group.clone());
-                    let action = changes.make(admin, &of).await?;
-                    settings::done(json, "group", group, action)
+                    let targets = ConfigResource::Group(group.clone());
+                    let action = changes.apply(admin, &targets).await?;
+                    settings::print_result(json, "group", group, action)
                 }
                 Command::Delete { groups } => delete(admin, &groups, json).await,
             })
@@ -172,50 +172,67 @@ async fn delete(admin: &Admin, groups: &[String], json: bool) -> Result<()> {
     Ok(())
 }
 
-async fn delete_offsets(admin: &Admin, group: &str, of: &[Places], json: bool) -> Result<()> {
+async fn delete_offsets(
+    admin: &Admin,
+    group: &str,
+    targets: &[PartitionSelector],
+    json: bool,
+) -> Result<()> {
     if admin.describe_group(group).await?.kind == SHARE {
-        return delete_queue_offsets(admin, group, of, json).await;
+        return delete_queue_offsets(admin, group, targets, json).await;
     }
     let committed = admin.group_offsets(group).await?;
-    let wanted = |place: &&TopicPartition| of.iter().any(|named| named.contains(place));
-    let places: Vec<TopicPartition> = committed.keys().filter(wanted).cloned().collect();
-    if places.is_empty() {
+    let is_selected = |topic_partition: &&TopicPartition| {
+        targets.iter().any(|named| named.contains(topic_partition))
+    };
+    let selection: Vec<TopicPartition> = committed.keys().filter(is_selected).cloned().collect();
+    if selection.is_empty() {
         bail!(
             "group {group:?} has no committed offsets for these partitions; `tidelog group \
              describe {group}` shows its offsets"
         );
     }
-    let deleted = admin.delete_group_offsets(group, &places).await;
+    let deleted = admin.delete_group_offsets(group, &selection).await;
     deleted.map_err(|error| explain(error, group))?;
     let mut out = std::io::stdout().lock();
-    for place in places {
+    for topic_partition in selection {
         if json {
             let line = json!({
-                "group": group, "topic": &*place.topic, "partition": place.partition,
+                "group": group, "topic": &*topic_partition.topic, "partition": topic_partition.partition,
                 "deleted": true,
             });
             writeln!(out, "{line}")?;
         } else {
-            writeln!(out, "deleted the offset of {place}")?;
+            writeln!(out, "deleted the offset of {topic_partition}")?;
         }
     }
     Ok(())
 }
 
 /// Share group offsets can only be deleted for whole topics.
-async fn delete_queue_offsets(admin: &Admin, group: &str, of: &[Places], json: bool) -> Result<()> {
-    if let Some(places) = of.iter().find(|places| places.partitions.is_some()) {
-        let topic = &places.topic;
+async fn delete_queue_offsets(
+    admin: &Admin,
+    group: &str,
+    targets: &[PartitionSelector],
+    json: bool,
+) -> Result<()> {
+    if let Some(selection) = targets
+        .iter()
+        .find(|selection| selection.partitions.is_some())
+    {
+        let topic = &selection.topic;
         bail!(
             "{group:?} is a queue, whose offsets can only be deleted for whole topics: use \
              --topic {topic}"
         );
     }
     let progress = admin.share_group_progress(group).await?;
-    let begun = progress
+    let started = progress
         .keys()
-        .filter(|place| of.iter().any(|named| named.contains(place)));
-    let topics: BTreeSet<String> = begun.map(|place| place.topic.to_string()).collect();
+        .filter(|topic_partition| targets.iter().any(|named| named.contains(topic_partition)));
+    let topics: BTreeSet<String> = started
+        .map(|topic_partition| topic_partition.topic.to_string())
+        .collect();
     if topics.is_empty() {
         bail!(
             "queue {group:?} has no offsets for these topics; `tidelog queue describe {group}` \

@@ -1,15 +1,15 @@
 //! The layout of help: description, examples, the command's own arguments, and finally the shared
 //! options.
 
+use crate::aliases;
 use crate::names::Names;
-use crate::synonyms;
 use clap::Command;
 
 /// The heading of the options that commands share.
 pub const SHARED: &str = "Shared options";
 /// The heading of the TLS and authentication options. All commands that talk to a cluster accept
 /// them, but only `profile` shows them in its help.
-pub const LOGINS: &str = "Encryption and authentication";
+pub const AUTH: &str = "Encryption and authentication";
 
 /// Commands keep their examples in `after_help`.
 const TEMPLATE: &str = "{about}{after-help}\n\n{usage-heading} {usage}\n\n{all-args}";
@@ -18,17 +18,17 @@ const WIDTH_MAX: usize = 100;
 
 /// Applies this layout to the command and all its subcommands.
 pub fn arrange(root: Command) -> Command {
-    let root = in_order(synonyms::accept(root));
+    let root = with_layout(aliases::add_aliases(root));
     root.mut_subcommands(|command| {
         let name = command.get_name().to_owned();
-        arrange_within(command, &name)
+        arrange_subcommand(command, &name)
     })
 }
 
-fn arrange_within(command: Command, first: &str) -> Command {
-    let command = in_order(synonyms::accept(command)).mut_args(|argument| {
+fn arrange_subcommand(command: Command, first: &str) -> Command {
+    let command = with_layout(aliases::add_aliases(command)).mut_args(|argument| {
         let argument = match argument.get_help_heading() {
-            Some(LOGINS) => argument.hide(first != "profile"),
+            Some(AUTH) => argument.hide(first != "profile"),
             _ => argument,
         };
         let names = Names::of(first, &argument).filter(|_| argument.get_help().is_none());
@@ -37,9 +37,9 @@ fn arrange_within(command: Command, first: &str) -> Command {
             None => argument,
         }
     });
-    command.mut_subcommands(|inner| arrange_within(inner, first))
+    command.mut_subcommands(|inner| arrange_subcommand(inner, first))
 }
 
-fn in_order(command: Command) -> Command {
+fn with_layout(command: Command) -> Command {
     command.help_template(TEMPLATE).max_term_width(WIDTH_MAX)
 }

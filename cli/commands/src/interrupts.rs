@@ -18,12 +18,12 @@ impl Interrupts {
     pub fn new() -> Result<Interrupts> {
         Ok(Interrupts {
             terminate: Some(listen(SignalKind::terminate())?),
-            ..Interrupts::of_keyboard()?
+            ..Interrupts::ctrl_c_only()?
         })
     }
 
     /// Listens for Ctrl-C only.
-    pub fn of_keyboard() -> Result<Interrupts> {
+    pub fn ctrl_c_only() -> Result<Interrupts> {
         Ok(Interrupts {
             interrupt: listen(SignalKind::interrupt())?,
             terminate: None,

@@ -2,12 +2,13 @@
 //!
 //! They do not depend on the broker, so this crate builds in parallel with it. Each command is one
 //! module. [`output`] holds the connection and output options; [`color`], [`progress`] and
-//! [`waiting`] report to the terminal; [`places`], [`arguments`], [`amounts`] and [`date_time`]
+//! [`wait_notice`] report to the terminal; [`partitions`], [`arguments`], [`units`] and [`date_time`]
 //! parse user input.
 
 pub mod acl;
-pub mod amounts;
+mod aliases;
 pub mod arguments;
+mod auth_hints;
 pub mod bench;
 pub mod broker;
 pub mod cluster;
@@ -19,20 +20,19 @@ pub mod help;
 mod interrupts;
 mod names;
 pub mod output;
-mod places;
+mod partitions;
 pub mod produce;
 pub mod profile;
 pub mod progress;
 pub mod queue;
 pub mod quota;
-mod refused;
 mod settings;
-mod synonyms;
+pub mod suggestions;
 pub mod token;
 pub mod topic;
 pub mod txn;
-pub mod unknown;
+pub mod units;
 pub mod user;
-mod waiting;
+mod wait_notice;
 
 use tidelog_values::date_time;

@@ -8,7 +8,7 @@ use tidelog_client::{Admin, ClientConfig, RetryPolicy};
 use tokio::time::timeout;
 
 /// Completion blocks the shell, so give up quickly.
-const PATIENCE: Duration = Duration::from_millis(800);
+const LIST_TIMEOUT: Duration = Duration::from_millis(800);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Names {
@@ -57,13 +57,13 @@ impl Names {
     pub async fn list(self, mut client: ClientConfig) -> Result<Vec<String>> {
         client.retry = RetryPolicy::never();
         client.wait_hook = None;
-        match timeout(PATIENCE, self.ask(client)).await {
+        match timeout(LIST_TIMEOUT, self.fetch(client)).await {
             Ok(listed) => listed,
             Err(_) => bail!("timed out listing names from the cluster"),
         }
     }
 
-    async fn ask(self, client: ClientConfig) -> Result<Vec<String>> {
+    async fn fetch(self, client: ClientConfig) -> Result<Vec<String>> {
         let admin = Admin::new(client).await?;
         Ok(match self {
             Names::Topics => {

@@ -2,11 +2,11 @@
 //! hints.
 
 use crate::acl;
+use crate::auth_hints;
 use crate::help::SHARED;
-use crate::profile::LoginOptions;
-use crate::refused;
+use crate::profile::AuthOptions;
 use crate::topic::names;
-use crate::waiting;
+use crate::wait_notice;
 use anyhow::{Context, Error, Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -40,7 +40,7 @@ pub struct Target {
     #[arg(long, global = true, conflicts_with = "output", help_heading = SHARED)]
     json: bool,
     #[command(flatten)]
-    login: LoginOptions,
+    login: AuthOptions,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
@@ -87,26 +87,26 @@ impl Target {
         let from_environment = var("TIDELOG_BOOTSTRAP");
         let name = self.profile.clone().or_else(|| var("TIDELOG_PROFILE"));
         // Explicit addresses without a profile refer to a cluster other than the default profile's.
-        let addressed = self.bootstrap.is_some() || from_environment.is_some();
-        let foreign = self.login.foreign()?;
-        if foreign.is_some() && self.profile.is_some() {
+        let has_addresses = self.bootstrap.is_some() || from_environment.is_some();
+        let imported = self.login.imported_profile()?;
+        if imported.is_some() && self.profile.is_some() {
             bail!("--profile and --command-config both configure the connection; use only one");
         }
-        let is_chosen = foreign.is_some() || self.profile.is_some();
-        let profile = match foreign {
-            Some(foreign) => Some(foreign),
-            None if name.is_none() && addressed => None,
+        let is_explicit = imported.is_some() || self.profile.is_some();
+        let profile = match imported {
+            Some(imported) => Some(imported),
+            None if name.is_none() && has_addresses => None,
             None => crate::profile::load(name.as_deref())?,
         };
-        let profile = self.login.over(profile.unwrap_or_default())?;
+        let profile = self.login.apply_to(profile.unwrap_or_default())?;
         if let Some(user) = profile.user() {
-            acl::note_user(user);
+            acl::set_user(user);
         }
-        let of_profile = profile.bootstrap.clone();
-        let chosen = if is_chosen {
-            of_profile.or(from_environment)
+        let from_profile = profile.bootstrap.clone();
+        let chosen = if is_explicit {
+            from_profile.or(from_environment)
         } else {
-            from_environment.or(of_profile)
+            from_environment.or(from_profile)
         };
         let bootstrap = self.bootstrap.clone().or(chosen);
         let bootstrap = addresses(&bootstrap.unwrap_or_else(|| BOOTSTRAP.to_owned()));
@@ -117,7 +117,7 @@ impl Target {
             .with_client_id("tidelog-cli")
             .with_unknown_topic_timeout(Duration::from_secs(1));
         let client = profile.secure(client)?;
-        let hook = waiting::hook(&client);
+        let hook = wait_notice::hook(&client);
         Ok(client.with_wait_hook(hook))
     }
 
@@ -180,7 +180,7 @@ pub fn is_closed_pipe(error: &Error) -> bool {
 pub fn with_remedy(error: Error) -> Error {
     use tidelog_client::{Error as Client, ErrorCode};
     let client = error.downcast_ref::<Client>();
-    if let Some(remedy) = client.and_then(refused::remedy) {
+    if let Some(remedy) = client.and_then(auth_hints::remedy) {
         return Error::msg(format!("{error:#}; {remedy}"));
     }
     if let Some(remedy) = client.and_then(acl::remedy) {
@@ -214,19 +214,19 @@ pub fn with_remedy(error: Error) -> Error {
                 "a record of {bytes} bytes exceeds this command's limit of {limit}"
             ));
         }
-        Some(refused) => match refused.record_limit() {
+        Some(other) => match other.record_limit() {
             Some(limit) => {
                 let (topic, setting, bytes) = (limit.topic, limit.setting, limit.bytes);
                 let remedy = format!(
                     "`tidelog topic alter {topic} --config {setting}={bytes}` raises the \
                          limit"
                 );
-                match refused {
+                match other {
                     // The broker's message includes the sizes.
                     Client::Broker {
-                        message: Some(said),
+                        message: Some(message),
                         ..
-                    } if !said.is_empty() => {
+                    } if !message.is_empty() => {
                         return Error::msg(format!(
                             "topic {topic:?} rejected the record: {said}; {remedy}"
                         ));
@@ -352,7 +352,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn escapes_stand_for_their_bytes() {
+    fn escapes_are_decoded() {
         assert_eq!(unescape(r"a\tb\n\\\x00\xfF").unwrap(), b"a\tb\n\\\x00\xff");
         for wrong in [r"\q", r"\", r"\x1", r"\xgg"] {
             unescape(wrong).unwrap_err();

@@ -25,8 +25,8 @@ use clap::error::ErrorKind;
 use clap::{Args, ValueEnum};
 use input::LINE_BYTES_MAX;
 use line_set::LineSet;
-use lines::{Form, Layout};
-use new_topic::Missing;
+use lines::{Layout, LineFormat};
+use new_topic::MissingTopic;
 use run::Run;
 use source::Source;
 use std::path::{Path, PathBuf};
@@ -46,13 +46,13 @@ pub struct Produce {
     /// Topic to write to; the brokers may create it if it does not exist
     topic: String,
     /// Value of a single record; without it, each line of standard input is a record
-    #[arg(allow_negative_numbers = true, conflicts_with_all = OF_LINES)]
+    #[arg(allow_negative_numbers = true, conflicts_with_all = LINE_OPTIONS)]
     value: Option<String>,
     /// Read lines from this file instead of standard input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["value", "tombstone"])]
     file: Option<PathBuf>,
     /// Write the entire input unchanged as one record, for example a document or an image
-    #[arg(long, conflicts_with_all = ["value", "tombstone"], conflicts_with_all = OF_LINES)]
+    #[arg(long, conflicts_with_all = ["value", "tombstone"], conflicts_with_all = LINE_OPTIONS)]
     whole: bool,
     /// Input format
     #[arg(long, value_enum, default_value = "lines")]
@@ -80,7 +80,7 @@ pub struct Produce {
     #[arg(long, short, value_name = "TEXT", conflicts_with = "key_separator")]
     key: Option<String>,
     /// Write one record with a null value, which deletes the key from a compacted topic
-    #[arg(long, requires = "key", conflicts_with = "value", conflicts_with_all = OF_LINES)]
+    #[arg(long, requires = "key", conflicts_with = "value", conflicts_with_all = LINE_OPTIONS)]
     tombstone: bool,
     /// Header for every record, as NAME=VALUE or NAME:VALUE. Can be repeated
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
@@ -105,7 +105,7 @@ pub struct Produce {
 }
 
 /// Options for reading lines, which conflict with writing a single record.
-const OF_LINES: [&str; 7] = [
+const LINE_OPTIONS: [&str; 7] = [
     "input",
     "keep_partitions",
     "key_separator",
@@ -171,7 +171,7 @@ impl Produce {
             let error = clap::Error::raw(ErrorKind::ArgumentConflict, format!("{conflict}\n"));
             error.exit();
         }
-        acl::note_purpose(Operation::Write);
+        acl::set_topic_operation(Operation::Write);
         let mut is_interrupted = false;
         output::run(async {
             is_interrupted = self.send().await?;
@@ -188,7 +188,7 @@ impl Produce {
         let source = Source::open(self)?;
         let client = self.target.client()?;
         let producer = Producer::new(client.clone(), self.config()).await?;
-        let missing = Missing::find(&client, &self.topic).await;
+        let missing = MissingTopic::find(&client, &self.topic).await;
         if source.is_typed() {
             eprintln!("tidelog: each line is a record; press Ctrl-D to finish");
         }
@@ -216,9 +216,10 @@ impl Produce {
 
     /// Describes a conflict between options, if there is one.
     fn conflict(&self) -> Option<&'static str> {
-        let of_text = self.key.is_some() || self.key_separator.is_some() || self.null.is_some();
+        let has_text_options =
+            self.key.is_some() || self.key_separator.is_some() || self.null.is_some();
         match self.input {
-            Input::Json if of_text => Some(
+            Input::Json if has_text_options => Some(
                 "--input json reads keys and nulls from each line; omit --key, --key-separator \
                  and --null",
             ),
@@ -244,12 +245,12 @@ impl Produce {
     }
 
     /// The lines to read.
-    fn wanted(&self) -> LineSet {
+    fn selected_lines(&self) -> LineSet {
         let rest = || LineSet::from(self.skip_lines.saturating_add(1));
         self.lines.clone().unwrap_or_else(rest)
     }
 
-    fn form(&self) -> Form {
+    fn line_format(&self) -> LineFormat {
         let headers = self.header.iter().map(|(key, value)| Header {
             key: key.clone(),
             value: Some(value.clone().into()),
@@ -261,7 +262,7 @@ impl Produce {
             (Input::Lines, Some(separator)) => Layout::KeyAndValue(separator.0.clone()),
             (Input::Lines, None) => Layout::Value,
         };
-        Form {
+        LineFormat {
             common: Record {
                 topic: self.topic.as_str().into(),
                 partition: self.partition,
@@ -273,7 +274,7 @@ impl Produce {
             layout,
             null: self.null.clone().map(String::into_bytes),
             raw: self.raw,
-            wanted: self.wanted(),
+            selected: self.selected_lines(),
         }
     }
 }
@@ -283,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_header_has_its_value_behind_an_equals_sign_or_a_colon() {
+    fn a_header_value_follows_an_equals_sign_or_a_colon() {
         for (text, name, value) in [
             ("lang=en", "lang", "en"),
             ("lang:en", "lang", "en"),

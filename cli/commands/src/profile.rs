@@ -1,6 +1,6 @@
 //! Profiles: named cluster connections in a file, so that a command takes `--profile prod` instead
-//! of addresses and passwords. This module reads them. [`login`] holds their TLS and SASL settings,
-//! [`options`] the equivalent command-line options, [`foreign`] imports other clients' files, and
+//! of addresses and passwords. This module reads them. [`auth`] holds their TLS and SASL settings,
+//! [`options`] the equivalent command-line options, [`import`] imports other clients' files, and
 //! [`manage`] has the commands that create and select profiles.
 //!
 //! The file is `$TIDELOG_PROFILES`, else `tidelog/profiles.toml` under `$XDG_CONFIG_HOME` or
@@ -28,17 +28,17 @@
 //! secret_file = "/etc/tidelog/app"
 //! ```
 
+mod auth;
 mod edit;
-mod foreign;
-mod login;
+mod import;
 mod manage;
 mod options;
 
 pub use manage::Manage;
-pub use options::LoginOptions;
+pub use options::AuthOptions;
 
 use anyhow::{Context, Result, bail};
-use login::{SaslProfile, Tls};
+use auth::{SaslProfile, Tls};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -63,7 +63,7 @@ pub struct Profile {
 }
 
 /// The path of the profiles file.
-fn place() -> Option<PathBuf> {
+fn profiles_path() -> Option<PathBuf> {
     let var = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     if let Some(file) = var("TIDELOG_PROFILES") {
         return Some(file.into());
@@ -78,7 +78,7 @@ fn place() -> Option<PathBuf> {
 /// # Errors
 /// Fails if the file cannot be read or has no such profile.
 pub fn load(name: Option<&str>) -> Result<Option<Profile>> {
-    let Some(file) = place() else {
+    let Some(file) = profiles_path() else {
         return match name {
             None => Ok(None),
             Some(name) => bail!("no profile {name:?}: set HOME or TIDELOG_PROFILES"),
@@ -168,19 +168,19 @@ mod tests {
         let bootstrap = |name| profiles.find(name).unwrap().unwrap().bootstrap.unwrap();
         assert_eq!(bootstrap(None), "127.0.0.1:9092");
         assert_eq!(bootstrap(Some("prod")), "a:9093,b:9093");
-        let said = profiles.find(Some("prd")).unwrap_err().to_string();
-        assert!(said.contains("local, prod"), "{said}");
+        let message = profiles.find(Some("prd")).unwrap_err().to_string();
+        assert!(message.contains("local, prod"), "{message}");
         assert_eq!(Profiles::default().find(None).unwrap(), None);
     }
 
     #[test]
-    fn what_is_misspelled_is_refused() {
+    fn unknown_keys_and_mechanisms_are_rejected() {
         Profiles::parse("[profiles.a]\nbootstrapp = \"x:1\"").unwrap_err();
         Profiles::parse("[profiles.a]\nsasl = { mechanism = \"MD5\", user = \"u\" }").unwrap_err();
     }
 
     #[test]
-    fn a_password_comes_from_one_place() {
+    fn a_password_needs_exactly_one_source() {
         let profiles = Profiles::parse(TEXT).unwrap();
         let mut prod = profiles.find(Some("prod")).unwrap().unwrap();
         let client = prod.secure(ClientConfig::new("a:1")).unwrap();

@@ -35,7 +35,7 @@ pub struct Quota {
 enum Command {
     /// List quotas, optionally only those for a user, client id or IP address
     #[command(after_help = "Example:\n  tidelog quota list --user ann")]
-    List(Whom),
+    List(EntityOptions),
     /// Set limits; other limits of the quota are kept
     ///
     /// If several quotas match a client, the first of these applies: user and client id, user,
@@ -57,7 +57,7 @@ enum Command {
 
 /// The entity that a quota applies to.
 #[derive(Debug, Args)]
-struct Whom {
+struct EntityOptions {
     /// User; all its connections to a broker share the limits
     #[arg(long, value_name = "NAME", conflicts_with = "user_defaults")]
     user: Option<String>,
@@ -81,7 +81,7 @@ struct Whom {
 #[derive(Debug, Args)]
 struct Set {
     #[command(flatten)]
-    whom: Whom,
+    whom: EntityOptions,
     /// Bytes produced per second to each broker, such as 10MB
     #[arg(long, value_name = "SIZE", value_parser = rate)]
     produce: Option<f64>,
@@ -102,7 +102,7 @@ struct Set {
 #[derive(Debug, Args)]
 struct Remove {
     #[command(flatten)]
-    whom: Whom,
+    whom: EntityOptions,
     /// Remove the produce rate limit
     #[arg(long)]
     produce: bool,
@@ -120,11 +120,11 @@ struct Remove {
     connections: bool,
 }
 
-impl Whom {
+impl EntityOptions {
     fn entity(&self) -> QuotaEntity {
-        let name = |named: Option<String>, each: bool| match named {
+        let name = |named: Option<String>, is_default: bool| match named {
             Some(name) => Some(QuotaName::Of(name)),
-            None => each.then_some(QuotaName::Default),
+            None => is_default.then_some(QuotaName::Default),
         };
         let mut entity = QuotaEntity::default();
         entity.user = name(self.user.clone(), self.user_defaults);
@@ -135,7 +135,7 @@ impl Whom {
 
     /// # Errors
     /// Fails if no entity is specified, or an IP address is combined with a user or client id.
-    fn some_entity(&self) -> Result<QuotaEntity> {
+    fn required_entity(&self) -> Result<QuotaEntity> {
         let entity = self.entity();
         if entity == QuotaEntity::default() {
             bail!(
@@ -156,7 +156,7 @@ impl Quota {
     pub fn run(self) -> Result<()> {
         self.target
             .administer(async |admin, json| match self.command {
-                Command::List(whom) => list(admin, &whom.entity(), json).await,
+                Command::List(options) => list(admin, &options.entity(), json).await,
                 Command::Set(set) => set.run(admin, json).await,
                 Command::Remove(remove) => remove.run(admin, json).await,
             })
@@ -164,7 +164,7 @@ impl Quota {
 }
 
 /// An entity as JSON: its three fields, and which of them are defaults.
-fn object(entity: &QuotaEntity) -> serde_json::Value {
+fn to_json(entity: &QuotaEntity) -> serde_json::Value {
     let name = |name: &Option<QuotaName>| match name {
         Some(QuotaName::Of(name)) => json!(name),
         _ => json!(null),
@@ -198,7 +198,7 @@ async fn list(admin: &Admin, of: &QuotaEntity, json: bool) -> Result<()> {
     ]);
     for quota in admin.describe_quotas(of).await? {
         if json {
-            let mut line = object(&quota.entity);
+            let mut line = to_json(&quota.entity);
             line["limits"] = json!(quota.limits);
             writeln!(out, "{line}")?;
             continue;
@@ -236,10 +236,10 @@ async fn list(admin: &Admin, of: &QuotaEntity, json: bool) -> Result<()> {
     Ok(())
 }
 
-fn done(entity: &QuotaEntity, action: &str, json: bool) -> Result<()> {
+fn print_result(entity: &QuotaEntity, action: &str, json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     if json {
-        let mut line = object(entity);
+        let mut line = to_json(entity);
         line["done"] = json!(action);
         writeln!(out, "{line}")?;
     } else {
@@ -250,7 +250,7 @@ fn done(entity: &QuotaEntity, action: &str, json: bool) -> Result<()> {
 
 impl Set {
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        let entity = self.whom.some_entity()?;
+        let entity = self.whom.required_entity()?;
         let given = [
             self.produce,
             self.consume,
@@ -273,13 +273,13 @@ impl Set {
             bail!("--connections applies only to IP addresses and is their only limit");
         }
         admin.alter_quotas(&entity, &limits, false).await?;
-        done(&entity, "set", json)
+        print_result(&entity, "set", json)
     }
 }
 
 impl Remove {
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        let entity = self.whom.some_entity()?;
+        let entity = self.whom.required_entity()?;
         let given = [
             self.produce,
             self.consume,
@@ -290,15 +290,15 @@ impl Remove {
         let named = LIMITS.into_iter().zip(given).filter(|(_, given)| *given);
         let named: Vec<&str> = named.map(|(key, _)| key).collect();
         let quotas = admin.describe_quotas(&entity).await?;
-        let there = quotas.into_iter().find(|quota| quota.entity == entity);
-        let there = there.map(|quota| quota.limits).unwrap_or_default();
-        let is_meant = |key: &String| named.is_empty() || named.contains(&&**key);
-        let limits = there.into_keys().filter(is_meant);
+        let existing = quotas.into_iter().find(|quota| quota.entity == entity);
+        let existing = existing.map(|quota| quota.limits).unwrap_or_default();
+        let is_selected = |key: &String| named.is_empty() || named.contains(&&**key);
+        let limits = existing.into_keys().filter(is_selected);
         let limits: Vec<_> = limits.map(|key| (key, None)).collect();
         if limits.is_empty() {
             bail!("{entity} has no such limit; `tidelog quota list` shows the existing limits");
         }
         admin.alter_quotas(&entity, &limits, false).await?;
-        done(&entity, "removed", json)
+        print_result(&entity, "removed", json)
     }
 }

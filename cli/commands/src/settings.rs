@@ -47,7 +47,7 @@ pub fn number(set: &[Assignment], name: &str) -> Option<i64> {
 }
 
 /// Prints to standard error the plain number that each duration or size was converted to.
-pub fn tell_numbers(set: &[Assignment]) {
+pub fn print_conversions(set: &[Assignment]) {
     for Assignment { name, value, typed } in set {
         if let Some(typed) = typed {
             eprintln!("{name}={value} ({typed})");
@@ -75,15 +75,17 @@ impl Changes {
     ///
     /// # Errors
     /// Fails if there are no changes, or if the broker rejects one, in which case none is applied.
-    pub async fn make(self, admin: &Admin, of: &ConfigResource) -> Result<&'static str> {
+    pub async fn apply(self, admin: &Admin, resource: &ConfigResource) -> Result<&'static str> {
         let set = self.config.iter().map(Assignment::change);
         let delete = self.delete_config.into_iter().map(ConfigChange::Delete);
         let changes: Vec<_> = set.chain(delete).collect();
         if changes.is_empty() {
             bail!("nothing to change; specify --set or --delete");
         }
-        admin.alter_configs(of, &changes, self.dry_run).await?;
-        tell_numbers(&self.config);
+        admin
+            .alter_configs(resource, &changes, self.dry_run)
+            .await?;
+        print_conversions(&self.config);
         Ok(if self.dry_run {
             "could alter"
         } else {
@@ -96,8 +98,8 @@ impl Changes {
 ///
 /// # Errors
 /// Fails if the settings cannot be read.
-pub async fn show(admin: &Admin, of: &ConfigResource, all: bool, json: bool) -> Result<()> {
-    let entries = admin.describe_configs(of).await?;
+pub async fn show(admin: &Admin, resource: &ConfigResource, all: bool, json: bool) -> Result<()> {
+    let entries = admin.describe_configs(resource).await?;
     let shown = entries
         .iter()
         .filter(|e| all || e.source != ConfigSource::Default);
@@ -127,7 +129,7 @@ pub async fn show(admin: &Admin, of: &ConfigResource, all: bool, json: bool) -> 
 ///
 /// # Errors
 /// Fails if standard output cannot be written.
-pub fn done(json: bool, kind: &str, name: impl Into<Value>, action: &str) -> Result<()> {
+pub fn print_result(json: bool, kind: &str, name: impl Into<Value>, action: &str) -> Result<()> {
     let name = name.into();
     let mut out = std::io::stdout().lock();
     if json {
@@ -146,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn brokers_get_the_number_that_stands_for_what_was_typed() {
+    fn units_are_converted_to_plain_numbers() {
         let pair = |text| assignment(text).map(|one| one.pair());
         let expected = |name: &str, value: &str| Ok((name.to_owned(), value.to_owned()));
         assert_eq!(

@@ -1,8 +1,8 @@
 //! `tidelog token`: delegation tokens (KIP-48).
 
-use crate::amounts::some_seconds;
 use crate::color::plain;
 use crate::output::{Table, Target};
+use crate::units::positive_seconds;
 use anyhow::{Context, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -40,7 +40,7 @@ enum Command {
         #[arg(long, value_name = "USER")]
         renewer: Vec<String>,
         /// Time after which the token cannot be renewed; defaults to the cluster's maximum
-        #[arg(long, value_name = "TIME", value_parser = some_seconds)]
+        #[arg(long, value_name = "TIME", value_parser = positive_seconds)]
         max_lifetime: Option<u64>,
     },
     /// List delegation tokens, without their secrets
@@ -58,7 +58,7 @@ enum Command {
         id: String,
         /// Time from now until the token expires; defaults to, and is capped at,
         /// delegation.token.expiry.time.ms
-        #[arg(long, value_name = "TIME", value_parser = some_seconds)]
+        #[arg(long, value_name = "TIME", value_parser = positive_seconds)]
         period: Option<u64>,
     },
     /// Expire a delegation token
@@ -68,7 +68,7 @@ enum Command {
         #[arg(allow_hyphen_values = true)]
         id: String,
         /// Time from now until the token expires; by default it expires immediately
-        #[arg(long, value_name = "TIME", value_parser = some_seconds)]
+        #[arg(long, value_name = "TIME", value_parser = positive_seconds)]
         after: Option<u64>,
     },
 }

@@ -5,10 +5,10 @@ mod delete_records;
 mod describe;
 mod elect;
 mod list;
-mod moves;
 pub mod names;
+mod reassign;
 
-pub use moves::moving;
+pub use reassign::ongoing_reassignments;
 
 use crate::output::Target;
 use crate::settings::{self, Assignment, assignment};
@@ -65,7 +65,7 @@ enum Command {
                       tidelog topic move orders payments --to 1,2,3,4,5 --replicas 3\n  \
                       tidelog topic move orders --cancel"
     )]
-    Move(moves::Move),
+    Move(reassign::Move),
     /// Elect the preferred replicas as leaders, or any live replica
     #[command(after_help = "Examples:\n  tidelog topic elect\n  tidelog topic elect orders:0,2")]
     Elect(elect::Elect),
@@ -115,7 +115,7 @@ impl Topic {
 }
 
 /// Prints the action taken, as a sentence or a JSON object.
-fn done(json: bool, name: &str, action: &str) -> Result<()> {
+fn print_result(json: bool, name: &str, action: &str) -> Result<()> {
     let mut out = std::io::stdout().lock();
     if json {
         writeln!(out, "{}", json!({"topic": name, "done": action}))?;
@@ -153,34 +153,34 @@ impl Alter {
         } else {
             "altered"
         };
-        done(json, &self.name, action)?;
-        settings::tell_numbers(&self.config);
-        warn_of_replicas(admin, &self.name, &self.config).await;
+        print_result(json, &self.name, action)?;
+        settings::print_conversions(&self.config);
+        warn_if_too_few_replicas(admin, &self.name, &self.config).await;
         Ok(())
     }
 }
 
 /// Warns on standard error if `min.insync.replicas` exceeds the replication factor. The change is
 /// already applied, so a failed lookup is ignored.
-async fn warn_of_replicas(admin: &Admin, name: &str, set: &[Assignment]) {
-    let Some(wanted) = settings::number(set, "min.insync.replicas") else {
+async fn warn_if_too_few_replicas(admin: &Admin, name: &str, set: &[Assignment]) {
+    let Some(min_isr) = settings::number(set, "min.insync.replicas") else {
         return;
     };
     if let Ok(topic) = admin.describe_topic(name).await
-        && let Some(warning) = too_few_replicas(name, replication_factor(&topic), wanted)
+        && let Some(warning) = too_few_replicas(name, replication_factor(&topic), min_isr)
     {
         eprintln!("tidelog: {warning}");
     }
 }
 
 /// Brokers cap `min.insync.replicas` at the replica count, but older ones reject every record.
-fn too_few_replicas(name: &str, replicas: usize, wanted: i64) -> Option<String> {
-    if i64::try_from(replicas).is_ok_and(|replicas| wanted <= replicas) {
+fn too_few_replicas(name: &str, replicas: usize, min_isr: i64) -> Option<String> {
+    if i64::try_from(replicas).is_ok_and(|replicas| min_isr <= replicas) {
         return None;
     }
     let majority = replicas / 2 + 1;
     Some(format!(
-        "topic {name:?} has {replicas} replicas, fewer than min.insync.replicas={wanted}: \
+        "topic {name:?} has {replicas} replicas, fewer than min.insync.replicas={min_isr}: \
          writes with acks=all are rejected as soon as one replica is unavailable; fix this with \
          `tidelog topic alter {name} --config min.insync.replicas={majority}`"
     ))
@@ -188,11 +188,11 @@ fn too_few_replicas(name: &str, replicas: usize, wanted: i64) -> Option<String> 
 
 impl Delete {
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        names::refuse_patterns(admin, &self.names).await?;
+        names::reject_patterns(admin, &self.names).await?;
         let mut failed = Vec::new();
         for (name, result) in admin.delete_topics(&self.names).await? {
             match result {
-                Ok(()) => done(json, &name, "deleted")?,
+                Ok(()) => print_result(json, &name, "deleted")?,
                 Err(Error::UnknownTopic { topic }) => {
                     let topics = admin.list_topics().await?;
                     let known: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_replicas_in_sync_than_there_are_are_warned_of() {
+    fn warns_when_min_isr_exceeds_the_replication_factor() {
         assert_eq!(too_few_replicas("t", 3, 3), None);
         let warning = too_few_replicas("t", 3, 5).unwrap();
         assert!(

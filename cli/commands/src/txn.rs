@@ -1,7 +1,7 @@
 //! `tidelog txn`: lists, describes and aborts transactions.
 
-use crate::amounts;
 use crate::output::{Table, Target};
+use crate::units;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -59,7 +59,7 @@ struct Filters {
     #[arg(long, value_name = "ID")]
     producer: Vec<i64>,
     /// Only transactions open for longer than this
-    #[arg(long, value_name = "MS", value_parser = amounts::milliseconds)]
+    #[arg(long, value_name = "MS", value_parser = units::milliseconds)]
     longer_than_ms: Option<u64>,
     /// Regular expression that must match the whole transactional id
     #[arg(long, value_name = "REGEX")]

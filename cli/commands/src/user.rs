@@ -10,7 +10,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use password::Password;
 use serde_json::json;
 use std::io::Write;
-use tidelog_client::{Admin, RuleFilter, ScramCredential, ScramHash, ScramUser};
+use tidelog_client::{AclBindingFilter, Admin, ScramCredential, ScramHash, ScramUser};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  tidelog user add ann\n  tidelog user list")]
@@ -111,8 +111,8 @@ impl User {
 /// Fails if a user does not exist, and suggests a similar name.
 async fn find(admin: &Admin, names: &[String]) -> Result<Vec<ScramUser>> {
     let found = admin.describe_users(Some(names)).await?;
-    let is_there = |name: &&String| found.iter().any(|user| user.name == **name);
-    let Some(missing) = names.iter().find(|name| !is_there(name)) else {
+    let exists = |name: &&String| found.iter().any(|user| user.name == **name);
+    let Some(missing) = names.iter().find(|name| !exists(name)) else {
         return Ok(found);
     };
     let all = admin.describe_users(None).await?;
@@ -158,7 +158,7 @@ async fn list(admin: &Admin, names: &[String], json: bool) -> Result<()> {
     Ok(())
 }
 
-fn done(json: bool, name: &str, action: &str, generated: Option<&str>) -> Result<()> {
+fn print_result(json: bool, name: &str, action: &str, generated: Option<&str>) -> Result<()> {
     let mut out = std::io::stdout().lock();
     if json {
         let mut line = json!({"user": name, "done": action});
@@ -177,8 +177,8 @@ fn done(json: bool, name: &str, action: &str, generated: Option<&str>) -> Result
 
 impl Set {
     async fn add(self, admin: &Admin, json: bool) -> Result<()> {
-        let there = admin.describe_users(Some(&self.users)).await?;
-        if let Some(user) = there.first() {
+        let existing = admin.describe_users(Some(&self.users)).await?;
+        if let Some(user) = existing.first() {
             let name = &user.name;
             bail!(
                 "user {name:?} already exists; `tidelog user password {}` changes the password",
@@ -190,16 +190,16 @@ impl Set {
     }
 
     async fn change(self, admin: &Admin, json: bool) -> Result<()> {
-        let there = find(admin, &self.users).await?;
-        let given = (!self.mechanism.is_empty()).then(|| self.hashes());
+        let existing = find(admin, &self.users).await?;
+        let selected = (!self.mechanism.is_empty()).then(|| self.hashes());
         let hashes = |name: &str| {
-            let user = there.iter().find(|user| user.name == name);
+            let user = existing.iter().find(|user| user.name == name);
             let own = user.into_iter().flat_map(|user| &user.credentials);
             let own = || own.map(|credential| credential.hash).collect();
-            given.clone().unwrap_or_else(own)
+            selected.clone().unwrap_or_else(own)
         };
         self.set(admin, json, "changed", hashes).await?;
-        for user in &there {
+        for user in &existing {
             let mut kept = user.credentials.iter();
             if let Some(kept) = kept.find(|own| !hashes(&user.name).contains(&own.hash)) {
                 eprintln!(
@@ -217,7 +217,10 @@ impl Set {
         if self.mechanism.is_empty() {
             return vec![ScramHash::Sha256, ScramHash::Sha512];
         }
-        self.mechanism.iter().map(|given| given.hash()).collect()
+        self.mechanism
+            .iter()
+            .map(|selected| selected.hash())
+            .collect()
     }
 
     async fn set(
@@ -238,7 +241,7 @@ impl Set {
                 admin.set_password(name, &password, credential).await?;
             }
             let generated = self.password.generate.then_some(&*password);
-            done(json, name, action, generated)?;
+            print_result(json, name, action, generated)?;
         }
         Ok(())
     }
@@ -249,15 +252,15 @@ async fn remove(admin: &Admin, names: &[String], json: bool) -> Result<()> {
         for credential in &user.credentials {
             admin.delete_password(&user.name, credential.hash).await?;
         }
-        done(json, &user.name, "removed", None)?;
-        let mut filter = RuleFilter::default();
+        print_result(json, &user.name, "removed", None)?;
+        let mut filter = AclBindingFilter::default();
         filter.principal = Some(format!("User:{}", user.name));
         // Skip the notice if authorization is disabled or the client may not describe ACLs.
-        let rules = admin.describe_rules(&filter).await.unwrap_or_default();
-        if !rules.is_empty() {
+        let acls = admin.describe_acls(&filter).await.unwrap_or_default();
+        if !acls.is_empty() {
             eprintln!(
                 "tidelog: {} ACLs for {} remain; `tidelog acl remove --user {}` removes them",
-                rules.len(),
+                acls.len(),
                 plain(&user.name),
                 crate::acl::quoted(&user.name),
             );

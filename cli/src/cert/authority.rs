@@ -1,6 +1,6 @@
 //! A certificate authority stored in two files, and the certificates that it signs.
 
-use super::new_files::{PUBLIC, SECRET, make};
+use super::new_files::{PUBLIC, SECRET, create_all};
 use anyhow::{Context, Result, bail};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -17,26 +17,26 @@ pub const KEY: &str = "ca.key";
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Certificates are backdated by this much to allow for clock skew.
-const BEFORE: Duration = Duration::from_secs(3600);
+const BACKDATE: Duration = Duration::from_secs(3600);
 
-pub struct Authority {
+pub struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
     /// The expiry time since the Unix epoch.
-    ends: Duration,
+    expires: Duration,
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Creates a CA in `dir`.
     ///
     /// # Errors
     /// Fails if a CA already exists or the files cannot be written.
-    pub fn make(dir: &Path, name: &str, days: u32) -> Result<()> {
+    pub fn create(dir: &Path, name: &str, days: u32) -> Result<()> {
         let mut params = params(Vec::new(), name, now()? + DAY * days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate()?;
         let certificate = params.self_signed(&key)?.pem();
-        make(&[
+        create_all(&[
             (&dir.join(KEY), &key.serialize_pem(), SECRET),
             (&dir.join(CERTIFICATE), &certificate, PUBLIC),
         ])
@@ -46,7 +46,7 @@ impl Authority {
     ///
     /// # Errors
     /// Fails if there is no CA or it cannot sign certificates.
-    pub fn read(dir: &Path) -> Result<Authority> {
+    pub fn read(dir: &Path) -> Result<CertificateAuthority> {
         let (certificate, key) = (dir.join(CERTIFICATE), dir.join(KEY));
         let read = |path: &Path| {
             let pem = fs::read(path).map(|bytes| {
@@ -70,13 +70,13 @@ impl Authority {
         if *parsed.public_key().subject_public_key.data != *key.public_key_raw() {
             bail!("{key_shown} does not belong to {shown}");
         }
-        let ends = parsed.validity().not_after.timestamp();
-        let ends = Duration::from_secs(ends.try_into().unwrap_or_default());
-        if ends < now()? {
+        let expires = parsed.validity().not_after.timestamp();
+        let expires = Duration::from_secs(expires.try_into().unwrap_or_default());
+        if expires < now()? {
             bail!("{shown} has expired: create a new CA and add it to all trust stores");
         }
         let issuer = Issuer::from_ca_cert_pem(&pem, key).with_context(no_certificate)?;
-        Ok(Authority { issuer, ends })
+        Ok(CertificateAuthority { issuer, expires })
     }
 
     /// Issues a key and certificate for a broker with these host names.
@@ -110,7 +110,7 @@ impl Authority {
         uses: Vec<ExtendedKeyUsagePurpose>,
         days: u32,
     ) -> Result<String> {
-        let mut params = params(hosts, name, self.ends.min(now()? + DAY * days))?;
+        let mut params = params(hosts, name, self.expires.min(now()? + DAY * days))?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = uses;
         let key = KeyPair::generate()?;
@@ -119,13 +119,13 @@ impl Authority {
     }
 }
 
-fn params(hosts: Vec<String>, name: &str, ends: Duration) -> Result<CertificateParams> {
+fn params(hosts: Vec<String>, name: &str, expires: Duration) -> Result<CertificateParams> {
     let mut params = CertificateParams::new(hosts).context("invalid host name")?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    let beginning = date_time_ymd(1970, 1, 1);
-    params.not_before = beginning + now()?.saturating_sub(BEFORE);
-    params.not_after = beginning + ends;
+    let epoch = date_time_ymd(1970, 1, 1);
+    params.not_before = epoch + now()?.saturating_sub(BACKDATE);
+    params.not_after = epoch + expires;
     Ok(params)
 }
 

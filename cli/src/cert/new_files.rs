@@ -14,9 +14,9 @@ pub const SECRET: u32 = 0o600;
 ///
 /// # Errors
 /// Fails if a file already exists or cannot be written.
-pub fn make(files: &[(&Path, &str, u32)]) -> Result<()> {
+pub fn create_all(files: &[(&Path, &str, u32)]) -> Result<()> {
     for (number, (path, text, mode)) in files.iter().enumerate() {
-        let written = make_one(path, text, *mode);
+        let written = create_file(path, text, *mode);
         if written.is_err() {
             for (path, ..) in &files[..number] {
                 let _ = fs::remove_file(path);
@@ -27,10 +27,10 @@ pub fn make(files: &[(&Path, &str, u32)]) -> Result<()> {
     Ok(())
 }
 
-fn make_one(path: &Path, text: &str, mode: u32) -> Result<()> {
+fn create_file(path: &Path, text: &str, mode: u32) -> Result<()> {
     let shown = path.display();
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder).with_context(|| format!("create the directory of {shown}"))?;
+    if let Some(dir) = path.parent() {
+        fs::create_dir_all(dir).with_context(|| format!("create the directory of {shown}"))?;
     }
     let mut options = OpenOptions::new();
     let file = options.write(true).create_new(true).mode(mode).open(path);

@@ -20,9 +20,9 @@ fn run(dir: &Path, words: &[&str]) -> Result<()> {
 }
 
 #[test]
-fn an_authority_signs_for_brokers_and_clients() {
-    let folder = tempfile::tempdir().expect("temporary directory");
-    let dir = folder.path().join("certs");
+fn a_ca_signs_broker_and_client_certificates() {
+    let temp_dir = tempfile::tempdir().expect("temporary directory");
+    let dir = temp_dir.path().join("certs");
     run(&dir, &["authority", "--days", "30"]).expect("create the CA");
     run(&dir, &["broker", "b.example", "10.0.0.1", "::1"]).expect("create the broker certificate");
     run(&dir, &["client", "Ann B"]).expect("create the client certificate");
@@ -32,8 +32,8 @@ fn an_authority_signs_for_brokers_and_clients() {
         ("b.example.pem", SECRET),
         ("Ann B.pem", SECRET),
     ] {
-        let made = fs::metadata(dir.join(file)).expect(file);
-        assert_eq!(made.permissions().mode() & 0o777, mode, "{file}");
+        let metadata = fs::metadata(dir.join(file)).expect(file);
+        assert_eq!(metadata.permissions().mode() & 0o777, mode, "{file}");
     }
 
     let read = |file: &str| fs::read(dir.join(file)).expect(file);
@@ -75,40 +75,40 @@ fn an_authority_signs_for_brokers_and_clients() {
 }
 
 #[test]
-fn files_that_are_there_stay() {
-    let folder = tempfile::tempdir().expect("temporary directory");
-    let dir = folder.path();
-    let refused = |words: &[&str]| {
+fn existing_files_are_not_overwritten() {
+    let temp_dir = tempfile::tempdir().expect("temporary directory");
+    let dir = temp_dir.path();
+    let error_for = |words: &[&str]| {
         format!(
             "{:#}",
             run(dir, words).expect_err("the command is rejected")
         )
     };
-    assert!(refused(&["client", "ann"]).contains("`tidelog cert authority` creates"));
+    assert!(error_for(&["client", "ann"]).contains("`tidelog cert authority` creates"));
     // If one CA file exists, the other is not created.
     fs::write(dir.join("ca.pem"), "mine").expect("written");
-    assert!(refused(&["authority"]).contains("already exists"));
+    assert!(error_for(&["authority"]).contains("already exists"));
     assert!(!dir.join("ca.key").exists());
     fs::remove_file(dir.join("ca.pem")).expect("removed");
 
     run(dir, &["authority"]).expect("create the CA");
     run(dir, &["client", "ann"]).expect("create the client certificate");
     let before = fs::read(dir.join("ann.pem")).expect("the file exists");
-    assert!(refused(&["client", "ann"]).contains("ann.pem already exists"));
+    assert!(error_for(&["client", "ann"]).contains("ann.pem already exists"));
     assert_eq!(
         fs::read(dir.join("ann.pem")).expect("the file exists"),
         before
     );
-    assert!(refused(&["client", "ca"]).contains("choose another name"));
-    for odd in ["broker kafka:9092", "client a/b", "client .", "broker"] {
-        let words: Vec<&str> = odd.split(' ').collect();
-        refused(&words);
+    assert!(error_for(&["client", "ca"]).contains("choose another name"));
+    for invalid in ["broker kafka:9092", "client a/b", "client .", "broker"] {
+        let words: Vec<&str> = invalid.split(' ').collect();
+        error_for(&words);
     }
 
     let other = tempfile::tempdir().expect("temporary directory");
     run(other.path(), &["authority"]).expect("create the CA");
     fs::copy(other.path().join("ca.key"), dir.join("ca.key")).expect("copied");
-    assert!(refused(&["client", "bob"]).contains("does not belong to"));
+    assert!(error_for(&["client", "bob"]).contains("does not belong to"));
     fs::copy(dir.join("ann.pem"), dir.join("ca.pem")).expect("copied");
-    assert!(refused(&["client", "bob"]).contains("ca.pem"));
+    assert!(error_for(&["client", "bob"]).contains("ca.pem"));
 }

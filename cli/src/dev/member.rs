@@ -1,7 +1,7 @@
 //! One broker of a cluster on this machine.
 
 use super::ports::Ports;
-use crate::reasons::{self, Reasons};
+use crate::wait_notice::{self, WaitNotice};
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
@@ -17,11 +17,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
 /// A broker that has not stopped within this time is killed.
-const STOP_LIMIT: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A probe costs only a tenth of a millisecond, and tests wait for readiness often.
 const READY_POLL: Duration = Duration::from_millis(2);
 /// A broker that takes longer to answer a readiness probe is hung.
-const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct Member {
     pub id: u16,
@@ -35,7 +35,7 @@ pub struct Member {
 
 /// The broker's behaviour if `tidelog dev` exits without stopping it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WhenLeft {
+pub enum OnParentExit {
     Stop,
     /// Stop and remove its directory.
     StopAndRemove,
@@ -80,11 +80,16 @@ impl Member {
     ///
     /// # Errors
     /// Fails if a file cannot be written or the process cannot be spawned.
-    pub fn start(&mut self, file: &str, set: &[String], when_left: WhenLeft) -> Result<()> {
+    pub fn start(
+        &mut self,
+        file: &str,
+        set: &[String],
+        on_parent_exit: OnParentExit,
+    ) -> Result<()> {
         // The broker's data includes the users' credentials.
-        let mut folder = DirBuilder::new();
-        let folder = folder.recursive(true).mode(0o700);
-        folder
+        let mut builder = DirBuilder::new();
+        let builder = builder.recursive(true).mode(0o700);
+        builder
             .create(&self.dir)
             .with_context(|| format!("create directory {}", self.dir.display()))?;
         // The file may contain a password.
@@ -106,15 +111,15 @@ impl Member {
         let mut command = std::process::Command::new(std::env::current_exe()?);
         command.arg("start").arg("--config").arg(self.config());
         command.args(set.iter().flat_map(|assignment| ["--set", assignment]));
-        match when_left {
-            WhenLeft::Stop => {
+        match on_parent_exit {
+            OnParentExit::Stop => {
                 command.arg("--stop-with-parent").stdin(Stdio::null());
             }
-            WhenLeft::StopAndRemove => {
+            OnParentExit::StopAndRemove => {
                 command.arg("--temporary").arg(&self.dir);
                 command.stdin(Stdio::piped());
                 // A test must behave the same everywhere and never use a real broker's data.
-                for (name, _) in std::env::vars_os().filter(|(name, _)| is_of_brokers(name)) {
+                for (name, _) in std::env::vars_os().filter(|(name, _)| is_broker_setting(name)) {
                     command.env_remove(name);
                 }
             }
@@ -134,8 +139,8 @@ impl Member {
     /// # Errors
     /// Fails with the tail of the log if the broker exits or the deadline passes.
     pub async fn wait_ready(&mut self, deadline: Instant) -> Result<()> {
-        let (began, mut reasons) = (Instant::now(), Reasons::default());
-        while let Err(reason) = ask_ready(self.ports.http).await {
+        let (began, mut reasons) = (Instant::now(), WaitNotice::default());
+        while let Err(reason) = probe_ready(self.ports.http).await {
             let reason = match reason {
                 Some(reason) => format!("broker {}: {reason}", self.id),
                 None => format!(
@@ -144,7 +149,7 @@ impl Member {
                     self.log().display()
                 ),
             };
-            reasons.tell(began.elapsed(), &color::plain(&reason));
+            reasons.report(began.elapsed(), &color::plain(&reason));
             let ended = self.process.as_mut().and_then(|p| p.try_wait().transpose());
             if let Some(status) = ended {
                 bail!(
@@ -175,11 +180,11 @@ impl Member {
     }
 
     /// Waits for the signalled process to exit, and kills it after a timeout.
-    pub async fn end(&mut self) {
+    pub async fn wait_stopped(&mut self) {
         let Some(mut process) = self.process.take() else {
             return;
         };
-        let ended = tokio::time::timeout(STOP_LIMIT, process.wait()).await;
+        let ended = tokio::time::timeout(STOP_TIMEOUT, process.wait()).await;
         if ended.is_err() {
             eprintln!("broker {} did not stop in time and was killed", self.id);
             let _ = process.kill().await;
@@ -205,30 +210,30 @@ impl Member {
 }
 
 /// Whether an environment variable may be a broker setting.
-fn is_of_brokers(name: &OsStr) -> bool {
+fn is_broker_setting(name: &OsStr) -> bool {
     name.as_encoded_bytes().starts_with(b"TIDELOG_") && name != "TIDELOG_LOG"
 }
 
 /// # Errors
 /// Returns the reason why the broker is not ready, or `None` if it does not respond.
-async fn ask_ready(http_port: u16) -> Result<(), Option<String>> {
-    let ask = async {
+async fn probe_ready(http_port: u16) -> Result<(), Option<String>> {
+    let probe = async {
         let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", http_port)).await?;
         stream
             .write_all(b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
             .await?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await?;
-        std::io::Result::Ok(answer)
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await?;
+        std::io::Result::Ok(response)
     };
-    let answer = tokio::time::timeout(ANSWER_LIMIT, ask).await;
-    let answer = answer.map_err(|_| None)?.map_err(|_| None)?;
-    if answer.starts_with(b"HTTP/1.1 200") {
+    let response = tokio::time::timeout(PROBE_TIMEOUT, probe).await;
+    let response = response.map_err(|_| None)?.map_err(|_| None)?;
+    if response.starts_with(b"HTTP/1.1 200") {
         return Ok(());
     }
-    let answer = String::from_utf8_lossy(&answer);
-    let body = answer.split_once("\r\n\r\n").map(|(_, body)| body);
-    Err(body.map(reasons::of_answer))
+    let response = String::from_utf8_lossy(&response);
+    let body = response.split_once("\r\n\r\n").map(|(_, body)| body);
+    Err(body.map(wait_notice::summarize_response))
 }
 
 #[cfg(test)]
@@ -238,24 +243,24 @@ mod tests {
     use std::net::TcpListener;
 
     #[tokio::test]
-    async fn a_broker_says_why_it_is_not_ready() {
+    async fn the_probe_returns_the_reason_for_not_being_ready() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         let broker = std::thread::spawn(move || {
-            for answer in [
+            for response in [
                 "503 Unavailable\r\n\r\nnot ready\nalone\nfull\n",
                 "200 OK\r\n\r\nready\n",
             ] {
                 let (mut client, _) = listener.accept().expect("a client");
                 let mut request = [0; 1024];
-                let _asked = client.read(&mut request).expect("a request");
-                write!(client, "HTTP/1.1 {answer}").expect("written");
+                let _read = client.read(&mut request).expect("a request");
+                write!(client, "HTTP/1.1 {response}").expect("written");
             }
         });
-        assert_eq!(ask_ready(port).await, Err(Some("alone; full".to_owned())));
-        assert_eq!(ask_ready(port).await, Ok(()));
+        assert_eq!(probe_ready(port).await, Err(Some("alone; full".to_owned())));
+        assert_eq!(probe_ready(port).await, Ok(()));
         broker.join().expect("the mock broker finished");
-        assert_eq!(ask_ready(port).await, Err(None));
+        assert_eq!(probe_ready(port).await, Err(None));
     }
 
     #[test]
@@ -273,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_the_log_is_of_this_run() {
+    fn the_log_tail_excludes_earlier_runs() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let ports = Ports {
             kafka: 1,

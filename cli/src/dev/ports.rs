@@ -61,7 +61,7 @@ pub struct FreePorts {
 impl FreePorts {
     /// # Errors
     /// Fails if no free ports are available.
-    pub fn take(brokers: u16) -> Result<FreePorts> {
+    pub fn reserve(brokers: u16) -> Result<FreePorts> {
         let mut held = Vec::new();
         let mut free = || -> Result<u16> {
             let socket = TcpSocket::new_v4()?;
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn free_ports_are_kept_for_the_brokers() {
-        let free = FreePorts::take(9).expect("free ports");
+        let free = FreePorts::reserve(9).expect("free ports");
         let all = free.ports.iter().flat_map(|p| [p.kafka, p.peer, p.http]);
         let all: BTreeSet<u16> = all.collect();
         assert_eq!(all.len(), 27);

@@ -3,14 +3,14 @@
 
 mod client_files;
 
-use crate::cert::{self, AUTHORITY_DAYS, Authority, CERTIFICATE, SECRET};
+use crate::cert::{self, CA_DAYS, CERTIFICATE, CertificateAuthority, SECRET};
 use anyhow::{Context, Result, bail};
-use client_files::Access;
+use client_files::ClientFiles;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tidelog_client::{
-    Admin, ClientConfig, NamePattern, Operation, ResourceType, Rule, Sasl, ScramCredential,
+    AclBinding, Admin, ClientConfig, NamePattern, Operation, ResourceType, Sasl, ScramCredential,
     ScramHash, TlsConfig,
 };
 use uuid::Uuid;
@@ -22,11 +22,11 @@ const USER: &str = "user";
 const KEYSTORE: &str = "broker.pem";
 /// The bootstrap user is created with the cluster, which may be shortly after the brokers report
 /// ready.
-const LOGIN_LIMIT: Duration = Duration::from_secs(20);
-const LOGIN_PAUSE: Duration = Duration::from_millis(50);
+const AUTH_TIMEOUT: Duration = Duration::from_secs(20);
+const AUTH_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The files of a secure cluster other than the brokers' directories.
-pub struct Secure {
+pub struct SecureSetup {
     /// The directory of the CA and the certificates that it signed.
     certificates: PathBuf,
     /// The directory of the client configuration files.
@@ -34,9 +34,9 @@ pub struct Secure {
     admin_password: String,
 }
 
-impl Secure {
+impl SecureSetup {
     /// Whether the data directory has been used with `--secure`.
-    pub fn is_in(data: &Path) -> bool {
+    pub fn exists_in(data: &Path) -> bool {
         certificates(data).join(CERTIFICATE).exists()
     }
 
@@ -61,7 +61,7 @@ impl Secure {
     ///
     /// # Errors
     /// Fails if the administrator's password cannot be read.
-    pub fn of(data: &Path) -> Result<Secure> {
+    pub fn load(data: &Path) -> Result<SecureSetup> {
         let clients = clients(data);
         let file = client_files::password(&clients, ADMIN);
         let admin_password = match file.exists() {
@@ -72,7 +72,7 @@ impl Secure {
             }
             false => new_password(),
         };
-        Ok(Secure {
+        Ok(SecureSetup {
             certificates: certificates(data),
             clients,
             admin_password,
@@ -102,16 +102,16 @@ impl Secure {
     ///
     /// # Errors
     /// Fails if a file cannot be written.
-    pub fn make(&self, bootstrap: &str) -> Result<()> {
-        let folder = &self.certificates;
-        if !folder.join(CERTIFICATE).exists() {
-            Authority::make(folder, "tidelog dev", AUTHORITY_DAYS)?;
+    pub fn create_files(&self, bootstrap: &str) -> Result<()> {
+        let dir = &self.certificates;
+        if !dir.join(CERTIFICATE).exists() {
+            CertificateAuthority::create(dir, "tidelog dev", CA_DAYS)?;
         }
-        let keystore = folder.join(KEYSTORE);
+        let keystore = dir.join(KEYSTORE);
         if !keystore.exists() {
-            let here = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-            let broker = Authority::read(folder)?.certify_broker(&here, AUTHORITY_DAYS)?;
-            cert::make(&[(&keystore, &broker, SECRET)])?;
+            let local_hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
+            let broker = CertificateAuthority::read(dir)?.certify_broker(&local_hosts, CA_DAYS)?;
+            cert::create_all(&[(&keystore, &broker, SECRET)])?;
         }
         self.access(bootstrap).write(ADMIN, &self.admin_password)
     }
@@ -120,7 +120,7 @@ impl Secure {
     ///
     /// # Errors
     /// Fails if the administrator cannot authenticate or a file cannot be written.
-    pub async fn make_user(&self, bootstrap: &str) -> Result<()> {
+    pub async fn create_user(&self, bootstrap: &str) -> Result<()> {
         let access = self.access(bootstrap);
         let file = client_files::password(&self.clients, USER);
         if file.exists() {
@@ -129,38 +129,38 @@ impl Secure {
             return access.write(USER, password.trim_end());
         }
         let authorities = fs::read(self.certificates.join(CERTIFICATE))?;
-        let login = Sasl::scram(ScramHash::Sha512, ADMIN, self.admin_password.clone());
+        let sasl = Sasl::scram(ScramHash::Sha512, ADMIN, self.admin_password.clone());
         let client = ClientConfig::new(bootstrap)
             .with_tls(TlsConfig::trusting(&authorities)?)
-            .with_sasl(login);
-        let deadline = Instant::now() + LOGIN_LIMIT;
+            .with_sasl(sasl);
+        let deadline = Instant::now() + AUTH_TIMEOUT;
         let admin = loop {
             match Admin::new(client.clone()).await {
                 Ok(admin) => break admin,
                 Err(error) if Instant::now() > deadline => {
                     return Err(error).context("authenticate as the administrator");
                 }
-                Err(_) => tokio::time::sleep(LOGIN_PAUSE).await,
+                Err(_) => tokio::time::sleep(AUTH_RETRY_INTERVAL).await,
             }
         };
         // Write the files last, so that their presence means that setup is complete.
-        admin.create_rules(&rules()).await?;
+        admin.create_acls(&user_acls()).await?;
         let password = new_password();
         let credential = ScramCredential::new(ScramHash::Sha512);
         admin.set_password(USER, &password, credential).await?;
         access.write(USER, &password)
     }
 
-    fn access<'a>(&'a self, bootstrap: &'a str) -> Access<'a> {
-        Access {
-            folder: &self.clients,
+    fn access<'a>(&'a self, bootstrap: &'a str) -> ClientFiles<'a> {
+        ClientFiles {
+            dir: &self.clients,
             bootstrap,
             authorities: self.certificates.join(CERTIFICATE),
         }
     }
 
     /// The banner line that explains how to log in to the console.
-    pub fn login(&self) -> String {
+    pub fn login_hint(&self) -> String {
         let file = client_files::password(&self.clients, ADMIN);
         format!(
             "\nLog in as {ADMIN} with the password in {}",
@@ -169,7 +169,7 @@ impl Secure {
     }
 
     /// The banner text with the client files and example commands.
-    pub fn greeting(&self) -> String {
+    pub fn banner(&self) -> String {
         let clients = self.clients.display();
         format!(
             "Clients need TLS and a login. Their settings are in {clients}:\n  \
@@ -199,7 +199,7 @@ fn new_password() -> String {
 }
 
 /// The ACLs of the regular user.
-fn rules() -> [Rule; 3] {
+fn user_acls() -> [AclBinding; 3] {
     let kinds = [
         ResourceType::Topic,
         ResourceType::Group,
@@ -207,7 +207,7 @@ fn rules() -> [Rule; 3] {
     ];
     kinds.map(|kind| {
         let names = NamePattern::Prefixed(USER.to_owned());
-        Rule::allow(USER, Operation::All, kind, names)
+        AclBinding::allow(USER, Operation::All, kind, names)
     })
 }
 

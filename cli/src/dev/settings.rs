@@ -2,7 +2,7 @@
 
 use super::member::Member;
 use super::ports::Ports;
-use super::secure::Secure;
+use super::secure::SecureSetup;
 use anyhow::{Result, bail};
 use tidelog_broker::config::{BrokerConfig, cluster};
 
@@ -14,9 +14,9 @@ const TEMPORARY_JOURNAL_BYTES: u32 = 8 << 20;
 #[derive(Clone, Copy)]
 pub enum Kind<'a> {
     /// No authentication or authorization.
-    Open,
+    Unsecured,
     Temporary,
-    Secure(&'a Secure),
+    Secure(&'a SecureSetup),
 }
 
 /// The configuration computed before the brokers start.
@@ -34,17 +34,17 @@ pub struct Prepared {
 /// # Errors
 /// Fails if the settings are invalid. Checking here lets the error name the offending `--set`
 /// option.
-pub fn prepare(members: &[Member], given: &[String], kind: Kind<'_>) -> Result<Prepared> {
+pub fn prepare(members: &[Member], overrides: &[String], kind: Kind<'_>) -> Result<Prepared> {
     let (mut files, mut checked) = (Vec::new(), Vec::new());
     for member in members {
-        let own = own(member, members, kind).into_iter();
-        let own = own.map(|(name, value)| format!("{name}={value}"));
-        let all: Vec<String> = own.chain(given.iter().cloned()).collect();
+        let defaults = defaults(member, members, kind).into_iter();
+        let defaults = defaults.map(|(name, value)| format!("{name}={value}"));
+        let all: Vec<String> = defaults.chain(overrides.iter().cloned()).collect();
         let config = BrokerConfig::load(None, std::iter::empty(), &all)?;
         checked.push((format!("broker {}", member.id), config));
         files.push(file(&all));
     }
-    let disagreements = cluster::disagreements(&checked);
+    let disagreements = cluster::conflicts(&checked);
     if !disagreements.is_empty() {
         bail!("--set is for all brokers: {}", disagreements.join("\n"));
     }
@@ -62,12 +62,12 @@ fn file(assignments: &[String]) -> String {
     format!("# Written by `tidelog dev` at each start.\n{table}")
 }
 
-fn own(member: &Member, members: &[Member], kind: Kind<'_>) -> Vec<(&'static str, String)> {
+fn defaults(member: &Member, members: &[Member], kind: Kind<'_>) -> Vec<(&'static str, String)> {
     let seeds = members
         .iter()
         .map(|m| format!("{}@127.0.0.1:{}", m.id, m.ports.peer));
     let Ports { kafka, peer, http } = member.ports;
-    let mut own = vec![
+    let mut defaults = vec![
         ("broker.id", member.id.to_string()),
         ("listeners", format!("127.0.0.1:{kafka}")),
         ("peer.listener", format!("127.0.0.1:{peer}")),
@@ -83,31 +83,31 @@ fn own(member: &Member, members: &[Member], kind: Kind<'_>) -> Vec<(&'static str
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
     ];
     match kind {
-        Kind::Open => {}
+        Kind::Unsecured => {}
         Kind::Temporary => {
-            own.push(("journal.file.bytes", TEMPORARY_JOURNAL_BYTES.to_string()));
+            defaults.push(("journal.file.bytes", TEMPORARY_JOURNAL_BYTES.to_string()));
         }
         Kind::Secure(secure) => {
-            own.push(("listeners", format!("SASL_SSL://127.0.0.1:{kafka}")));
-            own.extend(secure.settings());
+            defaults.push(("listeners", format!("SASL_SSL://127.0.0.1:{kafka}")));
+            defaults.extend(secure.settings());
         }
     }
-    own
+    defaults
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn of(given: &[&str]) -> Result<Vec<String>, String> {
+    fn of(overrides: &[&str]) -> Result<Vec<String>, String> {
         let ports = |n| Ports {
             kafka: n,
             peer: n + 100,
             http: n + 200,
         };
         let members = [1, 2].map(|id| Member::new(id, ports(3000 + id), "/data".into()));
-        let given: Vec<String> = given.iter().map(|s| (*s).to_owned()).collect();
-        let prepared = prepare(&members, &given, Kind::Open);
+        let overrides: Vec<String> = overrides.iter().map(|s| (*s).to_owned()).collect();
+        let prepared = prepare(&members, &overrides, Kind::Unsecured);
         let prepared = prepared.map_err(|e| e.to_string())?;
         let expected = Some("http://127.0.0.1:3201/ui/");
         assert_eq!(prepared.console.as_deref(), expected);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_users_settings_win() {
+    fn user_settings_override_defaults() {
         let files = of(&["num.partitions=4", "default.replication.factor = 1"]).expect("valid");
         assert!(files[1].contains("\"broker.id\" = \"2\""), "{}", files[1]);
         assert!(files[1].contains("\"1@127.0.0.1:3101,2@127.0.0.1:3102\""));
@@ -124,8 +124,8 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_option_is_named_as_one() {
-        for (given, expected) in [
+    fn an_invalid_setting_is_attributed_to_its_option() {
+        for (overrides, expected) in [
             ("nosuch=1", "unknown setting \"nosuch\" (--set)"),
             ("num.partitions=many", "(--set): must be a whole number"),
             (
@@ -137,8 +137,8 @@ mod tests {
                 "--set is for all brokers: broker 1 and broker 2 both have",
             ),
         ] {
-            let said = of(&[given]).expect_err(given);
-            assert!(said.contains(expected), "{said}");
+            let message = of(&[overrides]).expect_err(overrides);
+            assert!(message.contains(expected), "{message}");
         }
     }
 }

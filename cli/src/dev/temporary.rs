@@ -15,23 +15,23 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A new directory that is removed on drop.
-pub struct Folder(PathBuf);
+pub struct TempDir(PathBuf);
 
-impl Folder {
+impl TempDir {
     /// Creates a directory under the system's temporary directory (`TMPDIR`).
     ///
     /// # Errors
     /// Fails if the directory cannot be created.
-    pub fn make() -> Result<Folder> {
+    pub fn create() -> Result<TempDir> {
         let parent = std::path::absolute(std::env::temp_dir())?;
         let mut number = 0;
         loop {
             let path = parent.join(format!("tidelog-dev-{}-{number}", std::process::id()));
             match DirBuilder::new().mode(0o700).create(&path) {
-                Ok(()) => return Ok(Folder(path)),
+                Ok(()) => return Ok(TempDir(path)),
                 // Left over from an earlier process with the same id.
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
                 Err(error) => {
@@ -47,7 +47,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
             eprintln!("cannot remove {}: {error}", self.0.display());
@@ -68,7 +68,7 @@ pub async fn abandoned() {
     let parent = getppid();
     let orphaned = async {
         while getppid() == parent {
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
@@ -78,24 +78,24 @@ pub async fn abandoned() {
 }
 
 /// A broker's end of the pipe that closes when `tidelog dev` exits.
-pub struct Lifeline {
+pub struct ParentPipe {
     input: pipe::Receiver,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-impl Lifeline {
+impl ParentPipe {
     /// `dir` is this broker's directory, inside the cluster's.
     ///
     /// # Errors
     /// Fails if standard input is not a pipe.
-    pub fn hold(folder: PathBuf) -> Result<Lifeline> {
+    pub fn open(dir: PathBuf) -> Result<ParentPipe> {
         let input = std::io::stdin().as_fd().try_clone_to_owned()?;
         let input = pipe::Receiver::from_owned_fd(input).context("standard input")?;
-        Ok(Lifeline { input, folder })
+        Ok(ParentPipe { input, dir })
     }
 
     /// Waits until `tidelog dev` has exited.
-    pub async fn cut(&mut self) {
+    pub async fn closed(&mut self) {
         let mut byte = [0];
         // Nothing is ever written. An error counts as end of file.
         while matches!(self.input.read(&mut byte).await, Ok(1..)) {}
@@ -105,10 +105,10 @@ impl Lifeline {
     ///
     /// # Errors
     /// Fails if the broker's directory cannot be removed completely.
-    pub fn remove_folder(&self) -> Result<()> {
-        let shown = self.folder.display();
-        fs::remove_dir_all(&self.folder).with_context(|| format!("remove {shown}"))?;
-        if let Some(cluster) = self.folder.parent() {
+    pub fn remove_dir(&self) -> Result<()> {
+        let shown = self.dir.display();
+        fs::remove_dir_all(&self.dir).with_context(|| format!("remove {shown}"))?;
+        if let Some(cluster) = self.dir.parent() {
             // This fails while other brokers' directories remain.
             let _ = fs::remove_dir(cluster);
         }

@@ -1,6 +1,6 @@
 //! `tidelog log dump`: prints segment batches and records, index entries and aborted transactions.
 
-use super::partition_folders;
+use super::partition_dirs;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use clap::Args;
@@ -40,7 +40,7 @@ impl Dump {
         let mut printer = Printer {
             out: std::io::BufWriter::new(std::io::stdout()),
             json,
-            left: self.limit.unwrap_or(u64::MAX),
+            remaining: self.limit.unwrap_or(u64::MAX),
         };
         for path in &self.paths {
             for file in files(path)? {
@@ -90,7 +90,7 @@ impl Dump {
     fn dump_segment(&self, file: &Path, printer: &mut Printer) -> Result<()> {
         let mut reader = SegmentReader::open(file)?;
         let from = self.from.unwrap_or(i64::MIN);
-        while printer.left > 0
+        while printer.remaining > 0
             && let Some(part) = reader.next_part()?
         {
             match part {
@@ -122,8 +122,8 @@ fn files(path: &Path) -> Result<Vec<PathBuf>> {
         return Ok(vec![path.to_owned()]);
     }
     let mut files = Vec::new();
-    for folder in partition_folders(path)? {
-        files.extend(segments(&folder)?.into_iter().map(|(_, path)| path));
+    for dir in partition_dirs(path)? {
+        files.extend(segments(&dir)?.into_iter().map(|(_, path)| path));
     }
     Ok(files)
 }
@@ -131,15 +131,15 @@ fn files(path: &Path) -> Result<Vec<PathBuf>> {
 struct Printer {
     out: std::io::BufWriter<std::io::Stdout>,
     json: bool,
-    left: u64,
+    remaining: u64,
 }
 
 impl Printer {
     fn entry(&mut self, text: impl Fn() -> String, json: impl Fn() -> Value) -> Result<()> {
-        if self.left == 0 {
+        if self.remaining == 0 {
             return Ok(());
         }
-        self.left -= 1;
+        self.remaining -= 1;
         if self.json {
             writeln!(self.out, "{}", json())?;
         } else {
@@ -245,13 +245,13 @@ fn aborted_json(entry: &AbortedTransaction) -> Value {
 }
 
 /// Formats bytes for text output, truncating long values.
-fn shown(bytes: Option<&[u8]>) -> String {
+fn format_bytes(bytes: Option<&[u8]>) -> String {
     match bytes {
         None => "null".to_owned(),
         Some(bytes) if bytes.len() > SHOWN_BYTES => {
-            let left = bytes.len() - SHOWN_BYTES;
+            let remaining = bytes.len() - SHOWN_BYTES;
             format!(
-                "\"{}\" and {left} bytes",
+                "\"{}\" and {remaining} bytes",
                 bytes[..SHOWN_BYTES].escape_ascii()
             )
         }
@@ -264,14 +264,19 @@ fn record_text(record: &RecordView<'_>) -> String {
         "offset {}  time {}  key {}  value {}",
         record.offset,
         record.timestamp,
-        shown(record.key),
-        shown(record.value)
+        format_bytes(record.key),
+        format_bytes(record.value)
     );
     match record.headers() {
         Ok(headers) => {
             for (key, value) in headers {
                 // Writing to a string cannot fail.
-                let _ = write!(text, "  header {}={}", key.escape_ascii(), shown(value));
+                let _ = write!(
+                    text,
+                    "  header {}={}",
+                    key.escape_ascii(),
+                    format_bytes(value)
+                );
             }
         }
         Err(error) => drop(write!(text, "  {error}")),

@@ -22,7 +22,7 @@ pub struct Journal {
 }
 
 /// The journal directory inside a data directory, or `path` itself.
-pub fn folder(path: &Path) -> PathBuf {
+pub fn journal_dir(path: &Path) -> PathBuf {
     let inside = path.join("journal");
     if inside.is_dir() {
         inside
@@ -34,7 +34,7 @@ pub fn folder(path: &Path) -> PathBuf {
 impl Journal {
     pub fn run(&self, json: bool) -> Result<()> {
         let paths = if self.path.is_dir() {
-            files(&folder(&self.path))?
+            files(&journal_dir(&self.path))?
         } else {
             vec![self.path.clone()]
         };
@@ -71,8 +71,8 @@ impl Journal {
         batch: &JournalBatch,
         json: bool,
     ) -> Result<()> {
-        let wanted = |record: &&Record| self.group.is_none_or(|id| group(record) == id);
-        let records: Vec<&Record> = batch.records.iter().filter(wanted).collect();
+        let is_selected = |record: &&Record| self.group.is_none_or(|id| group(record) == id);
+        let records: Vec<&Record> = batch.records.iter().filter(is_selected).collect();
         if records.is_empty() {
             return Ok(());
         }

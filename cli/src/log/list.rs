@@ -1,6 +1,6 @@
 //! `tidelog log list`: the partitions in a data directory.
 
-use super::{name, partition_folders};
+use super::{name, partition_dirs};
 use anyhow::Result;
 use serde_json::json;
 use std::io::Write;
@@ -8,7 +8,7 @@ use std::path::Path;
 use tidelog_commands::output::Table;
 use tidelog_storage::log::inspect::{SegmentPart, SegmentReader, segments};
 
-struct Listed {
+struct PartitionSummary {
     partition: String,
     segments: usize,
     start: i64,
@@ -16,26 +16,26 @@ struct Listed {
     bytes: u64,
 }
 
-pub fn run(folder: &Path, json: bool) -> Result<()> {
+pub fn run(dir: &Path, json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     let mut table = Table::new(["PARTITION", "SEGMENTS", "START", "END", "BYTES"]);
-    for folder in partition_folders(folder)? {
-        let Some(listed) = look_while_it_changes(&folder)? else {
+    for dir in partition_dirs(dir)? {
+        let Some(summary) = scan_with_retries(&dir)? else {
             continue;
         };
         if json {
             let line = json!({
-                "partition": listed.partition, "segments": listed.segments,
-                "start_offset": listed.start, "end_offset": listed.end, "bytes": listed.bytes,
+                "partition": summary.partition, "segments": summary.segments,
+                "start_offset": summary.start, "end_offset": summary.end, "bytes": summary.bytes,
             });
             writeln!(out, "{line}")?;
         }
         table.row([
-            listed.partition,
-            listed.segments.to_string(),
-            listed.start.to_string(),
-            listed.end.to_string(),
-            listed.bytes.to_string(),
+            summary.partition,
+            summary.segments.to_string(),
+            summary.start.to_string(),
+            summary.end.to_string(),
+            summary.bytes.to_string(),
         ]);
     }
     if !json {
@@ -46,25 +46,25 @@ pub fn run(folder: &Path, json: bool) -> Result<()> {
 
 /// Scans with retries, because a running broker may delete files. A partition that it deleted is
 /// skipped without failing the listing.
-fn look_while_it_changes(folder: &Path) -> Result<Option<Listed>> {
+fn scan_with_retries(dir: &Path) -> Result<Option<PartitionSummary>> {
     /// Attempts at scanning a directory whose files are being deleted one by one.
-    const LOOKS_MAX: usize = 5;
-    for _ in 1..LOOKS_MAX {
-        match look(folder) {
-            Ok(listed) => return Ok(Some(listed)),
-            Err(_) if !folder.exists() => return Ok(None),
+    const ATTEMPTS_MAX: usize = 5;
+    for _ in 1..ATTEMPTS_MAX {
+        match scan(dir) {
+            Ok(summary) => return Ok(Some(summary)),
+            Err(_) if !dir.exists() => return Ok(None),
             Err(_) => {}
         }
     }
-    look(folder).map(Some)
+    scan(dir).map(Some)
 }
 
 /// Reads the last segment to find the log end offset; for the others, names and sizes suffice.
-fn look(folder: &Path) -> Result<Listed> {
-    let segments = segments(folder)?;
+fn scan(dir: &Path) -> Result<PartitionSummary> {
+    let segments = segments(dir)?;
     let start = segments.first().map_or(0, |(base, _)| *base);
-    let mut listed = Listed {
-        partition: name(folder),
+    let mut summary = PartitionSummary {
+        partition: name(dir),
         segments: segments.len(),
         start,
         end: start,
@@ -73,18 +73,18 @@ fn look(folder: &Path) -> Result<Listed> {
     for (i, (base, path)) in segments.iter().enumerate() {
         let mut reader = SegmentReader::open(path)?;
         if i + 1 < segments.len() {
-            listed.bytes += reader.file_bytes();
+            summary.bytes += reader.file_bytes();
             continue;
         }
-        listed.end = *base;
+        summary.end = *base;
         while let Some(part) = reader.next_part()? {
             if let SegmentPart::Batch(batch) = part {
-                listed.end = batch.header.last_offset() + 1;
-                listed.bytes += batch.bytes.len() as u64;
+                summary.end = batch.header.last_offset() + 1;
+                summary.bytes += batch.bytes.len() as u64;
             }
         }
     }
-    Ok(listed)
+    Ok(summary)
 }
 
 #[cfg(test)]
@@ -92,12 +92,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_that_is_gone_is_not_listed_and_one_that_cannot_be_read_is_told_of() {
+    fn a_deleted_directory_is_skipped_and_an_unreadable_one_is_an_error() {
         let dir = tempfile::tempdir().expect("temporary directory");
-        let gone = look_while_it_changes(&dir.path().join("gone-0"));
+        let gone = scan_with_retries(&dir.path().join("gone-0"));
         assert!(gone.expect("no error").is_none());
         let file = dir.path().join("file-0");
         std::fs::write(&file, "not a folder").expect("written");
-        assert!(look_while_it_changes(&file).is_err());
+        assert!(scan_with_retries(&file).is_err());
     }
 }

@@ -64,7 +64,7 @@ impl Log {
             .iter()
             .try_for_each(|path| exists(path))?;
         let done = match self.command {
-            Command::List { folder } => list::run(&folder, json),
+            Command::List { folder: dir } => list::run(&dir, json),
             Command::Dump(dump) => dump.run(json),
             Command::Journal(journal) => journal.run(json),
             Command::Verify { path } => verify::run(&path, json),
@@ -104,7 +104,7 @@ fn exists(path: &Path) -> Result<()> {
 }
 
 /// The error for a path that holds no partition, with a hint on what to pass instead.
-fn not_of_a_partition(path: &Path) -> Error {
+fn not_a_partition_error(path: &Path) -> Error {
     let shown = path.display();
     let first = path.join("1");
     if first.join("partitions").is_dir() {
@@ -120,29 +120,29 @@ fn not_of_a_partition(path: &Path) -> Error {
 }
 
 /// The partition directories in a data directory, or `dir` itself if it is one.
-fn partition_folders(folder: &Path) -> Result<Vec<PathBuf>> {
-    let all = folder.join("partitions");
+fn partition_dirs(dir: &Path) -> Result<Vec<PathBuf>> {
+    let all = dir.join("partitions");
     if !all.is_dir() {
-        if !folder.is_dir() || tidelog_storage::log::inspect::segments(folder)?.is_empty() {
-            return Err(not_of_a_partition(folder));
+        if !dir.is_dir() || tidelog_storage::log::inspect::segments(dir)?.is_empty() {
+            return Err(not_a_partition_error(dir));
         }
-        return Ok(vec![folder.to_owned()]);
+        return Ok(vec![dir.to_owned()]);
     }
     let entries = std::fs::read_dir(&all).with_context(|| format!("read {}", all.display()))?;
-    let mut folders = Vec::new();
+    let mut dirs = Vec::new();
     for entry in entries {
         let path = entry?.path();
         if path.is_dir() {
-            folders.push(path);
+            dirs.push(path);
         }
     }
-    folders.sort_by_key(|path| topic_and_partition(path));
-    Ok(folders)
+    dirs.sort_by_key(|path| topic_and_partition(path));
+    Ok(dirs)
 }
 
 /// Splits `orders-10` into `("orders", 10)`, so that it sorts after `orders-9`.
-fn topic_and_partition(folder: &Path) -> (String, i32) {
-    let name = name(folder);
+fn topic_and_partition(dir: &Path) -> (String, i32) {
+    let name = name(dir);
     let split = name
         .rsplit_once('-')
         .and_then(|(topic, n)| Some((topic.to_owned(), n.parse().ok()?)));
@@ -160,21 +160,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_names_the_wrong_place_is_told_the_right_one() {
+    fn a_wrong_path_gets_a_hint() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let missing = exists(&dir.path().join("nosuch")).expect_err("the path does not exist");
         assert!(missing.to_string().contains("data.dir"), "{missing}");
-        let said = || {
-            partition_folders(dir.path())
-                .expect_err("empty")
-                .to_string()
-        };
-        assert!(said().contains("specify a broker's data.dir"), "{}", said());
+        let message = || partition_dirs(dir.path()).expect_err("empty").to_string();
+        assert!(
+            message().contains("specify a broker's data.dir"),
+            "{}",
+            message()
+        );
         std::fs::create_dir_all(dir.path().join("1/partitions")).expect("create the directory");
         assert!(
-            said().contains("such as") && said().ends_with("/1"),
+            message().contains("such as") && message().ends_with("/1"),
             "{}",
-            said()
+            message()
         );
     }
 }

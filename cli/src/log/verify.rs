@@ -1,8 +1,8 @@
 //! `tidelog log verify`: reads all files and reports corruption, what the broker will repair by
 //! itself, and what the operator must do.
 
-use super::journal::folder as journal_folder;
-use super::{name, partition_folders};
+use super::journal::journal_dir as journal_folder;
+use super::{name, partition_dirs};
 use anyhow::{Result, bail};
 use rustix::fs::{FlockOperation, flock};
 use serde_json::{Value, json};
@@ -17,26 +17,27 @@ use tidelog_storage::log::inspect::{
     segments, time_index,
 };
 
-const COPIED: &str = "start the broker: reads at this position get a retriable error while the records are \
+const REMEDY_REPAIR: &str = "start the broker: reads at this position get a retriable error while the records are \
      copied from another replica. Without another replica they are lost";
-const CUT: &str = "nothing to do: this was an incomplete write; on startup the broker returns to the last \
+const REMEDY_REPLAY: &str = "nothing to do: this was an incomplete write; on startup the broker returns to the last \
      checkpoint and replays the journal";
-const INDEX: &str =
+const REMEDY_INDEX: &str =
     "stop the broker and delete this file; it is rebuilt from the segment on startup";
-const ABORTED: &str = "start the broker: it rebuilds this file from the segments; do not delete it";
-const MISSING: &str = "these records are lost on this replica; keep the other replicas running, and restore the \
+const REMEDY_TXN_INDEX: &str =
+    "start the broker: it rebuilds this file from the segments; do not delete it";
+const REMEDY_MISSING: &str = "these records are lost on this replica; keep the other replicas running, and restore the \
      whole directory from a backup or see docs/operations.md";
-const NOTES: &str = "the broker will not open this partition but serves the others; keep the other replicas \
+const REMEDY_COMPACTION_STATE: &str = "the broker will not open this partition but serves the others; keep the other replicas \
      running and see docs/operations.md";
-const JOURNAL: &str = "start the broker: it moves the journal aside and rebuilds all its replicas from the other \
+const REMEDY_JOURNAL: &str = "start the broker: it moves the journal aside and rebuilds all its replicas from the other \
      brokers, which must be up. A single-broker cluster will not start; see docs/operations.md";
 
 /// A problem found at one location.
 struct Finding {
     /// `false` for an incomplete write left by a crash, which loses nothing.
-    damage: bool,
-    place: String,
-    what: String,
+    is_corrupt: bool,
+    location: String,
+    description: String,
     remedy: &'static str,
 }
 
@@ -53,7 +54,7 @@ struct Report {
     /// Whether a broker is running on the directory.
     in_use: bool,
     /// See [`JournalState::referred`]; keyed by full path.
-    written_anew: HashMap<PathBuf, u64>,
+    rewritten_from: HashMap<PathBuf, u64>,
     /// The progress line on the terminal.
     progress: ProgressLine,
 }
@@ -74,11 +75,11 @@ pub fn run(path: &Path, json: bool) -> Result<()> {
         let journal = path.join("journal").is_dir();
         let journal = journal.then(|| state(&journal_folder(path))).transpose()?;
         if let Some(journal) = &journal {
-            let referred = journal.referred.iter();
-            report.written_anew = referred.map(|(s, at)| (path.join(&**s), *at)).collect();
+            let referred = journal.referenced.iter();
+            report.rewritten_from = referred.map(|(s, at)| (path.join(&**s), *at)).collect();
         }
-        for folder in partition_folders(path)? {
-            report.partition(&folder)?;
+        for dir in partition_dirs(path)? {
+            report.partition(&dir)?;
         }
         if let Some(journal) = journal {
             report.journal(journal, &journal_folder(path));
@@ -94,7 +95,7 @@ pub fn run(path: &Path, json: bool) -> Result<()> {
         report.segment(path, None, &mut from, i64::MAX)?;
     }
     report.print(json)?;
-    match report.damages() {
+    match report.corrupt_count() {
         0 => Ok(()),
         count => bail!("corruption found in {count} of the locations above"),
     }
@@ -106,33 +107,33 @@ fn is_in_use(data: &Path) -> bool {
 }
 
 impl Report {
-    fn add(&mut self, damage: bool, place: String, what: String, remedy: &'static str) {
+    fn add(&mut self, damage: bool, location: String, description: String, remedy: &'static str) {
         self.findings.push(Finding {
-            damage,
-            place,
-            what,
+            is_corrupt: damage,
+            location,
+            description,
             remedy,
         });
     }
 
-    fn damages(&self) -> usize {
-        self.findings.iter().filter(|f| f.damage).count()
+    fn corrupt_count(&self) -> usize {
+        self.findings.iter().filter(|f| f.is_corrupt).count()
     }
 
-    fn partition(&mut self, folder: &Path) -> Result<()> {
+    fn partition(&mut self, dir: &Path) -> Result<()> {
         self.partitions += 1;
-        let gaps_below = match gaps_below(folder) {
+        let gaps_below = match gaps_below(dir) {
             Ok(offset) => offset,
             Err(error) => {
-                let place = folder.join("compaction").display().to_string();
-                self.add(true, place, error.to_string(), NOTES);
+                let location = dir.join("compaction").display().to_string();
+                self.add(true, location, error.to_string(), REMEDY_COMPACTION_STATE);
                 i64::MAX
             }
         };
-        let segments = segments(folder)?;
+        let segments = segments(dir)?;
         let mut next = None;
         for (i, (_, path)) in segments.iter().enumerate() {
-            self.show(folder);
+            self.show(dir);
             let end = segments.get(i + 1).map(|(base, _)| *base);
             self.segment(path, end, &mut next, gaps_below)?;
         }
@@ -149,7 +150,7 @@ impl Report {
         gaps_below: i64,
     ) -> Result<()> {
         let last = end.is_none();
-        let written_anew = self.written_anew.get(path).copied().unwrap_or(u64::MAX);
+        let rewritten_from = self.rewritten_from.get(path).copied().unwrap_or(u64::MAX);
         let mut reader = match SegmentReader::open(path) {
             Ok(reader) => reader,
             // Retention or compaction deleted the segment in the meantime.
@@ -161,7 +162,11 @@ impl Report {
         let base: i64 = base.unwrap_or(0);
         let aborted = path.with_extension("txnindex");
         if let Err(error) = aborted_transactions(&aborted) {
-            let remedy = if last { CUT } else { ABORTED };
+            let remedy = if last {
+                REMEDY_REPLAY
+            } else {
+                REMEDY_TXN_INDEX
+            };
             self.add(
                 !last,
                 aborted.display().to_string(),
@@ -187,13 +192,17 @@ impl Report {
                         && base >= gaps_below
                     {
                         let (from, to) = (next.unwrap_or(0), header.base_offset);
-                        let place = format!("{}:{at}", path.display());
-                        let is_gone = at < written_anew;
+                        let location = format!("{}:{at}", path.display());
+                        let is_lost = at < rewritten_from;
                         self.add(
-                            is_gone,
-                            place,
+                            is_lost,
+                            location,
                             format!("offsets [{from}, {to}) are missing"),
-                            if is_gone { MISSING } else { CUT },
+                            if is_lost {
+                                REMEDY_MISSING
+                            } else {
+                                REMEDY_REPLAY
+                            },
                         );
                     }
                     *next = Some(header.last_offset() + 1);
@@ -203,10 +212,16 @@ impl Report {
                     index.batch(batch.position, header.last_offset());
                 }
                 SegmentPart::Unreadable { from, to, reason } => {
-                    let at_end = last && to == reader.file_bytes() || from >= written_anew;
-                    let place = format!("{}:{from}", path.display());
-                    let what = format!("{} bytes are not a valid batch: {reason}", to - from);
-                    self.add(!at_end, place, what, if at_end { CUT } else { COPIED });
+                    let at_end = last && to == reader.file_bytes() || from >= rewritten_from;
+                    let location = format!("{}:{from}", path.display());
+                    let description =
+                        format!("{} bytes are not a valid batch: {reason}", to - from);
+                    self.add(
+                        !at_end,
+                        location,
+                        description,
+                        if at_end { REMEDY_REPLAY } else { REMEDY_REPAIR },
+                    );
                     index.unreadable(from, to);
                     if !at_end {
                         // The gap has been reported already.
@@ -220,20 +235,20 @@ impl Report {
         Ok(())
     }
 
-    fn journal(&mut self, found: JournalState, folder: &Path) {
+    fn journal(&mut self, found: JournalState, dir: &Path) {
         self.journal_files = found.files;
         self.groups = found.recovered.groups.len();
         // A running broker may have deleted a segment that the journal referred to.
-        let damage = found.recovered.damage;
-        if let Some(damage) = damage.filter(|d| !self.in_use || d.file.starts_with(folder)) {
-            let place = format!("{}:{}", damage.file.display(), damage.position);
-            self.add(true, place, damage.reason, JOURNAL);
+        let damage = found.recovered.corruption;
+        if let Some(damage) = damage.filter(|d| !self.in_use || d.file.starts_with(dir)) {
+            let location = format!("{}:{}", damage.file.display(), damage.position);
+            self.add(true, location, damage.reason, REMEDY_JOURNAL);
         }
         for torn in found.unfinished {
-            let place = format!("{}:{}", torn.file.display(), torn.position);
+            let location = format!("{}:{}", torn.file.display(), torn.position);
             self.add(
                 false,
-                place,
+                location,
                 "a batch was partly written and never acknowledged".to_owned(),
                 "nothing to do: it is truncated on startup",
             );
@@ -241,9 +256,9 @@ impl Report {
     }
 
     /// Updates the progress line on the terminal.
-    fn show(&self, folder: &Path) {
+    fn show(&self, dir: &Path) {
         let (partitions, megabytes) = (self.partitions, self.bytes / 1_000_000);
-        let name = name(folder);
+        let name = name(dir);
         self.progress
             .show(&format!("{partitions} partitions, {megabytes} MB; {name}"));
     }
@@ -256,13 +271,13 @@ impl Report {
             return Ok(());
         }
         for finding in &self.findings {
-            let kind = if finding.damage {
+            let kind = if finding.is_corrupt {
                 "corrupt"
             } else {
                 "incomplete"
             };
-            writeln!(out, "{kind} {}", finding.place)?;
-            writeln!(out, "  found   {}", finding.what)?;
+            writeln!(out, "{kind} {}", finding.location)?;
+            writeln!(out, "  found   {}", finding.description)?;
             writeln!(out, "  remedy  {}", finding.remedy)?;
         }
         writeln!(
@@ -276,7 +291,7 @@ impl Report {
             self.journal_files,
             self.groups
         )?;
-        match self.damages() {
+        match self.corrupt_count() {
             0 => writeln!(out, "no corruption found")?,
             count => writeln!(out, "{count} corrupt")?,
         }
@@ -286,14 +301,14 @@ impl Report {
     fn as_json(&self) -> Value {
         let findings = self.findings.iter().map(|finding| {
             json!({
-                "damage": finding.damage, "place": finding.place, "found": finding.what,
+                "damage": finding.is_corrupt, "place": finding.location, "found": finding.description,
                 "remedy": finding.remedy,
             })
         });
         json!({
             "partitions": self.partitions, "segments": self.segments, "batches": self.batches,
             "records": self.records, "bytes": self.bytes, "journal_files": self.journal_files,
-            "groups": self.groups, "damaged": self.damages(),
+            "groups": self.groups, "damaged": self.corrupt_count(),
             "findings": findings.collect::<Vec<_>>(),
         })
     }
@@ -301,10 +316,10 @@ impl Report {
 
 /// Checks a segment's offset index against its batches.
 struct IndexCheck {
-    place: String,
+    location: String,
     entries: std::vec::IntoIter<IndexedOffset>,
-    due: Option<IndexedOffset>,
-    wrong: Option<String>,
+    next_entry: Option<IndexedOffset>,
+    mismatch: Option<String>,
 }
 
 impl IndexCheck {
@@ -316,68 +331,76 @@ impl IndexCheck {
                 true,
                 time_path.display().to_string(),
                 error.to_string(),
-                INDEX,
+                REMEDY_INDEX,
             );
         }
         let mut entries = match offset_index(&path) {
             Ok(entries) => entries.into_iter(),
             Err(error) => {
-                report.add(true, path.display().to_string(), error.to_string(), INDEX);
+                report.add(
+                    true,
+                    path.display().to_string(),
+                    error.to_string(),
+                    REMEDY_INDEX,
+                );
                 Vec::new().into_iter()
             }
         };
         IndexCheck {
-            place: path.display().to_string(),
-            due: entries.next(),
+            location: path.display().to_string(),
+            next_entry: entries.next(),
             entries,
-            wrong: None,
+            mismatch: None,
         }
     }
 
     fn batch(&mut self, position: u64, last_offset: i64) {
-        while let Some(due) = self.due
-            && due.position <= position
+        while let Some(next_entry) = self.next_entry
+            && next_entry.position <= position
         {
-            if due.position != position || due.offset != last_offset {
-                let (offset, at) = (due.offset, due.position);
-                self.wrong.get_or_insert_with(|| {
+            if next_entry.position != position || next_entry.offset != last_offset {
+                let (offset, at) = (next_entry.offset, next_entry.position);
+                self.mismatch.get_or_insert_with(|| {
                     format!(
                         "the index has the batch ending at offset {offset} starting at byte {at}"
                     )
                 });
             }
-            self.due = self.entries.next();
+            self.next_entry = self.entries.next();
         }
     }
 
     /// Entries that point into an unreadable range cannot be checked.
     fn unreadable(&mut self, from: u64, to: u64) {
-        while let Some(due) = self.due
-            && due.position < to
+        while let Some(next_entry) = self.next_entry
+            && next_entry.position < to
         {
-            if due.position < from {
-                self.wrong.get_or_insert_with(|| {
-                    format!("the index has a batch starting at byte {}", due.position)
+            if next_entry.position < from {
+                self.mismatch.get_or_insert_with(|| {
+                    format!(
+                        "the index has a batch starting at byte {}",
+                        next_entry.position
+                    )
                 });
             }
-            self.due = self.entries.next();
+            self.next_entry = self.entries.next();
         }
     }
 
     fn end(mut self, last: bool, report: &mut Report) {
         // The active segment may lose its tail in a crash; startup truncates the index too.
-        if let Some(due) = self.due
+        if let Some(next_entry) = self.next_entry
             && !last
         {
-            self.wrong.get_or_insert_with(|| {
+            self.mismatch.get_or_insert_with(|| {
                 format!(
                     "the index has a batch starting at byte {}, past the end of the segment",
-                    due.position
+                    next_entry.position
                 )
             });
         }
-        if let Some(wrong) = self.wrong {
-            report.add(true, self.place, wrong, INDEX);
+        if let Some(mismatch) = self.mismatch {
+            report.add(true, self.location, mismatch, REMEDY_INDEX);
         }
     }
 }

@@ -8,7 +8,7 @@ use tidelog_replication::ReplicationError;
 use tidelog_storage::error::{Shortage, StorageError};
 
 /// Formats the error with its cause stated once, and a remedy if one is known.
-pub fn explained(error: &StartError) -> anyhow::Error {
+pub fn explain(error: &StartError) -> anyhow::Error {
     let (setting, address, cause) = match error {
         StartError::Listen {
             setting,
@@ -29,7 +29,7 @@ pub fn explained(error: &StartError) -> anyhow::Error {
             return anyhow!("{error}: {remedy}");
         }
         // These messages already include the cause, so do not attach it again as the source.
-        other if is_refused_by_the_system(other) => {
+        other if is_permission_denied(other) => {
             return anyhow!(
                 "{other}: give the broker's user write access, or set data.dir to another \
                  directory"
@@ -39,11 +39,11 @@ pub fn explained(error: &StartError) -> anyhow::Error {
     };
     anyhow!(
         "cannot listen on {address} ({setting}): {cause}{}",
-        of_port(cause, setting)
+        listen_remedy(cause, setting)
     )
 }
 
-fn of_port(cause: &io::Error, setting: &str) -> String {
+fn listen_remedy(cause: &io::Error, setting: &str) -> String {
     match cause.kind() {
         ErrorKind::AddrInUse => {
             format!(": stop the program that listens there, or set {setting} to another port")
@@ -58,7 +58,7 @@ fn of_port(cause: &io::Error, setting: &str) -> String {
     }
 }
 
-fn is_refused_by_the_system(error: &StartError) -> bool {
+fn is_permission_denied(error: &StartError) -> bool {
     let mut next: Option<&(dyn Error + 'static)> = Some(error);
     while let Some(error) = next {
         let cause = error.downcast_ref::<io::Error>();
@@ -76,7 +76,7 @@ mod tests {
     use tidelog_broker::data_dir::DataDirError;
 
     #[test]
-    fn the_cause_is_told_once_with_the_remedy() {
+    fn the_cause_appears_once_with_the_remedy() {
         let cause = |code| io::Error::from_raw_os_error(code);
         let listen = |code| StartError::Listen {
             setting: "listeners",
@@ -87,7 +87,7 @@ mod tests {
             address: "10.0.0.1:9192".to_owned(),
             source: cause(98),
         };
-        let folder = DataDirError::Io {
+        let data_dir = DataDirError::Io {
             path: "/data".into(),
             source: cause(13),
         };
@@ -96,11 +96,11 @@ mod tests {
             (listen(13), "set listeners to a higher port"),
             (listen(99), "set listeners to an address of this machine"),
             (peer.into(), "set peer.listener to another port"),
-            (folder.into(), "set data.dir to another directory"),
+            (data_dir.into(), "set data.dir to another directory"),
         ] {
-            let said = format!("{:#}", explained(&error));
-            assert_eq!(said.matches("(os error").count(), 1, "{said}");
-            assert!(said.contains(remedy), "{said}");
+            let message = format!("{:#}", explain(&error));
+            assert_eq!(message.matches("(os error").count(), 1, "{message}");
+            assert!(message.contains(remedy), "{message}");
         }
     }
 }

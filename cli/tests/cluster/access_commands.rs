@@ -10,26 +10,26 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
 use tidelog_client::{
-    Admin, ClientConfig, NamePattern, Operation, Producer, ProducerConfig, Record, ResourceType,
-    Rule, Sasl, ScramCredential, ScramHash, StartPosition,
+    AclBinding, Admin, ClientConfig, NamePattern, Operation, Producer, ProducerConfig, Record,
+    ResourceType, Sasl, ScramCredential, ScramHash, StartPosition,
 };
 use tidelog_tests::cluster::{ClusterOptions, binary};
 use tidelog_tests::{Cluster, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 /// The SASL session lifetime. A client reauthenticates after 85% of it, and at most once a second.
 const SESSION_MS: u64 = 1_400;
 
 /// A broker with two listeners: one where every client is a super user, and one that requires SASL.
-pub(super) struct Doors {
+pub(super) struct SecuredBroker {
     pub(super) cluster: Cluster,
-    pub(super) login: String,
-    folder: TempDir,
+    pub(super) sasl_address: String,
+    dir: TempDir,
 }
 
-impl Doors {
-    pub(super) async fn open() -> Result<Doors> {
+impl SecuredBroker {
+    pub(super) async fn start() -> Result<SecuredBroker> {
         let settings = [
             (
                 "authorizer.class.name",
@@ -59,18 +59,18 @@ impl Doors {
         );
         fs::write(&broker.config_path, file.replace(&before, &after))?;
         cluster.restart(1).await?;
-        Ok(Doors {
+        Ok(SecuredBroker {
             cluster,
-            login,
-            folder: TempDir::new()?,
+            sasl_address: login,
+            dir: TempDir::new()?,
         })
     }
 
-    fn tidelog(&self, at: &str, args: &[&str], input: &str) -> Result<Output> {
+    fn tidelog(&self, address: &str, args: &[&str], input: &str) -> Result<Output> {
         let mut process = Command::new(binary()?)
             .args(args)
-            .args(["--bootstrap", at])
-            .env("TIDELOG_PROFILES", self.folder.path().join("none.toml"))
+            .args(["--bootstrap", address])
+            .env("TIDELOG_PROFILES", self.dir.path().join("none.toml"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -98,8 +98,8 @@ impl Doors {
     }
 
     /// Runs a command as a super user, expects failure and returns its error output.
-    fn root_refused(&self, args: &[&str]) -> Result<String> {
-        refused(args, self.tidelog(&self.cluster.bootstrap(), args, "")?)
+    fn root_fails(&self, args: &[&str]) -> Result<String> {
+        failed(args, self.tidelog(&self.cluster.bootstrap(), args, "")?)
     }
 
     /// Runs a command as an authenticated user.
@@ -110,58 +110,58 @@ impl Doors {
         args: &[&str],
         input: &str,
     ) -> Result<Output> {
-        let file = self.folder.path().join(name);
+        let file = self.dir.path().join(name);
         fs::write(&file, password)?;
         let file = file.display().to_string();
         let login = ["--sasl-user", name, "--sasl-password-file", &file];
-        self.tidelog(&self.login, &[args, &login].concat(), input)
+        self.tidelog(&self.sasl_address, &[args, &login].concat(), input)
     }
 }
 
 pub(super) fn succeeded(args: &[&str], output: Output) -> Result<String> {
-    let told = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{args:?}: {told}");
+    let message = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{args:?}: {message}");
     Ok(String::from_utf8(output.stdout)?)
 }
 
-pub(super) fn refused(args: &[&str], output: Output) -> Result<String> {
+pub(super) fn failed(args: &[&str], output: Output) -> Result<String> {
     ensure!(!output.status.success(), "{args:?} succeeded");
     Ok(String::from_utf8(output.stderr)?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn people_get_passwords_rights_and_quotas() -> Result<()> {
-    let doors = Doors::open().await?;
-    sessions_end_unnoticed(&doors).await?;
-    users_come_and_go(&doors)?;
-    a_refusal_names_the_command_that_helps(&doors).await?;
-    rules_are_tested_listed_and_removed(&doors)?;
-    files_of_other_clients_log_in(&doors)?;
-    quotas_are_set_and_taken_back(&doors)
+async fn users_acls_and_quotas_are_managed() -> Result<()> {
+    let secured = SecuredBroker::start().await?;
+    reauthentication_is_transparent(&secured).await?;
+    users_are_added_and_removed(&secured)?;
+    a_denial_suggests_the_acl_command(&secured).await?;
+    acls_are_tested_listed_and_removed(&secured)?;
+    config_files_of_other_clients_authenticate(&secured)?;
+    quotas_are_set_and_removed(&secured)
 }
 
 /// A non-idempotent producer would duplicate or lose a batch if its connection were closed
 /// mid-request.
-async fn sessions_end_unnoticed(doors: &Doors) -> Result<()> {
-    doors.root(&["topic", "create", "sessions", "--partitions", "1"], "")?;
-    let root = Admin::new(ClientConfig::new(&doors.cluster.bootstrap())).await?;
+async fn reauthentication_is_transparent(secured: &SecuredBroker) -> Result<()> {
+    secured.root(&["topic", "create", "sessions", "--partitions", "1"], "")?;
+    let root = Admin::new(ClientConfig::new(&secured.cluster.bootstrap())).await?;
     let credential = ScramCredential::new(ScramHash::Sha512);
     root.set_password("dan", "secret", credential).await?;
     let topic = NamePattern::Literal("sessions".to_owned());
-    let may_write = Rule::allow("dan", Operation::Write, ResourceType::Topic, topic);
-    root.create_rules(&[may_write]).await?;
+    let write_acl = AclBinding::allow("dan", Operation::Write, ResourceType::Topic, topic);
+    root.create_acls(&[write_acl]).await?;
     let sasl = Sasl::scram(ScramHash::Sha512, "dan", "secret");
-    let client = ClientConfig::new(&doors.login).with_sasl(sasl);
-    let producer = wait::until("a producer", RECOVERY_LIMIT, async || {
+    let client = ClientConfig::new(&secured.sasl_address).with_sasl(sasl);
+    let producer = wait::until("a producer", RECOVERY_TIMEOUT, async || {
         let config = ProducerConfig::default().with_idempotent(false);
         let producer = Producer::new(client.clone(), config).await?;
         producer.send(Record::new("sessions", "0")).await?.await?;
         Ok(Some(producer))
     })
     .await?;
-    let began = Instant::now();
+    let started = Instant::now();
     let mut written = 1;
-    while began.elapsed() < Duration::from_millis(2 * SESSION_MS) {
+    while started.elapsed() < Duration::from_millis(2 * SESSION_MS) {
         let sent = (0..50).map(|n| producer.send(Record::new("sessions", n.to_string())));
         for delivery in sent {
             delivery.await?.await?;
@@ -176,59 +176,65 @@ async fn sessions_end_unnoticed(doors: &Doors) -> Result<()> {
     Ok(())
 }
 
-fn users_come_and_go(doors: &Doors) -> Result<()> {
-    let added = doors.root(&["user", "add", "ann"], "first\n")?;
+fn users_are_added_and_removed(secured: &SecuredBroker) -> Result<()> {
+    let added = secured.root(&["user", "add", "ann"], "first\n")?;
     ensure!(added == "added user ann\n", "{added}");
-    let told = doors.root_refused(&["user", "add", "ann", "--generate"])?;
-    ensure!(told.contains("tidelog user password ann"), "{told}");
-    let told = doors.root_refused(&["user", "password", "amn"])?;
-    ensure!(told.contains("did you mean \"ann\"?"), "{told}");
-    let generated = doors.root_json(&["user", "add", "bob", "cid", "--generate"])?;
-    let bobs = generated[0]["password"].as_str().context("no password")?;
-    ensure!(generated.len() == 2 && generated[1]["password"] != bobs);
-    succeeded(&["bob"], doors.user("bob", bobs, &["topic", "list"], "")?)?;
-    let listed = doors.root_json(&["user", "list"])?;
+    let message = secured.root_fails(&["user", "add", "ann", "--generate"])?;
+    ensure!(message.contains("tidelog user password ann"), "{message}");
+    let message = secured.root_fails(&["user", "password", "amn"])?;
+    ensure!(message.contains("did you mean \"ann\"?"), "{message}");
+    let generated = secured.root_json(&["user", "add", "bob", "cid", "--generate"])?;
+    let bob_password = generated[0]["password"].as_str().context("no password")?;
+    ensure!(generated.len() == 2 && generated[1]["password"] != bob_password);
+    succeeded(
+        &["bob"],
+        secured.user("bob", bob_password, &["topic", "list"], "")?,
+    )?;
+    let listed = secured.root_json(&["user", "list"])?;
     ensure!(listed.len() == 3 && listed[0]["mechanisms"].as_array().map(Vec::len) == Some(2));
 
-    doors.root(&["user", "password", "ann"], "second\n")?;
+    secured.root(&["user", "password", "ann"], "second\n")?;
     let list = ["topic", "list"];
-    let told = refused(&list, doors.user("ann", "first", &list, "")?)?;
-    ensure!(told.contains("are name and password right?"), "{told}");
-    succeeded(&list, doors.user("ann", "second", &list, "")?)?;
-    let told = refused(&list, doors.tidelog(&doors.login, &list, "")?)?;
-    ensure!(told.contains("--sasl-user NAME"), "{told}");
-    doors.root(&["user", "remove", "bob", "cid"], "")?;
-    ensure!(doors.root_json(&["user", "list"])?.len() == 1);
+    let message = failed(&list, secured.user("ann", "first", &list, "")?)?;
+    ensure!(
+        message.contains("are name and password right?"),
+        "{message}"
+    );
+    succeeded(&list, secured.user("ann", "second", &list, "")?)?;
+    let message = failed(&list, secured.tidelog(&secured.sasl_address, &list, "")?)?;
+    ensure!(message.contains("--sasl-user NAME"), "{message}");
+    secured.root(&["user", "remove", "bob", "cid"], "")?;
+    ensure!(secured.root_json(&["user", "list"])?.len() == 1);
     Ok(())
 }
 
-async fn a_refusal_names_the_command_that_helps(doors: &Doors) -> Result<()> {
-    doors.root(&["topic", "create", "orders"], "")?;
+async fn a_denial_suggests_the_acl_command(secured: &SecuredBroker) -> Result<()> {
+    secured.root(&["topic", "create", "orders"], "")?;
     let produce = ["produce", "orders"];
-    let told = refused(&produce, doors.user("ann", "second", &produce, "1\n")?)?;
-    let remedy = told.split('`').nth(1).context(told.clone())?;
+    let message = failed(&produce, secured.user("ann", "second", &produce, "1\n")?)?;
+    let remedy = message.split('`').nth(1).context(message.clone())?;
     ensure!(
         remedy.starts_with("tidelog acl add --user ann --topic orders --"),
-        "{told}"
+        "{message}"
     );
     let words: Vec<&str> = remedy.split(' ').skip(1).collect();
-    doors.root(&words, "")?;
+    secured.root(&words, "")?;
     let write = [
         "acl", "add", "--user", "ann", "--topic", "orders", "--write",
     ];
-    doors.root(&write, "")?;
+    secured.root(&write, "")?;
     // ACLs take effect shortly after they are created.
-    wait::until("write permission", RECOVERY_LIMIT, async || {
-        let written = doors.user("ann", "second", &produce, "1\n")?;
+    wait::until("write permission", RECOVERY_TIMEOUT, async || {
+        let written = secured.user("ann", "second", &produce, "1\n")?;
         Ok(written.status.success().then_some(()))
     })
     .await
 }
 
-fn rules_are_tested_listed_and_removed(doors: &Doors) -> Result<()> {
+fn acls_are_tested_listed_and_removed(secured: &SecuredBroker) -> Result<()> {
     let test = |more: &[&str]| {
         let args = [&["acl", "test", "--user", "ann", "--topic", "orders"], more].concat();
-        doors.tidelog(&doors.cluster.bootstrap(), &args, "")
+        secured.tidelog(&secured.cluster.bootstrap(), &args, "")
     };
     let yes = succeeded(&["test"], test(&["--write"])?)?;
     ensure!(
@@ -236,7 +242,7 @@ fn rules_are_tested_listed_and_removed(doors: &Doors) -> Result<()> {
                 orders\n",
         "{yes}"
     );
-    let no = refused(&["test"], test(&["--delete"])?)?;
+    let no = failed(&["test"], test(&["--delete"])?)?;
     ensure!(
         no.contains("tidelog acl add --user ann --topic orders --delete"),
         "{no}"
@@ -244,33 +250,33 @@ fn rules_are_tested_listed_and_removed(doors: &Doors) -> Result<()> {
     let deny = [
         "acl", "add", "--user", "*", "--topic", "ord*", "--write", "--deny",
     ];
-    doors.root(&deny, "")?;
+    secured.root(&deny, "")?;
     let denied = test(&["--write"])?;
-    let told = String::from_utf8(denied.stdout)?;
+    let message = String::from_utf8(denied.stdout)?;
     ensure!(
-        told.contains("everybody may not write to topic ord*"),
-        "{told}"
+        message.contains("everybody may not write to topic ord*"),
+        "{message}"
     );
 
-    let covering = doors.root_json(&["acl", "list", "--topic", "orders"])?;
+    let covering = secured.root_json(&["acl", "list", "--topic", "orders"])?;
     ensure!(
-        covering.iter().any(|rule| rule["prefix"] == true),
+        covering.iter().any(|acl| acl["prefix"] == true),
         "{covering:?}"
     );
-    let removed = doors.root_json(&["acl", "remove", "--user", "*", "--topic", "ord*"])?;
+    let removed = secured.root_json(&["acl", "remove", "--user", "*", "--topic", "ord*"])?;
     ensure!(
         removed.len() == 1 && removed[0]["done"] == "removed",
         "{removed:?}"
     );
-    let told = doors.root_refused(&["acl", "remove", "--user", "*"])?;
-    ensure!(told.contains("there is no such rule"), "{told}");
+    let message = secured.root_fails(&["acl", "remove", "--user", "*"])?;
+    ensure!(message.contains("there is no such rule"), "{message}");
     succeeded(&["test"], test(&["--write"])?)?;
     Ok(())
 }
 
-fn files_of_other_clients_log_in(doors: &Doors) -> Result<()> {
+fn config_files_of_other_clients_authenticate(secured: &SecuredBroker) -> Result<()> {
     let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
-    let login = &doors.login;
+    let login = &secured.sasl_address;
     for (name, text) in [
         (
             "client.properties",
@@ -288,7 +294,7 @@ fn files_of_other_clients_log_in(doors: &Doors) -> Result<()> {
             ),
         ),
     ] {
-        let file = doors.folder.path().join(name);
+        let file = secured.dir.path().join(name);
         fs::write(&file, text)?;
         let file = file.display().to_string();
         let args = ["topic", "list", "--command-config", &file];
@@ -298,35 +304,35 @@ fn files_of_other_clients_log_in(doors: &Doors) -> Result<()> {
     Ok(())
 }
 
-fn quotas_are_set_and_taken_back(doors: &Doors) -> Result<()> {
+fn quotas_are_set_and_removed(secured: &SecuredBroker) -> Result<()> {
     let set = ["quota", "set", "--user", "ann", "--produce", "10MB"];
-    let told = doors.root(&[&set[..], &["--requests", "50%"]].concat(), "")?;
-    ensure!(told == "set the quota of user \"ann\"\n", "{told}");
-    doors.root(
+    let message = secured.root(&[&set[..], &["--requests", "50%"]].concat(), "")?;
+    ensure!(message == "set the quota of user \"ann\"\n", "{message}");
+    secured.root(
         &["quota", "set", "--ip-defaults", "--connections", "500"],
         "",
     )?;
-    let listed = doors.root_json(&["quota", "list", "--user", "ann"])?;
+    let listed = secured.root_json(&["quota", "list", "--user", "ann"])?;
     let limits = &listed[0]["limits"];
     ensure!(
         listed.len() == 1 && limits["producer_byte_rate"] == 1e7,
         "{listed:?}"
     );
-    let shown = doors.root(&["quota", "list"], "")?;
+    let shown = secured.root(&["quota", "list"], "")?;
     ensure!(
         shown.contains("10MB/s") && shown.contains("(each)"),
         "{shown}"
     );
-    doors.root(&["quota", "remove", "--user", "ann", "--requests"], "")?;
-    let left = doors.root_json(&["quota", "list", "--user", "ann"])?;
+    secured.root(&["quota", "remove", "--user", "ann", "--requests"], "")?;
+    let left = secured.root_json(&["quota", "list", "--user", "ann"])?;
     ensure!(left[0]["limits"].as_object().map(serde_json::Map::len) == Some(1));
-    doors.root(&["quota", "remove", "--user", "ann"], "")?;
+    secured.root(&["quota", "remove", "--user", "ann"], "")?;
     ensure!(
-        doors
+        secured
             .root_json(&["quota", "list", "--user", "ann"])?
             .is_empty()
     );
-    let told = doors.root_refused(&["quota", "remove", "--user", "ann"])?;
-    ensure!(told.contains("tidelog quota list"), "{told}");
+    let message = secured.root_fails(&["quota", "remove", "--user", "ann"])?;
+    ensure!(message.contains("tidelog quota list"), "{message}");
     Ok(())
 }

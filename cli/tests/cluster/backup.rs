@@ -30,13 +30,13 @@ fn run(bootstrap: &str, args: &[&str]) -> Result<Result<String, String>> {
     })
 }
 
-fn done(bootstrap: &str, args: &[&str]) -> Result<String> {
+fn succeeds(bootstrap: &str, args: &[&str]) -> Result<String> {
     run(bootstrap, args)?.map_err(|error| anyhow::anyhow!("{args:?}: {error}"))
 }
 
-fn refused(bootstrap: &str, args: &[&str]) -> Result<String> {
-    let said = run(bootstrap, args)?;
-    said.err().with_context(|| format!("{args:?} succeeded"))
+fn fails(bootstrap: &str, args: &[&str]) -> Result<String> {
+    let output = run(bootstrap, args)?;
+    output.err().with_context(|| format!("{args:?} succeeded"))
 }
 
 async fn one_broker() -> Result<Cluster> {
@@ -100,9 +100,9 @@ async fn fill(bootstrap: &str) -> Result<()> {
         producer.send(record("old", n, at_ms)).await?;
     }
     producer.close().await?;
-    let gone = [(0, Some(40)), (1, None)];
-    let gone = gone.map(|(p, before)| (TopicPartition::new("old", p), before));
-    admin.delete_records(&gone.into()).await?;
+    let deletions = [(0, Some(40)), (1, None)];
+    let deletions = deletions.map(|(p, before)| (TopicPartition::new("old", p), before));
+    admin.delete_records(&deletions.into()).await?;
 
     let config = ProducerConfig::default().with_transactional_id("pay");
     let producer = Producer::new(client(bootstrap), config).await?;
@@ -137,7 +137,7 @@ async fn fill(bootstrap: &str) -> Result<()> {
         .await?;
     let audit = [("orders", 2, 100), ("old", 1, 5), ("old", 2, 0)];
     admin.alter_group_offsets("audit", &offsets(&audit)).await?;
-    done(
+    succeeds(
         bootstrap,
         &["broker", "alter", "1", "--set", "message.max.bytes=2097152"],
     )?;
@@ -177,14 +177,14 @@ async fn read(bootstrap: &str, topic: &str, partition: i32, from: i64) -> Result
 
 /// Everything that a restore must reproduce.
 #[derive(Debug, PartialEq)]
-struct Everything {
+struct ClusterContents {
     records: BTreeMap<(String, i32), Vec<Content>>,
     /// The records that each group has yet to read.
     next: BTreeMap<(String, String, i32), Vec<Content>>,
     configs: BTreeMap<String, String>,
 }
 
-async fn everything(bootstrap: &str) -> Result<Everything> {
+async fn cluster_contents(bootstrap: &str) -> Result<ClusterContents> {
     let admin = Admin::new(client(bootstrap)).await?;
     let mut records = BTreeMap::new();
     let mut configs = BTreeMap::new();
@@ -207,15 +207,25 @@ async fn everything(bootstrap: &str) -> Result<Everything> {
     }
     let mut next = BTreeMap::new();
     for group in ["audit", "billing"] {
-        for (place, committed) in admin.group_offsets(group).await? {
-            let rest = read(bootstrap, &place.topic, place.partition, committed.offset).await?;
+        for (topic_partition, committed) in admin.group_offsets(group).await? {
+            let rest = read(
+                bootstrap,
+                &topic_partition.topic,
+                topic_partition.partition,
+                committed.offset,
+            )
+            .await?;
             next.insert(
-                (group.to_owned(), place.topic.to_string(), place.partition),
+                (
+                    group.to_owned(),
+                    topic_partition.topic.to_string(),
+                    topic_partition.partition,
+                ),
                 rest,
             );
         }
     }
-    Ok(Everything {
+    Ok(ClusterContents {
         records,
         next,
         configs,
@@ -224,28 +234,31 @@ async fn everything(bootstrap: &str) -> Result<Everything> {
 
 /// Flips one bit of a backup file and checks that the restore fails with an error that names the
 /// file.
-fn damaged(bootstrap: &str, folder: &Path, file: &str) -> Result<()> {
-    let path = folder.join(file);
+fn assert_corruption_is_detected(bootstrap: &str, backup_path: &Path, file: &str) -> Result<()> {
+    let path = backup_path.join(file);
     let good = std::fs::read(&path)?;
     let mut bad = good.clone();
     let middle = bad.len() / 2;
     bad[middle] ^= 0x10;
     std::fs::write(&path, bad)?;
-    let said = refused(bootstrap, &["cluster", "restore", text(folder)?])?;
-    ensure!(said.contains(file) && said.contains("damaged"), "{said}");
+    let output = fails(bootstrap, &["cluster", "restore", text(backup_path)?])?;
+    ensure!(
+        output.contains(file) && output.contains("damaged"),
+        "{output}"
+    );
     std::fs::write(&path, good)?;
     Ok(())
 }
 
 /// Adds a setting that Tidelog does not know, as a backup of Apache Kafka would contain.
-fn add_foreign_setting(folder: &Path) -> Result<()> {
-    let path = folder.join("manifest.json");
+fn add_foreign_setting(backup_path: &Path) -> Result<()> {
+    let path = backup_path.join("manifest.json");
     let mut manifest: Value = serde_json::from_slice(&std::fs::read(&path)?)?;
     manifest["broker_configs"][""]["quota.window.foreign"] = "9".into();
     let text = manifest.to_string();
     let checksum = format!("{:08x}", crc32fast::hash(text.as_bytes()));
     std::fs::write(&path, text)?;
-    std::fs::write(folder.join("manifest.crc32"), checksum)?;
+    std::fs::write(backup_path.join("manifest.crc32"), checksum)?;
     Ok(())
 }
 
@@ -254,21 +267,21 @@ fn text(path: &Path) -> Result<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_comes_back_whole_or_not_at_all() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let folder = folder.path().join("monday");
-    let dir = text(&folder)?;
+async fn a_backup_is_restored_completely_or_not_at_all() -> Result<()> {
+    let backup_path = tempfile::tempdir()?;
+    let backup_path = backup_path.path().join("monday");
+    let dir = text(&backup_path)?;
     let before = {
         let cluster = one_broker().await?;
         let bootstrap = cluster.bootstrap();
         fill(&bootstrap).await?;
-        let before = everything(&bootstrap).await?;
-        let said = done(&bootstrap, &["cluster", "backup", dir])?;
-        ensure!(said.contains("3 topics, 9 partitions"), "{said}");
-        let said = refused(&bootstrap, &["cluster", "backup", dir])?;
-        ensure!(said.contains("is not empty"), "{said}");
-        let said = refused(&bootstrap, &["cluster", "restore", dir])?;
-        ensure!(said.contains("already"), "{said}");
+        let before = cluster_contents(&bootstrap).await?;
+        let output = succeeds(&bootstrap, &["cluster", "backup", dir])?;
+        ensure!(output.contains("3 topics, 9 partitions"), "{output}");
+        let output = fails(&bootstrap, &["cluster", "backup", dir])?;
+        ensure!(output.contains("is not empty"), "{output}");
+        let output = fails(&bootstrap, &["cluster", "restore", dir])?;
+        ensure!(output.contains("already"), "{output}");
         before
     };
     let committed = before.records[&("payments".to_owned(), 0)].len();
@@ -280,16 +293,16 @@ async fn a_backup_comes_back_whole_or_not_at_all() -> Result<()> {
 
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
-    damaged(&bootstrap, &folder, "topic-00001/0.records")?;
-    damaged(&bootstrap, &folder, "manifest.json")?;
-    let said = done(&bootstrap, &["cluster", "restore", dir, "--dry-run"])?;
-    ensure!(said.contains("is whole"), "{said}");
-    let listed = done(&bootstrap, &["topic", "list", "--output", "json"])?;
+    assert_corruption_is_detected(&bootstrap, &backup_path, "topic-00001/0.records")?;
+    assert_corruption_is_detected(&bootstrap, &backup_path, "manifest.json")?;
+    let output = succeeds(&bootstrap, &["cluster", "restore", dir, "--dry-run"])?;
+    ensure!(output.contains("is whole"), "{output}");
+    let listed = succeeds(&bootstrap, &["topic", "list", "--output", "json"])?;
     ensure!(listed.is_empty(), "{listed}");
 
-    add_foreign_setting(&folder)?;
-    done(&bootstrap, &["cluster", "restore", dir])?;
-    let after = everything(&bootstrap).await?;
+    add_foreign_setting(&backup_path)?;
+    succeeds(&bootstrap, &["cluster", "restore", dir])?;
+    let after = cluster_contents(&bootstrap).await?;
     ensure!(after == before, "{before:#?}\n became\n{after:#?}");
     // Offsets are preserved in partitions without gaps.
     let admin = Admin::new(client(&bootstrap)).await?;
@@ -301,23 +314,23 @@ async fn a_backup_comes_back_whole_or_not_at_all() -> Result<()> {
     );
 
     // Restores selected topics into a cluster that has other topics.
-    let some = folder.with_file_name("some");
+    let some = backup_path.with_file_name("some");
     let some = text(&some)?;
     let args = [
         "cluster", "backup", some, "--topic", "orders", "--topic", "old",
     ];
-    done(&bootstrap, &args)?;
-    done(&bootstrap, &["topic", "delete", "orders", "old"])?;
-    let said = refused(&bootstrap, &["cluster", "restore", some])?;
+    succeeds(&bootstrap, &args)?;
+    succeeds(&bootstrap, &["topic", "delete", "orders", "old"])?;
+    let output = fails(&bootstrap, &["cluster", "restore", some])?;
     ensure!(
-        said.contains("not empty") && said.contains("payments"),
-        "{said}"
+        output.contains("not empty") && output.contains("payments"),
+        "{output}"
     );
     for group in ["billing", "audit"] {
-        done(&bootstrap, &["group", "delete", group])?;
+        succeeds(&bootstrap, &["group", "delete", group])?;
     }
-    done(&bootstrap, &["cluster", "restore", some, "--beside"])?;
-    let again = everything(&bootstrap).await?;
+    succeeds(&bootstrap, &["cluster", "restore", some, "--beside"])?;
+    let again = cluster_contents(&bootstrap).await?;
     ensure!(again.records == before.records && again.configs == before.configs);
     Ok(())
 }

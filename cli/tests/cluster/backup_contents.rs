@@ -10,26 +10,26 @@ use tidelog_client::{Admin, ShareConfig, ShareConsumer};
 use tidelog_tests::client_suite::ground::client;
 use tidelog_tests::{Cluster, wait};
 
-use super::RECOVERY_LIMIT;
-use super::access_commands::{Doors, succeeded};
+use super::RECOVERY_TIMEOUT;
+use super::access_commands::{SecuredBroker, succeeded};
 
-fn run(doors: &Doors, line: &str) -> Result<String> {
-    doors.root(&line.split(' ').collect::<Vec<_>>(), "ann's secret")
+fn run(secured: &SecuredBroker, line: &str) -> Result<String> {
+    secured.root(&line.split(' ').collect::<Vec<_>>(), "ann's secret")
 }
 
 /// Users, ACLs and quotas, as the commands list them.
-fn access(doors: &Doors) -> Result<[String; 3]> {
-    let list = |what: &str| run(doors, &format!("{what} list --output json"));
+fn access(secured: &SecuredBroker) -> Result<[String; 3]> {
+    let list = |noun: &str| run(secured, &format!("{what} list --output json"));
     Ok([list("user")?, list("acl")?, list("quota")?])
 }
 
-async fn secured_cluster() -> Result<Doors> {
-    let doors = Doors::open().await?;
-    run(&doors, "topic create orders")?;
-    run(&doors, "user add ann")?;
-    run(&doors, "acl add --user ann --topic orders* --read")?;
-    run(&doors, "quota set --user ann --produce 10MB")?;
-    Ok(doors)
+async fn secured_cluster() -> Result<SecuredBroker> {
+    let secured = SecuredBroker::start().await?;
+    run(&secured, "topic create orders")?;
+    run(&secured, "user add ann")?;
+    run(&secured, "acl add --user ann --topic orders* --read")?;
+    run(&secured, "quota set --user ann --produce 10MB")?;
+    Ok(secured)
 }
 
 fn check_private(path: &Path) -> Result<()> {
@@ -44,9 +44,9 @@ fn check_private(path: &Path) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_full_restore_brings_back_users_acls_and_quotas() -> Result<()> {
-    let folder = TempDir::new()?;
-    let path = folder.path().join("backup");
+async fn only_a_full_restore_restores_users_acls_and_quotas() -> Result<()> {
+    let dir = TempDir::new()?;
+    let path = dir.path().join("backup");
     let backup = path.to_str().context("a UTF-8 path")?;
     let source = secured_cluster().await?;
     let summary = run(&source, &format!("cluster backup {backup}"))?;
@@ -55,13 +55,13 @@ async fn only_a_full_restore_brings_back_users_acls_and_quotas() -> Result<()> {
         "{summary}"
     );
     check_private(&path)?;
-    wait::until("the export is audited", RECOVERY_LIMIT, async || {
+    wait::until("the export is audited", RECOVERY_TIMEOUT, async || {
         let log = std::fs::read_to_string(&source.cluster.broker(1).log_path)?;
         Ok(log.contains("export SCRAM credentials").then_some(()))
     })
     .await?;
 
-    let target = Doors::open().await?;
+    let target = SecuredBroker::start().await?;
     let empty = access(&target)?;
     run(&target, &format!("cluster restore {backup} --dry-run"))?;
     for option in ["--beside", "--topic orders"] {
@@ -84,14 +84,14 @@ async fn only_a_full_restore_brings_back_users_acls_and_quotas() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_by_another_than_a_super_user_warns_and_has_no_credentials() -> Result<()> {
-    let folder = TempDir::new()?;
-    let backup = folder.path().to_str().context("a UTF-8 path")?;
-    let doors = secured_cluster().await?;
-    run(&doors, "acl add --user ann --cluster --all")?;
-    run(&doors, "acl add --user ann --topic orders --all")?;
+async fn a_backup_by_a_regular_user_warns_and_has_no_credentials() -> Result<()> {
+    let dir = TempDir::new()?;
+    let backup = dir.path().to_str().context("a UTF-8 path")?;
+    let secured = secured_cluster().await?;
+    run(&secured, "acl add --user ann --cluster --all")?;
+    run(&secured, "acl add --user ann --topic orders --all")?;
     let args = ["cluster", "backup", backup, "--output", "json"];
-    let output = doors.user("ann", "ann's secret", &args, "")?;
+    let output = secured.user("ann", "ann's secret", &args, "")?;
     let warning = String::from_utf8(output.stderr.clone())?;
     ensure!(warning.contains("continuing without users"), "{warning}");
     let summary: Value = serde_json::from_str(&succeeded(&args, output)?)?;
@@ -99,11 +99,11 @@ async fn a_backup_by_another_than_a_super_user_warns_and_has_no_credentials() ->
         summary["missing"][0] == "users" && summary["acls"] == 3,
         "{summary}"
     );
-    let manifest = std::fs::read_to_string(folder.path().join("manifest.json"))?;
+    let manifest = std::fs::read_to_string(dir.path().join("manifest.json"))?;
     ensure!(!manifest.contains("stored_key"));
 
     // A user who may read ACLs and quotas, but not change them, still restores the topics.
-    let target = Doors::open().await?;
+    let target = SecuredBroker::start().await?;
     run(&target, "user add ann")?;
     run(
         &target,
@@ -121,8 +121,8 @@ async fn a_backup_by_another_than_a_super_user_warns_and_has_no_credentials() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_queue_delivers_exactly_the_unfinished_jobs() -> Result<()> {
-    let folder = TempDir::new()?;
-    let backup = folder.path().to_str().context("a UTF-8 path")?;
+    let dir = TempDir::new()?;
+    let backup = dir.path().to_str().context("a UTF-8 path")?;
     let source = Cluster::start().await?;
     let run = |cluster: &Cluster, line: &str| cluster.command(&line.split(' ').collect::<Vec<_>>());
     run(&source, "topic create jobs --partitions 1")?;

@@ -20,7 +20,7 @@ use tidelog_tests::read::topic_name;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 /// The maximum request size.
 const REQUEST_BYTES_MAX: i32 = 2 << 20;
@@ -61,10 +61,10 @@ async fn leader_of_new(cluster: &Cluster, topic: &str) -> Result<Wire> {
     topics::create(cluster, topic, 1, 3).await?;
     let leader = topics::leader_of(cluster, topic, 0).await?;
     let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
-    wait::until("the leader serves", RECOVERY_LIMIT, async || {
+    wait::until("the leader serves", RECOVERY_TIMEOUT, async || {
         // A serving leader rejects the empty batch as invalid.
-        let told = produce(&mut wire, topic, 0, bytes::Bytes::new()).await?;
-        Ok((told.error_code != ResponseError::NotLeaderOrFollower.code()).then_some(()))
+        let result = produce(&mut wire, topic, 0, bytes::Bytes::new()).await?;
+        Ok((result.error_code != ResponseError::NotLeaderOrFollower.code()).then_some(()))
     })
     .await?;
     Ok(wire)
@@ -81,7 +81,7 @@ fn header(api: i16, version: i16) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn frames_that_are_none_close_their_connection_only() -> Result<()> {
+async fn malformed_frames_close_only_their_connection() -> Result<()> {
     let cluster = start().await?;
     let broker = cluster.broker(1).kafka;
     let lengths = [-1, 0, 7, REQUEST_BYTES_MAX + 1, i32::MAX, i32::MIN];
@@ -89,13 +89,13 @@ async fn frames_that_are_none_close_their_connection_only() -> Result<()> {
         .into_iter()
         .map(|length| (format!("a length of {length}"), length.to_be_bytes().into()))
         .collect();
-    let mut frame = |what: &str, body: Vec<u8>| {
+    let mut frame = |case: &str, body: Vec<u8>| {
         let mut bytes = u32::try_from(body.len())
             .expect("the body length fits in a u32")
             .to_be_bytes()
             .to_vec();
         bytes.extend(body);
-        bad.push((what.to_owned(), bytes));
+        bad.push((case.to_owned(), bytes));
     };
     frame("an unknown API", [header(9999, 0), vec![0; 8]].concat());
     frame("a negative API", [header(-1, 0), vec![0; 8]].concat());
@@ -121,21 +121,24 @@ async fn frames_that_are_none_close_their_connection_only() -> Result<()> {
         "another protocol".to_owned(),
         b"GET / HTTP/1.1\r\n\r\n".to_vec(),
     ));
-    for (what, bytes) in bad {
+    for (case, bytes) in bad {
         let mut wire = Wire::connect(broker).await?;
         wire.send_bytes(&bytes).await?;
-        let answer = wire.receive_frame().await.with_context(|| what.clone())?;
-        ensure!(answer.is_none(), "{what}: unexpected response {answer:?}");
-        still_serves(broker).await.with_context(|| what.clone())?;
+        let response = wire.receive_frame().await.with_context(|| case.clone())?;
+        ensure!(
+            response.is_none(),
+            "{case}: unexpected response {response:?}"
+        );
+        still_serves(broker).await.with_context(|| case.clone())?;
     }
-    let said = std::fs::read_to_string(&cluster.broker(1).log_path)?;
-    ensure!(said.contains("closing a connection"), "{said}");
-    ensure!(!said.contains("panicked"), "{said}");
+    let log = std::fs::read_to_string(&cluster.broker(1).log_path)?;
+    ensure!(log.contains("closing a connection"), "{log}");
+    ensure!(!log.contains("panicked"), "{log}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn batches_that_are_wrong_are_refused_and_the_next_is_taken() -> Result<()> {
+async fn invalid_batches_are_rejected_and_the_next_is_accepted() -> Result<()> {
     let cluster = start().await?;
     let topic = "wrong-batches";
     let mut wire = leader_of_new(&cluster, topic).await?;
@@ -196,34 +199,41 @@ async fn batches_that_are_wrong_are_refused_and_the_next_is_taken() -> Result<()
             vec![ResponseError::MessageTooLarge],
         ),
     ];
-    for (accepted, (what, records, wanted)) in (0..).zip(cases) {
-        let told = produce(&mut wire, topic, 0, records)
+    for (accepted, (case, records, expected)) in (0..).zip(cases) {
+        let result = produce(&mut wire, topic, 0, records)
             .await
-            .with_context(|| what.to_owned())?;
+            .with_context(|| case.to_owned())?;
         ensure!(
-            wanted.iter().any(|e| e.code() == told.error_code),
-            "{what}: error {}",
-            told.error_code
+            expected.iter().any(|e| e.code() == result.error_code),
+            "{case}: error {}",
+            result.error_code
         );
-        let told = produce(&mut wire, topic, 0, good.encode()).await?;
-        ensure!(told.error_code == 0, "after {what}: {told:?}");
-        ensure!(told.base_offset == accepted * 2, "after {what}: {told:?}");
+        let result = produce(&mut wire, topic, 0, good.encode()).await?;
+        ensure!(result.error_code == 0, "after {case}: {result:?}");
+        ensure!(
+            result.base_offset == accepted * 2,
+            "after {case}: {result:?}"
+        );
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn producers_with_gaps_and_old_epochs_are_told() -> Result<()> {
+async fn sequence_gaps_and_stale_epochs_are_rejected() -> Result<()> {
     let cluster = start().await?;
     let topic = "wrong-producers";
     let mut wire = leader_of_new(&cluster, topic).await?;
     let init = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(60_000);
-    let given = wire.call(&init, 4).await?;
-    ensure!(given.error_code == 0, "{given:?}");
-    let id = given.producer_id.0;
-    let send = |epoch: i16, sequence: i32| Batch::of(&[b"x"]).by(id, epoch, sequence).encode();
+    let initialized = wire.call(&init, 4).await?;
+    ensure!(initialized.error_code == 0, "{initialized:?}");
+    let id = initialized.producer_id.0;
+    let send = |epoch: i16, sequence: i32| {
+        Batch::of(&[b"x"])
+            .with_producer(id, epoch, sequence)
+            .encode()
+    };
     let cases = [
         ("the first", send(1, 0), 0, 0),
         ("the second", send(1, 1), 0, 1),
@@ -254,11 +264,11 @@ async fn producers_with_gaps_and_old_epochs_are_told() -> Result<()> {
             -1,
         ),
     ];
-    for (what, records, error_code, base_offset) in cases {
-        let told = produce(&mut wire, topic, 0, records).await?;
+    for (case, records, error_code, base_offset) in cases {
+        let result = produce(&mut wire, topic, 0, records).await?;
         ensure!(
-            (told.error_code, told.base_offset) == (error_code, base_offset),
-            "{what}: {told:?}"
+            (result.error_code, result.base_offset) == (error_code, base_offset),
+            "{case}: {result:?}"
         );
     }
     Ok(())
@@ -269,14 +279,14 @@ async fn create(wire: &mut Wire, topic: CreatableTopic) -> Result<(i16, String)>
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(10_000);
-    let answer = wire.call(&request, 5).await?;
-    let told = answer.topics.first().context("a result for the topic")?;
-    let message = told.error_message.as_ref().map_or("", |m| m.as_str());
-    Ok((told.error_code, message.to_owned()))
+    let response = wire.call(&request, 5).await?;
+    let result = response.topics.first().context("a result for the topic")?;
+    let message = result.error_message.as_ref().map_or("", |m| m.as_str());
+    Ok((result.error_code, message.to_owned()))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn impossible_topics_are_refused_with_the_reason() -> Result<()> {
+async fn invalid_topics_are_rejected_with_a_reason() -> Result<()> {
     let cluster = start().await?;
     let mut wire = Wire::connect(cluster.broker(2).kafka).await?;
     let topic = |name: &str, partitions: i32, replicas: i16| {
@@ -344,10 +354,10 @@ async fn impossible_topics_are_refused_with_the_reason() -> Result<()> {
         ),
     ];
     for (topic, error, part) in cases {
-        let what = format!("{} ×{}", topic.name.0.as_str(), topic.num_partitions);
+        let case = format!("{} ×{}", topic.name.0.as_str(), topic.num_partitions);
         let (code, message) = create(&mut wire, topic).await?;
-        ensure!(code == error.code(), "{what}: {code} {message}");
-        ensure!(message.contains(part), "{what}: {message}");
+        ensure!(code == error.code(), "{case}: {code} {message}");
+        ensure!(message.contains(part), "{case}: {message}");
     }
     let known = wire
         .call(&MetadataRequest::default().with_topics(None), 9)
@@ -372,10 +382,10 @@ async fn a_broker_gets_no_more_replicas_than_its_limit() -> Result<()> {
             .with_num_partitions(partitions)
             .with_replication_factor(3)
     };
-    let refused = ResponseError::PolicyViolation.code();
-    for (name, partitions, code) in [("half", 3, 0), ("more", 4, refused), ("rest", 3, 0)] {
-        let (told, message) = create(&mut wire, topic(name, partitions)).await?;
-        ensure!(told == code, "{name}: {told} {message}");
+    let rejected = ResponseError::PolicyViolation.code();
+    for (name, partitions, code) in [("half", 3, 0), ("more", 4, rejected), ("rest", 3, 0)] {
+        let (result, message) = create(&mut wire, topic(name, partitions)).await?;
+        ensure!(result == code, "{name}: {result} {message}");
         let names_limit = message.contains("max.broker.replicas = 6");
         ensure!(names_limit == (code != 0), "{name}: {message}");
     }
@@ -386,22 +396,22 @@ async fn a_broker_gets_no_more_replicas_than_its_limit() -> Result<()> {
     let grow = CreatePartitionsRequest::default()
         .with_timeout_ms(10_000)
         .with_topics(vec![grown]);
-    let told = wire.call(&grow, 3).await?;
-    ensure!(told.results[0].error_code == refused, "{told:?}");
+    let result = wire.call(&grow, 3).await?;
+    ensure!(result.results[0].error_code == rejected, "{result:?}");
     // The next request goes to a broker that may not have applied the deletion yet.
     topics::delete(&cluster, 1, "half").await?;
-    let (told, message) = create(&mut wire, topic("again", 3)).await?;
-    ensure!(told == 0, "{told} {message}");
+    let (result, message) = create(&mut wire, topic("again", 3)).await?;
+    ensure!(result == 0, "{result} {message}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offsets_out_of_range_are_told() -> Result<()> {
+async fn out_of_range_offsets_return_an_error() -> Result<()> {
     let cluster = start().await?;
     let topic = "ranges";
     let mut wire = leader_of_new(&cluster, topic).await?;
-    let told = produce(&mut wire, topic, 0, batch(["a".into(), "b".into()])?).await?;
-    ensure!(told.error_code == 0, "{told:?}");
+    let result = produce(&mut wire, topic, 0, batch(["a".into(), "b".into()])?).await?;
+    ensure!(result.error_code == 0, "{result:?}");
     let range = ResponseError::OffsetOutOfRange.code();
     let unknown = ResponseError::UnknownTopicOrPartition.code();
     for (partition, offset, error) in [
@@ -414,7 +424,7 @@ async fn offsets_out_of_range_are_told() -> Result<()> {
         (1, 0, unknown),
         (-1, 0, unknown),
     ] {
-        let asked = FetchPartition::default()
+        let fetch_partition = FetchPartition::default()
             .with_partition(partition)
             .with_fetch_offset(offset)
             .with_partition_max_bytes(1 << 20);
@@ -423,10 +433,10 @@ async fn offsets_out_of_range_are_told() -> Result<()> {
             .with_topics(vec![
                 FetchTopic::default()
                     .with_topic(topic_name(topic))
-                    .with_partitions(vec![asked]),
+                    .with_partitions(vec![fetch_partition]),
             ]);
-        let answer = wire.call(&request, 11).await?;
-        let got = &answer.responses[0].partitions[0];
+        let response = wire.call(&request, 11).await?;
+        let got = &response.responses[0].partitions[0];
         ensure!(
             got.error_code == error,
             "partition {partition}, offset {offset}: error {}",
@@ -444,17 +454,17 @@ async fn slow_clients_are_bounded() -> Result<()> {
     let broker = cluster.broker(1).kafka;
     // The harness checks readiness over HTTP, so it has no connection that counts here.
     let mut other = Wire::connect(broker).await?;
-    let mut held = Vec::new();
+    let mut connections = Vec::new();
     for _ in 1..CONNECTIONS_MAX {
-        held.push(Wire::connect(broker).await?);
+        connections.push(Wire::connect(broker).await?);
     }
     let known = other.call(&MetadataRequest::default(), 9).await;
     known.context("idle connections block other clients")?;
     // One more connection from this address is rejected.
-    let mut refused = Wire::connect(broker).await?;
-    let _ = refused.send_frame(&header(18, 0)).await;
-    let answer = refused.receive_frame().await;
-    ensure!(!matches!(answer, Ok(Some(_))), "{answer:?}");
+    let mut rejected = Wire::connect(broker).await?;
+    let _ = rejected.send_frame(&header(18, 0)).await;
+    let response = rejected.receive_frame().await;
+    ensure!(!matches!(response, Ok(Some(_))), "{response:?}");
     let resident = resident_bytes(cluster.broker(1).pid().context("the broker is running")?)?;
     ensure!(resident < 150 << 20, "{resident} bytes are resident");
     Ok(())
@@ -464,12 +474,12 @@ async fn slow_clients_are_bounded() -> Result<()> {
 async fn idle_connections_are_closed_and_free_their_slots() -> Result<()> {
     let cluster = start().await?;
     let broker = cluster.broker(1).kafka;
-    let mut held = stalled_connections(broker, CONNECTIONS_MAX).await?;
-    for wire in &mut held {
+    let mut connections = stalled_connections(broker, CONNECTIONS_MAX).await?;
+    for wire in &mut connections {
         let frame = wire.receive_frame().await?;
         ensure!(frame.is_none(), "{frame:?}");
     }
-    wait::until("a free connection slot", RECOVERY_LIMIT, async || {
+    wait::until("a free connection slot", RECOVERY_TIMEOUT, async || {
         still_serves(broker).await.map(Some)
     })
     .await

@@ -11,38 +11,45 @@ use tidelog_tests::load::Load;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
-use super::RECOVERY_LIMIT;
-use super::reassignment::{PARTITIONS, TOPIC, has_folder, judge, replicas, under_way, unregister};
+use super::RECOVERY_TIMEOUT;
+use super::reassignment::{
+    PARTITIONS, TOPIC, check_history, has_partition_dir, list_reassignments, replicas, unregister,
+};
 
 /// For each broker, its number of replicas and the number of partitions for which it is the
 /// preferred leader.
-async fn shares(cluster: &Cluster, asked: BrokerId) -> Result<BTreeMap<BrokerId, (usize, usize)>> {
-    let mut shares: BTreeMap<BrokerId, (usize, usize)> = BTreeMap::new();
-    for (_, replicas) in replicas(cluster, asked).await? {
-        for (place, broker) in replicas.into_iter().enumerate() {
-            let share = shares.entry(broker).or_default();
+async fn distribution(
+    cluster: &Cluster,
+    via: BrokerId,
+) -> Result<BTreeMap<BrokerId, (usize, usize)>> {
+    let mut distribution: BTreeMap<BrokerId, (usize, usize)> = BTreeMap::new();
+    for (_, replicas) in replicas(cluster, via).await? {
+        for (position, broker) in replicas.into_iter().enumerate() {
+            let share = distribution.entry(broker).or_default();
             share.0 += 1;
-            share.1 += usize::from(place == 0);
+            share.1 += usize::from(position == 0);
         }
     }
-    Ok(shares)
+    Ok(distribution)
 }
 
-fn is_even(shares: &BTreeMap<BrokerId, (usize, usize)>, brokers: &[BrokerId]) -> bool {
+fn is_even(distribution: &BTreeMap<BrokerId, (usize, usize)>, brokers: &[BrokerId]) -> bool {
     let within_one = |count: fn(&(usize, usize)) -> usize| {
-        let counts = shares.values().map(count);
+        let counts = distribution.values().map(count);
         counts.clone().max().unwrap_or(0) - counts.min().unwrap_or(0) <= 1
     };
-    shares.keys().copied().eq(brokers.iter().copied()) && within_one(|s| s.0) && within_one(|s| s.1)
+    distribution.keys().copied().eq(brokers.iter().copied())
+        && within_one(|s| s.0)
+        && within_one(|s| s.1)
 }
 
-async fn wait_until_even(cluster: &Cluster, asked: BrokerId, brokers: &[BrokerId]) -> Result<()> {
+async fn wait_until_even(cluster: &Cluster, via: BrokerId, brokers: &[BrokerId]) -> Result<()> {
     let mut last = BTreeMap::new();
-    let even = wait::until("an even distribution", RECOVERY_LIMIT, async || {
-        last = shares(cluster, asked).await?;
+    let even = wait::until("an even distribution", RECOVERY_TIMEOUT, async || {
+        last = distribution(cluster, via).await?;
         // A partition has extra replicas while it is being reassigned.
-        let moves = !under_way(cluster, asked).await?.is_empty();
-        Ok((!moves && is_even(&last, brokers)).then_some(()))
+        let reassigning = !list_reassignments(cluster, via).await?.is_empty();
+        Ok((!reassigning && is_even(&last, brokers)).then_some(()))
     });
     let waited = even.await;
     waited.with_context(|| format!("replicas and preferred leaders by broker: {last:?}"))
@@ -51,21 +58,21 @@ async fn wait_until_even(cluster: &Cluster, asked: BrokerId, brokers: &[BrokerId
 /// Two brokers join three and receive their share of replicas. The first two brokers are then
 /// decommissioned and unregistered. Producers see no errors.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_grows_and_shrinks_by_itself_while_it_is_written_to() -> Result<()> {
+async fn a_cluster_grows_and_shrinks_automatically_under_load() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
     let load = Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     // No other broker can take over its replicas yet.
-    let refused = cluster.refused(&["broker", "decommission", "1"])?;
-    ensure!(refused.contains("only 2 brokers stay"), "{refused}");
+    let rejection = cluster.failing_command(&["broker", "decommission", "1"])?;
+    ensure!(rejection.contains("only 2 brokers stay"), "{rejection}");
     cluster.join(4).await?;
     cluster.join(5).await?;
     wait_until_even(&cluster, 4, &[1, 2, 3, 4, 5]).await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
 
     cluster.command(&["broker", "decommission", "1", "--no-wait"])?;
-    let told = cluster.command(&[
+    let output = cluster.command(&[
         "broker",
         "decommission",
         "2",
@@ -74,28 +81,31 @@ async fn a_cluster_grows_and_shrinks_by_itself_while_it_is_written_to() -> Resul
         "--output",
         "json",
     ])?;
-    let told: Vec<Value> = told
+    let output: Vec<Value> = output
         .lines()
         .map(serde_json::from_str)
         .collect::<Result<_, _>>()?;
-    let last = told.last().context("progress")?;
+    let last = output.last().context("progress")?;
     ensure!(
         last["partitions_left"] == 0 && last["broker"] == 2,
-        "{told:?}"
+        "{output:?}"
     );
-    let first = told.first().context("progress")?;
-    ensure!(first["partitions_left"].as_u64() > Some(0), "{told:?}");
+    let first = output.first().context("progress")?;
+    ensure!(first["partitions_left"].as_u64() > Some(0), "{output:?}");
     // Repeating the command resumes waiting, and reports the same result once the broker is
     // drained.
     cluster.command(&["broker", "decommission", "1", "--wait", "60"])?;
-    let over = cluster.command(&["broker", "decommission", "1"])?;
-    ensure!(over.contains("tidelog broker unregister 1"), "{over}");
-    let left = shares(&cluster, 4).await?;
+    let finished = cluster.command(&["broker", "decommission", "1"])?;
+    ensure!(
+        finished.contains("tidelog broker unregister 1"),
+        "{finished}"
+    );
+    let left = distribution(&cluster, 4).await?;
     ensure!(left.keys().eq(&[3, 4, 5]), "{left:?}");
     for (broker, partition) in [(1, 0), (2, 0), (1, 3), (2, 3)] {
         let what = format!("removal of {TOPIC}-{partition} at broker {broker}");
-        wait::until(&what, RECOVERY_LIMIT, async || {
-            Ok((!has_folder(&cluster, broker, partition)).then_some(()))
+        wait::until(&what, RECOVERY_TIMEOUT, async || {
+            Ok((!has_partition_dir(&cluster, broker, partition)).then_some(()))
         })
         .await?;
     }
@@ -104,22 +114,25 @@ async fn a_cluster_grows_and_shrinks_by_itself_while_it_is_written_to() -> Resul
     let placed = topics::metadata(&cluster, 4, "new").await?;
     let mut placed = placed.topics.iter().flat_map(|t| &t.partitions);
     ensure!(placed.all(|p| p.replica_nodes.iter().all(|b| b.0 >= 3)));
-    for (broker, leaves) in [(1, true), (3, false)] {
+    for (broker, decommissioned) in [(1, true), (3, false)] {
         let mut wire = Wire::connect(cluster.broker(broker).kafka).await?;
-        let told = wire.call(&DescribeLogDirsRequest::default(), 5).await?;
-        ensure!(told.results[0].is_cordoned == leaves, "{broker}: {told:?}");
+        let output = wire.call(&DescribeLogDirsRequest::default(), 5).await?;
+        ensure!(
+            output.results[0].is_cordoned == decommissioned,
+            "{broker}: {output:?}"
+        );
     }
     ensure!(unregister(&cluster, 4, 1).await? == 0);
     ensure!(unregister(&cluster, 4, 2).await? == 0);
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     let written = load.finish().await?;
-    judge(&cluster, 4, written.history).await
+    check_history(&cluster, 4, written.history).await
 }
 
 /// A dead broker's replicas are rebuilt on other brokers, and it is treated like a new broker when
 /// it returns. A decommission can be cancelled.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_broker_is_replaced_and_an_emptied_one_may_stay() -> Result<()> {
+async fn a_dead_broker_is_replaced_and_a_decommission_can_be_cancelled() -> Result<()> {
     let options = ClusterOptions {
         brokers: 4,
         settings: vec![("broker.dead.timeout.ms".to_owned(), "4000".to_owned())],
@@ -128,40 +141,42 @@ async fn a_dead_broker_is_replaced_and_an_emptied_one_may_stay() -> Result<()> {
     let mut cluster = Cluster::start_with(options).await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
     let load = Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
-    let before = shares(&cluster, 1).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
+    let before = distribution(&cluster, 1).await?;
     ensure!(before.contains_key(&3), "{before:?}");
 
     // A broker that returns quickly keeps its replicas.
     cluster.broker_mut(3).kill()?;
-    load.progress(100, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
     cluster.restart(3).await?;
-    ensure!(shares(&cluster, 1).await? == before);
+    ensure!(distribution(&cluster, 1).await? == before);
 
     cluster.broker_mut(3).kill()?;
-    wait::until("replicas off the dead broker", RECOVERY_LIMIT, async || {
-        Ok((!shares(&cluster, 1).await?.contains_key(&3)).then_some(()))
-    })
+    wait::until(
+        "replicas off the dead broker",
+        RECOVERY_TIMEOUT,
+        async || Ok((!distribution(&cluster, 1).await?.contains_key(&3)).then_some(())),
+    )
     .await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     cluster.restart(3).await?;
     wait_until_even(&cluster, 3, &[1, 2, 3, 4]).await?;
 
     // All replicas move off the broker, and return after the cancellation.
     cluster.command(&["broker", "decommission", "4", "--wait", "60"])?;
-    let left = shares(&cluster, 1).await?;
+    let left = distribution(&cluster, 1).await?;
     ensure!(!left.contains_key(&4), "{left:?}");
     let kept = cluster.command(&["broker", "decommission", "4", "--cancel"])?;
     ensure!(kept.contains("broker 4 stays"), "{kept}");
     wait_until_even(&cluster, 1, &[1, 2, 3, 4]).await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     let written = load.finish().await?;
-    judge(&cluster, 1, written.history).await
+    check_history(&cluster, 1, written.history).await
 }
 
 /// With balancing disabled, nothing moves until requested, and then only at the throttled rate.
 #[tokio::test(flavor = "multi_thread")]
-async fn spreading_waits_to_be_asked_and_keeps_to_its_rate() -> Result<()> {
+async fn balancing_can_be_disabled_and_respects_the_throttle() -> Result<()> {
     const RATE: u64 = 1 << 20;
     const WRITTEN: usize = 6 << 20;
     let options = ClusterOptions {
@@ -180,7 +195,7 @@ async fn spreading_waits_to_be_asked_and_keeps_to_its_rate() -> Result<()> {
     }
     cluster.join(4).await?;
     tokio::time::sleep(Duration::from_secs(2)).await;
-    let left = shares(&cluster, 1).await?;
+    let left = distribution(&cluster, 1).await?;
     ensure!(!left.contains_key(&4), "{left:?}");
 
     let rate = format!("replication.throttled.rate={RATE}");
@@ -190,7 +205,7 @@ async fn spreading_waits_to_be_asked_and_keeps_to_its_rate() -> Result<()> {
     let took = started.elapsed();
     let least = Duration::from_secs_f64(WRITTEN as f64 / RATE as f64) / 2;
     ensure!(took > least, "6 MiB at 1 MiB/s were moved in {took:?}");
-    let left = shares(&cluster, 2).await?;
+    let left = distribution(&cluster, 2).await?;
     ensure!(left.keys().eq(&[2, 3, 4]), "{left:?}");
 
     cluster.command(&["broker", "decommission", "1", "--cancel"])?;

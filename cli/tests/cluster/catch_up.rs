@@ -12,7 +12,7 @@ use tidelog_tests::{
     Broker, BrokerId, Cluster, ClusterOptions, bulk, read, segments, topics, wait,
 };
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const PARTITIONS: i32 = 3;
 const STEP: u64 = 200;
@@ -22,7 +22,7 @@ const MEMORY_MAX: u64 = 256 << 20;
 
 /// The bytes written while the replica is down. Override with, for example,
 /// `TIDELOG_CATCH_UP_MIB=5120`.
-fn away_bytes(default_mib: u64) -> Result<u64> {
+fn missed_bytes(default_mib: u64) -> Result<u64> {
     let mib = match std::env::var("TIDELOG_CATCH_UP_MIB") {
         Ok(text) => text.parse().context("TIDELOG_CATCH_UP_MIB")?,
         Err(_) => default_mib,
@@ -47,7 +47,7 @@ impl Memory {
         Ok(Self { first, grown: 0 })
     }
 
-    fn look(&mut self) -> Result<()> {
+    fn sample(&mut self) -> Result<()> {
         for (pid, first) in &self.first {
             let now = anonymous_bytes(*pid)?;
             self.grown = self.grown.max(now.saturating_sub(*first));
@@ -67,7 +67,7 @@ fn anonymous_bytes(pid: u32) -> Result<u64> {
 }
 
 /// Writes `bytes` evenly to all partitions of a topic.
-async fn write_everywhere(
+async fn write_all_partitions(
     cluster: &Cluster,
     topic: &str,
     bytes: u64,
@@ -77,8 +77,8 @@ async fn write_everywhere(
     let each = bytes / u64::from(PARTITIONS.cast_unsigned());
     for partition in 0..PARTITIONS {
         let leader = topics::leader_of(cluster, topic, partition).await?;
-        let at = cluster.broker(leader).kafka;
-        bulk::write(at, topic, partition, each, round, history).await?;
+        let address = cluster.broker(leader).kafka;
+        bulk::write(address, topic, partition, each, round, history).await?;
     }
     Ok(())
 }
@@ -101,17 +101,17 @@ async fn caught_up(
     ahead: &Broker,
     topic: &str,
     limit: Duration,
-    mut look: impl FnMut() -> Result<()>,
+    mut on_poll: impl FnMut() -> Result<()>,
 ) -> Result<()> {
     // A newly elected leader does not respond yet.
-    let wanted = wait::until("the end offsets", RECOVERY_LIMIT, async || {
+    let target = wait::until("the end offsets", RECOVERY_TIMEOUT, async || {
         Ok(Some(ends(ahead, topic).await?))
     })
     .await?;
     wait::until("the replica has caught up", limit, async || {
-        look()?;
+        on_poll()?;
         let now = ends(behind, topic).await?;
-        Ok(wanted.iter().all(|(p, end)| now[p] >= *end).then_some(()))
+        Ok(target.iter().all(|(p, end)| now[p] >= *end).then_some(()))
     })
     .await
 }
@@ -136,32 +136,32 @@ fn small_files() -> Vec<(String, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_that_was_away_catches_up_beside_the_producers() -> Result<()> {
+async fn a_lagging_replica_catches_up_without_blocking_producers() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         settings: small_files(),
         ..ClusterOptions::default()
     })
     .await?;
     let topic = "far-behind";
-    let bytes = away_bytes(240)?;
-    let limit = RECOVERY_LIMIT * 10;
+    let bytes = missed_bytes(240)?;
+    let limit = RECOVERY_TIMEOUT * 10;
     topics::create(&cluster, topic, PARTITIONS, 3).await?;
     let leader = topics::leader_of(&cluster, topic, 0).await?;
-    let away = leader % 3 + 1;
-    cluster.broker_mut(away).kill()?;
-    let mut memory = Memory::of(cluster.brokers.iter().filter(|b| b.id != away))?;
+    let lagging = leader % 3 + 1;
+    cluster.broker_mut(lagging).kill()?;
+    let mut memory = Memory::of(cluster.brokers.iter().filter(|b| b.id != lagging))?;
     let mut history = History::default();
-    let began = Instant::now();
-    write_everywhere(&cluster, topic, bytes, 0, &mut history).await?;
-    println!("{} MiB written in {:?}", bytes >> 20, began.elapsed());
-    memory.look()?;
+    let started = Instant::now();
+    write_all_partitions(&cluster, topic, bytes, 0, &mut history).await?;
+    println!("{} MiB written in {:?}", bytes >> 20, started.elapsed());
+    memory.sample()?;
 
     let load = Load::start(&cluster.bootstrap(), topic, PARTITIONS).await?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
-    let began = Instant::now();
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
+    let started = Instant::now();
     // Do not wait for readiness: the broker is ready only after it has caught up.
-    cluster.start_one(away)?;
-    let behind = cluster.broker(away);
+    cluster.start_one(lagging)?;
+    let behind = cluster.broker(lagging);
     let ahead = cluster.broker(leader);
     wait::until("a snapshot transfer begins", limit, async || {
         let log = fs::read_to_string(&behind.log_path)?;
@@ -170,20 +170,20 @@ async fn a_replica_that_was_away_catches_up_beside_the_producers() -> Result<()>
     .await?;
     // Writes do not wait for the transfer, however long it takes.
     behind.pause()?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     behind.resume()?;
     let (written, caught) = tokio::join!(
-        write_everywhere(&cluster, topic, bytes / 8, 1, &mut history),
-        caught_up(behind, ahead, topic, limit, || memory.look()),
+        write_all_partitions(&cluster, topic, bytes / 8, 1, &mut history),
+        caught_up(behind, ahead, topic, limit, || memory.sample()),
     );
     written?;
     caught?;
-    println!("caught up in {:?}", began.elapsed());
-    load.progress(STEP, RECOVERY_LIMIT).await?;
-    memory.look()?;
+    println!("caught up in {:?}", started.elapsed());
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
+    memory.sample()?;
     let grown = memory.grown;
     let written = load.finish().await?;
-    let pause = worst_pause(&written.acks, began);
+    let pause = worst_pause(&written.acks, started);
     println!("memory grew by {} MiB, worst pause {pause:?}", grown >> 20);
     ensure!(grown < MEMORY_MAX, "memory grew by {grown} bytes");
     history.events.extend(written.history.events);
@@ -191,22 +191,22 @@ async fn a_replica_that_was_away_catches_up_beside_the_producers() -> Result<()>
     // The recovered replica must now replace another in the majority.
     cluster.broker_mut(leader).kill()?;
     let load = Load::start_at(&cluster.bootstrap(), topic, PARTITIONS, 1_000_000_000).await?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     history.events.extend(load.finish().await?.history.events);
     cluster.restart(leader).await?;
-    all_the_same(&cluster, topic, bytes).await?;
-    judge_one(&cluster, away, topic, history).await
+    assert_replicas_identical(&cluster, topic, bytes).await?;
+    check_history_on(&cluster, lagging, topic, history).await
 }
 
 /// Checks that all brokers store identical data, at least `bytes` of it.
-async fn all_the_same(cluster: &Cluster, topic: &str, bytes: u64) -> Result<()> {
+async fn assert_replicas_identical(cluster: &Cluster, topic: &str, bytes: u64) -> Result<()> {
     for broker in &cluster.brokers {
         for other in &cluster.brokers {
-            caught_up(broker, other, topic, RECOVERY_LIMIT, || Ok(())).await?;
+            caught_up(broker, other, topic, RECOVERY_TIMEOUT, || Ok(())).await?;
         }
     }
     let (one, rest) = cluster.brokers.split_first().context("brokers")?;
-    let ends = wait::until("the end offsets", RECOVERY_LIMIT, async || {
+    let ends = wait::until("the end offsets", RECOVERY_TIMEOUT, async || {
         Ok(Some(ends(one, topic).await?))
     })
     .await?;
@@ -221,7 +221,7 @@ async fn all_the_same(cluster: &Cluster, topic: &str, bytes: u64) -> Result<()> 
 }
 
 /// Checks a history against one broker's replicas. The other brokers store the same bytes.
-async fn judge_one(
+async fn check_history_on(
     cluster: &Cluster,
     broker: BrokerId,
     topic: &str,
@@ -242,7 +242,7 @@ async fn judge_one(
 /// A replica is repeatedly killed and restarted during a snapshot transfer, and then the transfer's
 /// source is killed. Each time, enough data remains to be transferred.
 #[tokio::test(flavor = "multi_thread")]
-async fn kills_while_a_replica_catches_up_lose_and_double_nothing() -> Result<()> {
+async fn kills_during_catch_up_lose_and_duplicate_nothing() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         settings: small_files(),
         ..ClusterOptions::default()
@@ -252,37 +252,37 @@ async fn kills_while_a_replica_catches_up_lose_and_double_nothing() -> Result<()
     let bytes = 120 << 20;
     topics::create(&cluster, topic, PARTITIONS, 3).await?;
     let leader = topics::leader_of(&cluster, topic, 0).await?;
-    let away = leader % 3 + 1;
+    let lagging = leader % 3 + 1;
     let mut history = History::default();
-    cluster.broker_mut(away).kill()?;
-    write_everywhere(&cluster, topic, bytes, 0, &mut history).await?;
+    cluster.broker_mut(lagging).kill()?;
+    write_all_partitions(&cluster, topic, bytes, 0, &mut history).await?;
     let load = Load::start(&cluster.bootstrap(), topic, PARTITIONS).await?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     for round in 0..4 {
-        cluster.start_one(away)?;
+        cluster.start_one(lagging)?;
         let some = (round + 1) * bytes / 10;
-        wait::until("a partial transfer", RECOVERY_LIMIT, async || {
-            let stored = stored_bytes(cluster.broker(away), topic)?;
+        wait::until("a partial transfer", RECOVERY_TIMEOUT, async || {
+            let stored = stored_bytes(cluster.broker(lagging), topic)?;
             Ok((stored >= some).then_some(()))
         })
         .await?;
-        cluster.broker_mut(away).kill()?;
+        cluster.broker_mut(lagging).kill()?;
     }
-    let stored = stored_bytes(cluster.broker(away), topic)?;
+    let stored = stored_bytes(cluster.broker(lagging), topic)?;
     ensure!(
         stored < bytes,
         "the transfer finished before the broker could be killed"
     );
-    cluster.start_one(away)?;
+    cluster.start_one(lagging)?;
     let leader = topics::leader_of(&cluster, topic, 0).await?;
     cluster.broker_mut(leader).kill()?;
     // The only remaining majority includes the replica that is still receiving its snapshot.
-    load.progress(STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     cluster.restart(leader).await?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     history.events.extend(load.finish().await?.history.events);
-    all_the_same(&cluster, topic, bytes).await?;
-    judge_one(&cluster, away, topic, history).await
+    assert_replicas_identical(&cluster, topic, bytes).await?;
+    check_history_on(&cluster, lagging, topic, history).await
 }
 
 /// Bytes of a topic's batches in the segment files of a broker.

@@ -17,7 +17,7 @@ use super::features::field;
 use super::protocol::versions_request;
 
 /// Kafka's config source for a subscription's own settings.
-const OWN: ConfigSource = ConfigSource::Other(7);
+const SUBSCRIPTION_SOURCE: ConfigSource = ConfigSource::Other(7);
 
 /// Encodes an OpenTelemetry gauge with the value 3, whose only label is a group ID.
 fn gauge(name: &str, group: &str) -> Bytes {
@@ -39,19 +39,19 @@ struct Client {
 }
 
 impl Client {
-    async fn ask(&mut self) -> Result<GetTelemetrySubscriptionsResponse> {
+    async fn get_subscriptions(&mut self) -> Result<GetTelemetrySubscriptionsResponse> {
         let request = GetTelemetrySubscriptionsRequest::default().with_client_instance_id(self.id);
         self.wire.call(&request, 0).await
     }
 
     /// Returns the subscription ID and the requested metrics.
-    async fn wanted(&mut self) -> Result<(i32, Vec<String>)> {
-        let answer = self.ask().await?;
-        ensure!(answer.error_code == 0, "{answer:?}");
-        self.id = answer.client_instance_id;
-        let metrics = answer.requested_metrics.iter();
+    async fn requested_metrics(&mut self) -> Result<(i32, Vec<String>)> {
+        let response = self.get_subscriptions().await?;
+        ensure!(response.error_code == 0, "{response:?}");
+        self.id = response.client_instance_id;
+        let metrics = response.requested_metrics.iter();
         Ok((
-            answer.subscription_id,
+            response.subscription_id,
             metrics.map(ToString::to_string).collect(),
         ))
     }
@@ -81,7 +81,7 @@ pub(super) async fn names(wire: &mut Wire) -> Result<Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_send_what_subscriptions_want_and_it_is_shown() -> Result<()> {
+async fn subscribed_client_metrics_are_pushed_and_exported() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
         ..ClusterOptions::default()
@@ -94,30 +94,30 @@ async fn clients_send_what_subscriptions_want_and_it_is_shown() -> Result<()> {
         id: Uuid::nil(),
     };
     ensure!(!advertises_telemetry(&mut client.wire).await?);
-    let answer = client.ask().await?;
-    ensure!(!answer.client_instance_id.is_nil() && answer.requested_metrics.is_empty());
-    ensure!(answer.push_interval_ms == 300_000 && answer.telemetry_max_bytes == 1 << 20);
+    let response = client.get_subscriptions().await?;
+    ensure!(!response.client_instance_id.is_nil() && response.requested_metrics.is_empty());
+    ensure!(response.push_interval_ms == 300_000 && response.telemetry_max_bytes == 1 << 20);
     ensure!(
-        answer.accepted_compression_types == [4, 3, 1, 2],
-        "{answer:?}"
+        response.accepted_compression_types == [4, 3, 1, 2],
+        "{response:?}"
     );
-    client.id = answer.client_instance_id;
+    client.id = response.client_instance_id;
     // Another request is throttled until the subscriptions change.
-    let early = ResponseError::ThrottlingQuotaExceeded.code();
-    ensure!(client.ask().await?.error_code == early);
+    let throttled = ResponseError::ThrottlingQuotaExceeded.code();
+    ensure!(client.get_subscriptions().await?.error_code == throttled);
 
     let lags = ConfigResource::ClientMetrics("lags".to_owned());
     let set = |name: &str, value: &str| ConfigChange::Set(name.to_owned(), value.to_owned());
     let short = [set("interval.ms", "99")];
-    let refused = admin.alter_configs(&lags, &short, false);
-    let refused = refused
+    let rejection = admin.alter_configs(&lags, &short, false);
+    let rejection = rejection
         .await
         .err()
         .context("a too short interval was accepted")?
         .to_string();
     ensure!(
-        refused.contains("interval must be between 100"),
-        "{refused}"
+        rejection.contains("interval must be between 100"),
+        "{rejection}"
     );
     let changes = [
         set("metrics", "org.apache.kafka.consumer."),
@@ -150,21 +150,21 @@ async fn clients_send_what_subscriptions_want_and_it_is_shown() -> Result<()> {
                 (
                     "match",
                     "client_software_name=tidelog-.*,client_id=tidelog-tests",
-                    OWN
+                    SUBSCRIPTION_SOURCE
                 ),
-                ("metrics", "org.apache.kafka.consumer.", OWN),
+                ("metrics", "org.apache.kafka.consumer.", SUBSCRIPTION_SOURCE),
             ],
         "{described:?}"
     );
 
-    let (subscription, metrics) = client.wanted().await?;
+    let (subscription, metrics) = client.requested_metrics().await?;
     ensure!(metrics == ["org.apache.kafka.consumer."], "{metrics:?}");
     let outdated = client.push(subscription ^ 1, Bytes::new(), false).await?;
     ensure!(outdated == ResponseError::UnknownSubscriptionId.code());
-    ensure!(client.wanted().await?.0 == subscription);
+    ensure!(client.requested_metrics().await?.0 == subscription);
     let lag = gauge("org.apache.kafka.consumer.lag", "a \"b\"\\\n} 1");
     ensure!(client.push(subscription, lag.clone(), false).await? == 0);
-    ensure!(client.push(subscription, lag.clone(), false).await? == early);
+    ensure!(client.push(subscription, lag.clone(), false).await? == throttled);
     let (_, shown) = http_get(broker.http, "/metrics").await?;
     let lines: Vec<&str> = shown
         .lines()
@@ -187,9 +187,9 @@ async fn clients_send_what_subscriptions_want_and_it_is_shown() -> Result<()> {
     let ended = client.push(subscription, lag, true).await?;
     ensure!(ended == ResponseError::InvalidRequest.code());
 
-    let gone = ["metrics", "match"].map(|name| ConfigChange::Delete(name.to_owned()));
-    admin.alter_configs(&lags, &gone, false).await?;
+    let deletions = ["metrics", "match"].map(|name| ConfigChange::Delete(name.to_owned()));
+    admin.alter_configs(&lags, &deletions, false).await?;
     ensure!(names(&mut client.wire).await?.is_empty());
-    ensure!(client.wanted().await?.1.is_empty());
+    ensure!(client.requested_metrics().await?.1.is_empty());
     Ok(())
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tidelog_tests::{Cluster, dev, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 /// Runs the binary against a cluster.
 async fn run(bootstrap: &str, args: &str) -> Result<Output> {
@@ -16,16 +16,16 @@ async fn run(bootstrap: &str, args: &str) -> Result<Output> {
 }
 
 /// Runs a command that must succeed and returns its output.
-async fn works(bootstrap: &str, args: &str) -> Result<String> {
+async fn succeeds(bootstrap: &str, args: &str) -> Result<String> {
     let output = run(bootstrap, args).await?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.success(), "{args}: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.success(), "{args}: {stderr}");
     Ok(String::from_utf8(output.stdout)?)
 }
 
 /// Runs a command with JSON output and parses one object per line.
 async fn objects(bootstrap: &str, args: &str) -> Result<Vec<Value>> {
-    let text = works(bootstrap, &format!("{args} --output json")).await?;
+    let text = succeeds(bootstrap, &format!("{args} --output json")).await?;
     let lines = text.lines().map(serde_json::from_str);
     lines
         .collect::<Result<_, _>>()
@@ -35,78 +35,85 @@ async fn objects(bootstrap: &str, args: &str) -> Result<Vec<Value>> {
 /// Runs a command that must fail and returns its exit code and error output.
 async fn fails(bootstrap: &str, args: &str) -> Result<(i32, String)> {
     let output = run(bootstrap, args).await?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(!output.status.success(), "{args} succeeded: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(!output.status.success(), "{args} succeeded: {stderr}");
     ensure!(
         output.stdout.is_empty(),
         "{args} failed but wrote to standard output"
     );
-    Ok((output.status.code().context("an exit code")?, said))
+    Ok((output.status.code().context("an exit code")?, stderr))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_are_made_shown_changed_and_deleted() -> Result<()> {
+async fn topics_are_created_described_altered_and_deleted() -> Result<()> {
     let cluster = Cluster::start().await?;
-    let at = cluster.bootstrap();
-    works(
-        &at,
+    let bootstrap = cluster.bootstrap();
+    succeeds(
+        &bootstrap,
         "topic create orders --partitions 3 --config retention.ms=60000",
     )
     .await?;
     let checked = "topic create checked --partitions 2 --validate-only";
-    works(&at, checked).await?;
-    let listed = objects(&at, "topic list").await?;
+    succeeds(&bootstrap, checked).await?;
+    let listed = objects(&bootstrap, "topic list").await?;
     ensure!(listed.len() == 1, "{listed:?}");
     ensure!(listed[0]["name"] == "orders" && listed[0]["partitions"] == 3);
     ensure!(listed[0]["replication_factor"] == 3, "{listed:?}");
 
-    works(
-        &at,
+    succeeds(
+        &bootstrap,
         "topic alter orders --partitions 4 --config segment.ms=1000",
     )
     .await?;
-    works(&at, "topic alter orders --delete-config retention.ms").await?;
-    let told = objects(&at, "topic describe orders").await?;
-    let partitions = told[0]["partitions"].as_array().context("partitions")?;
-    ensure!(partitions.len() == 4, "{told:?}");
+    succeeds(
+        &bootstrap,
+        "topic alter orders --delete-config retention.ms",
+    )
+    .await?;
+    let reported = objects(&bootstrap, "topic describe orders").await?;
+    let partitions = reported[0]["partitions"].as_array().context("partitions")?;
+    ensure!(partitions.len() == 4, "{reported:?}");
     ensure!(
         partitions.iter().all(|p| p["leader"].is_number()),
-        "{told:?}"
+        "{reported:?}"
     );
-    let configs = told[0]["configs"].as_array().context("configs")?;
+    let configs = reported[0]["configs"].as_array().context("configs")?;
     ensure!(
         configs.len() == 1 && configs[0]["name"] == "segment.ms",
-        "{told:?}"
+        "{reported:?}"
     );
-    let text = works(&at, "topic describe orders").await?;
+    let text = succeeds(&bootstrap, "topic describe orders").await?;
     ensure!(text.contains("segment.ms"), "{text}");
 
-    let (code, said) = fails(&at, "topic create orders").await?;
-    ensure!(code == 1 && said.contains("already exists"), "{said}");
-    let (_, said) = fails(&at, "topic create a/b").await?;
-    ensure!(said.contains("invalid"), "{said}");
-    let (_, said) = fails(&at, "topic create odd --config retention.mss=1").await?;
-    ensure!(said.contains("did you mean retention.ms?"), "{said}");
-    let (code, said) = fails(&at, "topic create none --partitions 0").await?;
-    ensure!(code == 2 && said.contains("--partitions"), "{code}: {said}");
-    let (_, said) = fails(&at, "topic describe nothing").await?;
-    ensure!(said.contains("tidelog topic create nothing"), "{said}");
-    let (_, said) = fails("127.0.0.1:1", "topic list").await?;
+    let (code, stderr) = fails(&bootstrap, "topic create orders").await?;
+    ensure!(code == 1 && stderr.contains("already exists"), "{stderr}");
+    let (_, stderr) = fails(&bootstrap, "topic create a/b").await?;
+    ensure!(stderr.contains("invalid"), "{stderr}");
+    let (_, stderr) = fails(&bootstrap, "topic create odd --config retention.mss=1").await?;
+    ensure!(stderr.contains("did you mean retention.ms?"), "{stderr}");
+    let (code, stderr) = fails(&bootstrap, "topic create none --partitions 0").await?;
     ensure!(
-        said.contains("127.0.0.1:1") && said.contains("tidelog dev"),
-        "{said}"
+        code == 2 && stderr.contains("--partitions"),
+        "{code}: {stderr}"
+    );
+    let (_, stderr) = fails(&bootstrap, "topic describe nothing").await?;
+    ensure!(stderr.contains("tidelog topic create nothing"), "{stderr}");
+    let (_, stderr) = fails("127.0.0.1:1", "topic list").await?;
+    ensure!(
+        stderr.contains("127.0.0.1:1") && stderr.contains("tidelog dev"),
+        "{stderr}"
     );
 
-    works(&at, "topic delete orders").await?;
-    ensure!(objects(&at, "topic list").await?.is_empty());
+    succeeds(&bootstrap, "topic delete orders").await?;
+    ensure!(objects(&bootstrap, "topic list").await?.is_empty());
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lines_go_in_and_come_out_as_records() -> Result<()> {
+async fn lines_round_trip_as_records() -> Result<()> {
     let cluster = Cluster::start().await?;
-    let at = cluster.bootstrap();
-    works(&at, "topic create lines --partitions 2").await?;
+    let bootstrap = cluster.bootstrap();
+    succeeds(&bootstrap, "topic create lines --partitions 2").await?;
     let file = tempfile::NamedTempFile::new()?;
     let lines: String = (0..1000)
         .map(|n| format!("k{}:value {n} ünï\n", n % 7))
@@ -117,10 +124,10 @@ async fn lines_go_in_and_come_out_as_records() -> Result<()> {
         let produce = format!(
             "produce lines --file {path} --key-separator : --compression {codec} --header {header}"
         );
-        let done = objects(&at, &produce).await?;
+        let done = objects(&bootstrap, &produce).await?;
         ensure!(done[0]["records"] == 1000, "{done:?}");
     }
-    let records = objects(&at, "consume lines --from-beginning").await?;
+    let records = objects(&bootstrap, "consume lines --from-beginning").await?;
     ensure!(records.len() == 2000);
     let mut first: Vec<&Value> = records
         .iter()
@@ -134,8 +141,8 @@ async fn lines_go_in_and_come_out_as_records() -> Result<()> {
         ensure!(record["value"] == format!("value {n} ünï"), "{record}");
         ensure!(record["key"] == format!("k{}", n % 7), "{record}");
     }
-    let some = works(
-        &at,
+    let some = succeeds(
+        &bootstrap,
         "consume lines --partition 1 --offset -3 --max-records 2 --format %p|%k\\n",
     )
     .await?;
@@ -144,23 +151,23 @@ async fn lines_go_in_and_come_out_as_records() -> Result<()> {
         "{some}"
     );
 
-    let (_, said) = fails(&at, "produce lines --file /no/such/file").await?;
-    ensure!(said.contains("/no/such/file"), "{said}");
-    let (code, _) = fails(&at, "produce lines --acks some").await?;
+    let (_, stderr) = fails(&bootstrap, "produce lines --file /no/such/file").await?;
+    ensure!(stderr.contains("/no/such/file"), "{stderr}");
+    let (code, _) = fails(&bootstrap, "produce lines --acks some").await?;
     ensure!(code == 2);
-    let (_, said) = fails(&at, "consume nothing").await?;
-    ensure!(said.contains("tidelog topic create nothing"), "{said}");
-    let (_, said) = fails(&at, "consume lines --partition 0 --offset 999999").await?;
-    ensure!(said.contains("after the end"), "{said}");
+    let (_, stderr) = fails(&bootstrap, "consume nothing").await?;
+    ensure!(stderr.contains("tidelog topic create nothing"), "{stderr}");
+    let (_, stderr) = fails(&bootstrap, "consume lines --partition 0 --offset 999999").await?;
+    ensure!(stderr.contains("after the end"), "{stderr}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_status_tells_of_a_dead_broker() -> Result<()> {
+async fn the_status_reports_a_dead_broker() -> Result<()> {
     let mut cluster = Cluster::start().await?;
-    let at = cluster.bootstrap();
-    works(&at, "topic create watched --partitions 6").await?;
-    let status = objects(&at, "cluster status").await?;
+    let bootstrap = cluster.bootstrap();
+    succeeds(&bootstrap, "topic create watched --partitions 6").await?;
+    let status = objects(&bootstrap, "cluster status").await?;
     ensure!(status[0]["partitions"] == 6, "{status:?}");
     let brokers = status[0]["brokers"].as_array().context("brokers")?;
     ensure!(
@@ -170,18 +177,18 @@ async fn the_status_tells_of_a_dead_broker() -> Result<()> {
     cluster.broker_mut(3).kill()?;
     wait::until(
         "the status reports the dead broker",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
-            let status = objects(&at, "cluster status").await?;
-            let behind = status[0]["partitions_under_replicated"].as_array();
+            let status = objects(&bootstrap, "cluster status").await?;
+            let under_replicated = status[0]["partitions_under_replicated"].as_array();
             let leaderless = status[0]["partitions_without_leader"].as_array();
-            let told =
-                behind.is_some_and(|b| b.len() == 6) && leaderless.is_some_and(Vec::is_empty);
-            Ok(told.then_some(()))
+            let reported = under_replicated.is_some_and(|b| b.len() == 6)
+                && leaderless.is_some_and(Vec::is_empty);
+            Ok(reported.then_some(()))
         },
     )
     .await?;
-    let text = works(&at, "cluster status").await?;
+    let text = succeeds(&bootstrap, "cluster status").await?;
     ensure!(text.contains("behind"), "{text}");
     Ok(())
 }

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use tidelog_tests::keyed::{Replica, Update, Writer};
 use tidelog_tests::{Broker, Cluster, ClusterOptions, read, segments, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const KEYS: u32 = 400;
 const VALUE_BYTES: usize = 2_000;
@@ -61,10 +61,10 @@ fn log_bytes(dir: &Path) -> u64 {
 }
 
 /// Waits until compaction has shrunk a broker's log to fewer than `below` bytes.
-async fn compacted(broker: &Broker, topic: &str, below: u64) -> Result<()> {
+async fn wait_until_compacted(broker: &Broker, topic: &str, below: u64) -> Result<()> {
     let dir = segments::partition_dir(broker, topic, 0);
     let what = format!("broker {} has compacted", broker.id);
-    wait::until(&what, RECOVERY_LIMIT, async || {
+    wait::until(&what, RECOVERY_TIMEOUT, async || {
         Ok((log_bytes(&dir) < below).then_some(()))
     })
     .await
@@ -75,7 +75,7 @@ async fn check(cluster: &Cluster, topic: &str, writer: &Writer) -> Result<()> {
     let end = writer.end;
     let mut all = Vec::new();
     for broker in &cluster.brokers {
-        wait::until("the replica has caught up", RECOVERY_LIMIT, async || {
+        wait::until("the replica has caught up", RECOVERY_TIMEOUT, async || {
             let now = read::end_offset(broker.kafka, topic, 0).await?;
             Ok((now >= end).then_some(()))
         })
@@ -109,28 +109,28 @@ async fn check(cluster: &Cluster, topic: &str, writer: &Writer) -> Result<()> {
 /// The leader is killed while all replicas compact, and a replica that was down receives a snapshot
 /// of a log with gaps.
 #[tokio::test(flavor = "multi_thread")]
-async fn replicas_that_compact_by_themselves_agree_through_kills_and_copies() -> Result<()> {
+async fn independently_compacted_replicas_agree_through_kills_and_snapshots() -> Result<()> {
     let mut cluster = Cluster::start_with(options()).await?;
     let topic = "compacted";
     topics::create(&cluster, topic, 1, 3).await?;
     let mut writer = Writer::new(topic);
     write(&cluster, &mut writer, 0..150).await?;
     let leader = topics::leader_of(&cluster, topic, 0).await?;
-    let away = leader % 3 + 1;
-    cluster.broker_mut(away).kill()?;
+    let lagging = leader % 3 + 1;
+    cluster.broker_mut(lagging).kill()?;
     write(&cluster, &mut writer, 150..700).await?;
     let written = writer.written_bytes;
     ensure!(written > 16 << 20, "only {written} bytes");
-    compacted(cluster.broker(leader), topic, written / 3).await?;
+    wait_until_compacted(cluster.broker(leader), topic, written / 3).await?;
     // By now the leader's Raft log has purged the entries that the replica lacks.
-    cluster.restart(away).await?;
+    cluster.restart(lagging).await?;
     write(&cluster, &mut writer, 700..750).await?;
     wait::until(
         "the replica has caught up again",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
             let end = read::end_offset(cluster.broker(leader).kafka, topic, 0).await?;
-            let here = read::end_offset(cluster.broker(away).kafka, topic, 0).await?;
+            let here = read::end_offset(cluster.broker(lagging).kafka, topic, 0).await?;
             Ok((here >= end).then_some(()))
         },
     )
@@ -140,7 +140,7 @@ async fn replicas_that_compact_by_themselves_agree_through_kills_and_copies() ->
     cluster.restart(leader).await?;
     write(&cluster, &mut writer, 900..950).await?;
     for broker in &cluster.brokers {
-        compacted(broker, topic, written / 3).await?;
+        wait_until_compacted(broker, topic, written / 3).await?;
     }
     check(&cluster, topic, &writer).await?;
     // Kill all brokers at once and restart them.
@@ -154,7 +154,7 @@ async fn replicas_that_compact_by_themselves_agree_through_kills_and_copies() ->
 
 /// Repeatedly kills a broker with SIGKILL at arbitrary points of a compaction.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_killed_while_it_compacts_has_lost_nothing() -> Result<()> {
+async fn a_broker_killed_during_compaction_loses_nothing() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
         ..options()
@@ -181,5 +181,5 @@ async fn a_broker_killed_while_it_compacts_has_lost_nothing() -> Result<()> {
         cluster.restart(1).await?;
         check(&cluster, topic, &writer).await?;
     }
-    compacted(cluster.broker(1), topic, writer.written_bytes / 3).await
+    wait_until_compacted(cluster.broker(1), topic, writer.written_bytes / 3).await
 }

@@ -1,6 +1,6 @@
 //! The console of a secured cluster: what each user can see, and who can grant permissions.
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::process::Command;
@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()> {
+async fn users_see_only_authorized_resources_and_admins_grant_permissions() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-console-")?;
     let (data, port) = (dir.path().join("data"), free_base_port()?);
     let audit = dir.path().join("audit.log");
@@ -27,13 +27,14 @@ async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()
         &port.to_string(),
     ];
     let mut dev = Dev::start(&args, &dir.path().join("out"))?;
-    dev.prints("Ctrl-C stops all", RECOVERY_LIMIT).await?;
-    let mut at = kafka(port, 0);
-    at.set_port(port + 200);
-    let told = dev.printed();
+    dev.wait_for_output("Ctrl-C stops all", RECOVERY_TIMEOUT)
+        .await?;
+    let mut address = kafka(port, 0);
+    address.set_port(port + 200);
+    let texts = dev.printed();
     ensure!(
-        told.contains(&format!("http://{at}/ui/\nLog in as admin")),
-        "{told}"
+        texts.contains(&format!("http://{address}/ui/\nLog in as admin")),
+        "{texts}"
     );
 
     let clients = data.join("clients");
@@ -55,15 +56,15 @@ async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()
 
     let log_in = async |name: &str| -> Result<Browser> {
         let password = fs::read_to_string(clients.join(format!("{name}.password")))?;
-        let mut browser = Browser::new(at);
+        let mut browser = Browser::new(address);
         let form = format!("name={name}&password={}&next=/ui/topics", password.trim());
         let page = browser.post("/ui/login", &form).await?;
         page.has(&["user-orders", "Log out"])?;
         Ok(browser)
     };
-    let mut stranger = Browser::new(at);
-    for place in ["/ui/topics", "/ui/topics/user-orders", "/ui/access/users"] {
-        let page = stranger.get(place).await?;
+    let mut anonymous = Browser::new(address);
+    for path in ["/ui/topics", "/ui/topics/user-orders", "/ui/access/users"] {
+        let page = anonymous.get(path).await?;
         page.has(&["type=\"password\""])?;
         ensure!(!page.text.contains("in-0"), "{}", page.text);
     }
@@ -75,20 +76,20 @@ async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()
     let messages = user.get("/ui/topics/user-orders").await?;
     messages.has(&["in-0", "in-1", "in-2"])?;
     // An unauthorized user must not learn whether a topic exists.
-    let mut told = Vec::new();
+    let mut texts = Vec::new();
     for hidden in ["payments", "nothing"] {
         let page = user.get(&format!("/ui/topics/{hidden}")).await?;
         ensure!(page.status == 403, "{page:?}");
-        told.push(page.text.replace(hidden, ""));
+        texts.push(page.text.replace(hidden, ""));
     }
-    ensure!(told[0] == told[1], "{told:?}");
-    let closed = user.get("/ui/access/users").await?;
-    closed.has(&[
+    ensure!(texts[0] == texts[1], "{texts:?}");
+    let restricted = user.get("/ui/access/users").await?;
+    restricted.has(&[
         "You are user",
         "tidelog acl add --user user --cluster --describe",
     ])?;
-    let refused = user.post("/ui/access/users", "name=eve&password=x").await?;
-    ensure!(refused.status == 403, "{refused:?}");
+    let denied = user.post("/ui/access/users", "name=eve&password=x").await?;
+    ensure!(denied.status == 403, "{denied:?}");
 
     let mut admin = log_in("admin").await?;
     admin.get("/ui/topics").await?.has(&["payments"])?;
@@ -96,32 +97,35 @@ async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()
         .post("/ui/access/users", "name=ann&password=secret")
         .await?;
     added.has(&["ann can log in", "No rule names ann"])?;
-    const RULE: &str = "user=ann&right=topic.read&names=pay*";
-    let asked = format!("/ui/access/rules/new?{RULE}");
-    let told = "ann may read topics that begin with pay";
-    admin.get(&asked).await?.has(&[told, "1 topic: payments"])?;
-    let added = admin.post("/ui/access/rules/new", RULE).await?;
+    const ACL_FORM: &str = "user=ann&right=topic.read&names=pay*";
+    let preview_path = format!("/ui/access/rules/new?{ACL_FORM}");
+    let texts = "ann may read topics that begin with pay";
+    admin
+        .get(&preview_path)
+        .await?
+        .has(&[texts, "1 topic: payments"])?;
+    let added = admin.post("/ui/access/rules/new", ACL_FORM).await?;
     added.has(&[
-        &format!("Added: {told}."),
+        &format!("Added: {texts}."),
         "may read topics that begin with pay</td>",
     ])?;
-    let question = "/ui/access?user=ann&right=topic.describe&name=payments";
-    let answer = admin.get(question).await?;
-    answer.has(&[
+    let test_path = "/ui/access?user=ann&right=topic.describe&name=payments";
+    let test_result = admin.get(test_path).await?;
+    test_result.has(&[
         ">yes</span> ann may describe topic payments",
         "Because a rule says that",
     ])?;
 
-    let mut ann = Browser::new(at);
+    let mut ann = Browser::new(address);
     const LOGIN: &str = "name=ann&password=secret&next=/ui/topics";
     // The new user and the ACL take a moment to reach the broker.
     wait::until(
         "the topics that ann is authorized to see",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
             let page = ann.post("/ui/login", LOGIN).await?;
-            let is_there = page.text.contains("payments") && !page.text.contains("user-orders");
-            Ok(is_there.then_some(()))
+            let visible = page.text.contains("payments") && !page.text.contains("user-orders");
+            Ok(visible.then_some(()))
         },
     )
     .await?;
@@ -132,9 +136,9 @@ async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()
         .post("/ui/access/users/ann/remove", "with_rules=on")
         .await?;
     removed.has(&["ann cannot log in any more. 1 rule removed."])?;
-    wait::until("the end of ann's session", RECOVERY_LIMIT, async || {
+    wait::until("the end of ann's session", RECOVERY_TIMEOUT, async || {
         let page = ann.get("/ui/topics").await?;
-        Ok(page.place.starts_with("/ui/login").then_some(()))
+        Ok(page.path.starts_with("/ui/login").then_some(()))
     })
     .await?;
     dev.stop().await?;
@@ -151,31 +155,32 @@ async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_live_page_ends_with_its_login() -> Result<()> {
+async fn a_live_stream_ends_with_its_session() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-console-")?;
     let (data, port) = (dir.path().join("data"), free_base_port()?);
     let (data_arg, port_arg) = (data.display().to_string(), port.to_string());
     let args = ["--secure", "--data", &data_arg, "--base-port", &port_arg];
     let mut dev = Dev::start(&args, &dir.path().join("out"))?;
-    dev.prints("Ctrl-C stops all", RECOVERY_LIMIT).await?;
-    let mut at = kafka(port, 0);
-    at.set_port(port + 200);
+    dev.wait_for_output("Ctrl-C stops all", RECOVERY_TIMEOUT)
+        .await?;
+    let mut address = kafka(port, 0);
+    address.set_port(port + 200);
     let password = fs::read_to_string(data.join("clients/admin.password"))?;
-    let mut admin = Browser::new(at);
+    let mut admin = Browser::new(address);
     let login = format!("name=admin&password={}", password.trim());
     admin.post("/ui/login", &login).await?;
     let topic = "name=events&partitions=1&replicas=3&cleanup=delete";
     admin.post("/ui/new/topic", topic).await?;
-    let rule = "user=ann&right=topic.read&names=events";
-    admin.post("/ui/access/rules/new", rule).await?;
+    let acl = "user=ann&right=topic.read&names=events";
+    admin.post("/ui/access/rules/new", acl).await?;
     let user = "name=ann&password=secret";
     admin.post("/ui/access/users", user).await?;
 
     let mut password = "secret";
     for ending in ["logout", "another login", "new password", "removal"] {
-        let mut ann = Browser::new(at);
+        let mut ann = Browser::new(address);
         let login = format!("name=ann&password={password}&next=/ui/topics/events/tail");
-        wait::until("ann's live page", RECOVERY_LIMIT, async || {
+        wait::until("ann's live page", RECOVERY_TIMEOUT, async || {
             let page = ann.post("/ui/login", &login).await?;
             Ok(page.text.contains("data-tail").then_some(()))
         })
@@ -189,12 +194,12 @@ async fn a_live_page_ends_with_its_login() -> Result<()> {
             "another login" => ann.post("/ui/login", &login).await?,
             "new password" => {
                 password = "rotated";
-                let place = "/ui/access/users/ann/password";
-                admin.post(place, "password=rotated").await?
+                let path = "/ui/access/users/ann/password";
+                admin.post(path, "password=rotated").await?
             }
             _ => admin.post("/ui/access/users/ann/remove", "").await?,
         };
-        let ended = timeout(RECOVERY_LIMIT, stream.read_to_end(&mut Vec::new())).await;
+        let ended = timeout(RECOVERY_TIMEOUT, stream.read_to_end(&mut Vec::new())).await;
         ended.with_context(|| format!("the stream is still open after: {ending}"))??;
     }
     dev.stop().await?;

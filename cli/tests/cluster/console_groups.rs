@@ -1,6 +1,6 @@
 //! The console's group and queue pages: their contents and actions.
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 use super::operator_commands::{json, run};
 use anyhow::{Result, ensure};
 use tidelog_client::GroupConfig;
@@ -18,7 +18,7 @@ async fn one_broker() -> Result<Cluster> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_is_set_back_once_its_members_have_stopped() -> Result<()> {
+async fn offsets_are_reset_once_the_members_have_stopped() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
     let mut browser = Browser::new(cluster.broker(1).http);
@@ -40,67 +40,70 @@ async fn a_group_is_set_back_once_its_members_have_stopped() -> Result<()> {
     shown.has(&[&topic, "<dt>Lag</dt><dd>6</dd>", "<time datetime="])?;
 
     let reset = "/ui/groups/billing/reset";
-    let asked = browser.get(&format!("{reset}?to=earliest")).await?;
-    asked.has(&["It has 1 member", "4 records read again"])?;
-    ensure!(!asked.text.contains("name=\"plan\""), "{}", asked.text);
-    let refused = browser.post(reset, &format!("plan={topic}+0+0")).await?;
-    refused.has(&["has members. Stop them first."])?;
+    let preview = browser.get(&format!("{reset}?to=earliest")).await?;
+    preview.has(&["It has 1 member", "4 records read again"])?;
+    ensure!(!preview.text.contains("name=\"plan\""), "{}", preview.text);
+    let rejected = browser.post(reset, &format!("plan={topic}+0+0")).await?;
+    rejected.has(&["has members. Stop them first."])?;
 
     consumer.close().await?;
-    let asked = browser.get(&format!("{reset}?to=by&by=-3")).await?;
-    asked.has(&["3 records read again", &format!("value=\"{topic} 0 1")])?;
+    let preview = browser.get(&format!("{reset}?to=by&by=-3")).await?;
+    preview.has(&["3 records read again", &format!("value=\"{topic} 0 1")])?;
     let plan = format!("plan={topic}+0+1%0D%0A");
     let changed = browser.post(reset, &plan).await?;
     changed.has(&["1 partition", "<dt>Lag</dt><dd>9</dd>"])?;
 
     let form = format!("topic={topic}");
-    let forgotten = browser.post("/ui/groups/billing/forget", &form).await?;
-    forgotten.has(&["Deleted the offsets of billing in 1 partition"])
+    let deleted = browser.post("/ui/groups/billing/forget", &form).await?;
+    deleted.has(&["Deleted the offsets of billing in 1 partition"])
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dead_letters_come_back_from_their_page() -> Result<()> {
+async fn dead_letters_are_redriven_from_their_page() -> Result<()> {
     let cluster = one_broker().await?;
-    let at = &cluster.bootstrap();
+    let bootstrap = &cluster.bootstrap();
     let mut browser = Browser::new(cluster.broker(1).http);
     let empty = browser.get("/ui/queues").await?;
     empty.has(&["There is no queue yet"])?;
-    let open = "errors.deadletterqueue.group.enable=true";
-    run(at, &["topic", "create", "jobs"])?;
-    run(at, &["topic", "create", "dlq.jobs", "--config", open])?;
-    let letters = "errors.deadletterqueue.topic.name=dlq.jobs";
-    for setting in ["share.auto.offset.reset=earliest", letters] {
-        run(at, &["group", "alter", "workers", "--set", setting])?;
+    let enable_dlq = "errors.deadletterqueue.group.enable=true";
+    run(bootstrap, &["topic", "create", "jobs"])?;
+    run(
+        bootstrap,
+        &["topic", "create", "dlq.jobs", "--config", enable_dlq],
+    )?;
+    let dead_letters = "errors.deadletterqueue.topic.name=dlq.jobs";
+    for setting in ["share.auto.offset.reset=earliest", dead_letters] {
+        run(bootstrap, &["group", "alter", "workers", "--set", setting])?;
     }
     for value in ["<b>one</b>", "two", "three"] {
-        run(at, &["produce", "jobs", value])?;
+        run(bootstrap, &["produce", "jobs", value])?;
     }
     for _ in 0..2 {
         let reject = ["queue", "take", "workers", "--topic", "jobs", "--reject"];
-        run(at, &reject)?;
+        run(bootstrap, &reject)?;
     }
     let path = "/ui/queues/workers/letters";
-    wait::until("dead letters on the page", RECOVERY_LIMIT, async || {
+    wait::until("dead letters on the page", RECOVERY_TIMEOUT, async || {
         let page = browser.get(path).await?;
-        let letters = page.text.matches("name=\"letter\"").count();
-        Ok((letters == 2).then_some(()))
+        let dead_letters = page.text.matches("name=\"letter\"").count();
+        Ok((dead_letters == 2).then_some(()))
     })
     .await?;
 
-    let back = &format!("{path}/back");
-    let asked = browser.get(&format!("{back}?letter=0:1")).await?;
-    asked.has(&["Redrive 1 record?", "value=\"0:1\""])?;
-    let brought = browser.post(back, "letter=0:1").await?;
-    brought.has(&["Redrove 1 record.", "jobs 0:0"])?;
-    ensure!(!brought.text.contains("jobs 0:1"), "{}", brought.text);
+    let redrive_path = &format!("{path}/back");
+    let preview = browser.get(&format!("{redrive_path}?letter=0:1")).await?;
+    preview.has(&["Redrive 1 record?", "value=\"0:1\""])?;
+    let redriven = browser.post(redrive_path, "letter=0:1").await?;
+    redriven.has(&["Redrove 1 record.", "jobs 0:0"])?;
+    ensure!(!redriven.text.contains("jobs 0:1"), "{}", redriven.text);
     let next = browser.get("/ui/queues/workers/next").await?;
     next.has(&["jobs 0:1", "jobs 0:2"])?;
     ensure!(!next.text.contains("jobs 0:0"), "{}", next.text);
-    let brought = browser.post(back, "all=yes").await?;
-    brought.has(&["no dead letters to redrive"])?;
+    let redriven = browser.post(redrive_path, "all=yes").await?;
+    redriven.has(&["no dead letters to redrive"])?;
     let next = browser.get("/ui/queues/workers/next").await?;
     next.has(&["jobs 0:0", "&#60;b&#62;one&#60;/b&#62;"])?;
-    let described = json(at, &["queue", "describe", "workers"])?;
+    let described = json(bootstrap, &["queue", "describe", "workers"])?;
     ensure!(described[0]["depth"] == 3, "{described:?}");
 
     let delete = "/ui/groups/workers/delete";

@@ -1,6 +1,6 @@
 //! Any broker's console can read, search, tail and produce the messages of all brokers.
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 use anyhow::{Result, ensure};
 use std::time::Duration;
 use tidelog_client::{Producer, ProducerConfig, Record};
@@ -14,17 +14,17 @@ use tokio::net::TcpStream;
 const LARGE: usize = 3 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_of_any_size_and_broker_are_read_and_written_at_one() -> Result<()> {
+async fn any_broker_reads_and_writes_messages_of_any_size_and_leader() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         settings: vec![("message.max.bytes".into(), (2 * LARGE).to_string())],
         ..ClusterOptions::default()
     })
     .await?;
-    let at = &cluster.bootstrap();
+    let address = &cluster.bootstrap();
     // Each broker leads one of the topic's partitions.
-    create(at, "orders", 3).await?;
+    create(address, "orders", 3).await?;
     let config = ProducerConfig::default().with_batch_bytes(2 * LARGE);
-    let producer = Producer::new(client(at), config).await?;
+    let producer = Producer::new(client(address), config).await?;
     for partition in 0..3 {
         let large = format!("large-{partition}{}", "x".repeat(LARGE - 7));
         let record = Record::new("orders", large).with_partition(partition);
@@ -35,12 +35,12 @@ async fn messages_of_any_size_and_broker_are_read_and_written_at_one() -> Result
     page.has(&["large-0x", "large-1x", "large-2x", "text, 3 MiB"])?;
     ensure!(page.text.len() < 20_000, "{} bytes", page.text.len());
     for partition in 0..3 {
-        let place = format!("partition={partition}&offset=0");
+        let location = format!("partition={partition}&offset=0");
         let message = "/ui/topics/orders/message";
-        let page = opened(&mut browser, &format!("{message}?{place}")).await?;
+        let page = load_page(&mut browser, &format!("{message}?{location}")).await?;
         page.has(&["The download has all of it"])?;
         ensure!(page.text.len() < 100_000, "{} bytes", page.text.len());
-        let all = opened(&mut browser, &format!("{message}/value?{place}")).await?;
+        let all = load_page(&mut browser, &format!("{message}/value?{location}")).await?;
         ensure!(all.text.len() == LARGE, "{} bytes", all.text.len());
     }
     write_and_find(&mut browser).await?;
@@ -48,19 +48,19 @@ async fn messages_of_any_size_and_broker_are_read_and_written_at_one() -> Result
 }
 
 /// Retries a page until it loads, because a leader on a busy machine may not respond in time.
-async fn opened(browser: &mut Browser, place: &str) -> Result<Page> {
-    wait::until(place, RECOVERY_LIMIT, async || {
-        let page = browser.get(place).await?;
+async fn load_page(browser: &mut Browser, location: &str) -> Result<Page> {
+    wait::until(location, RECOVERY_TIMEOUT, async || {
+        let page = browser.get(location).await?;
         Ok((page.status == 200).then_some(page))
     })
     .await
 }
 
 /// Follows a search until it has covered the whole range, and returns the concatenated pages.
-async fn search(browser: &mut Browser, asked: &str) -> Result<String> {
-    let mut next = format!("/ui/topics/orders/search?{asked}");
+async fn search(browser: &mut Browser, request: &str) -> Result<String> {
+    let mut next = format!("/ui/topics/orders/search?{request}");
     let mut found = String::new();
-    wait::until("the end of a search", RECOVERY_LIMIT, async || {
+    wait::until("the end of a search", RECOVERY_TIMEOUT, async || {
         let page = browser.get(&next).await?;
         page.has(&["</html>"])?;
         found += &page.text;
@@ -87,14 +87,14 @@ async fn write_and_find(browser: &mut Browser) -> Result<()> {
         .get(&format!("{produce}?partition=1&offset=1"))
         .await?;
     again.has(&["value=\"ann\"", "a: &#60;i&#62;"])?;
-    let refused = browser
+    let rejected = browser
         .post(produce, "value_kind=hex&value=0&partition=1")
         .await?;
-    refused.has(&["Nothing was written: the value is no hex"])?;
-    let grave = browser
+    rejected.has(&["Nothing was written: the value is no hex"])?;
+    let tombstone = browser
         .post(produce, "key=ann&value_kind=none&partition=1")
         .await?;
-    grave.has(&["This is a tombstone"])?;
+    tombstone.has(&["This is a tombstone"])?;
 
     let found = search(browser, "find=user.id+%3D+17&kind=json").await?;
     ensure!(found.contains("offset=1\">1</a>"), "{found}");
@@ -114,17 +114,17 @@ async fn write_and_find(browser: &mut Browser) -> Result<()> {
 
 /// Opens the event stream that the page's script uses, and produces until a message arrives.
 async fn watch(cluster: &Cluster, producer: &Producer) -> Result<()> {
-    let at = cluster.broker(1).http;
-    let mut stream = TcpStream::connect(at).await?;
-    let asked = format!("GET /ui/topics/orders/tail/events HTTP/1.1\r\nHost: {at}\r\n\r\n");
-    stream.write_all(asked.as_bytes()).await?;
-    let mut told = Vec::new();
-    wait::until("a message on the page", RECOVERY_LIMIT, async || {
+    let address = cluster.broker(1).http;
+    let mut stream = TcpStream::connect(address).await?;
+    let request = format!("GET /ui/topics/orders/tail/events HTTP/1.1\r\nHost: {address}\r\n\r\n");
+    stream.write_all(request.as_bytes()).await?;
+    let mut received = Vec::new();
+    wait::until("a message on the page", RECOVERY_TIMEOUT, async || {
         let record = Record::new("orders", "live").with_partition(2);
         producer.send(record).await?.await?;
-        let read = stream.read_buf(&mut told);
+        let read = stream.read_buf(&mut received);
         let _ = tokio::time::timeout(Duration::from_millis(100), read).await;
-        let text = String::from_utf8_lossy(&told);
+        let text = String::from_utf8_lossy(&received);
         Ok(text.contains("\"value\":\"live\"").then_some(()))
     })
     .await

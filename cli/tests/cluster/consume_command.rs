@@ -12,40 +12,42 @@ use tidelog_client::{Assignor, GroupConfig};
 use tidelog_tests::client_suite::ground::{Seen, create, member, read_until, write};
 use tidelog_tests::{Cluster, ClusterOptions, cluster, dev, wait};
 
-use super::RECOVERY_LIMIT;
-use super::operator_commands::{json, refused, run};
+use super::RECOVERY_TIMEOUT;
+use super::operator_commands::{json, run, run_failing};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_are_read_between_places_of_several_topics_and_in_groups() -> Result<()> {
+async fn consume_reads_ranges_several_topics_and_groups() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
         settings: vec![("group.initial.rebalance.delay.ms".into(), "0".into())],
         ..ClusterOptions::default()
     })
     .await?;
-    let at = cluster.bootstrap();
+    let bootstrap = cluster.bootstrap();
     // This runs first, because it reads all existing topics.
-    places_and_topics(&at)
+    positions_and_topics(&bootstrap)
         .await
         .context("positions and topics")?;
-    follows_newcomers(&at)
+    follows_new_partitions(&bootstrap)
         .await
         .context("following new topics and partitions")?;
-    goes_on(&at).await.context("resuming in a group")?;
+    resumes_in_a_group(&bootstrap)
+        .await
+        .context("resuming in a group")?;
     for assignor in [Assignor::Range, Assignor::CooperativeSticky] {
-        let shared = shares_partitions(&at, assignor).await;
+        let shared = shares_partitions(&bootstrap, assignor).await;
         shared.with_context(|| format!("sharing partitions by {assignor}"))?;
     }
-    resets(&at).await.context("resetting offsets")
+    resets(&bootstrap).await.context("resetting offsets")
 }
 
 /// A running `tidelog consume`, killed on drop.
-struct Running {
+struct ConsumeProcess {
     process: Child,
     printed: NamedTempFile,
 }
 
-impl Drop for Running {
+impl Drop for ConsumeProcess {
     fn drop(&mut self) {
         // The process may have exited already.
         let _ = self.process.kill();
@@ -53,8 +55,8 @@ impl Drop for Running {
     }
 }
 
-impl Running {
-    fn start(bootstrap: &str, args: &[&str]) -> Result<Running> {
+impl ConsumeProcess {
+    fn start(bootstrap: &str, args: &[&str]) -> Result<ConsumeProcess> {
         let printed = NamedTempFile::new()?;
         let process = Command::new(cluster::binary()?)
             .arg("consume")
@@ -63,7 +65,7 @@ impl Running {
             .stdin(Stdio::null())
             .stdout(printed.reopen()?)
             .spawn()?;
-        Ok(Running { process, printed })
+        Ok(ConsumeProcess { process, printed })
     }
 
     fn lines(&self) -> Result<Vec<String>> {
@@ -71,20 +73,20 @@ impl Running {
         Ok(text.lines().map(str::to_owned).collect())
     }
 
-    async fn prints(&self, lines: usize) -> Result<()> {
+    async fn wait_for_lines(&self, lines: usize) -> Result<()> {
         let what = format!("{lines} lines");
-        wait::until(&what, RECOVERY_LIMIT, async || {
+        wait::until(&what, RECOVERY_TIMEOUT, async || {
             Ok((self.lines()?.len() >= lines).then_some(()))
         })
         .await
     }
 
     /// Sends `signal`, if any, waits for the process to exit and returns its output.
-    async fn end(&mut self, signal: Option<Signal>) -> Result<Vec<String>> {
+    async fn finish(&mut self, signal: Option<Signal>) -> Result<Vec<String>> {
         if let Some(signal) = signal {
             kill_process(Pid::from_child(&self.process), signal)?;
         }
-        let status = wait::until("the process exits", RECOVERY_LIMIT, async || {
+        let status = wait::until("the process exits", RECOVERY_TIMEOUT, async || {
             Ok(self.process.try_wait()?)
         })
         .await?;
@@ -97,18 +99,18 @@ fn count(printed: &str) -> usize {
     printed.lines().count()
 }
 
-async fn places_and_topics(at: &str) -> Result<()> {
+async fn positions_and_topics(bootstrap: &str) -> Result<()> {
     for topic in ["orders-eu", "orders-us", "others"] {
-        create(at, topic, 2).await?;
-        write(at, topic, 2, 0..10).await?;
+        create(bootstrap, topic, 2).await?;
+        write(bootstrap, topic, 2, 0..10).await?;
     }
 
     // Offsets apply per partition, and times refer to record timestamps.
-    let eu = |args: &[&str]| run(at, &[&["consume", "orders-eu"], args].concat());
-    let places = eu(&["-o", "1", "--until", "3", "--format", "%p %o\\n"])?;
-    let mut places: Vec<&str> = places.lines().collect();
-    places.sort_unstable();
-    ensure!(places == ["0 1", "0 2", "1 1", "1 2"], "{places:?}");
+    let eu = |args: &[&str]| run(bootstrap, &[&["consume", "orders-eu"], args].concat());
+    let positions = eu(&["-o", "1", "--until", "3", "--format", "%p %o\\n"])?;
+    let mut positions: Vec<&str> = positions.lines().collect();
+    positions.sort_unstable();
+    ensure!(positions == ["0 1", "0 2", "1 1", "1 2"], "{positions:?}");
     for (from, until, expected) in [
         ("1h30m", "now", 10),
         ("2020-01-31", "1h", 0),
@@ -127,7 +129,7 @@ async fn places_and_topics(at: &str) -> Result<()> {
     );
 
     let topics = |args: &[&str]| -> Result<Vec<String>> {
-        let records = json(at, &[&["consume"], args].concat())?;
+        let records = json(bootstrap, &[&["consume"], args].concat())?;
         let mut topics: Vec<_> = records.iter().map(|r| r["topic"].to_string()).collect();
         topics.sort_unstable();
         ensure!(topics.len() % 5 == 0, "{topics:?}");
@@ -152,53 +154,59 @@ async fn places_and_topics(at: &str) -> Result<()> {
             "decides who reads",
         ),
     ] {
-        let said = refused(at, args)?;
-        ensure!(said.contains(reason), "{args:?}: {said}");
+        let stderr = run_failing(bootstrap, args)?;
+        ensure!(stderr.contains(reason), "{args:?}: {stderr}");
     }
 
     // An end offset that has not been reached yet.
-    let mut coming = Running::start(at, &["others", "-f", "--from-beginning", "--until", "6"])?;
-    coming.prints(10).await?;
-    write(at, "others", 2, 10..20).await?;
-    ensure!(coming.end(None).await?.len() == 12);
+    let mut following = ConsumeProcess::start(
+        bootstrap,
+        &["others", "-f", "--from-beginning", "--until", "6"],
+    )?;
+    following.wait_for_lines(10).await?;
+    write(bootstrap, "others", 2, 10..20).await?;
+    ensure!(following.finish(None).await?.len() == 12);
     let soon = SystemTime::now().duration_since(UNIX_EPOCH)? + Duration::from_millis(300);
     let soon = format!("@{}", soon.as_millis());
-    ensure!(run(at, &["consume", "others", "-f", "--until", &soon])?.is_empty());
+    ensure!(run(bootstrap, &["consume", "others", "-f", "--until", &soon])?.is_empty());
     Ok(())
 }
 
 /// Topics and partitions created while following are read from the beginning.
-async fn follows_newcomers(at: &str) -> Result<()> {
+async fn follows_new_partitions(bootstrap: &str) -> Result<()> {
     const PROBE: &str = "probe";
-    create(at, "logs-1", 1).await?;
+    create(bootstrap, "logs-1", 1).await?;
     let follow = ["logs-*", "later", "-f", "--format", "%t %p %v\\n"];
-    let mut alone = Running::start(at, &follow)?;
-    let mut member = Running::start(
-        at,
+    let mut alone = ConsumeProcess::start(bootstrap, &follow)?;
+    let mut member = ConsumeProcess::start(
+        bootstrap,
         &[&follow[..], &["--from-beginning", "--group", "logs"]].concat(),
     )?;
     // A running reader reads newly discovered partitions from the beginning.
-    wait::until("both readers have started", RECOVERY_LIMIT, async || {
-        run(at, &["produce", "logs-1", PROBE, "--partition", "0"])?;
-        let have_begun = !alone.lines()?.is_empty() && !member.lines()?.is_empty();
-        Ok(have_begun.then_some(()))
+    wait::until("both readers have started", RECOVERY_TIMEOUT, async || {
+        run(bootstrap, &["produce", "logs-1", PROBE, "--partition", "0"])?;
+        let started = !alone.lines()?.is_empty() && !member.lines()?.is_empty();
+        Ok(started.then_some(()))
     })
     .await?;
     for topic in ["logs-2", "later"] {
-        create(at, topic, 1).await?;
-        write(at, topic, 1, 0..1).await?;
+        create(bootstrap, topic, 1).await?;
+        write(bootstrap, topic, 1, 0..1).await?;
     }
-    run(at, &["topic", "alter", "logs-1", "--partitions", "2"])?;
-    run(at, &["produce", "logs-1", "new", "--partition", "1"])?;
-    let is_news = |line: &String| !line.ends_with(PROBE);
+    run(
+        bootstrap,
+        &["topic", "alter", "logs-1", "--partitions", "2"],
+    )?;
+    run(bootstrap, &["produce", "logs-1", "new", "--partition", "1"])?;
+    let is_new = |line: &String| !line.ends_with(PROBE);
     for reader in [&mut alone, &mut member] {
-        wait::until("three new lines", RECOVERY_LIMIT, async || {
-            let news = reader.lines()?.into_iter().filter(is_news);
-            Ok((news.count() >= 3).then_some(()))
+        wait::until("three new lines", RECOVERY_TIMEOUT, async || {
+            let new_lines = reader.lines()?.into_iter().filter(is_new);
+            Ok((new_lines.count() >= 3).then_some(()))
         })
         .await?;
-        let mut lines = reader.end(Some(Signal::INT)).await?;
-        lines.retain(is_news);
+        let mut lines = reader.finish(Some(Signal::INT)).await?;
+        lines.retain(is_new);
         lines.sort_unstable();
         ensure!(
             lines == ["later 0 0", "logs-1 1 new", "logs-2 0 0"],
@@ -210,12 +218,12 @@ async fn follows_newcomers(at: &str) -> Result<()> {
 
 /// A member resumes after the last record that its group printed, however the previous member was
 /// stopped.
-async fn goes_on(at: &str) -> Result<()> {
-    create(at, "orders", 1).await?;
-    write(at, "orders", 1, 0..10).await?;
+async fn resumes_in_a_group(bootstrap: &str) -> Result<()> {
+    create(bootstrap, "orders", 1).await?;
+    write(bootstrap, "orders", 1, 0..10).await?;
     let next = ["consume", "orders", "--group", "billing"];
     let committed = |group: &str| -> Result<Value> {
-        let described = json(at, &["group", "describe", group])?;
+        let described = json(bootstrap, &["group", "describe", group])?;
         let described = described.first().context("nothing described")?;
         ensure!(
             described["state"] == "Empty",
@@ -223,32 +231,32 @@ async fn goes_on(at: &str) -> Result<()> {
         );
         Ok(described["partitions"][0]["committed"].clone())
     };
-    let some = run(at, &[&next[..], &["-n", "4"]].concat())?;
+    let some = run(bootstrap, &[&next[..], &["-n", "4"]].concat())?;
     ensure!(some == "0\n1\n2\n3\n", "{some}");
     ensure!(committed("billing")? == 4);
-    let others = run(at, &next)?;
+    let others = run(bootstrap, &next)?;
     ensure!(others == "4\n5\n6\n7\n8\n9\n", "{others}");
-    ensure!(run(at, &next)?.is_empty());
+    ensure!(run(bootstrap, &next)?.is_empty());
     // The offsets topic exists now, but patterns exclude internal topics.
-    ensure!(refused(at, &["consume", "__*"])?.contains("no topic matches"));
+    ensure!(run_failing(bootstrap, &["consume", "__*"])?.contains("no topic matches"));
 
     for signal in [Signal::INT, Signal::TERM] {
         let group = format!("stopped-by-{}", signal.as_raw());
         let args = ["orders", "-f", "--group", &group, "--from-beginning"];
-        let mut stopped = Running::start(at, &args)?;
-        stopped.prints(10).await?;
-        ensure!(stopped.end(Some(signal)).await?.len() == 10);
+        let mut stopped = ConsumeProcess::start(bootstrap, &args)?;
+        stopped.wait_for_lines(10).await?;
+        ensure!(stopped.finish(Some(signal)).await?.len() == 10);
         ensure!(committed(&group)? == 10);
     }
     Ok(())
 }
 
 /// Shares a topic with a member that supports only `assignor`, as many clients do.
-async fn shares_partitions(at: &str, assignor: Assignor) -> Result<()> {
+async fn shares_partitions(bootstrap: &str, assignor: Assignor) -> Result<()> {
     let name = format!("shared-{assignor}");
-    create(at, &name, 2).await?;
+    create(bootstrap, &name, 2).await?;
     let config = GroupConfig::new(&name).with_assignors([assignor]);
-    let mut other = member(at, config).await?;
+    let mut other = member(bootstrap, config).await?;
     other.subscribe([&name]).await?;
     let mut seen = Seen::new();
     read_until(&mut [&mut other], &mut seen, |_, all| {
@@ -256,43 +264,46 @@ async fn shares_partitions(at: &str, assignor: Assignor) -> Result<()> {
     })
     .await?;
     let args = [&name, "-f", "--from-beginning", "--group", &name];
-    let mut ours = Running::start(at, &args)?;
+    let mut command = ConsumeProcess::start(bootstrap, &args)?;
     read_until(&mut [&mut other], &mut seen, |_, all| {
         all[0].assignment().len() == 1
     })
     .await?;
-    write(at, &name, 2, 0..10).await?;
+    write(bootstrap, &name, 2, 0..10).await?;
     read_until(&mut [&mut other], &mut seen, |seen, _| seen.len() == 5).await?;
-    ours.prints(5).await?;
-    ensure!(ours.end(Some(Signal::INT)).await?.len() == 5);
+    command.wait_for_lines(5).await?;
+    ensure!(command.finish(Some(Signal::INT)).await?.len() == 5);
     // The command left the group instead of timing out, and the records it printed are not
     // redelivered.
     read_until(&mut [&mut other], &mut seen, |_, all| {
         all[0].assignment().len() == 2
     })
     .await?;
-    write(at, &name, 2, 10..20).await?;
+    write(bootstrap, &name, 2, 10..20).await?;
     read_until(&mut [&mut other], &mut seen, |seen, _| seen.len() >= 15).await?;
     ensure!(seen.len() == 15, "{seen:?}");
     Ok(other.close().await?)
 }
 
 /// `group reset-offsets` warns about likely mistakes.
-async fn resets(at: &str) -> Result<()> {
+async fn resets(bootstrap: &str) -> Result<()> {
     let reset = ["group", "reset-offsets", "biling"];
-    let said = refused(at, &[&reset[..], &["--all-topics", "--to", "now"]].concat())?;
-    ensure!(said.contains("does not exist"), "{said}");
-    let to = |place| [&reset[..], &["--topic", "orders", "--to", place]].concat();
-    let told = run(at, &to("Earliest"))?;
+    let stderr = run_failing(
+        bootstrap,
+        &[&reset[..], &["--all-topics", "--to", "now"]].concat(),
+    )?;
+    ensure!(stderr.contains("does not exist"), "{stderr}");
+    let to = |position| [&reset[..], &["--topic", "orders", "--to", position]].concat();
+    let output = run(bootstrap, &to("Earliest"))?;
     ensure!(
-        told.contains("does not exist") && told.contains("--execute"),
-        "{told}"
+        output.contains("does not exist") && output.contains("--execute"),
+        "{output}"
     );
-    let ms = [to("1797748463727"), vec!["--bootstrap", at]].concat();
+    let ms = [to("1797748463727"), vec!["--bootstrap", bootstrap]].concat();
     let warned = String::from_utf8(dev::run(&ms)?.stderr)?;
     ensure!(warned.contains("write @1797748463727"), "{warned}");
     let execute = [&to("end")[..], &["--execute"]].concat();
-    ensure!(json(at, &execute)?[0]["new_group"] == true);
-    ensure!(json(at, &execute)?[0]["new_group"] == false);
+    ensure!(json(bootstrap, &execute)?[0]["new_group"] == true);
+    ensure!(json(bootstrap, &execute)?[0]["new_group"] == false);
     Ok(())
 }

@@ -56,7 +56,7 @@ impl Member {
 
 type Members = Arc<Mutex<Vec<Member>>>;
 
-fn open(members: &Members) -> std::sync::MutexGuard<'_, Vec<Member>> {
+fn lock(members: &Members) -> std::sync::MutexGuard<'_, Vec<Member>> {
     members.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -69,18 +69,18 @@ async fn keep_alive(mut wire: Wire, first: usize, members: Members) -> Result<()
         .collect();
     loop {
         for (index, due) in &mut due {
-            if *due > Instant::now() || open(&members)[*index].dead {
+            if *due > Instant::now() || lock(&members)[*index].dead {
                 continue;
             }
-            let request = open(&members)[*index].heartbeat();
-            let answer = wire.call(&request, 1).await?;
-            ensure!(answer.error_code == 0, "{answer:?}");
+            let request = lock(&members)[*index].heartbeat();
+            let response = wire.call(&request, 1).await?;
+            ensure!(response.error_code == 0, "{response:?}");
             *due = Instant::now() + HEARTBEAT;
-            let member = &mut open(&members)[*index];
-            member.epoch = answer.member_epoch;
-            if let Some(told) = answer.assignment {
+            let member = &mut lock(&members)[*index];
+            member.epoch = response.member_epoch;
+            if let Some(assignment) = response.assignment {
                 member.owned.clear();
-                for topic in told.topic_partitions {
+                for topic in assignment.topic_partitions {
                     member.topic_id = topic.topic_id;
                     member.owned.extend(topic.partitions);
                 }
@@ -93,13 +93,13 @@ async fn keep_alive(mut wire: Wire, first: usize, members: Members) -> Result<()
 }
 
 /// Whether all live members have the same epoch and together own every partition exactly once.
-fn settled(members: &Members) -> bool {
-    let members = open(members);
-    let living: Vec<&Member> = members.iter().filter(|m| !m.dead).collect();
-    let held: BTreeSet<i32> = living.iter().flat_map(|m| &m.owned).copied().collect();
-    let total: usize = living.iter().map(|m| m.owned.len()).sum();
-    let epochs: BTreeSet<i32> = living.iter().map(|m| m.epoch).collect();
-    epochs.len() == 1 && held.len() == PARTITIONS as usize && total == held.len()
+fn is_stable(members: &Members) -> bool {
+    let members = lock(members);
+    let live: Vec<&Member> = members.iter().filter(|m| !m.dead).collect();
+    let owned: BTreeSet<i32> = live.iter().flat_map(|m| &m.owned).copied().collect();
+    let total: usize = live.iter().map(|m| m.owned.len()).sum();
+    let epochs: BTreeSet<i32> = live.iter().map(|m| m.epoch).collect();
+    epochs.len() == 1 && owned.len() == PARTITIONS as usize && total == owned.len()
 }
 
 /// CPU time of a process so far, and its resident memory in MiB.
@@ -116,7 +116,7 @@ fn usage(pid: u32) -> Result<(Duration, u64)> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the whole machine for half a minute"]
 async fn five_hundred_members_on_a_thousand_partitions() -> Result<()> {
-    const LIMIT: Duration = Duration::from_secs(120);
+    const TIMEOUT: Duration = Duration::from_secs(120);
     let ms = |d: Duration| d.as_millis().to_string();
     let settings = [
         ("group.consumer.min.heartbeat.interval.ms", ms(HEARTBEAT)),
@@ -128,7 +128,7 @@ async fn five_hundred_members_on_a_thousand_partitions() -> Result<()> {
         settings: settings
             .map(|(name, value)| (name.to_owned(), value))
             .into(),
-        alone: true,
+        exclusive: true,
         ..ClusterOptions::default()
     })
     .await?;
@@ -140,20 +140,20 @@ async fn five_hundred_members_on_a_thousand_partitions() -> Result<()> {
         ..Member::default()
     };
     let members: Members = Arc::new(Mutex::new((0..MEMBERS).map(member).collect()));
-    let began = Instant::now();
+    let started = Instant::now();
     let mut tasks = JoinSet::new();
     for first in 0..CONNECTIONS {
         let wire = Wire::connect(coordinator.kafka).await?;
         tasks.spawn(keep_alive(wire, first, members.clone()));
     }
-    wait::until("all to have joined", LIMIT, async || {
-        Ok(settled(&members).then_some(()))
+    wait::until("all to have joined", TIMEOUT, async || {
+        Ok(is_stable(&members).then_some(()))
     })
     .await?;
     let (cpu, rss) = usage(pid)?;
     println!(
         "{MEMBERS} members joined and settled in {:?}; CPU so far {cpu:?}, {rss} MiB",
-        began.elapsed()
+        started.elapsed()
     );
 
     // Measure a period with only heartbeats.
@@ -166,8 +166,8 @@ async fn five_hundred_members_on_a_thousand_partitions() -> Result<()> {
     );
 
     let killed = Instant::now();
-    let held = {
-        let mut members = open(&members);
+    let owned = {
+        let mut members = lock(&members);
         members[7].dead = true;
         members[7].owned.len()
     };
@@ -176,12 +176,12 @@ async fn five_hundred_members_on_a_thousand_partitions() -> Result<()> {
     wait::until(
         "other members own the killed member's partitions",
         deadline,
-        async || Ok(settled(&members).then_some(())),
+        async || Ok(is_stable(&members).then_some(())),
     )
     .await?;
     let took = killed.elapsed();
     println!(
-        "killed a member with {held} partitions: stable after {took:?}, {:?} after its session \
+        "killed a member with {owned} partitions: stable after {took:?}, {:?} after its session \
          timeout",
         took.saturating_sub(SESSION)
     );

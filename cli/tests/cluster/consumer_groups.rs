@@ -18,7 +18,7 @@ use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, group, load, read, topics, wait};
 use tokio::task::JoinHandle;
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const TOPIC: &str = "read-by-next-groups";
 const PARTITIONS: i32 = 6;
@@ -45,41 +45,41 @@ async fn start() -> Result<Cluster> {
 
 /// The records that the members of a group have read and committed.
 #[derive(Default)]
-struct Diary {
+struct GroupHistory {
     seen: BTreeMap<i32, BTreeSet<i64>>,
     /// Acknowledged commits: the next offset of each partition.
     committed: BTreeMap<i32, i64>,
     /// How many records each member has read.
     reads: BTreeMap<&'static str, usize>,
-    again: usize,
-    wrong: Vec<String>,
+    redelivered: usize,
+    violations: Vec<String>,
 }
 
-impl Diary {
+impl GroupHistory {
     fn count(&self) -> usize {
         self.seen.values().map(BTreeSet::len).sum()
     }
 
-    fn by(&self, member: &str) -> usize {
+    fn read_by(&self, member: &str) -> usize {
         self.reads.get(member).copied().unwrap_or(0)
     }
 }
 
 type Shared<T> = Arc<Mutex<T>>;
 
-fn open<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Blocks revocations for as long as the test holds `gate`.
 #[derive(Clone, Default)]
-struct Slow {
+struct SlowRevokeHook {
     gate: Arc<tokio::sync::Mutex<()>>,
     /// The number of revocations that have begun.
     revocations: Arc<AtomicUsize>,
 }
 
-impl RebalanceHook for Slow {
+impl RebalanceHook for SlowRevokeHook {
     fn revoked<'a>(
         &'a mut self,
         partitions: &'a [TopicPartition],
@@ -118,7 +118,7 @@ impl Member {
 struct Group {
     bootstrap: String,
     name: &'static str,
-    diary: Shared<Diary>,
+    history: Shared<GroupHistory>,
 }
 
 impl Group {
@@ -126,52 +126,52 @@ impl Group {
         Group {
             bootstrap: cluster.bootstrap(),
             name,
-            diary: Shared::default(),
+            history: Shared::default(),
         }
     }
 
     /// Adds a member that uses the consumer protocol.
     fn add(&self, member: &'static str) -> Member {
         let config = GroupConfig::new(self.name).assigned_by_broker();
-        self.add_as(member, config, Slow::default())
+        self.add_as(member, config, SlowRevokeHook::default())
     }
 
-    fn add_as(&self, member: &'static str, config: GroupConfig, slow: Slow) -> Member {
+    fn add_as(&self, member: &'static str, config: GroupConfig, slow: SlowRevokeHook) -> Member {
         let leaves = Arc::new(AtomicBool::new(false));
         let config = ConsumerConfig::group(config.with_auto_commit(None))
             .with_offset_reset(OffsetReset::Earliest)
             .with_wait_max(Duration::from_millis(50));
         let client = ClientConfig::new(&self.bootstrap);
-        let (diary, stop) = (self.diary.clone(), leaves.clone());
+        let (history, stop) = (self.history.clone(), leaves.clone());
         let task = tokio::spawn(async move {
             let mut consumer = Consumer::new(client, config).await?;
             consumer.set_rebalance_hook(slow);
             consumer.subscribe([TOPIC]).await?;
-            consume(&mut consumer, member, &diary, &stop).await;
+            consume(&mut consumer, member, &history, &stop).await;
             Ok(consumer.close().await?)
         });
         Member { task, leaves }
     }
 
     /// Waits until `more` additional records have been read.
-    async fn progress(&self, more: usize) -> Result<()> {
-        let from = open(&self.diary).count();
-        wait::until("more records read", RECOVERY_LIMIT, async || {
-            Ok((open(&self.diary).count() >= from + more).then_some(()))
+    async fn wait_for_records(&self, more: usize) -> Result<()> {
+        let from = lock(&self.history).count();
+        wait::until("more records read", RECOVERY_TIMEOUT, async || {
+            Ok((lock(&self.history).count() >= from + more).then_some(()))
         })
         .await
     }
 
-    async fn reads(&self, member: &str) -> Result<()> {
-        let from = open(&self.diary).by(member);
-        wait::until(&format!("{member} to read"), RECOVERY_LIMIT, async || {
-            Ok((open(&self.diary).by(member) > from).then_some(()))
+    async fn wait_for_member_read(&self, member: &str) -> Result<()> {
+        let from = lock(&self.history).read_by(member);
+        wait::until(&format!("{member} to read"), RECOVERY_TIMEOUT, async || {
+            Ok((lock(&self.history).read_by(member) > from).then_some(()))
         })
         .await
     }
 
     /// Waits until all records have been read.
-    async fn reads_all(&self, cluster: &Cluster) -> Result<()> {
+    async fn wait_until_all_read(&self, cluster: &Cluster) -> Result<()> {
         let mut ends = BTreeMap::new();
         for partition in 0..PARTITIONS {
             let leader = topics::leader_of(cluster, TOPIC, partition).await?;
@@ -179,31 +179,31 @@ impl Group {
             let fetched = read::fetch(&mut wire, TOPIC, partition, 0).await?;
             ends.insert(partition, fetched.high_watermark);
         }
-        wait::until("all records read", RECOVERY_LIMIT, async || {
-            let diary = open(&self.diary);
+        wait::until("all records read", RECOVERY_TIMEOUT, async || {
+            let history = lock(&self.history);
             let all = ends.iter().all(|(partition, end)| {
-                diary.seen.get(partition).map_or(0, BTreeSet::len) as i64 == *end
+                history.seen.get(partition).map_or(0, BTreeSet::len) as i64 == *end
             });
             Ok(all.then_some(()))
         })
         .await
     }
 
-    fn judge(&self) -> Result<()> {
-        let diary = open(&self.diary);
+    fn check(&self) -> Result<()> {
+        let history = lock(&self.history);
         println!(
             "{}: {} records, {} redelivered",
             self.name,
-            diary.count(),
-            diary.again
+            history.count(),
+            history.redelivered
         );
-        ensure!(diary.wrong.is_empty(), "{:#?}", diary.wrong);
+        ensure!(history.violations.is_empty(), "{:#?}", history.violations);
         Ok(())
     }
 
     /// The group's type and state, as its coordinator lists them.
-    async fn kind(&self, cluster: &Cluster) -> Result<(String, String)> {
-        let mine = wait::until("the group is listed", RECOVERY_LIMIT, async || {
+    async fn type_and_state(&self, cluster: &Cluster) -> Result<(String, String)> {
+        let listing = wait::until("the group is listed", RECOVERY_TIMEOUT, async || {
             let coordinator = group::coordinator(cluster, self.name).await?;
             let mut wire = Wire::connect(coordinator.kafka).await?;
             let listed = group::list(&mut wire, &ListGroupsRequest::default(), 5).await?;
@@ -212,8 +212,11 @@ impl Group {
                 .into_iter()
                 .find(|g| g.group_id.as_str() == self.name))
         });
-        let mine = mine.await?;
-        Ok((mine.group_type.to_string(), mine.group_state.to_string()))
+        let listing = listing.await?;
+        Ok((
+            listing.group_type.to_string(),
+            listing.group_state.to_string(),
+        ))
     }
 }
 
@@ -221,7 +224,7 @@ impl Group {
 async fn consume(
     consumer: &mut Consumer,
     member: &'static str,
-    diary: &Mutex<Diary>,
+    history: &Mutex<GroupHistory>,
     leaves: &AtomicBool,
 ) {
     let mut next: BTreeMap<i32, i64> = BTreeMap::new();
@@ -235,35 +238,35 @@ async fn consume(
         };
         let (first, end) = (first.offset, last.offset + 1);
         {
-            let mut diary = open(diary);
+            let mut history = lock(history);
             if next.get(&partition) != Some(&first) {
                 // The member starts or restarts on this partition. It must neither go below the
                 // last commit nor skip records.
-                let committed = diary.committed.get(&partition).copied().unwrap_or(0);
-                let seen = diary.seen.get(&partition).and_then(BTreeSet::last);
+                let committed = history.committed.get(&partition).copied().unwrap_or(0);
+                let seen = history.seen.get(&partition).and_then(BTreeSet::last);
                 let unseen = seen.map_or(0, |last| last + 1);
                 if first < committed || first > unseen {
-                    diary.wrong.push(format!(
+                    history.violations.push(format!(
                         "{member}, {partition}: starts at {first}, committed {committed}, \
                          first unread offset {unseen}"
                     ));
                 }
             }
             for record in &fetched.records {
-                let new = diary
+                let new = history
                     .seen
                     .entry(partition)
                     .or_default()
                     .insert(record.offset);
-                diary.again += usize::from(!new);
+                history.redelivered += usize::from(!new);
             }
             let count = fetched.records.len();
-            *diary.reads.entry(member).or_default() += count;
+            *history.reads.entry(member).or_default() += count;
         }
         next.insert(partition, end);
         if consumer.commit().await.is_ok() {
-            let mut diary = open(diary);
-            let known = diary.committed.entry(partition).or_insert(0);
+            let mut history = lock(history);
+            let known = history.committed.entry(partition).or_insert(0);
             *known = (*known).max(end);
         }
     }
@@ -271,20 +274,20 @@ async fn consume(
 
 /// This is the main benefit of the protocol.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_is_slow_to_revoke_stops_nobody_else() -> Result<()> {
+async fn a_member_that_is_slow_to_revoke_does_not_block_others() -> Result<()> {
     let cluster = start().await?;
     let group = Group::new(&cluster, "slow");
-    let slow = Slow::default();
+    let slow = SlowRevokeHook::default();
     let config = GroupConfig::new(group.name).assigned_by_broker();
     let _slow = group.add_as("slow", config, slow.clone());
     let writer = load::Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
-    group.reads("slow").await?;
+    group.wait_for_member_read("slow").await?;
     // The second member gets half of the partitions once the first has revoked them. Each then owns
     // three.
     let _quick = group.add("quick");
-    group.reads("quick").await?;
-    group.reads("slow").await?;
-    group.reads("quick").await?;
+    group.wait_for_member_read("quick").await?;
+    group.wait_for_member_read("slow").await?;
+    group.wait_for_member_read("quick").await?;
 
     // The third member needs one partition from each. It immediately reads the one that the quick
     // member revokes.
@@ -293,19 +296,19 @@ async fn a_member_that_is_slow_to_revoke_stops_nobody_else() -> Result<()> {
     let _third = group.add("third");
     wait::until(
         "the slow member starts revoking",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || Ok((slow.revocations.load(Ordering::Relaxed) > before).then_some(())),
     )
     .await?;
     for _ in 0..10 {
-        group.reads("third").await?;
-        group.reads("quick").await?;
+        group.wait_for_member_read("third").await?;
+        group.wait_for_member_read("quick").await?;
     }
     drop(gate);
-    group.reads("slow").await?;
+    group.wait_for_member_read("slow").await?;
     drop(writer.finish().await?);
-    group.reads_all(&cluster).await?;
-    group.judge()
+    group.wait_until_all_read(&cluster).await?;
+    group.check()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -317,26 +320,26 @@ async fn a_group_reads_everything_while_members_and_coordinators_die() -> Result
     let _third = group.add("third");
     let writer = load::Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
     for member in ["first", "second", "third"] {
-        group.reads(member).await?;
+        group.wait_for_member_read(member).await?;
     }
     // One member crashes, one leaves and another joins.
     drop(first);
     let _fourth = group.add("fourth");
-    group.reads("fourth").await?;
+    group.wait_for_member_read("fourth").await?;
     second.leave().await?;
-    group.progress(STEP).await?;
+    group.wait_for_records(STEP).await?;
     let coordinator = group::coordinator(&cluster, group.name).await?.id;
     cluster.broker_mut(coordinator).kill()?;
-    group.progress(STEP).await?;
+    group.wait_for_records(STEP).await?;
     let _fifth = group.add("fifth");
-    group.reads("fifth").await?;
+    group.wait_for_member_read("fifth").await?;
     cluster.restart(coordinator).await?;
-    group.progress(STEP).await?;
+    group.wait_for_records(STEP).await?;
     drop(writer.finish().await?);
-    group.reads_all(&cluster).await?;
-    let (kind, state) = group.kind(&cluster).await?;
+    group.wait_until_all_read(&cluster).await?;
+    let (kind, state) = group.type_and_state(&cluster).await?;
     ensure!(kind == "consumer", "{kind} {state}");
-    group.judge()
+    group.check()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -345,41 +348,41 @@ async fn a_group_changes_its_protocol_while_it_reads_and_changes_it_back() -> Re
     let cluster = start().await?;
     let group = Group::new(&cluster, "changes");
     let classic = || GroupConfig::new(group.name).with_session_timeout(Duration::from_secs(6));
-    let old = group.add_as("old", classic(), Slow::default());
-    let older = group.add_as("older", classic(), Slow::default());
+    let old = group.add_as("old", classic(), SlowRevokeHook::default());
+    let older = group.add_as("older", classic(), SlowRevokeHook::default());
     let writer = load::Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
-    group.reads("old").await?;
-    group.reads("older").await?;
-    let (kind, _) = group.kind(&cluster).await?;
+    group.wait_for_member_read("old").await?;
+    group.wait_for_member_read("older").await?;
+    let (kind, _) = group.type_and_state(&cluster).await?;
     ensure!(kind == "classic", "{kind}");
 
     // A member joins with the consumer protocol. The others keep using the classic protocol.
     let new = group.add("new");
     for member in ["new", "old", "older"] {
-        group.reads(member).await?;
+        group.wait_for_member_read(member).await?;
     }
-    let (kind, _) = group.kind(&cluster).await?;
+    let (kind, _) = group.type_and_state(&cluster).await?;
     ensure!(kind == "consumer", "{kind}");
-    group.progress(STEP).await?;
+    group.wait_for_records(STEP).await?;
 
     // That member leaves, so only classic members remain.
     new.leave().await?;
-    let (kind, state) = group.kind(&cluster).await?;
+    let (kind, state) = group.type_and_state(&cluster).await?;
     ensure!(kind == "classic", "{kind} {state}");
-    group.progress(STEP).await?;
+    group.wait_for_records(STEP).await?;
 
     // Upgrade again, and this time the classic members leave.
     let _new = group.add("newer");
-    group.reads("newer").await?;
+    group.wait_for_member_read("newer").await?;
     old.leave().await?;
     older.leave().await?;
-    group.progress(STEP).await?;
+    group.wait_for_records(STEP).await?;
     drop(writer.finish().await?);
-    group.reads_all(&cluster).await?;
-    let (kind, state) = group.kind(&cluster).await?;
+    group.wait_until_all_read(&cluster).await?;
+    let (kind, state) = group.type_and_state(&cluster).await?;
     ensure!(
         (kind.as_str(), state.as_str()) == ("consumer", "Stable"),
         "{kind} {state}"
     );
-    group.judge()
+    group.check()
 }

@@ -18,8 +18,8 @@ use tidelog_tests::read::{fetch, topic_name};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
-use super::RECOVERY_LIMIT;
-use super::share_fetch::member::{ACCEPT, Member, REJECT, RELEASE, Range, said, text};
+use super::RECOVERY_TIMEOUT;
+use super::share_fetch::member::{ACCEPT, AcquiredRange, Member, REJECT, RELEASE, ack_batch, text};
 use super::tool_requests::{SET, TOPIC_RESOURCE, alter};
 
 const GROUP_RESOURCE: i8 = 32;
@@ -56,9 +56,9 @@ async fn create(
         .with_topics(vec![topic])
         .with_timeout_ms(10_000);
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
-    let answer = wire.call(&request, 5).await?;
-    let told = answer.topics.first().context("a result for the topic")?;
-    ensure!(told.error_code == 0, "{told:?}");
+    let response = wire.call(&request, 5).await?;
+    let result = response.topics.first().context("a result for the topic")?;
+    ensure!(result.error_code == 0, "{result:?}");
     Ok(())
 }
 
@@ -66,51 +66,60 @@ async fn set(wire: &mut Wire, kind: i8, name: &str, settings: &[(&str, &str)]) -
     let changes = settings
         .iter()
         .map(|(name, value)| (*name, SET, Some(*value)));
-    let answer = alter(wire, kind, name, &changes.collect::<Vec<_>>()).await?;
-    ensure!(answer == (0, String::new()), "{name}: {answer:?}");
+    let response = alter(wire, kind, name, &changes.collect::<Vec<_>>()).await?;
+    ensure!(response == (0, String::new()), "{name}: {response:?}");
     Ok(())
 }
 
 /// Writes a batch to a topic's only partition.
 async fn write(cluster: &Cluster, topic: &str, batch: &Bytes) -> Result<()> {
-    wait::until("the records are written", RECOVERY_LIMIT, async || {
+    wait::until("the records are written", RECOVERY_TIMEOUT, async || {
         let leader = topics::leader_of(cluster, topic, 0).await?;
         let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
-        let told = produce(&mut wire, topic, 0, batch.clone()).await?;
-        Ok((told.error_code == 0).then_some(()))
+        let result = produce(&mut wire, topic, 0, batch.clone()).await?;
+        Ok((result.error_code == 0).then_some(()))
     })
     .await
 }
 
 /// Fetches as a new member from the partition's current leader until records are acquired.
-async fn take(cluster: &Cluster, group: &str, topic: &str) -> Result<(Member, Vec<Range>)> {
-    wait::until("records of the queue", RECOVERY_LIMIT, async || {
+async fn acquire(
+    cluster: &Cluster,
+    group: &str,
+    topic: &str,
+) -> Result<(Member, Vec<AcquiredRange>)> {
+    wait::until("records of the queue", RECOVERY_TIMEOUT, async || {
         let leader = topics::leader_of(cluster, topic, 0).await?;
         let leader = cluster.broker(leader).kafka;
         let mut member = Member::connect(leader, topic, group, "member").await?;
-        let taken = member.fetch_in(5_000).await?;
-        Ok((!taken.is_empty()).then_some((member, taken)))
+        let acquired = member.fetch_within(5_000).await?;
+        Ok((!acquired.is_empty()).then_some((member, acquired)))
     })
     .await
 }
 
-async fn say(member: &mut Member, all: &[(i64, i8)]) -> Result<()> {
-    let all = all.iter().map(|(offset, how)| said(*offset, *offset, *how));
-    let (answer, error) = member.acknowledge(all.collect()).await?;
-    ensure!((answer.error_code, error) == (0, 0), "{answer:?}");
+async fn acknowledge(member: &mut Member, all: &[(i64, i8)]) -> Result<()> {
+    let all = all
+        .iter()
+        .map(|(offset, ack_type)| ack_batch(*offset, *offset, *ack_type));
+    let (response, error) = member.acknowledge(all.collect()).await?;
+    ensure!((response.error_code, error) == (0, 0), "{response:?}");
     Ok(())
 }
 
 /// A dead letter: its headers, and the sizes of the copied key and value.
-type Letter = (HashMap<String, String>, Option<usize>, Option<usize>);
+type DeadLetter = (HashMap<String, String>, Option<usize>, Option<usize>);
 
 /// Reads the dead letters, keyed by the group and offset of the original. Duplicates are possible.
-async fn letters(cluster: &Cluster, topic: &str) -> Result<BTreeMap<(String, String), Letter>> {
+async fn dead_letters(
+    cluster: &Cluster,
+    topic: &str,
+) -> Result<BTreeMap<(String, String), DeadLetter>> {
     let leader = topics::leader_of(cluster, topic, 0).await?;
     let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
     let read = fetch(&mut wire, topic, 0, 0).await?;
     let batches = RecordBatchDecoder::decode_all(&mut read.records.unwrap_or_default())?;
-    let mut letters = BTreeMap::new();
+    let mut dead_letters = BTreeMap::new();
     for record in batches.into_iter().flat_map(|batch| batch.records) {
         let headers = record.headers.iter().map(|(name, value)| {
             let value = value.as_deref().unwrap_or_default();
@@ -121,16 +130,16 @@ async fn letters(cluster: &Cluster, topic: &str) -> Result<BTreeMap<(String, Str
         });
         let mut headers: HashMap<_, _> = headers.collect();
         ensure!(headers.remove("__dlq.errors.topic.id").is_some());
-        let place =
+        let origin =
             ["group", "offset"].map(|name| headers[&format!("__dlq.errors.{name}")].clone());
         let [key, value] = [record.key, record.value].map(|part| part.map(|part| part.len()));
-        letters.insert(place.into(), (headers, key, value));
+        dead_letters.insert(origin.into(), (headers, key, value));
     }
-    Ok(letters)
+    Ok(dead_letters)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_never_works_is_put_aside_also_by_the_next_leader() -> Result<()> {
+async fn failing_records_are_dead_lettered_across_a_leader_change() -> Result<()> {
     let pause = Duration::from_millis(1500);
     let mut cluster = Cluster::start().await?;
     create(&cluster, "jobs", &[1, 2, 3], &[]).await?;
@@ -152,43 +161,43 @@ async fn what_never_works_is_put_aside_also_by_the_next_leader() -> Result<()> {
     write(&cluster, "jobs", &batch.encode()).await?;
 
     let all = [(0, 2, 1)];
-    let (mut leaver, taken) = take(&cluster, "leavers", "jobs").await?;
-    ensure!(taken == all, "{taken:?}");
-    say(&mut leaver, &[(1, REJECT)]).await?;
-    let (mut member, taken) = take(&cluster, "workers", "jobs").await?;
-    ensure!(taken == all, "{taken:?}");
+    let (mut leaver, acquired) = acquire(&cluster, "leavers", "jobs").await?;
+    ensure!(acquired == all, "{acquired:?}");
+    acknowledge(&mut leaver, &[(1, REJECT)]).await?;
+    let (mut member, acquired) = acquire(&cluster, "workers", "jobs").await?;
+    ensure!(acquired == all, "{acquired:?}");
     let first = [(0, ACCEPT), (1, REJECT), (2, RELEASE)];
     let released = Instant::now();
-    say(&mut member, &first).await?;
+    acknowledge(&mut member, &first).await?;
     wait::until(
         "a log message about the disabled dead-letter topic",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
-            let closed = "topic dlq.jobs does not take dead letters";
+            let disabled_message = "topic dlq.jobs does not take dead letters";
             let mut brokers = cluster.brokers.iter();
-            let is_said = brokers.any(|broker| broker.log_tail().contains(closed));
-            Ok(is_said.then_some(()))
+            let is_logged = brokers.any(|broker| broker.log_tail().contains(disabled_message));
+            Ok(is_logged.then_some(()))
         },
     )
     .await?;
-    ensure!(letters(&cluster, "dlq.jobs").await?.is_empty());
+    ensure!(dead_letters(&cluster, "dlq.jobs").await?.is_empty());
 
     let leader = topics::leader_of(&cluster, "jobs", 0).await?;
     cluster.broker_mut(leader).kill()?;
-    let (mut member, taken) = take(&cluster, "workers", "jobs").await?;
-    ensure!(taken == [(2, 2, 2)], "{taken:?}");
+    let (mut member, acquired) = acquire(&cluster, "workers", "jobs").await?;
+    ensure!(acquired == [(2, 2, 2)], "{acquired:?}");
     let waited = released.elapsed();
     ensure!(waited >= pause, "redelivered after {waited:?}");
-    say(&mut member, &[(2, RELEASE)]).await?;
+    acknowledge(&mut member, &[(2, RELEASE)]).await?;
 
     // No member of the other group has connected to the new leader.
     let alive = topics::leader_of(&cluster, "dlq.jobs", 0).await?;
     let mut wire = Wire::connect(cluster.broker(alive).kafka).await?;
-    let open = [("errors.deadletterqueue.group.enable", "true")];
-    set(&mut wire, TOPIC_RESOURCE, "dlq.jobs", &open).await?;
-    let letters = wait::until("all dead letters", RECOVERY_LIMIT, async || {
-        let letters = letters(&cluster, "dlq.jobs").await?;
-        Ok((letters.len() >= 3).then_some(letters))
+    let enable_dlq = [("errors.deadletterqueue.group.enable", "true")];
+    set(&mut wire, TOPIC_RESOURCE, "dlq.jobs", &enable_dlq).await?;
+    let letters = wait::until("all dead letters", RECOVERY_TIMEOUT, async || {
+        let dead_letters = dead_letters(&cluster, "dlq.jobs").await?;
+        Ok((dead_letters.len() >= 3).then_some(dead_letters))
     })
     .await?;
     let expected = |group: &str, offset: &str, deliveries: &str, message: &str| {
@@ -211,7 +220,8 @@ async fn what_never_works_is_put_aside_also_by_the_next_leader() -> Result<()> {
         (expected("workers", "1", "1", rejected), large),
         (expected("workers", "2", "2", exhausted), small),
     ];
-    let expected = expected.map(|((place, headers), (key, value))| (place, (headers, key, value)));
+    let expected =
+        expected.map(|((origin, headers), (key, value))| (origin, (headers, key, value)));
     ensure!(letters == BTreeMap::from(expected), "{letters:?}");
     Ok(())
 }
@@ -225,7 +235,7 @@ async fn start_one() -> Result<Cluster> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delay_keeps_records_from_share_groups_only() -> Result<()> {
+async fn a_delay_applies_only_to_share_groups() -> Result<()> {
     let cluster = start_one().await?;
     create(&cluster, "later", &[1], &[("message.delay.ms", "1500")]).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
@@ -236,17 +246,17 @@ async fn a_delay_keeps_records_from_share_groups_only() -> Result<()> {
     (batch.base_timestamp, batch.max_timestamp) = (written_ms, written_ms);
     write(&cluster, "later", &batch.encode()).await?;
     let read = fetch(&mut wire, "later", 0, 0).await?.records;
-    let is_there = read.is_some_and(|records| !records.is_empty());
-    ensure!(is_there, "the delay also applies to a regular consumer");
-    let (_, taken) = take(&cluster, "workers", "later").await?;
+    let is_visible = read.is_some_and(|records| !records.is_empty());
+    ensure!(is_visible, "the delay also applies to a regular consumer");
+    let (_, acquired) = acquire(&cluster, "workers", "later").await?;
     let waited_ms = now_ms()? - written_ms;
-    ensure!(taken == [(0, 0, 1)], "{taken:?}");
+    ensure!(acquired == [(0, 0, 1)], "{acquired:?}");
     ensure!(waited_ms >= 1500, "delivered after {waited_ms} ms");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_was_brought_back_is_for_one_group() -> Result<()> {
+async fn a_redriven_record_is_delivered_to_one_group() -> Result<()> {
     let cluster = start_one().await?;
     create(&cluster, "jobs", &[1], &[]).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
@@ -262,13 +272,13 @@ async fn a_copy_that_was_brought_back_is_for_one_group() -> Result<()> {
     for (group, first) in [("workers", 0), ("auditors", 1)] {
         let earliest = [("share.auto.offset.reset", "earliest")];
         set(&mut wire, GROUP_RESOURCE, group, &earliest).await?;
-        let (mut member, mut taken) = take(&cluster, group, "jobs").await?;
+        let (mut member, mut acquired) = acquire(&cluster, group, "jobs").await?;
         // The two batches may arrive in separate fetches.
-        while taken.last().is_some_and(|range| range.1 < 1) {
-            taken.extend(member.fetch_in(5_000).await?);
+        while acquired.last().is_some_and(|range| range.1 < 1) {
+            acquired.extend(member.fetch_within(5_000).await?);
         }
-        let began = taken.first().map(|range| range.0);
-        ensure!(began == Some(first), "{group}: {taken:?}");
+        let first_offset = acquired.first().map(|range| range.0);
+        ensure!(first_offset == Some(first), "{group}: {acquired:?}");
     }
     Ok(())
 }

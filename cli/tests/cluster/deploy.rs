@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use tidelog_tests::{Cluster, cluster, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 fn deploy() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy")
@@ -71,10 +71,10 @@ fn the_hosts_files_are_three_brokers_of_one_cluster() -> Result<()> {
     for n in 1..=3 {
         let file = deploy().join(format!("hosts/broker-{n}.toml"));
         let file = file.to_str().context("path")?;
-        let said = succeeded(&run(&["config", "check", file], &BTreeMap::new())?)?;
+        let message = succeeded(&run(&["config", "check", file], &BTreeMap::new())?)?;
         ensure!(
-            said.trim_end().ends_with(&format!(": broker {n}")),
-            "{said}"
+            message.trim_end().ends_with(&format!(": broker {n}")),
+            "{message}"
         );
         let args = ["config", "show", "--config", file, "--output", "json"];
         let shown = succeeded(&run(&args, &BTreeMap::new())?)?;
@@ -95,15 +95,18 @@ fn the_hosts_files_are_three_brokers_of_one_cluster() -> Result<()> {
 }
 
 #[test]
-fn a_file_that_no_broker_would_start_with_fails_the_check() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let file = folder.path().join("broker.toml");
+fn an_invalid_config_file_fails_the_check() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let file = dir.path().join("broker.toml");
     std::fs::write(&file, "broker.id = 1\nnum.partition = 6\n")?;
     let file = file.to_str().context("path")?;
     let output = run(&["config", "check", file], &BTreeMap::new())?;
-    let said = String::from_utf8_lossy(&output.stderr);
+    let message = String::from_utf8_lossy(&output.stderr);
     ensure!(!output.status.success(), "{output:?}");
-    ensure!(said.contains("did you mean \"num.partitions\""), "{said}");
+    ensure!(
+        message.contains("did you mean \"num.partitions\""),
+        "{message}"
+    );
     Ok(())
 }
 
@@ -193,13 +196,13 @@ fn tool(name: &str, args: &[&str]) -> Result<Option<Output>> {
 fn systemd_finds_nothing_wrong_with_the_unit() -> Result<()> {
     let unit = std::fs::read_to_string(deploy().join("systemd/tidelog.service"))?;
     let binary = cluster::binary()?.to_str().context("path")?;
-    let folder = tempfile::tempdir()?;
-    let path = folder.path().join("tidelog.service");
+    let dir = tempfile::tempdir()?;
+    let path = dir.path().join("tidelog.service");
     std::fs::write(&path, unit.replace("/usr/local/bin/tidelog", binary))?;
     let path = path.to_str().context("path")?;
     if let Some(output) = tool("systemd-analyze", &["verify", "--man=no", path])? {
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success() && said.is_empty(), "{said}");
+        let message = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success() && message.is_empty(), "{message}");
     }
     Ok(())
 }
@@ -223,21 +226,24 @@ fn helm_finds_nothing_wrong_with_the_chart() -> Result<()> {
     let Some(output) = tool("helm", &args)? else {
         return Ok(());
     };
-    let made = succeeded(&output)?;
+    let rendered = succeeded(&output)?;
     let seeds = "0@logs-tidelog-0.logs-tidelog-brokers.prod.svc.cluster.local:9192,1@";
     for expected in [
         seeds,
         "kind: PodDisruptionBudget",
         "name: TIDELOG_NUM_PARTITIONS",
     ] {
-        ensure!(made.contains(expected), "{expected} is not in\n{made}");
+        ensure!(
+            rendered.contains(expected),
+            "{expected} is not in\n{rendered}"
+        );
     }
     Ok(())
 }
 
 /// Tests the command that container health checks run.
 #[tokio::test(flavor = "multi_thread")]
-async fn health_is_that_of_the_endpoint() -> Result<()> {
+async fn the_health_command_reports_the_endpoint_status() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let file = cluster.broker(1).config_path.clone();
     let file = file.to_str().context("path")?;
@@ -252,13 +258,13 @@ async fn health_is_that_of_the_endpoint() -> Result<()> {
     ensure!(!run(&alive, &none)?.status.success());
     // Without its peers, the broker is alive but not ready.
     cluster.start_one(1)?;
-    wait::until("the broker is alive", RECOVERY_LIMIT, async || {
+    wait::until("the broker is alive", RECOVERY_TIMEOUT, async || {
         Ok(run(&alive, &none)?.status.success().then_some(()))
     })
     .await?;
     let output = run(&ready, &none)?;
     ensure!(!output.status.success());
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(said.contains("answers 503"), "{said}");
+    let message = String::from_utf8_lossy(&output.stderr);
+    ensure!(message.contains("answers 503"), "{message}");
     Ok(())
 }

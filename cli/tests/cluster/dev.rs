@@ -14,15 +14,15 @@ use tidelog_tests::cluster::binary;
 use tidelog_tests::dev::{Dev, free_base_port, kafka, run};
 use tidelog_tests::{load, read, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 /// The directory and base port of a dev cluster.
-struct Place {
+struct DevEnv {
     dir: TempDir,
     port: u16,
 }
 
-impl Place {
+impl DevEnv {
     fn new() -> Result<Self> {
         Ok(Self {
             dir: TempDir::with_prefix("tidelog-dev-")?,
@@ -65,34 +65,39 @@ fn files_in(dir: &Path) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dev_serves_stops_cleanly_and_starts_again_with_its_data() -> Result<()> {
-    let place = Place::new()?;
-    let mut dev = place.start(&[])?;
-    dev.prints(&place.ready_line(), RECOVERY_LIMIT).await?;
+    let env = DevEnv::new()?;
+    let mut dev = env.start(&[])?;
+    dev.wait_for_output(&env.ready_line(), RECOVERY_TIMEOUT)
+        .await?;
     let printed = dev.printed();
     ensure!(
         printed.contains("kcat -P") && printed.contains("tidelog produce"),
         "{printed}"
     );
     for broker in 1..=3 {
-        test_kill_process(place.pid(broker)?)?;
-        let log = fs::read_to_string(place.data().join(format!("{broker}/broker.log")))?;
+        test_kill_process(env.pid(broker)?)?;
+        let log = fs::read_to_string(env.data().join(format!("{broker}/broker.log")))?;
         ensure!(
             log.contains("listens for clients"),
             "log of broker {broker}: {log}"
         );
     }
     let topic = "kept";
-    let client = load::connect(&kafka(place.port, 0).to_string()).await?;
-    topics::ask_for(&client, topic, 1, 3).await?;
+    let client = load::connect(&kafka(env.port, 0).to_string()).await?;
+    topics::create_without_waiting(&client, topic, 1, 3).await?;
     let producer = load::producer(&client).await?;
     for n in 0..100 {
         let record = krafka::Record::new(topic, n.to_string()).partition(0);
-        let told = producer.enqueue(record).await?.await?;
-        ensure!(told.offset == n, "offset {} for record {n}", told.offset);
+        let reported = producer.enqueue(record).await?.await?;
+        ensure!(
+            reported.offset == n,
+            "offset {} for record {n}",
+            reported.offset
+        );
     }
     producer.close().await?;
 
-    let pids = [place.pid(1)?, place.pid(2)?, place.pid(3)?];
+    let pids = [env.pid(1)?, env.pid(2)?, env.pid(3)?];
     let status = dev.stop().await?;
     ensure!(status.success(), "stopped with {status}: {}", dev.printed());
     for pid in pids {
@@ -101,10 +106,11 @@ async fn dev_serves_stops_cleanly_and_starts_again_with_its_data() -> Result<()>
             "a broker outlives `tidelog dev`"
         );
     }
-    let mut dev = place.start(&[])?;
-    dev.prints(&place.ready_line(), RECOVERY_LIMIT).await?;
+    let mut dev = env.start(&[])?;
+    dev.wait_for_output(&env.ready_line(), RECOVERY_TIMEOUT)
+        .await?;
     for n in 0..3 {
-        let records = read::read_replica(kafka(place.port, n), topic, 0, 100).await?;
+        let records = read::read_replica(kafka(env.port, n), topic, 0, 100).await?;
         let expected: Vec<(i64, u64)> = (0..100_i64).map(|n| (n, n.unsigned_abs())).collect();
         ensure!(
             records == expected,
@@ -117,20 +123,20 @@ async fn dev_serves_stops_cleanly_and_starts_again_with_its_data() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_taken_port_is_told_and_nothing_is_made() -> Result<()> {
-    let place = Place::new()?;
+async fn a_port_in_use_is_reported_and_nothing_is_created() -> Result<()> {
+    let env = DevEnv::new()?;
     for offset in [0, 101, 202] {
-        let taken = place.port + offset;
+        let taken = env.port + offset;
         let _listener = TcpListener::bind(("127.0.0.1", taken))?;
-        let mut dev = place.start(&[])?;
-        let status = dev.end(RECOVERY_LIMIT).await?;
+        let mut dev = env.start(&[])?;
+        let status = dev.wait_for_exit(RECOVERY_TIMEOUT).await?;
         let printed = dev.printed();
         ensure!(
             !status.success() && printed.contains(&format!("port {taken} ")),
             "{printed}"
         );
         ensure!(
-            !place.data().exists(),
+            !env.data().exists(),
             "the data directory was created anyway"
         );
     }
@@ -138,38 +144,42 @@ async fn a_taken_port_is_told_and_nothing_is_made() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_dev_or_another_count_leaves_the_first_alone() -> Result<()> {
-    let place = Place::new()?;
-    let mut first = place.start(&[])?;
-    first.prints(&place.ready_line(), RECOVERY_LIMIT).await?;
-    let before = files_in(&place.data());
-    let mut second = place.start_at(free_base_port()?, &[])?;
-    let status = second.end(RECOVERY_LIMIT).await?;
+async fn a_second_dev_or_another_broker_count_does_not_affect_the_first() -> Result<()> {
+    let env = DevEnv::new()?;
+    let mut first = env.start(&[])?;
+    first
+        .wait_for_output(&env.ready_line(), RECOVERY_TIMEOUT)
+        .await?;
+    let before = files_in(&env.data());
+    let mut second = env.start_at(free_base_port()?, &[])?;
+    let status = second.wait_for_exit(RECOVERY_TIMEOUT).await?;
     let printed = second.printed();
     ensure!(
         !status.success() && printed.contains("in use by another"),
         "{printed}"
     );
     ensure!(
-        files_in(&place.data()) == before,
+        files_in(&env.data()) == before,
         "the second process created files"
     );
 
     // A broker's exit is reported, and the other brokers keep running.
-    kill_process(place.pid(2)?, Signal::KILL)?;
-    first.prints("broker 2 ended", RECOVERY_LIMIT).await?;
+    kill_process(env.pid(2)?, Signal::KILL)?;
+    first
+        .wait_for_output("broker 2 ended", RECOVERY_TIMEOUT)
+        .await?;
     ensure!(
         first.printed().contains("tidelog start --config"),
         "{}",
         first.printed()
     );
     for broker in [1, 3] {
-        test_kill_process(place.pid(broker)?)?;
+        test_kill_process(env.pid(broker)?)?;
     }
     first.stop().await?;
 
-    let mut fewer = place.start(&["--brokers", "2"])?;
-    let status = fewer.end(RECOVERY_LIMIT).await?;
+    let mut fewer = env.start(&["--brokers", "2"])?;
+    let status = fewer.wait_for_exit(RECOVERY_TIMEOUT).await?;
     let printed = fewer.printed();
     ensure!(
         !status.success() && printed.contains("--brokers 3"),
@@ -177,11 +187,11 @@ async fn a_second_dev_or_another_count_leaves_the_first_alone() -> Result<()> {
     );
 
     // With another base port, the brokers would look for each other at their old addresses.
-    let mut moved = place.start_at(free_base_port()?, &[])?;
-    let status = moved.end(RECOVERY_LIMIT).await?;
+    let mut moved = env.start_at(free_base_port()?, &[])?;
+    let status = moved.wait_for_exit(RECOVERY_TIMEOUT).await?;
     let printed = moved.printed();
     ensure!(
-        !status.success() && printed.contains(&format!("--base-port {}", place.port)),
+        !status.success() && printed.contains(&format!("--base-port {}", env.port)),
         "{printed}"
     );
     Ok(())
@@ -191,22 +201,22 @@ async fn a_second_dev_or_another_count_leaves_the_first_alone() -> Result<()> {
 struct Temporary {
     shell: Child,
     /// The JSON line that the command prints.
-    told: Value,
+    info: Value,
 }
 
 impl Temporary {
     /// Starts the broker with its temporary directory inside `env`.
-    fn start(place: &Path) -> Result<Self> {
+    fn start(env: &Path) -> Result<Self> {
         let shell = Command::new("sh")
             .args(["-c", "\"$0\" dev --brokers 1 --temporary & wait"])
             .arg(binary()?)
-            .env("TMPDIR", place)
+            .env("TMPDIR", env)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()?;
         let mut started = Self {
             shell,
-            told: Value::Null,
+            info: Value::Null,
         };
         let out = started
             .shell
@@ -215,12 +225,12 @@ impl Temporary {
             .context("the shell's standard output")?;
         let mut line = String::new();
         BufReader::new(out).read_line(&mut line)?;
-        started.told = serde_json::from_str(&line).with_context(|| format!("{line:?}"))?;
+        started.info = serde_json::from_str(&line).with_context(|| format!("{line:?}"))?;
         Ok(started)
     }
 
     fn pid(&self) -> Result<Pid> {
-        let pid = self.told["pid"].as_i64().context("pid")?;
+        let pid = self.info["pid"].as_i64().context("pid")?;
         Pid::from_raw(i32::try_from(pid)?).context("a process")
     }
 }
@@ -234,27 +244,27 @@ impl Drop for Temporary {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_temporary_broker_leaves_nothing_however_it_ends() -> Result<()> {
-    let place = TempDir::with_prefix("tidelog-temporary-")?;
+    let env = TempDir::with_prefix("tidelog-temporary-")?;
     for end in ["stopped", "killed", "its parent killed"] {
-        let started = Temporary::start(place.path())?;
-        let bootstrap = started.told["bootstrap"].as_str().context("bootstrap")?;
+        let started = Temporary::start(env.path())?;
+        let bootstrap = started.info["bootstrap"].as_str().context("bootstrap")?;
         let client = load::connect(bootstrap).await?;
-        topics::ask_for(&client, "tried", 1, 1).await?;
-        let broker = &started.told["brokers"][0];
-        ensure!(broker["address"] == bootstrap, "{}", started.told);
+        topics::create_without_waiting(&client, "tried", 1, 1).await?;
+        let broker = &started.info["brokers"][0];
+        ensure!(broker["address"] == bootstrap, "{}", started.info);
         let http = broker["http"].as_str().context("http")?;
         let http = http.strip_prefix("http://").context("a URL")?.to_owned();
         let console = format!("http://{http}/ui/");
-        ensure!(started.told["console"] == console, "{}", started.told);
+        ensure!(started.info["console"] == console, "{}", started.info);
         TcpStream::connect(&http)?;
-        ensure!(files_in(place.path()) == 1);
+        ensure!(files_in(env.path()) == 1);
         match end {
             "stopped" => kill_process(started.pid()?, Signal::TERM)?,
             "killed" => kill_process(started.pid()?, Signal::KILL)?,
             _ => kill_process(Pid::from_child(&started.shell), Signal::KILL)?,
         }
-        wait::until(end, RECOVERY_LIMIT, async || {
-            let is_gone = files_in(place.path()) == 0 && TcpStream::connect(&http).is_err();
+        wait::until(end, RECOVERY_TIMEOUT, async || {
+            let is_gone = files_in(env.path()) == 0 && TcpStream::connect(&http).is_err();
             Ok(is_gone.then_some(()))
         })
         .await?;
@@ -263,25 +273,25 @@ async fn a_temporary_broker_leaves_nothing_however_it_ends() -> Result<()> {
 }
 
 /// Returns the error output of a command that must fail.
-fn refusal(output: &Output) -> Result<String> {
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
+fn error_output(output: &Output) -> Result<String> {
+    let reported = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(!output.status.success(), "the command succeeded");
-    Ok(told)
+    Ok(reported)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_settings_stop_the_start_and_name_the_right_ones() -> Result<()> {
+async fn invalid_settings_prevent_startup_and_suggest_the_correct_names() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-settings-")?;
     let data = format!("data.dir={}", dir.path().join("data").display());
-    for (setting, wanted) in [
+    for (setting, expected) in [
         ("log.segment.byte=1048576", "log.segment.bytes"),
         ("borker.id=1", "broker.id"),
         ("journal.direct.io=perhaps", "journal.direct.io"),
         ("journal.file.bytes=12", "journal.file.bytes"),
         ("broker.id=-5", "broker.id"),
     ] {
-        let told = refusal(&run(&["start", "--set", &data, "--set", setting])?)?;
-        ensure!(told.contains(wanted), "{setting}: {told}");
+        let reported = error_output(&run(&["start", "--set", &data, "--set", setting])?)?;
+        ensure!(reported.contains(expected), "{setting}: {reported}");
         ensure!(
             !dir.path().join("data").exists(),
             "{setting}: the data directory was created"
@@ -290,15 +300,19 @@ async fn wrong_settings_stop_the_start_and_name_the_right_ones() -> Result<()> {
     let config = dir.path().join("broker.toml");
     fs::write(&config, "retention.msec = 5\n")?;
     let config = config.display().to_string();
-    let told = refusal(&run(&["start", "--config", &config, "--set", &data])?)?;
+    let reported = error_output(&run(&["start", "--config", &config, "--set", &data])?)?;
     ensure!(
-        told.contains("retention") && told.contains("line 1"),
-        "{told}"
+        reported.contains("retention") && reported.contains("line 1"),
+        "{reported}"
     );
-    let kafkas = dir.path().join("controller.properties");
-    fs::write(&kafkas, "process.roles=controller\nnode.id=1\n")?;
-    let told = refusal(&run(&["start", "--config", &kafkas.display().to_string()])?)?;
-    ensure!(told.contains("start the brokers"), "{told}");
+    let kafka_config = dir.path().join("controller.properties");
+    fs::write(&kafka_config, "process.roles=controller\nnode.id=1\n")?;
+    let reported = error_output(&run(&[
+        "start",
+        "--config",
+        &kafka_config.display().to_string(),
+    ])?)?;
+    ensure!(reported.contains("start the brokers"), "{reported}");
     Ok(())
 }
 
@@ -314,7 +328,10 @@ fn files_of_one_cluster_are_compared() -> Result<()> {
     let two = file("two.toml", "broker.id = 2\n")?;
     let same = file("same.toml", "broker.id = 2\n")?;
     ensure!(run(&["config", "check", &one, &two])?.status.success());
-    let told = refusal(&run(&["config", "check", &one, &two, &same])?)?;
-    ensure!(told.contains("same.toml both have broker.id = 2"), "{told}");
+    let reported = error_output(&run(&["config", "check", &one, &two, &same])?)?;
+    ensure!(
+        reported.contains("same.toml both have broker.id = 2"),
+        "{reported}"
+    );
     Ok(())
 }

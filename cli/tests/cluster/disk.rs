@@ -13,14 +13,14 @@ use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{BrokerId, Cluster, ClusterOptions, bulk, read, topics, wait};
 
-use super::{RECOVERY_LIMIT, judge};
+use super::{RECOVERY_TIMEOUT, verify_topic_history};
 
 const PARTITIONS: i32 = 3;
 const STEP: u64 = 500;
 const KAFKA_STORAGE_ERROR: i16 = 56;
 
 /// A cluster with a small disk under every broker. Fields drop in order: the brokers first.
-struct Small {
+struct SmallDiskCluster {
     cluster: Cluster,
     disks: Vec<SmallDisk>,
     /// The results of the single probe writes that run beside the load.
@@ -32,7 +32,7 @@ const PROBE: u32 = 500;
 const PROBE_VALUES: u64 = 1_000_000_000;
 const LOCKED: &str = "no test panics while holding the lock";
 
-impl Small {
+impl SmallDiskCluster {
     /// Returns `None` if the current user may not mount.
     async fn start(mebibytes: u32) -> Result<Option<Self>> {
         let mut disks = Vec::new();
@@ -71,20 +71,25 @@ impl Small {
         let value = PROBE_VALUES + self.probes.lock().expect(LOCKED).events.len() as u64;
         let mut wire = Wire::connect(self.cluster.broker(broker).kafka).await?;
         let records = batch([value.to_string().into()])?;
-        let told = produce(&mut wire, topic, partition, records).await?;
+        let response = produce(&mut wire, topic, partition, records).await?;
         let key = key_of(topic, partition);
         let mut probes = self.probes.lock().expect(LOCKED);
-        match told.error_code {
-            0 => probes.send_ok(PROBE, &key, value, Some(told.base_offset)),
+        match response.error_code {
+            0 => probes.send_ok(PROBE, &key, value, Some(response.base_offset)),
             KAFKA_STORAGE_ERROR => probes.send_ended(PROBE, Kind::Fail, &key, value),
             _ => probes.send_ended(PROBE, Kind::Info, &key, value),
         }
-        Ok(told.error_code)
+        Ok(response.error_code)
     }
 
     /// Waits until a broker rejects writes to a partition that it leads.
-    async fn refuses(&self, broker: BrokerId, topic: &str, partition: i32) -> Result<()> {
-        wait::until("a storage error", RECOVERY_LIMIT, async || {
+    async fn wait_for_storage_error(
+        &self,
+        broker: BrokerId,
+        topic: &str,
+        partition: i32,
+    ) -> Result<()> {
+        wait::until("a storage error", RECOVERY_TIMEOUT, async || {
             let code = self.produce_to(broker, topic, partition).await?;
             Ok((code == KAFKA_STORAGE_ERROR).then_some(()))
         })
@@ -92,18 +97,18 @@ impl Small {
     }
 
     /// Checks the combined history of a load and the probe writes.
-    async fn judge(&self, topic: &str, partitions: i32, load: Load) -> Result<()> {
+    async fn check_history(&self, topic: &str, partitions: i32, load: Load) -> Result<()> {
         let mut history = load.finish().await?.history;
         let probes = std::mem::take(&mut *self.probes.lock().expect(LOCKED));
         history.events.extend(probes.events);
-        judge(&self.cluster, topic, partitions, history).await?;
+        verify_topic_history(&self.cluster, topic, partitions, history).await?;
         Ok(())
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_full_disk_of_a_follower_holds_nobody_up() -> Result<()> {
-    let Some(small) = Small::start(64).await? else {
+async fn a_full_follower_disk_does_not_block_writes() -> Result<()> {
+    let Some(small) = SmallDiskCluster::start(64).await? else {
         return Ok(());
     };
     let topic = "full-follower";
@@ -111,22 +116,22 @@ async fn the_full_disk_of_a_follower_holds_nobody_up() -> Result<()> {
     let leader = topics::leader_of(&small.cluster, topic, 0).await?;
     let follower = leader % 3 + 1;
     let load = Load::start(&small.cluster.bootstrap(), topic, 1).await?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     small.disk(follower).fill()?;
     // Far more than fits in the follower's preallocated files.
-    load.progress(20 * STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(20 * STEP, RECOVERY_TIMEOUT).await?;
     ensure!(
         topics::leader_of(&small.cluster, topic, 0).await? == leader,
         "a follower's full disk caused a leader change"
     );
     small.disk(follower).free()?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
-    small.judge(topic, 1, load).await
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
+    small.check_history(topic, 1, load).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_full_disk_of_a_leader_stops_its_partitions_alone() -> Result<()> {
-    let Some(small) = Small::start(64).await? else {
+async fn a_full_leader_disk_stops_only_its_partitions() -> Result<()> {
+    let Some(small) = SmallDiskCluster::start(64).await? else {
         return Ok(());
     };
     let topic = "full-leader";
@@ -138,9 +143,11 @@ async fn the_full_disk_of_a_leader_stops_its_partitions_alone() -> Result<()> {
         .find(|(_, id)| **id != leader)
         .context("leaders are spread")?;
     let load = Load::start(&small.cluster.bootstrap(), topic, PARTITIONS).await?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     small.disk(leader).fill()?;
-    small.refuses(leader, topic, partition).await?;
+    small
+        .wait_for_storage_error(leader, topic, partition)
+        .await?;
     // The full broker's partition can still be read, and another partition can still be written.
     let kafka = small.cluster.broker(leader).kafka;
     ensure!(
@@ -150,21 +157,23 @@ async fn the_full_disk_of_a_leader_stops_its_partitions_alone() -> Result<()> {
     );
     for _ in 0..5 {
         let since = Instant::now();
-        wait::until("a write to another partition", RECOVERY_LIMIT, async || {
-            Ok(load.first_ack_after(other, since))
-        })
+        wait::until(
+            "a write to another partition",
+            RECOVERY_TIMEOUT,
+            async || Ok(load.first_ack_after(other, since)),
+        )
         .await?;
     }
     small.disk(leader).free()?;
     writes_resume(&load, [partition]).await?;
-    small.judge(topic, PARTITIONS, load).await
+    small.check_history(topic, PARTITIONS, load).await
 }
 
 /// Waits until each of `partitions` acknowledges a new write.
 async fn writes_resume(load: &Load, partitions: impl IntoIterator<Item = i32>) -> Result<()> {
     let since = Instant::now();
     for partition in partitions {
-        wait::until("a write to the freed disk", RECOVERY_LIMIT, async || {
+        wait::until("a write to the freed disk", RECOVERY_TIMEOUT, async || {
             Ok(load.first_ack_after(partition, since))
         })
         .await?;
@@ -174,21 +183,23 @@ async fn writes_resume(load: &Load, partitions: impl IntoIterator<Item = i32>) -
 
 /// Fills all disks twice. The second time, the brokers are killed while their disks are full.
 #[tokio::test(flavor = "multi_thread")]
-async fn with_all_disks_full_reads_go_on_and_writes_resume() -> Result<()> {
-    let Some(mut small) = Small::start(64).await? else {
+async fn with_all_disks_full_reads_continue_and_writes_resume() -> Result<()> {
+    let Some(mut small) = SmallDiskCluster::start(64).await? else {
         return Ok(());
     };
     let topic = "full-all";
     topics::create(&small.cluster, topic, PARTITIONS, 3).await?;
     let load = Load::start(&small.cluster.bootstrap(), topic, PARTITIONS).await?;
     for round in 0..2 {
-        load.progress(STEP, RECOVERY_LIMIT).await?;
+        load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
         let led = topics::leaders(&small.cluster, 1, topic).await?;
         for disk in &small.disks {
             disk.fill()?;
         }
         for (partition, leader) in led {
-            small.refuses(leader, topic, partition).await?;
+            small
+                .wait_for_storage_error(leader, topic, partition)
+                .await?;
         }
         for records in read::read_by_client(&small.cluster.bootstrap(), topic, PARTITIONS).await? {
             ensure!(!records.is_empty(), "nothing read from full disks");
@@ -204,42 +215,42 @@ async fn with_all_disks_full_reads_go_on_and_writes_resume() -> Result<()> {
         small.cluster.start_all().await?;
         writes_resume(&load, 0..PARTITIONS).await?;
     }
-    small.judge(topic, PARTITIONS, load).await
+    small.check_history(topic, PARTITIONS, load).await
 }
 
 /// A replica runs out of space during a snapshot transfer and continues once space is freed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_fills_while_a_replica_catches_up_only_delays_it() -> Result<()> {
-    let Some(mut small) = Small::start(96).await? else {
+    let Some(mut small) = SmallDiskCluster::start(96).await? else {
         return Ok(());
     };
     let topic = "full-on-the-way";
     topics::create(&small.cluster, topic, 1, 3).await?;
     let leader = topics::leader_of(&small.cluster, topic, 0).await?;
-    let away = leader % 3 + 1;
-    small.cluster.broker_mut(away).kill()?;
+    let lagging = leader % 3 + 1;
+    small.cluster.broker_mut(lagging).kill()?;
     let mut history = History::default();
-    let at = small.cluster.broker(leader).kafka;
-    bulk::write(at, topic, 0, 48 << 20, 0, &mut history).await?;
-    small.disk(away).fill_but(16 << 20)?;
-    small.cluster.start_one(away)?;
-    let told = "disk full: the copy to";
+    let address = small.cluster.broker(leader).kafka;
+    bulk::write(address, topic, 0, 48 << 20, 0, &mut history).await?;
+    small.disk(lagging).fill_except(16 << 20)?;
+    small.cluster.start_one(lagging)?;
+    let response = "disk full: the copy to";
     wait::until(
         "the snapshot transfer fills the disk",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
-            let log = std::fs::read_to_string(&small.cluster.broker(away).log_path)?;
-            Ok(log.contains(told).then_some(()))
+            let log = std::fs::read_to_string(&small.cluster.broker(lagging).log_path)?;
+            Ok(log.contains(response).then_some(()))
         },
     )
     .await?;
     // The other replicas are unaffected.
     let load = Load::start(&small.cluster.bootstrap(), topic, 1).await?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
-    small.disk(away).free()?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
+    small.disk(lagging).free()?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     history.events.extend(load.finish().await?.history.events);
-    judge(&small.cluster, topic, 1, history).await?;
+    verify_topic_history(&small.cluster, topic, 1, history).await?;
     Ok(())
 }
 
@@ -247,28 +258,28 @@ async fn a_disk_that_fills_while_a_replica_catches_up_only_delays_it() -> Result
 /// restart with free space.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_stops_on_a_full_disk() -> Result<()> {
-    let Some(mut small) = Small::start(64).await? else {
+    let Some(mut small) = SmallDiskCluster::start(64).await? else {
         return Ok(());
     };
     let topic = "full-stop";
     topics::create(&small.cluster, topic, PARTITIONS, 3).await?;
     let load = Load::start(&small.cluster.bootstrap(), topic, PARTITIONS).await?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     // The other brokers keep replicating data that this one has no space for.
     let follower = 1;
     small.disk(follower).fill()?;
-    load.progress(20 * STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(20 * STEP, RECOVERY_TIMEOUT).await?;
     small.cluster.broker_mut(follower).stop().await?;
     small.disk(follower).free()?;
     small.cluster.start_all().await?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     // Now all disks are full.
     for disk in &small.disks {
         disk.fill()?;
     }
     // Leadership may still be moving back to the restarted broker, so look up the leaders on each
     // attempt.
-    wait::until("a storage error", RECOVERY_LIMIT, async || {
+    wait::until("a storage error", RECOVERY_TIMEOUT, async || {
         for (partition, leader) in topics::leaders(&small.cluster, 1, topic).await? {
             if small.produce_to(leader, topic, partition).await? == KAFKA_STORAGE_ERROR {
                 return Ok(Some(()));
@@ -285,13 +296,13 @@ async fn a_broker_stops_on_a_full_disk() -> Result<()> {
     }
     small.cluster.start_all().await?;
     writes_resume(&load, 0..PARTITIONS).await?;
-    small.judge(topic, PARTITIONS, load).await
+    small.check_history(topic, PARTITIONS, load).await
 }
 
 /// Deleting a topic to free space must not itself need free space.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_topic_makes_room_on_a_full_disk() -> Result<()> {
-    let Some(small) = Small::start(64).await? else {
+async fn deleting_a_topic_frees_space_on_a_full_disk() -> Result<()> {
+    let Some(small) = SmallDiskCluster::start(64).await? else {
         return Ok(());
     };
     let (kept, deleted) = ("full-kept", "full-deleted");
@@ -299,18 +310,18 @@ async fn a_deleted_topic_makes_room_on_a_full_disk() -> Result<()> {
     topics::create(&small.cluster, deleted, 1, 3).await?;
     let mut written = History::default();
     let leader = topics::leader_of(&small.cluster, deleted, 0).await?;
-    let at = small.cluster.broker(leader).kafka;
-    bulk::write(at, deleted, 0, 16 << 20, 0, &mut written).await?;
+    let address = small.cluster.broker(leader).kafka;
+    bulk::write(address, deleted, 0, 16 << 20, 0, &mut written).await?;
     let load = Load::start(&small.cluster.bootstrap(), kept, 1).await?;
-    load.progress(STEP, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     for disk in &small.disks {
         disk.fill()?;
     }
     let leader = topics::leader_of(&small.cluster, kept, 0).await?;
-    small.refuses(leader, kept, 0).await?;
+    small.wait_for_storage_error(leader, kept, 0).await?;
     topics::delete(&small.cluster, 1, deleted).await?;
     writes_resume(&load, [0]).await?;
-    small.judge(kept, 1, load).await
+    small.check_history(kept, 1, load).await
 }
 
 /// The remedies for a full disk need a running broker, so it must start with less free space than
@@ -332,27 +343,27 @@ async fn a_broker_restarts_on_a_full_disk() -> Result<()> {
         ..ClusterOptions::default()
     })
     .await?;
-    let at = cluster.broker(1).kafka;
+    let address = cluster.broker(1).kafka;
     let mut history = History::default();
     topics::create(&cluster, "kept", 1, 1).await?;
     topics::create(&cluster, "deleted", 1, 1).await?;
-    bulk::write(at, "kept", 0, 1 << 20, 0, &mut history).await?;
-    bulk::write(at, "deleted", 0, 20 << 20, 0, &mut History::default()).await?;
+    bulk::write(address, "kept", 0, 1 << 20, 0, &mut history).await?;
+    bulk::write(address, "deleted", 0, 20 << 20, 0, &mut History::default()).await?;
 
     cluster.broker_mut(1).stop().await?;
-    disk.fill_but(12 << 20)?;
+    disk.fill_except(12 << 20)?;
     cluster.restart(1).await?;
     cluster.broker_mut(1).kill()?;
     disk.fill()?;
     cluster.restart(1).await?;
 
     topics::delete(&cluster, 1, "deleted").await?;
-    wait::until("free space", RECOVERY_LIMIT, async || {
+    wait::until("free space", RECOVERY_TIMEOUT, async || {
         let (_, readiness) = http_get(cluster.broker(1).http, "/readyz").await?;
         Ok((!readiness.contains("nearly full")).then_some(()))
     })
     .await?;
-    bulk::write(at, "kept", 0, 1 << 20, 1, &mut history).await?;
-    judge(&cluster, "kept", 1, history).await?;
+    bulk::write(address, "kept", 0, 1 << 20, 1, &mut history).await?;
+    verify_topic_history(&cluster, "kept", 1, history).await?;
     Ok(())
 }

@@ -16,8 +16,8 @@ use tidelog_tests::{Cluster, dev, group, wait};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use super::RECOVERY_LIMIT;
-use super::damage::{ended, printed_bytes};
+use super::RECOVERY_TIMEOUT;
+use super::corruption::{broker_log_bytes, wait_for_failed_exit};
 
 pub(super) const GROUP: &str = "group.version";
 pub(super) const METADATA: &str = "metadata.version";
@@ -29,11 +29,11 @@ fn text(text: &str) -> StrBytes {
 }
 
 /// A feature's finalized level and the features epoch, from one broker's ApiVersions response.
-pub(super) async fn level(cluster: &Cluster, asked: BrokerId, name: &str) -> Result<(i16, i64)> {
+pub(super) async fn level(cluster: &Cluster, via: BrokerId, name: &str) -> Result<(i16, i64)> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text("test"))
         .with_client_software_version(text("1"));
-    let mut wire = Wire::connect(cluster.broker(asked).kafka).await?;
+    let mut wire = Wire::connect(cluster.broker(via).kafka).await?;
     let response = wire.call(&request, 4).await?;
     let known = response.supported_features.iter();
     ensure!(known.clone().any(|feature| feature.name.as_str() == name));
@@ -49,7 +49,7 @@ pub(super) async fn update(
     name: &str,
     level: i16,
     kind: i8,
-    dry: bool,
+    validate_only: bool,
 ) -> Result<i16> {
     let update = FeatureUpdateKey::default()
         .with_feature(text(name))
@@ -58,13 +58,13 @@ pub(super) async fn update(
     let request = UpdateFeaturesRequest::default()
         .with_timeout_ms(10_000)
         .with_feature_updates(vec![update])
-        .with_validate_only(dry);
+        .with_validate_only(validate_only);
     let mut wire = Wire::connect(cluster.broker(2).kafka).await?;
     Ok(wire.call(&request, 1).await?.error_code)
 }
 
 /// Sends a consumer group's first heartbeat and returns the error code.
-async fn join(cluster: &Cluster, asked: BrokerId) -> Result<i16> {
+async fn join(cluster: &Cluster, via: BrokerId) -> Result<i16> {
     let request = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(GroupId(text("members")))
         .with_member_id(text("Z2VuZXJhdGVkLWhlcmUtMQ"))
@@ -72,15 +72,15 @@ async fn join(cluster: &Cluster, asked: BrokerId) -> Result<i16> {
         .with_rebalance_timeout_ms(60_000)
         .with_subscribed_topic_names(Some(Vec::new()))
         .with_topic_partitions(Some(Vec::new()));
-    let mut wire = Wire::connect(cluster.broker(asked).kafka).await?;
+    let mut wire = Wire::connect(cluster.broker(via).kafka).await?;
     Ok(wire.call(&request, 0).await?.error_code)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_level_holds_for_every_broker_and_through_restarts() -> Result<()> {
+async fn a_level_applies_to_every_broker_and_survives_restarts() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     ensure!(level(&cluster, 1, GROUP).await? == (1, 0));
-    let refused = ResponseError::InvalidUpdateVersion.code();
+    let rejected = ResponseError::InvalidUpdateVersion.code();
     for (name, to, kind) in [
         (GROUP, 2, 1),
         (GROUP, 0, 1),
@@ -89,13 +89,13 @@ async fn a_level_holds_for_every_broker_and_through_restarts() -> Result<()> {
         ("transaction.version", 3, 1),
     ] {
         let code = update(&cluster, name, to, kind, false).await?;
-        ensure!(code == refused, "{name} {to} {kind}: {code}");
+        ensure!(code == rejected, "{name} {to} {kind}: {code}");
     }
     ensure!(update(&cluster, GROUP, 0, 2, true).await? == 0);
     ensure!(level(&cluster, 2, GROUP).await? == (1, 0));
     ensure!(update(&cluster, GROUP, 0, 2, false).await? == 0);
     for id in 1..=3 {
-        wait::until("the level on every broker", RECOVERY_LIMIT, async || {
+        wait::until("the level on every broker", RECOVERY_TIMEOUT, async || {
             Ok((level(&cluster, id, GROUP).await? == (0, 1)).then_some(()))
         })
         .await?;
@@ -106,7 +106,7 @@ async fn a_level_holds_for_every_broker_and_through_restarts() -> Result<()> {
         cluster.broker_mut(id).kill()?;
     }
     cluster.start_all().await?;
-    wait::until("the level after a restart", RECOVERY_LIMIT, async || {
+    wait::until("the level after a restart", RECOVERY_TIMEOUT, async || {
         Ok((level(&cluster, 1, GROUP).await? == (0, 1)).then_some(()))
     })
     .await?;
@@ -130,7 +130,7 @@ async fn a_level_holds_for_every_broker_and_through_restarts() -> Result<()> {
     ensure!(words == [GROUP, "1", "0-1"], "{listed}");
     // The coordinator lookup creates the offsets topic.
     let coordinator = group::coordinator(&cluster, "members").await?.id;
-    wait::until("a member", RECOVERY_LIMIT, async || {
+    wait::until("a member", RECOVERY_TIMEOUT, async || {
         Ok((join(&cluster, coordinator).await? == 0).then_some(()))
     })
     .await?;
@@ -138,11 +138,11 @@ async fn a_level_holds_for_every_broker_and_through_restarts() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_cluster_is_of_the_newest_metadata_version() -> Result<()> {
+async fn a_new_cluster_has_the_newest_metadata_version() -> Result<()> {
     let cluster = Cluster::start().await?;
     let newest = i16::try_from(NEWEST)?;
     ensure!(level(&cluster, 1, METADATA).await? == (newest, 0));
-    let refused = ResponseError::InvalidUpdateVersion.code();
+    let rejected = ResponseError::InvalidUpdateVersion.code();
     for (to, kind) in [
         (newest + 1, 1),
         (newest - 1, 1),
@@ -150,19 +150,19 @@ async fn a_new_cluster_is_of_the_newest_metadata_version() -> Result<()> {
         (newest - 1, 3),
     ] {
         let code = update(&cluster, METADATA, to, kind, false).await?;
-        ensure!(code == refused, "{to} {kind}: {code}");
+        ensure!(code == rejected, "{to} {kind}: {code}");
     }
     ensure!(level(&cluster, 2, METADATA).await? == (newest, 0));
     for broker in &cluster.brokers {
-        let folder = std::fs::read_to_string(broker.data_dir.join("broker.json"))?;
-        let folder: serde_json::Value = serde_json::from_str(&folder)?;
-        ensure!(folder["format_version"] == NEWEST, "{folder}");
+        let identity = std::fs::read_to_string(broker.data_dir.join("broker.json"))?;
+        let identity: serde_json::Value = serde_json::from_str(&identity)?;
+        ensure!(identity["format_version"] == NEWEST, "{identity}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_of_a_newer_build_is_left_alone() -> Result<()> {
+async fn a_data_dir_of_a_newer_build_is_not_modified() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     cluster.broker_mut(3).stop().await?;
     let file = cluster.broker(3).data_dir.join("broker.json");
@@ -172,9 +172,9 @@ async fn a_folder_of_a_newer_build_is_left_alone() -> Result<()> {
         &format!("\"format_version\": {}", NEWEST + 1),
     );
     std::fs::write(&file, &newer)?;
-    let before = printed_bytes(cluster.broker(3));
+    let before = broker_log_bytes(cluster.broker(3));
     cluster.start_one(3)?;
-    let log = ended(cluster.broker_mut(3), before).await?;
+    let log = wait_for_failed_exit(cluster.broker_mut(3), before).await?;
     ensure!(
         log.contains("start this broker with the build of the other brokers"),
         "{log}"
@@ -198,7 +198,7 @@ fn frame(message: &[u8]) -> Vec<u8> {
 
 /// Encodes a metadata command of a future version, as a newer build would send it to the
 /// controller.
-fn later_command() -> Vec<u8> {
+fn future_command() -> Vec<u8> {
     const VERSION: u8 = 99;
     let varint = |number: u8, value: u8| vec![number << 3, value];
     let hello = [
@@ -220,13 +220,13 @@ fn later_command() -> Vec<u8> {
 
 /// A broker that skipped the command would diverge from the brokers that understand it.
 #[tokio::test(flavor = "multi_thread")]
-async fn brokers_stop_at_a_command_that_they_do_not_know() -> Result<()> {
+async fn brokers_stop_at_an_unknown_metadata_command() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     // Brokers other than the controller ignore the command.
     let mut connections = Vec::new();
     for broker in &cluster.brokers {
         let mut stream = TcpStream::connect(broker.peer).await?;
-        stream.write_all(&later_command()).await?;
+        stream.write_all(&future_command()).await?;
         connections.push(stream);
     }
     let reason = format!(
@@ -237,9 +237,9 @@ async fn brokers_stop_at_a_command_that_they_do_not_know() -> Result<()> {
     // one is running.
     for _ in 0..2 {
         let mut stopped = BTreeSet::new();
-        wait::until("two brokers to stop", RECOVERY_LIMIT, async || {
+        wait::until("two brokers to stop", RECOVERY_TIMEOUT, async || {
             for broker in cluster.brokers.iter_mut().filter(|b| b.is_started()) {
-                if let Some(status) = broker.take_ended()? {
+                if let Some(status) = broker.take_exit_status()? {
                     ensure!(!status.success(), "broker {}: {status}", broker.id);
                     stopped.insert(broker.id);
                 }

@@ -9,7 +9,7 @@ use tidelog_tests::broker::Broker;
 use tidelog_tests::cluster::binary;
 use tidelog_tests::dev;
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 /// Runs a command and returns whether it succeeded, its standard output and its standard error.
 fn run(args: &[&str]) -> Result<(bool, String, String)> {
@@ -40,7 +40,7 @@ fn text(path: &Path) -> Result<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_of_kafkas_starts_a_broker_that_serves() -> Result<()> {
+async fn a_kafka_config_file_starts_a_working_broker() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-from-kafka-")?;
     let port = dev::free_base_port()?;
     let mut broker = Broker::new(1, dir.path(), [port, port + 100, port + 200]);
@@ -49,20 +49,20 @@ async fn a_file_of_kafkas_starts_a_broker_that_serves() -> Result<()> {
     let config = broker.config_path.clone();
     let config = text(&config)?;
 
-    let (is_right, became, said) = run(&["config", "check", config])?;
-    ensure!(is_right, "{said}");
+    let (is_valid, translated, stderr) = run(&["config", "check", config])?;
+    ensure!(is_valid, "{stderr}");
     for line in [
         "broker.id = 1",
         "peer.listener = 127.0.0.1:",
         "num.partitions = 2",
     ] {
-        ensure!(became.contains(line), "no {line}: {became}");
+        ensure!(translated.contains(line), "no {line}: {translated}");
     }
 
     // Kafka's data is neither read nor modified.
     fs::create_dir(&broker.data_dir)?;
-    let kafkas = broker.data_dir.join("meta.properties");
-    fs::write(&kafkas, "version=1\nnode.id=1\n")?;
+    let kafka_meta = broker.data_dir.join("meta.properties");
+    fs::write(&kafka_meta, "version=1\nnode.id=1\n")?;
     for args in [
         &["start", "--config", config][..],
         &[
@@ -73,30 +73,35 @@ async fn a_file_of_kafkas_starts_a_broker_that_serves() -> Result<()> {
             &port.to_string(),
         ],
     ] {
-        let (started, _, said) = run(args)?;
+        let (started, _, stderr) = run(args)?;
         ensure!(
-            !started && said.contains("MirrorMaker 2"),
-            "{args:?}: {said}"
+            !started && stderr.contains("MirrorMaker 2"),
+            "{args:?}: {stderr}"
         );
     }
     ensure!(
         fs::read_dir(&broker.data_dir)?.count() == 1,
         "a file was written to Kafka's data directory"
     );
-    fs::remove_file(kafkas)?;
+    fs::remove_file(kafka_meta)?;
 
     broker.start(binary()?)?;
-    broker.wait_ready(RECOVERY_LIMIT).await?;
+    broker.wait_ready(RECOVERY_TIMEOUT).await?;
     let log = fs::read_to_string(&broker.log_path)?;
-    let left_out = "replica.fetch.max.bytes, socket.send.buffer.bytes";
-    ensure!(log.matches(left_out).count() == 1, "{log}");
+    let ignored = "replica.fetch.max.bytes, socket.send.buffer.bytes";
+    ensure!(log.matches(ignored).count() == 1, "{log}");
 
-    let at = broker.kafka.to_string();
-    let (written, _, said) = run(&["produce", "orders", "one", "--bootstrap", &at])?;
-    ensure!(written, "{said}");
-    let (read, records, said) =
-        run(&["consume", "orders", "--from-beginning", "--bootstrap", &at])?;
-    ensure!(read && records == "one\n", "{records}{said}");
+    let bootstrap = broker.kafka.to_string();
+    let (written, _, stderr) = run(&["produce", "orders", "one", "--bootstrap", &bootstrap])?;
+    ensure!(written, "{stderr}");
+    let (read, records, stderr) = run(&[
+        "consume",
+        "orders",
+        "--from-beginning",
+        "--bootstrap",
+        &bootstrap,
+    ])?;
+    ensure!(read && records == "one\n", "{records}{stderr}");
     let (_, topic, _) = run(&[
         "topic",
         "describe",
@@ -104,7 +109,7 @@ async fn a_file_of_kafkas_starts_a_broker_that_serves() -> Result<()> {
         "--output",
         "json",
         "--bootstrap",
-        &at,
+        &bootstrap,
     ])?;
     ensure!(
         topic.contains("\"partition\":1"),

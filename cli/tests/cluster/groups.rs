@@ -15,7 +15,7 @@ use tidelog_tests::group::{self, Committer};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, load, produce, read, segments, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const OFFSETS: &str = "__consumer_offsets";
 const TOPIC: &str = "read-by-groups";
@@ -33,23 +33,23 @@ async fn start() -> Result<Cluster> {
 /// Looks up a group's coordinator through one broker and commits an offset there, without retries.
 async fn commit_first(cluster: &Cluster, number: usize) -> Result<()> {
     let group = format!("first-{number}");
-    let asked = &cluster.brokers[number % cluster.brokers.len()];
+    let broker = &cluster.brokers[number % cluster.brokers.len()];
     let key = StrBytes::from_string(group.clone());
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![key]);
-    let found = Wire::connect(asked.kafka).await?.call(&find, 4).await?;
+    let found = Wire::connect(broker.kafka).await?.call(&find, 4).await?;
     let found = found
         .coordinators
         .first()
         .context("a coordinator in the response")?;
     ensure!(found.error_code == 0, "FindCoordinator: {found:?}");
     let mut wire = Wire::connect(cluster.broker(found.node_id.0).kafka).await?;
-    let refused = group::commit(&mut wire, &group, &Committer::nobody(), TOPIC, 7).await?;
-    ensure!(refused.is_none(), "{group}: {refused:?}");
+    let error = group::commit(&mut wire, &group, &Committer::non_member(), TOPIC, 7).await?;
+    ensure!(error.is_none(), "{group}: {error:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_internal_topic_is_made_once_and_closed_to_clients() -> Result<()> {
+async fn the_offsets_topic_is_created_once_and_protected_from_clients() -> Result<()> {
     let cluster = start().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
     // All brokers receive requests at the same time. None may need a retry, because not every
@@ -106,8 +106,8 @@ async fn offsets_and_generations_outlive_their_coordinator() -> Result<()> {
     // The other brokers immediately respond with `NOT_COORDINATOR`.
     for other in cluster.brokers.iter().filter(|b| b.id != first) {
         let mut wire = Wire::connect(other.kafka).await?;
-        let said = group::heartbeat(&mut wire, group, &member).await?;
-        ensure!(said == Some(ResponseError::NotCoordinator), "{said:?}");
+        let error = group::heartbeat(&mut wire, group, &member).await?;
+        ensure!(error == Some(ResponseError::NotCoordinator), "{error:?}");
     }
     for round in 0..2 {
         let coordinator = group::coordinator(&cluster, group).await?.id;
@@ -121,10 +121,10 @@ async fn offsets_and_generations_outlive_their_coordinator() -> Result<()> {
         let illegal = Some(ResponseError::IllegalGeneration);
         ensure!(group::commit(&mut wire, group, &stale, TOPIC, 1).await? == illegal);
         let unknown = Some(ResponseError::UnknownMemberId);
-        let nobody = Committer::nobody();
-        ensure!(group::commit(&mut wire, group, &nobody, TOPIC, 1).await? == unknown);
-        let said = group::commit(&mut wire, group, &member, TOPIC, 43 + round).await?;
-        ensure!(said.is_none(), "{said:?}");
+        let non_member = Committer::non_member();
+        ensure!(group::commit(&mut wire, group, &non_member, TOPIC, 1).await? == unknown);
+        let error = group::commit(&mut wire, group, &member, TOPIC, 43 + round).await?;
+        ensure!(error.is_none(), "{error:?}");
         cluster.restart(coordinator).await?;
     }
     // Kill all brokers at once: committed offsets are on disk.
@@ -158,18 +158,21 @@ async fn offsets_outlive_the_compaction_of_their_log() -> Result<()> {
     })
     .await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
-    let (group, nobody) = ("compacted", Committer::nobody());
+    let (group, non_member) = ("compacted", Committer::non_member());
     let coordinator = group::coordinator(&cluster, group).await?.id;
     let mut wire = Wire::connect(cluster.broker(coordinator).kafka).await?;
     let member = group::join_alone(&mut wire, group, "").await?;
-    let stays = group::commit(&mut wire, group, &nobody, TOPIC, 1).await?;
-    ensure!(stays == Some(ResponseError::UnknownMemberId), "{stays:?}");
+    let non_member_error = group::commit(&mut wire, group, &non_member, TOPIC, 1).await?;
+    ensure!(
+        non_member_error == Some(ResponseError::UnknownMemberId),
+        "{non_member_error:?}"
+    );
     for round in 0..ROUNDS {
         let offsets: Vec<i64> = (0..i64::from(PARTITIONS))
             .map(|p| round * 100 + p)
             .collect();
-        let said = group::commit_all(&mut wire, group, &member, TOPIC, &offsets).await?;
-        ensure!(said.is_none(), "{said:?}");
+        let error = group::commit_all(&mut wire, group, &member, TOPIC, &offsets).await?;
+        ensure!(error.is_none(), "{error:?}");
     }
     let written = |broker: &tidelog_tests::Broker| -> Result<u64> {
         let mut bytes = 0;
@@ -183,7 +186,7 @@ async fn offsets_outlive_the_compaction_of_their_log() -> Result<()> {
     };
     for broker in &cluster.brokers {
         let what = format!("broker {} has compacted", broker.id);
-        wait::until(&what, RECOVERY_LIMIT, async || {
+        wait::until(&what, RECOVERY_TIMEOUT, async || {
             Ok((10_000..1_500_000)
                 .contains(&written(broker)?)
                 .then_some(()))
@@ -199,8 +202,8 @@ async fn offsets_outlive_the_compaction_of_their_log() -> Result<()> {
         let next = group::coordinator(&cluster, group).await?;
         let mut wire = Wire::connect(next.kafka).await?;
         ensure!(group::offsets(&mut wire, group).await? == expected);
-        let said = group::heartbeat(&mut wire, group, &member).await?;
-        ensure!(said.is_none(), "{said:?}");
+        let error = group::heartbeat(&mut wire, group, &member).await?;
+        ensure!(error.is_none(), "{error:?}");
         cluster.restart(old).await?;
     }
     Ok(())
@@ -208,25 +211,25 @@ async fn offsets_outlive_the_compaction_of_their_log() -> Result<()> {
 
 /// A paused coordinator resumes without knowing that it has been replaced.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_coordinator_that_slept_tells_no_old_offset() -> Result<()> {
+async fn a_resumed_coordinator_returns_no_stale_offset() -> Result<()> {
     let cluster = start().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
     let group = "slept";
-    let nobody = Committer::nobody();
+    let non_member = Committer::non_member();
     for round in 0..3 {
         let old = group::coordinator(&cluster, group).await?;
         let mut to_old = Wire::connect(old.kafka).await?;
         let (before, after) = (round * 2, round * 2 + 1);
-        let said = group::commit(&mut to_old, group, &nobody, TOPIC, before).await?;
-        ensure!(said.is_none(), "{said:?}");
+        let error = group::commit(&mut to_old, group, &non_member, TOPIC, before).await?;
+        ensure!(error.is_none(), "{error:?}");
         old.pause()?;
         let others = cluster.brokers.iter().filter(|b| b.id != old.id);
         let others: Vec<_> = others.map(|b| b.kafka).collect();
-        let committed = wait::until("another coordinator", RECOVERY_LIMIT, async || {
+        let committed = wait::until("another coordinator", RECOVERY_TIMEOUT, async || {
             for other in &others {
                 let mut wire = Wire::connect(*other).await?;
-                let said = group::commit(&mut wire, group, &nobody, TOPIC, after).await?;
-                if said.is_none() {
+                let error = group::commit(&mut wire, group, &non_member, TOPIC, after).await?;
+                if error.is_none() {
                     return Ok(Some(()));
                 }
             }
@@ -235,16 +238,16 @@ async fn a_coordinator_that_slept_tells_no_old_offset() -> Result<()> {
         .await;
         // Send the request before the broker resumes, so that it is the first thing the broker
         // reads.
-        let ask = group::offsets(&mut to_old, group);
+        let fetch = group::offsets(&mut to_old, group);
         let wake = async {
             tokio::task::yield_now().await;
             old.resume()
         };
-        let (told, woken) = tokio::join!(ask, wake);
+        let (fetched, woken) = tokio::join!(fetch, wake);
         committed?;
         woken?;
-        if let Ok(told) = told {
-            ensure!(told.values().eq([&after]), "round {round}: {told:?}");
+        if let Ok(fetched) = fetched {
+            ensure!(fetched.values().eq([&after]), "round {round}: {fetched:?}");
         }
     }
     Ok(())
@@ -252,28 +255,28 @@ async fn a_coordinator_that_slept_tells_no_old_offset() -> Result<()> {
 
 /// The records that the consumers of a group have read and committed.
 #[derive(Default)]
-struct Diary {
+struct GroupHistory {
     seen: BTreeMap<i32, BTreeSet<i64>>,
     /// Acknowledged commits: the next offset of each partition.
     committed: BTreeMap<i32, i64>,
-    wrong: Vec<String>,
+    violations: Vec<String>,
 }
 
-impl Diary {
+impl GroupHistory {
     fn count(&self) -> usize {
         self.seen.values().map(BTreeSet::len).sum()
     }
 }
 
-fn page(diary: &Mutex<Diary>) -> MutexGuard<'_, Diary> {
-    diary.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(history: &Mutex<GroupHistory>) -> MutexGuard<'_, GroupHistory> {
+    history.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Reads and commits until `stop` is set. Dropping the future simulates a crash.
 async fn consume(
     bootstrap: String,
     group: String,
-    diary: Arc<Mutex<Diary>>,
+    history: Arc<Mutex<GroupHistory>>,
     stop: Arc<AtomicBool>,
 ) -> Result<()> {
     let kafka = load::connect(&bootstrap).await?;
@@ -292,24 +295,24 @@ async fn consume(
             continue;
         };
         {
-            let mut diary = page(&diary);
+            let mut history = lock(&history);
             for record in records {
                 let (partition, offset) = (record.partition, record.offset);
                 if next.get(&partition) != Some(&offset) {
                     // The consumer starts or restarts on this partition. It must neither go below
                     // the last commit nor skip records.
-                    let committed = diary.committed.get(&partition).copied().unwrap_or(0);
-                    let unseen = diary.seen.get(&partition).and_then(|s| s.last());
+                    let committed = history.committed.get(&partition).copied().unwrap_or(0);
+                    let unseen = history.seen.get(&partition).and_then(|s| s.last());
                     let unseen = unseen.map_or(0, |last| last + 1);
                     if offset < committed || offset > unseen {
-                        diary.wrong.push(format!(
+                        history.violations.push(format!(
                             "{partition}: starts at {offset}, committed {committed}, first \
                              unread offset {unseen}"
                         ));
                     }
                 }
                 next.insert(partition, offset + 1);
-                diary.seen.entry(partition).or_default().insert(offset);
+                history.seen.entry(partition).or_default().insert(offset);
             }
         }
         if consumer.commit().await.is_ok() {
@@ -317,8 +320,8 @@ async fn consume(
                 // A partition that was lost and reassigned restarts at the last commit, so this
                 // commit did not cover it.
                 if consumer.position(TOPIC, *partition).await == Some(*next) {
-                    let mut diary = page(&diary);
-                    let known = diary.committed.entry(*partition).or_insert(0);
+                    let mut history = lock(&history);
+                    let known = history.committed.entry(*partition).or_insert(0);
                     *known = (*known).max(*next);
                 }
             }
@@ -335,23 +338,23 @@ async fn a_group_reads_everything_while_members_and_coordinators_die() -> Result
     let mut cluster = start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
     let group = "reads-everything";
-    let diary = Arc::new(Mutex::new(Diary::default()));
+    let history = Arc::new(Mutex::new(GroupHistory::default()));
     let stop = Arc::new(AtomicBool::new(false));
     let bootstrap = cluster.bootstrap();
     let member = || {
         tokio::spawn(consume(
             bootstrap.clone(),
             group.to_owned(),
-            diary.clone(),
+            history.clone(),
             stop.clone(),
         ))
     };
     let mut members = vec![member(), member(), member()];
     let writer = load::Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
     let progress = async |more: usize| {
-        let from = page(&diary).count();
-        wait::until("more records read", RECOVERY_LIMIT, async || {
-            Ok((page(&diary).count() >= from + more).then_some(()))
+        let from = lock(&history).count();
+        wait::until("more records read", RECOVERY_TIMEOUT, async || {
+            Ok((lock(&history).count() >= from + more).then_some(()))
         })
         .await
     };
@@ -374,10 +377,10 @@ async fn a_group_reads_everything_while_members_and_coordinators_die() -> Result
         total.insert(partition, end.high_watermark);
     }
     drop(written);
-    wait::until("all records read", RECOVERY_LIMIT, async || {
-        let diary = page(&diary);
+    wait::until("all records read", RECOVERY_TIMEOUT, async || {
+        let history = lock(&history);
         let all = total.iter().all(|(partition, end)| {
-            let seen = diary.seen.get(partition).map_or(0, BTreeSet::len);
+            let seen = history.seen.get(partition).map_or(0, BTreeSet::len);
             seen as i64 == *end
         });
         Ok(all.then_some(()))
@@ -387,7 +390,7 @@ async fn a_group_reads_everything_while_members_and_coordinators_die() -> Result
     for member in members {
         member.await??;
     }
-    let diary = page(&diary);
-    ensure!(diary.wrong.is_empty(), "{:#?}", diary.wrong);
+    let history = lock(&history);
+    ensure!(history.violations.is_empty(), "{:#?}", history.violations);
     Ok(())
 }

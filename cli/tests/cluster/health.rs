@@ -13,10 +13,10 @@ use tidelog_tests::broker::{Broker, BrokerId, http_get};
 use tidelog_tests::cluster::{ClusterOptions, binary};
 use tidelog_tests::{Cluster, dev, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 /// The documented time within which a lost majority is reported.
-const TOLD_WITHIN: Duration = Duration::from_secs(10);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs a command and returns whether it succeeded, its standard output and its standard error.
 fn run(args: &[&str]) -> Result<(bool, String, String)> {
@@ -48,33 +48,33 @@ fn leader(bootstrap: &str) -> Result<BrokerId> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_majority_looks_lost_everywhere() -> Result<()> {
+async fn every_health_check_reports_a_lost_majority() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, "orders", 3, 3).await?;
     let bootstrap = cluster.bootstrap();
-    let (well, _, said) = status(&bootstrap)?;
-    ensure!(well && said.is_empty(), "{said}");
+    let (healthy, _, stderr) = status(&bootstrap)?;
+    ensure!(healthy && stderr.is_empty(), "{stderr}");
 
     // The surviving broker still considers itself the leader.
-    let left = leader(&bootstrap)?;
-    let dead: Vec<BrokerId> = (1..=3).filter(|id| *id != left).collect();
+    let survivor = leader(&bootstrap)?;
+    let dead: Vec<BrokerId> = (1..=3).filter(|id| *id != survivor).collect();
     for id in &dead {
         cluster.broker_mut(*id).kill()?;
     }
     let waits = format!("waits for brokers {}, {}", dead[0], dead[1]);
-    let http = cluster.broker(left).http;
-    wait::until("a broker that is not ready", TOLD_WITHIN, async || {
+    let http = cluster.broker(survivor).http;
+    wait::until("a broker that is not ready", REPORT_TIMEOUT, async || {
         let (status, body) = http_get(http, "/readyz").await?;
         Ok((status == 503 && body.contains(&waits)).then_some(()))
     })
     .await?;
-    let config = cluster.broker(left).config_path.clone();
-    let (ready, _, said) = health(&config, "0")?;
-    ensure!(!ready && said.contains(&waits), "{said}");
-    ensure!(said.contains("Connection refused"), "no cause: {said}");
-    let (well, out, said) = status(&bootstrap)?;
-    ensure!(!well && said.contains(&waits), "{said}");
-    ensure!(said.contains("orders-0"), "no partitions: {said}");
+    let config = cluster.broker(survivor).config_path.clone();
+    let (ready, _, stderr) = health(&config, "0")?;
+    ensure!(!ready && stderr.contains(&waits), "{stderr}");
+    ensure!(stderr.contains("Connection refused"), "no cause: {stderr}");
+    let (healthy, out, stderr) = status(&bootstrap)?;
+    ensure!(!healthy && stderr.contains(&waits), "{stderr}");
+    ensure!(stderr.contains("orders-0"), "no partitions: {stderr}");
     ensure!(out.contains("controller  none"), "{out}");
 
     // Two of three brokers are enough, and no check may wait for the third.
@@ -87,22 +87,32 @@ async fn a_lost_majority_looks_lost_everywhere() -> Result<()> {
         "--bootstrap",
         &bootstrap,
     ];
-    let (well, _, said) = run(&wait)?;
-    ensure!(well, "{said}");
-    let (ready, _, said) = health(&config, "60")?;
-    ensure!(ready, "{said}");
+    let (healthy, _, stderr) = run(&wait)?;
+    ensure!(healthy, "{stderr}");
+    let (ready, _, stderr) = health(&config, "60")?;
+    ensure!(ready, "{stderr}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_does_not_form_says_why() -> Result<()> {
-    let folder = TempDir::new()?;
+async fn a_cluster_that_does_not_form_reports_the_reason() -> Result<()> {
+    let dir = TempDir::new()?;
     let base = dev::free_base_port()?;
-    let (began, nobody) = (Instant::now(), format!("127.0.0.1:{base}"));
-    let (well, _, said) = run(&["cluster", "status", "--wait", "1", "--bootstrap", &nobody])?;
-    ensure!(!well && said.contains("no broker answered"), "{said}");
+    let (started, unused_address) = (Instant::now(), format!("127.0.0.1:{base}"));
+    let (healthy, _, stderr) = run(&[
+        "cluster",
+        "status",
+        "--wait",
+        "1",
+        "--bootstrap",
+        &unused_address,
+    ])?;
     ensure!(
-        began.elapsed() >= Duration::from_secs(1),
+        !healthy && stderr.contains("no broker answered"),
+        "{stderr}"
+    );
+    ensure!(
+        started.elapsed() >= Duration::from_secs(1),
         "the command did not wait"
     );
     let seed = |id: BrokerId, n: u16| format!("{id}@127.0.0.1:{}", base + 100 + n);
@@ -113,13 +123,13 @@ async fn a_cluster_that_does_not_form_says_why() -> Result<()> {
     let mut brokers = Vec::new();
     for (n, seeds) in (0..).zip(&lists) {
         let ports = [base + n, base + 100 + n, base + 200 + n];
-        let mut broker = Broker::new(BrokerId::from(n) + 1, folder.path(), ports);
+        let mut broker = Broker::new(BrokerId::from(n) + 1, dir.path(), ports);
         broker.write_config(seeds, &[])?;
         broker.start(binary()?)?;
         brokers.push(broker);
     }
     let first = &brokers[0];
-    let body = wait::until("a reason", RECOVERY_LIMIT, async || {
+    let body = wait::until("a reason", RECOVERY_TIMEOUT, async || {
         let (status, body) = http_get(first.http, "/readyz").await?;
         ensure!(status == 503, "ready: {body}");
         Ok(body.contains("seed.brokers differ").then_some(body))
@@ -129,21 +139,21 @@ async fn a_cluster_that_does_not_form_says_why() -> Result<()> {
     // During the first seconds, client requests wait instead of failing.
     wait::until(
         "the status reports the reason",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
-            let (well, _, said) = status(&first.kafka.to_string())?;
+            let (healthy, _, stderr) = status(&first.kafka.to_string())?;
             ensure!(
-                !well,
+                !healthy,
                 "a cluster that has not formed is reported as healthy"
             );
-            Ok(said.contains("seed.brokers differ").then_some(()))
+            Ok(stderr.contains("seed.brokers differ").then_some(()))
         },
     )
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn readiness_names_topics_only_with_the_password_of_metrics() -> Result<()> {
+async fn readiness_names_topics_only_with_the_metrics_password() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         settings: vec![("http.password".to_owned(), "'secret'".to_owned())],
         ..ClusterOptions::default()
@@ -160,9 +170,9 @@ async fn readiness_names_topics_only_with_the_password_of_metrics() -> Result<()
         Ok(response)
     };
     // "metrics:secret" and "metrics:wrong".
-    let (right, wrong) = ("bWV0cmljczpzZWNyZXQ=", "bWV0cmljczp3cm9uZw==");
-    wait::until("partitions in the report", RECOVERY_LIMIT, async || {
-        let response = get(&format!("Authorization: Basic {right}"))?;
+    let (correct, wrong) = ("bWV0cmljczpzZWNyZXQ=", "bWV0cmljczp3cm9uZw==");
+    wait::until("partitions in the report", RECOVERY_TIMEOUT, async || {
+        let response = get(&format!("Authorization: Basic {correct}"))?;
         Ok(response.contains("merger-").then_some(()))
     })
     .await?;

@@ -5,7 +5,7 @@ use tidelog_tests::broker::http_get;
 use tidelog_tests::load::Load;
 use tidelog_tests::{Cluster, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 /// The value of a series, by its name and labels.
 fn value(metrics: &str, series: &str) -> Result<f64> {
@@ -18,12 +18,12 @@ fn value(metrics: &str, series: &str) -> Result<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_count_what_clients_do() -> Result<()> {
+async fn metrics_count_client_activity() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "measured";
     topics::create(&cluster, topic, 3, 3).await?;
     let load = Load::start(&cluster.bootstrap(), topic, 3).await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     load.finish().await?;
     let http = cluster.broker(1).http;
     ensure!(http_get(http, "/healthz").await?.0 == 200);
@@ -48,10 +48,14 @@ async fn metrics_count_what_clients_do() -> Result<()> {
     ensure!(value(&metrics, "tidelog_under_replicated_partitions")? == 0.0);
 
     cluster.broker_mut(3).kill()?;
-    wait::until("under-replicated partitions", RECOVERY_LIMIT, async || {
-        let (_, metrics) = http_get(http, "/metrics").await?;
-        let count = value(&metrics, "tidelog_under_replicated_partitions")?;
-        Ok((count > 0.0).then_some(()))
-    })
+    wait::until(
+        "under-replicated partitions",
+        RECOVERY_TIMEOUT,
+        async || {
+            let (_, metrics) = http_get(http, "/metrics").await?;
+            let count = value(&metrics, "tidelog_under_replicated_partitions")?;
+            Ok((count > 0.0).then_some(()))
+        },
+    )
     .await
 }

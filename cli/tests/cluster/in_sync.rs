@@ -10,7 +10,7 @@ use tidelog_tests::broker::http_get;
 use tidelog_tests::client_suite::ground::client;
 use tidelog_tests::{BrokerId, Cluster, ClusterOptions, bulk, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const TOPIC: &str = "lagging";
 
@@ -18,7 +18,7 @@ const TOPIC: &str = "lagging";
 async fn until_all_report(cluster: &Cluster, expected: &[BrokerId]) -> Result<()> {
     for broker in &cluster.brokers {
         let what = format!("broker {} reports {expected:?} as in sync", broker.id);
-        wait::until(&what, RECOVERY_LIMIT, async || {
+        wait::until(&what, RECOVERY_TIMEOUT, async || {
             let metadata = topics::metadata(cluster, broker.id, TOPIC).await?;
             let partition = metadata.topics[0].partitions.first();
             let partition = partition.context("a partition")?;
@@ -34,7 +34,7 @@ async fn until_all_report(cluster: &Cluster, expected: &[BrokerId]) -> Result<()
 
 async fn until_under_replicated(cluster: &Cluster, expected: u64) -> Result<()> {
     let what = format!("{expected} under-replicated partitions");
-    wait::until(&what, RECOVERY_LIMIT, async || {
+    wait::until(&what, RECOVERY_TIMEOUT, async || {
         let mut sum = 0;
         for broker in &cluster.brokers {
             let (_, page) = http_get(broker.http, "/metrics").await?;
@@ -84,7 +84,7 @@ async fn a_restarted_broker_is_not_in_sync_or_ready_until_it_has_caught_up() -> 
     bulk::write(leader.kafka, TOPIC, 0, 1 << 20, 0, &mut History::default()).await?;
     // After a restart the entries are in the segments only.
     for broker in [1, 2] {
-        wait::until("the records are applied", RECOVERY_LIMIT, async || {
+        wait::until("the records are applied", RECOVERY_TIMEOUT, async || {
             let replicas = admin.describe_log_dirs(broker).await?;
             Ok(replicas.iter().any(|r| r.bytes >= 1 << 20).then_some(()))
         })
@@ -99,7 +99,7 @@ async fn a_restarted_broker_is_not_in_sync_or_ready_until_it_has_caught_up() -> 
     let (http, reason) = (cluster.broker(3).http, "catching up: 1 (lagging-0)");
     wait::until(
         "broker 3 reports that it lags",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
             let (status, body) = http_get(http, "/readyz").await?;
             Ok((status == 503 && body.contains(reason)).then_some(()))
@@ -113,7 +113,7 @@ async fn a_restarted_broker_is_not_in_sync_or_ready_until_it_has_caught_up() -> 
     ensure!(!cluster.broker(3).is_ready().await);
 
     toggle_corruption(&cluster)?;
-    cluster.broker_mut(3).wait_ready(RECOVERY_LIMIT).await?;
+    cluster.broker_mut(3).wait_ready(RECOVERY_TIMEOUT).await?;
     until_all_report(&cluster, &[1, 2, 3]).await?;
     until_under_replicated(&cluster, 0).await
 }

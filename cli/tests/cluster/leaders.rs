@@ -10,18 +10,14 @@ use tidelog_tests::read::topic_name;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
-use super::{RECOVERY_LIMIT, judge};
+use super::{RECOVERY_TIMEOUT, verify_topic_history};
 
 const TOPIC: &str = "preferred";
 const PARTITIONS: i32 = 6;
 
 /// Requests a preferred leader election and returns each partition's error code. `None` selects all
 /// partitions.
-async fn elect(
-    cluster: &Cluster,
-    asked: BrokerId,
-    partitions: Option<Vec<i32>>,
-) -> Result<Vec<i16>> {
+async fn elect(cluster: &Cluster, via: BrokerId, partitions: Option<Vec<i32>>) -> Result<Vec<i16>> {
     let topic = |partitions| {
         let topic = TopicPartitions::default().with_topic(topic_name(TOPIC));
         vec![topic.with_partitions(partitions)]
@@ -29,7 +25,7 @@ async fn elect(
     let request = ElectLeadersRequest::default()
         .with_timeout_ms(30_000)
         .with_topic_partitions(partitions.map(topic));
-    let broker = cluster.broker(asked).kafka;
+    let broker = cluster.broker(via).kafka;
     let response = Wire::connect(broker).await?.call(&request, 2).await?;
     ensure!(response.error_code == 0, "{response:?}");
     let results = response.replica_election_results.into_iter();
@@ -42,7 +38,7 @@ async fn elect(
 /// With `auto.leader.rebalance.enable=false`, a restarted broker regains its preferred partitions
 /// only after an ElectLeaders request. This works under load and through any broker.
 #[tokio::test(flavor = "multi_thread")]
-async fn preferred_leaders_are_elected_when_asked_for() -> Result<()> {
+async fn preferred_leaders_are_elected_on_request() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         settings: vec![(
             "auto.leader.rebalance.enable".to_owned(),
@@ -53,34 +49,34 @@ async fn preferred_leaders_are_elected_when_asked_for() -> Result<()> {
     .await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
     let load = Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
-    let away = topics::leader_of(&cluster, TOPIC, 0).await?;
-    let asked = 1 + away % 3;
-    cluster.broker_mut(away).kill()?;
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
+    let restarted = topics::leader_of(&cluster, TOPIC, 0).await?;
+    let via = 1 + restarted % 3;
+    cluster.broker_mut(restarted).kill()?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     // If the broker returned before other leaders were elected, it could legitimately win the
     // elections.
-    wait::until("other leaders", RECOVERY_LIMIT, async || {
-        let led = topics::leaders(&cluster, asked, TOPIC).await?;
-        let others = led.values().filter(|leader| **leader != away);
+    wait::until("other leaders", RECOVERY_TIMEOUT, async || {
+        let led = topics::leaders(&cluster, via, TOPIC).await?;
+        let others = led.values().filter(|leader| **leader != restarted);
         Ok((others.count() == PARTITIONS as usize).then_some(()))
     })
     .await?;
 
-    let refused = wait::until(
+    let unavailable = wait::until(
         "PREFERRED_LEADER_NOT_AVAILABLE",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
-            let codes = elect(&cluster, asked, Some(vec![0])).await?;
-            let refused = ResponseError::PreferredLeaderNotAvailable.code();
-            Ok((codes == [refused]).then_some(()))
+            let codes = elect(&cluster, via, Some(vec![0])).await?;
+            let unavailable = ResponseError::PreferredLeaderNotAvailable.code();
+            Ok((codes == [unavailable]).then_some(()))
         },
     );
-    refused.await?;
+    unavailable.await?;
 
-    cluster.restart(away).await?;
-    let preferred: Vec<i32> = preferred_of(&cluster, asked).await?;
-    let led: Vec<i32> = topics::leaders(&cluster, asked, TOPIC)
+    cluster.restart(restarted).await?;
+    let preferred: Vec<i32> = preferred_leaders(&cluster, via).await?;
+    let led: Vec<i32> = topics::leaders(&cluster, via, TOPIC)
         .await?
         .into_values()
         .collect();
@@ -90,12 +86,12 @@ async fn preferred_leaders_are_elected_when_asked_for() -> Result<()> {
         led != preferred,
         "leadership returned without an election request: {led:?}"
     );
-    wait::until("elections", RECOVERY_LIMIT, async || {
-        let codes = elect(&cluster, asked, None).await?;
+    wait::until("elections", RECOVERY_TIMEOUT, async || {
+        let codes = elect(&cluster, via, None).await?;
         Ok(codes.iter().all(|code| *code == 0).then_some(()))
     })
     .await?;
-    let led: Vec<i32> = topics::leaders(&cluster, asked, TOPIC)
+    let led: Vec<i32> = topics::leaders(&cluster, via, TOPIC)
         .await?
         .into_values()
         .collect();
@@ -103,13 +99,13 @@ async fn preferred_leaders_are_elected_when_asked_for() -> Result<()> {
         led == preferred,
         "{led:?} lead, {preferred:?} are preferred"
     );
-    ensure!(led.contains(&away));
+    ensure!(led.contains(&restarted));
     // Each leader announces itself to every broker.
     wait::until(
         "the restarted broker knows the new leaders",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
-            let known = topics::leaders(&cluster, away, TOPIC).await?;
+            let known = topics::leaders(&cluster, restarted, TOPIC).await?;
             Ok(known
                 .into_values()
                 .eq(preferred.iter().copied())
@@ -117,19 +113,19 @@ async fn preferred_leaders_are_elected_when_asked_for() -> Result<()> {
         },
     )
     .await?;
-    let codes = elect(&cluster, away, Some((0..PARTITIONS).collect())).await?;
+    let codes = elect(&cluster, restarted, Some((0..PARTITIONS).collect())).await?;
     ensure!(codes == vec![ResponseError::ElectionNotNeeded.code(); PARTITIONS as usize]);
 
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     let written = load.finish().await?;
-    judge(&cluster, TOPIC, PARTITIONS, written.history).await?;
+    verify_topic_history(&cluster, TOPIC, PARTITIONS, written.history).await?;
     Ok(())
 }
 
 /// The first replica of each partition.
-async fn preferred_of(cluster: &Cluster, broker: BrokerId) -> Result<Vec<i32>> {
-    let answer = topics::metadata(cluster, broker, TOPIC).await?;
-    let topic = answer.topics.into_iter().next().context("the topic")?;
+async fn preferred_leaders(cluster: &Cluster, broker: BrokerId) -> Result<Vec<i32>> {
+    let response = topics::metadata(cluster, broker, TOPIC).await?;
+    let topic = response.topics.into_iter().next().context("the topic")?;
     let mut partitions = topic.partitions;
     partitions.sort_by_key(|partition| partition.partition_index);
     Ok(partitions
@@ -141,29 +137,32 @@ async fn preferred_of(cluster: &Cluster, broker: BrokerId) -> Result<Vec<i32>> {
 /// Otherwise clients would alternate between the old leader and its successor, depending on which
 /// broker they query.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_was_started_again_is_not_named_until_it_is_elected() -> Result<()> {
+async fn a_restarted_leader_is_not_reported_until_it_is_elected() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     // Without one of its two replicas the partition has no leader, while the cluster keeps running.
     topics::create(&cluster, TOPIC, 1, 2).await?;
     let described = topics::metadata(&cluster, 1, TOPIC).await?;
     let replicas = &described.topics[0].partitions[0].replica_nodes;
     let (first, second) = (replicas[0].0, replicas[1].0);
-    let asked = 1 + 2 + 3 - first - second;
-    let until_named = async |cluster: &Cluster, leaders: &[BrokerId]| {
+    let via = 1 + 2 + 3 - first - second;
+    let until_reported = async |cluster: &Cluster, leaders: &[BrokerId]| {
         let what = format!("one of {leaders:?} as the leader");
-        wait::until(&what, RECOVERY_LIMIT, async || {
-            let told = topics::metadata(cluster, asked, TOPIC).await?;
-            let lives = told.brokers.iter().any(|broker| broker.node_id == first);
-            let named = told.topics[0].partitions[0].leader_id.0;
-            Ok((lives && leaders.contains(&named)).then_some(()))
+        wait::until(&what, RECOVERY_TIMEOUT, async || {
+            let metadata = topics::metadata(cluster, via, TOPIC).await?;
+            let is_live = metadata
+                .brokers
+                .iter()
+                .any(|broker| broker.node_id == first);
+            let reported = metadata.topics[0].partitions[0].leader_id.0;
+            Ok((is_live && leaders.contains(&reported)).then_some(()))
         })
         .await
     };
-    until_named(&cluster, &[first]).await?;
+    until_reported(&cluster, &[first]).await?;
     cluster.broker_mut(second).kill()?;
     cluster.broker_mut(first).kill()?;
     cluster.restart(first).await?;
-    until_named(&cluster, &[-1]).await?;
+    until_reported(&cluster, &[-1]).await?;
     cluster.restart(second).await?;
-    until_named(&cluster, &[first, second]).await
+    until_reported(&cluster, &[first, second]).await
 }

@@ -14,14 +14,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const DESCRIPTORS: u64 = 1024;
 const CONNECTIONS: usize = 1050;
 
 /// Limits the broker's file descriptors and opens more connections than that to one of its ports.
 /// Each connection sends one of `prefixes`, in rotation, and then stalls.
-async fn flood(broker: &Broker, port: SocketAddr, beginnings: &[&[u8]]) -> Result<Vec<TcpStream>> {
+async fn flood(broker: &Broker, port: SocketAddr, prefixes: &[&[u8]]) -> Result<Vec<TcpStream>> {
     let mut own = getrlimit(Resource::Nofile);
     own.current = own.maximum;
     setrlimit(Resource::Nofile, own)?;
@@ -34,10 +34,10 @@ async fn flood(broker: &Broker, port: SocketAddr, beginnings: &[&[u8]]) -> Resul
     };
     prlimit(Some(pid.context("a process")?), Resource::Nofile, limit)?;
     let mut streams = Vec::new();
-    for beginning in beginnings.iter().cycle().take(CONNECTIONS) {
+    for prefix in prefixes.iter().cycle().take(CONNECTIONS) {
         let mut stream = TcpStream::connect(port).await?;
         // The broker may have closed the connection already.
-        let _ = stream.write_all(beginning).await;
+        let _ = stream.write_all(prefix).await;
         streams.push(stream);
     }
     Ok(streams)
@@ -49,7 +49,7 @@ async fn serves_clients(broker: &Broker) -> Result<()> {
         let mut client = Wire::connect(broker.kafka).await?;
         client.call(&MetadataRequest::default(), 12).await
     };
-    timeout(RECOVERY_LIMIT, served).await??;
+    timeout(RECOVERY_TIMEOUT, served).await??;
     let log = fs::read_to_string(&broker.log_path)?;
     ensure!(!log.contains("Too many open files"), "{log}");
     Ok(())
@@ -57,7 +57,7 @@ async fn serves_clients(broker: &Broker) -> Result<()> {
 
 async fn until_closed(streams: Vec<TcpStream>) -> Result<()> {
     for mut stream in streams {
-        let _ = timeout(RECOVERY_LIMIT, stream.read_to_end(&mut Vec::new())).await?;
+        let _ = timeout(RECOVERY_TIMEOUT, stream.read_to_end(&mut Vec::new())).await?;
     }
     Ok(())
 }
@@ -85,8 +85,8 @@ async fn peer_connections_without_a_hello_lock_out_no_broker_and_time_out() -> R
     let mut cluster = start(2, "peer.suspicion.timeout.ms", "60000").await?;
     let first = cluster.broker(1);
     let http2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-    let beginnings: [&[u8]; 4] = [b"TIDEBLK1", b"TIDE", b"PRI", http2];
-    let streams = flood(first, first.peer, &beginnings).await?;
+    let prefixes: [&[u8]; 4] = [b"TIDEBLK1", b"TIDE", b"PRI", http2];
+    let streams = flood(first, first.peer, &prefixes).await?;
     serves_clients(first).await?;
     cluster.broker_mut(2).kill()?;
     cluster.restart(2).await?;
@@ -97,7 +97,7 @@ async fn peer_connections_without_a_hello_lock_out_no_broker_and_time_out() -> R
         Ok(log.matches("peer stream: ").count())
     };
     let (first, before) = (cluster.broker(1), broken_streams()?);
-    until_closed(flood(first, first.peer, &beginnings).await?).await?;
+    until_closed(flood(first, first.peer, &prefixes).await?).await?;
     until_closed(streams).await?;
     ensure!(
         broken_streams()? == before,

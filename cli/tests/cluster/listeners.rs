@@ -17,7 +17,7 @@ use tidelog_tests::produce::{PRODUCE_VERSION, batch, request};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, dev, topics, wait};
 
-use super::{RECOVERY_LIMIT, judge};
+use super::{RECOVERY_TIMEOUT, verify_topic_history};
 
 const TOPIC: &str = "by-listener";
 /// Addresses by broker.
@@ -47,8 +47,8 @@ fn address(host: &StrBytes, port: i32) -> Result<SocketAddr> {
 
 /// The broker addresses that Metadata and DescribeCluster return to a client that connects to
 /// `endpoint`.
-async fn told(at: SocketAddr) -> Result<Vec<Addresses>> {
-    let mut wire = Wire::connect(at).await?;
+async fn advertised_addresses(endpoint: SocketAddr) -> Result<Vec<Addresses>> {
+    let mut wire = Wire::connect(endpoint).await?;
     let metadata = wire.call(&MetadataRequest::default(), 12).await?;
     let brokers = metadata.brokers.iter();
     let brokers = brokers.map(|b| Ok((b.node_id.0, address(&b.host, b.port)?)));
@@ -63,22 +63,28 @@ async fn told(at: SocketAddr) -> Result<Vec<Addresses>> {
 }
 
 /// Waits until the listener at `endpoint` advertises exactly these brokers.
-pub(super) async fn is_told(at: SocketAddr, expected: &Addresses) -> Result<()> {
+pub(super) async fn wait_until_advertised(
+    endpoint: SocketAddr,
+    expected: &Addresses,
+) -> Result<()> {
     wait::until(
-        &format!("{at} advertises {expected:?}"),
-        RECOVERY_LIMIT,
+        &format!("{endpoint} advertises {expected:?}"),
+        RECOVERY_TIMEOUT,
         async || {
-            let told = told(at).await?;
-            Ok(told.iter().all(|told| told == expected).then_some(()))
+            let reported = advertised_addresses(endpoint).await?;
+            Ok(reported
+                .iter()
+                .all(|reported| reported == expected)
+                .then_some(()))
         },
     )
     .await
 }
 
 /// Waits until each of these brokers advertises all of them.
-async fn all_are_told(expected: &Addresses) -> Result<()> {
-    for at in expected.values() {
-        is_told(*at, expected).await?;
+async fn wait_until_all_advertise(expected: &Addresses) -> Result<()> {
+    for endpoint in expected.values() {
+        wait_until_advertised(*endpoint, expected).await?;
     }
     Ok(())
 }
@@ -86,15 +92,18 @@ async fn all_are_told(expected: &Addresses) -> Result<()> {
 async fn coordinator_is_among(expected: &Addresses) -> Result<()> {
     let keys = ["a", "b", "c"].map(StrBytes::from_static_str);
     let request = FindCoordinatorRequest::default().with_coordinator_keys(keys.to_vec());
-    let at = expected.values().next().context("a broker")?;
-    wait::until("the coordinators", RECOVERY_LIMIT, async || {
-        let mut wire = Wire::connect(*at).await?;
+    let endpoint = expected.values().next().context("a broker")?;
+    wait::until("the coordinators", RECOVERY_TIMEOUT, async || {
+        let mut wire = Wire::connect(*endpoint).await?;
         for found in wire.call(&request, 4).await?.coordinators {
             if found.error_code != 0 {
                 return Ok(None);
             }
-            let told = address(&found.host, found.port)?;
-            ensure!(expected.get(&found.node_id.0) == Some(&told), "{found:?}");
+            let reported = address(&found.host, found.port)?;
+            ensure!(
+                expected.get(&found.node_id.0) == Some(&reported),
+                "{found:?}"
+            );
         }
         Ok(Some(()))
     })
@@ -107,22 +116,25 @@ async fn leader_is_among(cluster: &Cluster, expected: &Addresses) -> Result<()> 
     let request = request(TOPIC, 0, records);
     wait::until(
         "a broker that names the leader",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
             let leader = topics::leader_of(cluster, TOPIC, 0).await?;
             let other = expected.iter().find(|(id, _)| **id != leader);
-            let (_, at) = other.context("another broker")?;
-            let answer: ProduceResponse = Wire::connect(*at)
+            let (_, endpoint) = other.context("another broker")?;
+            let response: ProduceResponse = Wire::connect(*endpoint)
                 .await?
                 .call(&request, PRODUCE_VERSION)
                 .await?;
-            let code = answer.responses[0].partition_responses[0].error_code;
-            let Some(named) = answer.node_endpoints.first() else {
+            let code = response.responses[0].partition_responses[0].error_code;
+            let Some(named) = response.node_endpoints.first() else {
                 return Ok(None);
             };
             ensure!(code == ResponseError::NotLeaderOrFollower.code(), "{code}");
-            let told = address(&named.host, named.port)?;
-            ensure!(expected.get(&named.node_id.0) == Some(&told), "{named:?}");
+            let reported = address(&named.host, named.port)?;
+            ensure!(
+                expected.get(&named.node_id.0) == Some(&reported),
+                "{named:?}"
+            );
             Ok(Some(()))
         },
     )
@@ -130,7 +142,7 @@ async fn leader_is_among(cluster: &Cluster, expected: &Addresses) -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_are_told_the_addresses_of_their_own_listener() -> Result<()> {
+async fn clients_get_the_addresses_of_their_own_listener() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, 3, 3).await?;
     let ports: Vec<u16> = cluster.brokers.iter().map(|b| b.kafka.port()).collect();
@@ -142,54 +154,57 @@ async fn clients_are_told_the_addresses_of_their_own_listener() -> Result<()> {
     }
     cluster.start_all().await?;
     for listener in [&internal, &external] {
-        all_are_told(listener).await?;
+        wait_until_all_advertise(listener).await?;
         coordinator_is_among(listener).await?;
         leader_is_among(&cluster, listener).await?;
     }
 
     let bootstrap: Vec<String> = external.values().map(ToString::to_string).collect();
     let load = Load::start(&bootstrap.join(","), TOPIC, 3).await?;
-    load.progress(100, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
     cluster.broker_mut(3).kill()?;
     for listener in [&mut internal, &mut external] {
         listener.remove(&3);
-        all_are_told(listener).await?;
+        wait_until_all_advertise(listener).await?;
         coordinator_is_among(listener).await?;
     }
-    load.progress(100, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
     cluster.restart(3).await?;
     let written = load.finish().await?;
-    judge(&cluster, TOPIC, 3, written.history).await?;
+    verify_topic_history(&cluster, TOPIC, 3, written.history).await?;
     Ok(())
 }
 
 /// On a listener that the other brokers lack, clients cannot reach the partitions that those
 /// brokers lead.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_without_the_listener_is_none_to_its_clients() -> Result<()> {
+async fn a_broker_without_the_listener_is_hidden_from_its_clients() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, 3, 3).await?;
     cluster.broker_mut(1).stop().await?;
     let port = cluster.broker(2).kafka.port();
     let external = add_listener(cluster.broker(1), "PLAINTEXT", port)?;
     cluster.restart(1).await?;
-    is_told(external, &Addresses::from([(1, external)])).await?;
+    wait_until_advertised(external, &Addresses::from([(1, external)])).await?;
 
     let no_listener = ResponseError::ListenerNotFound.code();
     let no_leader = ResponseError::LeaderNotAvailable.code();
     for (version, expected) in [(5, no_leader), (6, no_listener)] {
         wait::until(
             "errors for partitions led by other brokers",
-            RECOVERY_LIMIT,
+            RECOVERY_TIMEOUT,
             async || {
                 let mut wire = Wire::connect(external).await?;
                 let request = MetadataRequest::default().with_topics(None);
-                let answer = wire.call(&request, version).await?;
-                let partitions = answer.topics.iter().flat_map(|t| &t.partitions);
+                let response = wire.call(&request, version).await?;
+                let partitions = response.topics.iter().flat_map(|t| &t.partitions);
                 let elsewhere: Vec<_> = partitions.filter(|p| p.leader_id.0 != 1).collect();
-                let is_told = |code: i16| elsewhere.iter().all(|p| p.error_code == code);
-                let is_led = answer.controller_id.0 == 1;
-                Ok((is_led && !elsewhere.is_empty() && is_told(expected)).then_some(()))
+                let all_have_error = |code: i16| elsewhere.iter().all(|p| p.error_code == code);
+                let is_controller = response.controller_id.0 == 1;
+                Ok(
+                    (is_controller && !elsewhere.is_empty() && all_have_error(expected))
+                        .then_some(()),
+                )
             },
         )
         .await?;
@@ -199,7 +214,7 @@ async fn a_broker_without_the_listener_is_none_to_its_clients() -> Result<()> {
 
 /// Invalid listener settings are reported with a remedy.
 #[test]
-fn listeners_that_cannot_be_served_keep_a_broker_from_starting() -> Result<()> {
+fn invalid_listeners_prevent_startup() -> Result<()> {
     for (set, expected) in [
         (
             "listeners=SASL_SSL://127.0.0.1:1",
@@ -223,10 +238,10 @@ fn listeners_that_cannot_be_served_keep_a_broker_from_starting() -> Result<()> {
         ),
     ] {
         let output = dev::run(&["config", "show", "--set", set])?;
-        let told = String::from_utf8(output.stderr)?;
+        let reported = String::from_utf8(output.stderr)?;
         ensure!(
-            !output.status.success() && told.contains(expected),
-            "{told}"
+            !output.status.success() && reported.contains(expected),
+            "{reported}"
         );
     }
     Ok(())

@@ -33,7 +33,7 @@ fn path(path: &Path) -> Result<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_is_listed_dumped_and_verified() -> Result<()> {
+async fn a_data_dir_is_listed_dumped_and_verified() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
         ..ClusterOptions::default()
@@ -45,7 +45,7 @@ async fn a_folder_is_listed_dumped_and_verified() -> Result<()> {
     write(&bootstrap, &topic, 1, 500..1000).await?;
     cluster.broker_mut(1).kill()?;
     let data = cluster.broker(1).data_dir.clone();
-    let folder = data.join("partitions").join(format!("{topic}-0"));
+    let partition_dir = data.join("partitions").join(format!("{topic}-0"));
 
     // After a kill, every acknowledged record is in the segment or in the journal.
     let report = json(&["log", "verify", path(&data)?])?;
@@ -61,7 +61,7 @@ async fn a_folder_is_listed_dumped_and_verified() -> Result<()> {
         "{one}"
     );
 
-    let dumped = json(&["log", "dump", path(&folder)?, "--records"])?;
+    let dumped = json(&["log", "dump", path(&partition_dir)?, "--records"])?;
     let records = dumped.iter().filter(|line| line["offset"].is_number());
     ensure!(records.count() == 1000, "{dumped:?}");
     let batches: Vec<&Value> = dumped
@@ -78,8 +78,8 @@ async fn a_folder_is_listed_dumped_and_verified() -> Result<()> {
     });
     ensure!(produced, "{journal:?}");
 
-    damage(&folder.join("00000000000000000000.log"), batches[0])?;
-    let output = run(&["log", "verify", path(&folder)?])?;
+    corrupt_batch(&partition_dir.join("00000000000000000000.log"), batches[0])?;
+    let output = run(&["log", "verify", path(&partition_dir)?])?;
     ensure!(!output.status.success(), "the corruption was not detected");
     let report = lines(&output)?.pop().context("no report")?;
     let finding = &report["findings"][0];
@@ -87,8 +87,8 @@ async fn a_folder_is_listed_dumped_and_verified() -> Result<()> {
         report["damaged"] == 1 && finding["damage"] == true,
         "{report}"
     );
-    let place = finding["place"].as_str().context("a place")?;
-    ensure!(place.ends_with("00000000000000000000.log:0"), "{report}");
+    let location = finding["place"].as_str().context("a place")?;
+    ensure!(location.ends_with("00000000000000000000.log:0"), "{report}");
     ensure!(report["batches"] == batches.len() - 1, "{report}");
     Ok(())
 }
@@ -129,9 +129,9 @@ async fn headers_and_aborted_transactions_are_dumped() -> Result<()> {
     // The next transaction rolls the segment that contains the abort marker.
     abort(&bootstrap, "inspected", 300).await?;
     cluster.broker_mut(1).stop().await?;
-    let folder = cluster.broker(1).data_dir.join("partitions/inspected-0");
+    let partition_dir = cluster.broker(1).data_dir.join("partitions/inspected-0");
 
-    let first = folder.join("00000000000000000000.log");
+    let first = partition_dir.join("00000000000000000000.log");
     let dumped = json(&["log", "dump", path(&first)?, "--records"])?;
     let record = dumped.iter().find(|line| line["offset"] == 1);
     let expected = serde_json::json!([{"key": "part", "value": "1"}]);
@@ -152,22 +152,22 @@ async fn headers_and_aborted_transactions_are_dumped() -> Result<()> {
             && aborted["producer_id"].is_i64(),
         "{aborted}"
     );
-    let report = json(&["log", "verify", path(&folder)?])?;
+    let report = json(&["log", "verify", path(&partition_dir)?])?;
     ensure!(report[0]["damaged"] == 0, "{report:?}");
     std::fs::write(&index, [0; 33])?;
-    let output = run(&["log", "verify", path(&folder)?])?;
+    let output = run(&["log", "verify", path(&partition_dir)?])?;
     ensure!(
         !output.status.success(),
         "the truncated index was not detected"
     );
     let report = lines(&output)?.pop().context("a report")?;
-    let place = report["findings"][0]["place"].as_str().context("a place")?;
-    ensure!(place.ends_with(".txnindex"), "{report}");
+    let location = report["findings"][0]["place"].as_str().context("a place")?;
+    ensure!(location.ends_with(".txnindex"), "{report}");
     Ok(())
 }
 
 /// Corrupts a byte in the middle of a batch.
-fn damage(segment: &Path, batch: &Value) -> Result<()> {
+fn corrupt_batch(segment: &Path, batch: &Value) -> Result<()> {
     let mut bytes = std::fs::read(segment)?;
     let at = batch["bytes"].as_u64().context("bytes")? / 2;
     bytes[usize::try_from(at)?] ^= 4;

@@ -10,7 +10,7 @@ use tidelog_tests::cluster::ClusterOptions;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const FORGED: &str = "2026-01-01T00:00:00.000000Z  INFO forged";
 
@@ -35,7 +35,7 @@ async fn a_topic_name_cannot_forge_a_log_line() -> Result<()> {
     client.send_frame(&frame).await?;
     ensure!(client.receive_frame().await?.is_none());
 
-    let log = wait::until("the error and the denial", RECOVERY_LIMIT, async || {
+    let log = wait::until("the error and the denial", RECOVERY_TIMEOUT, async || {
         let log = fs::read_to_string(&broker.log_path)?;
         Ok((log.matches(FORGED).count() >= 2 && log.ends_with('\n')).then_some(log))
     })

@@ -2,6 +2,8 @@
 //! linked only once.
 
 mod access_commands;
+mod authentication;
+mod authorization;
 mod backup;
 mod backup_contents;
 mod bad_input;
@@ -10,18 +12,17 @@ mod catch_up;
 mod changed_settings;
 mod client;
 mod client_metrics;
-mod closing;
 mod command_line;
 mod compaction;
 mod console_access;
-mod console_figures;
 mod console_groups;
 mod console_messages;
+mod console_stats;
 mod console_topics;
 mod consume_command;
 mod consumer_group_scale;
 mod consumer_groups;
-mod damage;
+mod corruption;
 mod dead_letters;
 mod deploy;
 mod dev;
@@ -29,6 +30,7 @@ mod disk;
 mod faults;
 mod features;
 mod from_kafka;
+mod group_authorization;
 mod groups;
 mod health;
 mod http;
@@ -39,9 +41,7 @@ mod listener_limits;
 mod listeners;
 mod log_commands;
 mod log_escaping;
-mod login;
 mod maintenance;
-mod move_commands;
 mod open_files;
 mod operator_commands;
 mod partial_results;
@@ -54,8 +54,9 @@ mod queue_commands;
 mod queue_delivery;
 mod quorum;
 mod quotas;
+mod reassign_commands;
 mod reassignment;
-mod record_answers;
+mod record_responses;
 mod record_validation;
 mod redrive;
 mod released;
@@ -64,10 +65,9 @@ mod restart;
 mod restore;
 mod retention;
 mod revocation;
-mod rights;
-mod rights_groups;
 mod secure_dev;
 mod secured;
+mod securing;
 mod share_client;
 mod share_fetch;
 mod share_groups;
@@ -96,16 +96,16 @@ use tidelog_tests::{Cluster, read};
 
 /// Long enough for any recovery on a busy machine. A test that reaches this timeout has found a
 /// bug.
-const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reads the topic from every broker and checks the whole history.
-async fn judge(
+async fn verify_topic_history(
     cluster: &Cluster,
     topic: &str,
     partitions: i32,
     mut history: History,
 ) -> Result<check::Report> {
-    read::read_everywhere(cluster, topic, partitions, &mut history).await?;
+    read::read_all_replicas(cluster, topic, partitions, &mut history).await?;
     let report = check::all(&history);
     ensure!(report.is_valid(), "{report}");
     Ok(report)

@@ -14,7 +14,7 @@ use tidelog_tests::load::Load;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, topics, wait};
 
-use super::{RECOVERY_LIMIT, judge};
+use super::{RECOVERY_TIMEOUT, verify_topic_history};
 
 const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 9;
@@ -24,19 +24,19 @@ fn in_maintenance(cluster: &Cluster) -> Result<Vec<i64>> {
     let listed = cluster.command(&["broker", "list", "--output", "json"])?;
     let brokers = listed.lines().map(serde_json::from_str::<Value>);
     let brokers: Vec<Value> = brokers.collect::<Result<_, _>>()?;
-    let those = brokers.iter().filter(|b| b["maintenance"] == true);
-    Ok(those.filter_map(|b| b["broker"].as_i64()).collect())
+    let matching = brokers.iter().filter(|b| b["maintenance"] == true);
+    Ok(matching.filter_map(|b| b["broker"].as_i64()).collect())
 }
 
-async fn led_by(cluster: &Cluster, asked: BrokerId, id: BrokerId) -> Result<usize> {
-    let leaders = topics::leaders(cluster, asked, TOPIC).await?;
+async fn led_by(cluster: &Cluster, via: BrokerId, id: BrokerId) -> Result<usize> {
+    let leaders = topics::leaders(cluster, via, TOPIC).await?;
     Ok(leaders.into_values().filter(|leader| *leader == id).count())
 }
 
 /// Waits until the broker leads at least its preferred share. It may also lead partitions for a
 /// broker in maintenance.
-async fn leads_again(cluster: &Cluster, id: BrokerId) -> Result<()> {
-    wait::until("leadership to come back", RECOVERY_LIMIT, async || {
+async fn wait_until_leading(cluster: &Cluster, id: BrokerId) -> Result<()> {
+    wait::until("leadership to come back", RECOVERY_TIMEOUT, async || {
         let led = led_by(cluster, id, id).await?;
         Ok((led >= PARTITIONS as usize / 3).then_some(()))
     })
@@ -47,9 +47,9 @@ async fn leads_again(cluster: &Cluster, id: BrokerId) -> Result<()> {
 async fn a_broker_in_maintenance_leads_nothing_until_it_is_off() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
-    leads_again(&cluster, 1).await?;
+    wait_until_leading(&cluster, 1).await?;
     let load = Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
 
     let on = cluster.command(&["broker", "maintenance", "1", "on", "--output", "json"])?;
     let on: Value = serde_json::from_str(&on)?;
@@ -62,11 +62,11 @@ async fn a_broker_in_maintenance_leads_nothing_until_it_is_off() -> Result<()> {
     // After a restart the broker catches up but gets no leadership, not even when another leader
     // dies.
     cluster.broker_mut(1).stop().await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     cluster.restart(1).await?;
     cluster.broker_mut(2).kill()?;
-    load.progress(600, RECOVERY_LIMIT).await?;
-    wait::until("broker 3 to lead all", RECOVERY_LIMIT, async || {
+    load.wait_for_acks(600, RECOVERY_TIMEOUT).await?;
+    wait::until("broker 3 to lead all", RECOVERY_TIMEOUT, async || {
         let leaders = topics::leaders(&cluster, 3, TOPIC).await?;
         Ok(leaders.values().all(|leader| *leader == 3).then_some(()))
     })
@@ -78,18 +78,18 @@ async fn a_broker_in_maintenance_leads_nothing_until_it_is_off() -> Result<()> {
     let led = topics::leaders(&cluster, 3, "alone").await?;
     ensure!(led.values().any(|leader| *leader == 1), "{led:?}");
 
-    leads_again(&cluster, 2).await?;
+    wait_until_leading(&cluster, 2).await?;
     // It may have taken over temporarily where no other replica was available in time.
-    wait::until("broker 1 to lead nothing", RECOVERY_LIMIT, async || {
+    wait::until("broker 1 to lead nothing", RECOVERY_TIMEOUT, async || {
         Ok((led_by(&cluster, 2, 1).await? == 0).then_some(()))
     })
     .await?;
     cluster.command(&["broker", "maintenance", "1", "off"])?;
-    leads_again(&cluster, 1).await?;
+    wait_until_leading(&cluster, 1).await?;
     ensure!(in_maintenance(&cluster)?.is_empty());
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     let written = load.finish().await?;
-    judge(&cluster, TOPIC, PARTITIONS, written.history).await?;
+    verify_topic_history(&cluster, TOPIC, PARTITIONS, written.history).await?;
 
     for (broker, value, code) in [
         // These settings are invalid as cluster-wide defaults.
@@ -98,10 +98,10 @@ async fn a_broker_in_maintenance_leads_nothing_until_it_is_off() -> Result<()> {
         ("7", "true", ResponseError::InvalidRequest),
     ] {
         for setting in ["broker.maintenance", "broker.decommission"] {
-            let answered = set(&cluster, broker, setting, value).await?;
+            let error_code = set(&cluster, broker, setting, value).await?;
             ensure!(
-                answered == code.code(),
-                "{setting}={value} of {broker:?}: {answered}"
+                error_code == code.code(),
+                "{setting}={value} of {broker:?}: {error_code}"
             );
         }
     }

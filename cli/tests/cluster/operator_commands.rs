@@ -28,7 +28,7 @@ pub(super) fn json(bootstrap: &str, args: &[&str]) -> Result<Vec<Value>> {
 }
 
 /// Runs a command that must fail and returns its error output.
-pub(super) fn refused(bootstrap: &str, args: &[&str]) -> Result<String> {
+pub(super) fn run_failing(bootstrap: &str, args: &[&str]) -> Result<String> {
     let mut all = args.to_vec();
     all.extend(["--bootstrap", bootstrap]);
     let output = dev::run(&all)?;
@@ -95,9 +95,9 @@ async fn groups_are_listed_described_reset_and_deleted() -> Result<()> {
         "-3",
     ];
     let execute = [&reset[..], &["--execute"]].concat();
-    let error = refused(&bootstrap, &execute)?;
+    let error = run_failing(&bootstrap, &execute)?;
     ensure!(error.contains("has members"), "{error}");
-    let error = refused(&bootstrap, &["group", "delete", "billing"])?;
+    let error = run_failing(&bootstrap, &["group", "delete", "billing"])?;
     ensure!(error.contains("has members"), "{error}");
     consumer.close().await?;
 
@@ -125,68 +125,68 @@ async fn groups_are_listed_described_reset_and_deleted() -> Result<()> {
         ];
         ensure!(json(&bootstrap, &all)?[0]["to"] == expected, "{to}");
     }
-    a_group_goes_to_where_another_is(&bootstrap)?;
+    offsets_are_copied_from_another_group(&bootstrap)?;
 
     run(&bootstrap, &["group", "delete", "billing"])?;
     ensure!(json(&bootstrap, &["group", "list"])?.is_empty());
-    let error = refused(&bootstrap, &["group", "describe", "billing"])?;
+    let error = run_failing(&bootstrap, &["group", "describe", "billing"])?;
     ensure!(error.contains("does not exist"), "{error}");
     Ok(())
 }
 
-fn a_group_goes_to_where_another_is(at: &str) -> Result<()> {
+fn offsets_are_copied_from_another_group(bootstrap: &str) -> Result<()> {
     let reset = |group, more: &[&str]| {
         let args = [&["group", "reset-offsets", group], more, &["--execute"]];
-        json(at, &args.concat())
+        json(bootstrap, &args.concat())
     };
     reset("billing", &["--all-topics", "--to", "7"])?;
     let done = reset("refunds", &["--to-group", "billing"])?;
     ensure!(done.len() == 1 && done[0]["to"] == 7, "{done:?}");
     let follow = ["group", "reset-offsets", "refunds", "--to-group", "nobody"];
-    let error = refused(at, &follow)?;
+    let error = run_failing(bootstrap, &follow)?;
     ensure!(error.contains("has committed nothing"), "{error}");
-    run(at, &["group", "delete", "refunds"]).map(drop)
+    run(bootstrap, &["group", "delete", "refunds"]).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_and_offsets_are_deleted_and_the_disk_is_shown() -> Result<()> {
+async fn records_and_offsets_are_deleted_and_disk_usage_is_shown() -> Result<()> {
     let cluster = one_broker().await?;
-    let at = cluster.bootstrap();
-    let topic = topic(&at, "orders", 2).await?;
-    write(&at, &topic, 2, 0..20).await?;
-    let disk = json(&at, &["broker", "disk", "1"])?;
-    let mine: Vec<&Value> = disk.iter().filter(|r| r["topic"] == *topic).collect();
+    let bootstrap = cluster.bootstrap();
+    let topic = topic(&bootstrap, "orders", 2).await?;
+    write(&bootstrap, &topic, 2, 0..20).await?;
+    let disk = json(&bootstrap, &["broker", "disk", "1"])?;
+    let replicas: Vec<&Value> = disk.iter().filter(|r| r["topic"] == *topic).collect();
     ensure!(
-        mine.len() == 2 && mine[0]["partition"] == 0 && mine[1]["partition"] == 1,
+        replicas.len() == 2 && replicas[0]["partition"] == 0 && replicas[1]["partition"] == 1,
         "{disk:?}"
     );
-    for replica in mine {
+    for replica in replicas {
         let bytes = replica["bytes"].as_i64().context("bytes")?;
         ensure!(bytes > 0 && replica["lag_records"] == 0, "{replica}");
     }
     for command in ["disk", "describe"] {
-        let error = refused(&at, &["broker", command, "7"])?;
+        let error = run_failing(&bootstrap, &["broker", command, "7"])?;
         ensure!(error.contains("tidelog broker list"), "{error}");
     }
 
     let delete = ["topic", "delete-records", &topic, "--before"];
     let some = [&delete[..], &["4", "--partition", "1"]].concat();
-    let deleted = json(&at, &some)?;
+    let deleted = json(&bootstrap, &some)?;
     ensure!(
         deleted.len() == 1 && deleted[0]["partition"] == 1 && deleted[0]["start_offset"] == 4,
         "{deleted:?}"
     );
-    let all = json(&at, &[&delete[..], &["end"]].concat())?;
+    let all = json(&bootstrap, &[&delete[..], &["end"]].concat())?;
     ensure!(
         all.len() == 2 && all.iter().all(|p| p["start_offset"] == 10),
         "{all:?}"
     );
-    let error = refused(&at, &[&delete[..], &["11"]].concat())?;
+    let error = run_failing(&bootstrap, &[&delete[..], &["11"]].concat())?;
     ensure!(error.contains("OffsetOutOfRange"), "{error}");
-    ensure!(run(&at, &["consume", &topic])?.is_empty());
+    ensure!(run(&bootstrap, &["consume", &topic])?.is_empty());
 
-    write(&at, &topic, 2, 20..24).await?;
-    let mut consumer = reader(&at, &topic).await?;
+    write(&bootstrap, &topic, 2, 20..24).await?;
+    let mut consumer = reader(&bootstrap, &topic).await?;
     for _ in 0..4 {
         consumer.next_record().await?;
     }
@@ -194,24 +194,24 @@ async fn records_and_offsets_are_deleted_and_the_disk_is_shown() -> Result<()> {
     let delete = ["group", "delete-offsets", "billing", "--topic"];
     let second = format!("{topic}:1");
     let of_one = [&delete[..], &[&second]].concat();
-    let error = refused(&at, &of_one)?;
+    let error = run_failing(&bootstrap, &of_one)?;
     ensure!(error.contains("has members"), "{error}");
     consumer.close().await?;
-    let deleted = json(&at, &of_one)?;
+    let deleted = json(&bootstrap, &of_one)?;
     ensure!(
         deleted.len() == 1 && deleted[0]["partition"] == 1 && deleted[0]["deleted"] == true,
         "{deleted:?}"
     );
-    let left = json(&at, &["group", "describe", "billing"])?;
+    let left = json(&bootstrap, &["group", "describe", "billing"])?;
     let left = left[0]["partitions"].as_array().context("partitions")?;
     ensure!(left.len() == 1 && left[0]["partition"] == 0, "{left:?}");
-    let error = refused(&at, &of_one)?;
+    let error = run_failing(&bootstrap, &of_one)?;
     ensure!(error.contains("has committed nothing there"), "{error}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn brokers_are_shown_and_the_bench_sums_up() -> Result<()> {
+async fn brokers_are_listed_and_the_bench_prints_a_summary() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
     let brokers = json(&bootstrap, &["broker", "list"])?;
@@ -230,15 +230,15 @@ async fn brokers_are_shown_and_the_bench_sums_up() -> Result<()> {
         "--partitions",
         "2",
     ];
-    let sum = json(&bootstrap, &bench)?;
-    let sum = sum.first().context("no summary")?;
+    let summary = json(&bootstrap, &bench)?;
+    let summary = summary.first().context("no summary")?;
     ensure!(
-        sum["records"] == 2000 && sum["write"]["latency_ms"]["p50"].is_f64(),
-        "{sum}"
+        summary["records"] == 2000 && summary["write"]["latency_ms"]["p50"].is_f64(),
+        "{summary}"
     );
     ensure!(
-        sum["read"]["records_per_second"].as_f64() > Some(0.0),
-        "{sum}"
+        summary["read"]["records_per_second"].as_f64() > Some(0.0),
+        "{summary}"
     );
     let topics = run(&bootstrap, &["topic", "list"])?;
     ensure!(!topics.contains("bench"), "left behind: {topics}");
@@ -248,14 +248,14 @@ async fn brokers_are_shown_and_the_bench_sums_up() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
     let cluster = one_broker().await?;
-    let at = cluster.bootstrap();
+    let bootstrap = cluster.bootstrap();
     let value = |settings: &[Value], name: &str| {
         let found = settings.iter().find(|s| s["name"] == name);
         found.map_or(Value::Null, |s| s["value"].clone())
     };
     let size = "message.max.bytes";
     run(
-        &at,
+        &bootstrap,
         &[
             "broker",
             "alter",
@@ -264,24 +264,27 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
             "message.max.bytes=1500000",
         ],
     )?;
-    for of in ["all", "1"] {
-        let told = json(&at, &["broker", "describe", of])?;
-        ensure!(value(&told, size) == "1500000", "{of}: {told:?}");
+    for target in ["all", "1"] {
+        let described = json(&bootstrap, &["broker", "describe", target])?;
+        ensure!(
+            value(&described, size) == "1500000",
+            "{target}: {described:?}"
+        );
     }
     // A per-broker value takes precedence.
     run(
-        &at,
+        &bootstrap,
         &["broker", "alter", "1", "--set", "message.max.bytes=1600000"],
     )?;
-    let told = json(&at, &["broker", "describe", "1"])?;
-    ensure!(value(&told, size) == "1600000", "{told:?}");
-    let all = json(&at, &["broker", "alter", "all", "--delete", size])?;
+    let described = json(&bootstrap, &["broker", "describe", "1"])?;
+    ensure!(value(&described, size) == "1600000", "{described:?}");
+    let all = json(&bootstrap, &["broker", "alter", "all", "--delete", size])?;
     ensure!(
         all[0]["broker"] == "all" && all[0]["done"] == "altered",
         "{all:?}"
     );
-    ensure!(json(&at, &["broker", "describe", "all"])?.is_empty());
-    let wrong = refused(&at, &["broker", "alter", "some", "--set", "a=b"])?;
+    ensure!(json(&bootstrap, &["broker", "describe", "all"])?.is_empty());
+    let wrong = run_failing(&bootstrap, &["broker", "alter", "some", "--set", "a=b"])?;
     ensure!(
         wrong.contains("neither the id of a broker nor all"),
         "{wrong}"
@@ -295,19 +298,19 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
         "--set",
         "consumer.session.timeout.ms=50000",
     ];
-    let dry = run(&at, &[&set[..], &["--dry-run"]].concat())?;
+    let dry = run(&bootstrap, &[&set[..], &["--dry-run"]].concat())?;
     ensure!(dry == "could alter group billing\n", "{dry}");
-    ensure!(json(&at, &["group", "settings", "billing"])?.is_empty());
-    run(&at, &set)?;
-    let told = json(&at, &["group", "settings", "billing"])?;
+    ensure!(json(&bootstrap, &["group", "settings", "billing"])?.is_empty());
+    run(&bootstrap, &set)?;
+    let described = json(&bootstrap, &["group", "settings", "billing"])?;
     ensure!(
-        told.len() == 1 && value(&told, session) == "50000",
-        "{told:?}"
+        described.len() == 1 && value(&described, session) == "50000",
+        "{described:?}"
     );
-    let all = json(&at, &["group", "settings", "billing", "--all"])?;
+    let all = json(&bootstrap, &["group", "settings", "billing", "--all"])?;
     ensure!(all.len() > 1, "{all:?}");
-    let wrong = refused(
-        &at,
+    let wrong = run_failing(
+        &bootstrap,
         &[
             "group",
             "alter",
@@ -317,10 +320,10 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
         ],
     )?;
     ensure!(wrong.contains(session), "{wrong}");
-    let none = refused(&at, &["group", "alter", "billing"])?;
+    let none = run_failing(&bootstrap, &["group", "alter", "billing"])?;
     ensure!(none.contains("give --set or --delete"), "{none}");
 
-    let apis = json(&at, &["broker", "versions", "1"])?;
+    let apis = json(&bootstrap, &["broker", "versions", "1"])?;
     let produce = apis.first().context("no API")?;
     ensure!(
         produce["key"] == 0 && produce["api"] == "Produce" && produce["max"].as_i64() >= Some(12),
@@ -344,10 +347,10 @@ fn completions_and_manual_pages_know_the_commands() -> Result<()> {
         let words = String::from_utf8(words.stdout)?;
         ensure!(words.starts_with("reset-offsets"), "{shell}: {words}");
     }
-    let folder = TempDir::new()?;
-    let path = folder.path().to_str().context("a path")?;
+    let dir = TempDir::new()?;
+    let path = dir.path().to_str().context("a path")?;
     ensure!(dev::run(&["man", path])?.status.success());
-    let page = std::fs::read_to_string(folder.path().join("tidelog-group-reset-offsets.1"))?;
+    let page = std::fs::read_to_string(dir.path().join("tidelog-group-reset-offsets.1"))?;
     ensure!(page.contains("execute"));
     Ok(())
 }

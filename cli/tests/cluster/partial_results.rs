@@ -1,7 +1,7 @@
 //! The console and the CLI never present partial results as complete.
 
-use super::RECOVERY_LIMIT;
-use super::operator_commands::{json, refused};
+use super::RECOVERY_TIMEOUT;
+use super::operator_commands::{json, run_failing};
 use super::share_fetch::member::Member;
 use anyhow::{Result, ensure};
 use tidelog_client::{Admin, Assignor, GroupConfig, GroupProtocol, TopicPartition};
@@ -20,41 +20,41 @@ async fn one_broker() -> Result<Cluster> {
 }
 
 /// Reloads a page until it contains all `parts`, and returns its text.
-async fn shows(cluster: &Cluster, place: &str, parts: &[&str]) -> Result<String> {
+async fn wait_for_page(cluster: &Cluster, path: &str, parts: &[&str]) -> Result<String> {
     let mut browser = Browser::new(cluster.broker(1).http);
-    wait::until(place, RECOVERY_LIMIT, async || {
-        let page = browser.get(place).await?;
+    wait::until(path, RECOVERY_TIMEOUT, async || {
+        let page = browser.get(path).await?;
         page.has(parts)?;
         Ok(Some(page.text))
     })
     .await
 }
 
-fn set(cluster: &Cluster, group: &str, setting: &str) -> Result<()> {
+fn set_group_config(cluster: &Cluster, group: &str, setting: &str) -> Result<()> {
     let alter = ["group", "alter", group, "--set", setting];
     cluster.command(&alter).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_say_that_they_are_incomplete_during_an_outage() -> Result<()> {
+async fn lists_are_marked_incomplete_during_an_outage() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, "jobs", 1, 3).await?;
     cluster.command(&["produce", "jobs", "job"])?;
-    set(&cluster, "workers", "share.auto.offset.reset=earliest")?;
+    set_group_config(&cluster, "workers", "share.auto.offset.reset=earliest")?;
     cluster.command(&["queue", "take", "workers", "--topic", "jobs"])?;
     cluster.broker_mut(2).kill()?;
     cluster.broker_mut(3).kill()?;
 
-    for place in ["/ui/queues", "/ui/groups", "/ui/topics/jobs/groups"] {
-        let page = shows(&cluster, place, &["This list is incomplete"]).await?;
+    for path in ["/ui/queues", "/ui/groups", "/ui/topics/jobs/groups"] {
+        let page = wait_for_page(&cluster, path, &["This list is incomplete"]).await?;
         let claims_none = page.contains("There is no") || page.contains("No group has");
         ensure!(!claims_none, "{page}");
     }
-    shows(&cluster, "/ui/jump?find=work", &["cannot be listed"]).await?;
-    shows(&cluster, "/ui/", &["cover only 1 of 3 brokers"]).await?;
+    wait_for_page(&cluster, "/ui/jump?find=work", &["cannot be listed"]).await?;
+    wait_for_page(&cluster, "/ui/", &["cover only 1 of 3 brokers"]).await?;
     let survivor = cluster.broker(1).kafka.to_string();
     for command in [["queue", "list"], ["group", "list"], ["group", "lag"]] {
-        let error = refused(&survivor, &command)?;
+        let error = run_failing(&survivor, &command)?;
         ensure!(error.contains("the output is incomplete"), "{error}");
     }
     Ok(())
@@ -72,16 +72,16 @@ async fn a_lag_without_some_partitions_is_a_lower_bound() -> Result<()> {
     admin.alter_group_offsets("billing", &offsets).await?;
     cluster.broker_mut(3).kill()?;
 
-    for place in ["/ui/groups", "/ui/groups/billing"] {
-        shows(&cluster, place, &["at least 20"]).await?;
+    for path in ["/ui/groups", "/ui/groups/billing"] {
+        wait_for_page(&cluster, path, &["at least 20"]).await?;
     }
-    let error = cluster.refused(&["group", "describe", "billing"])?;
+    let error = cluster.failing_command(&["group", "describe", "billing"])?;
     ensure!(error.contains("is not counted"), "{error}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_has_one_lag_everywhere() -> Result<()> {
+async fn group_lag_matches_across_cli_console_and_metrics() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
     create(&bootstrap, "orders", 4).await?;
@@ -110,17 +110,17 @@ async fn a_group_has_one_lag_everywhere() -> Result<()> {
         let described = json(&bootstrap, &["group", "describe", name])?;
         ensure!(described[0]["lag"] == 500, "{described:?}");
         let page = format!("/ui/groups/{name}");
-        shows(&cluster, &page, &["<dt>Lag</dt><dd>500</dd>"]).await?;
+        wait_for_page(&cluster, &page, &["<dt>Lag</dt><dd>500</dd>"]).await?;
         let metric = format!("tidelog_consumer_group_lag{{group=\"{name}\"}} 500\n");
-        wait::until(&metric, RECOVERY_LIMIT, async || {
+        wait::until(&metric, RECOVERY_TIMEOUT, async || {
             let (_, metrics) = http_get(cluster.broker(1).http, "/metrics").await?;
             Ok(metrics.contains(&metric).then_some(()))
         })
         .await?;
         let row = format!("{name}</a></td><td class=\"number\">500<");
-        shows(&cluster, "/ui/", &[&row]).await?;
+        wait_for_page(&cluster, "/ui/", &[&row]).await?;
     }
-    let page = shows(&cluster, "/ui/topics/orders/groups", &[">500<"]).await?;
+    let page = wait_for_page(&cluster, "/ui/topics/orders/groups", &[">500<"]).await?;
     ensure!(page.matches(">500<").count() == 2, "{page}");
     Ok(())
 }
@@ -133,8 +133,8 @@ async fn a_queue_shows_its_current_counts_and_its_backlog() -> Result<()> {
     write(&bootstrap, "jobs", 1, 0..14).await?;
     let enable = "errors.deadletterqueue.group.enable=true";
     cluster.command(&["topic", "create", "dlq.jobs", "--config", enable])?;
-    set(&cluster, "workers", "share.auto.offset.reset=earliest")?;
-    set(
+    set_group_config(&cluster, "workers", "share.auto.offset.reset=earliest")?;
+    set_group_config(
         &cluster,
         "workers",
         "errors.deadletterqueue.topic.name=dlq.jobs",
@@ -142,10 +142,10 @@ async fn a_queue_shows_its_current_counts_and_its_backlog() -> Result<()> {
     let take = ["queue", "take", "workers", "--topic", "jobs"];
     cluster.command(&[&take[..], &["-n", "4", "--reject"]].concat())?;
     let page = "/ui/queues/workers";
-    shows(&cluster, page, &["Dead letters written</dt><dd>4<"]).await?;
+    wait_for_page(&cluster, page, &["Dead letters written</dt><dd>4<"]).await?;
     cluster.command(&["queue", "redrive", "workers", "-n", "3", "--execute"])?;
-    shows(&cluster, "/ui/", &["13 waiting records and no workers"]).await?;
-    let idle = shows(&cluster, page, &["queue peek workers", "<svg"]).await?;
+    wait_for_page(&cluster, "/ui/", &["13 waiting records and no workers"]).await?;
+    let idle = wait_for_page(&cluster, page, &["queue peek workers", "<svg"]).await?;
     ensure!(!idle.contains("queue take"), "{idle}");
 
     let broker = group::coordinator(&cluster, "workers").await?.kafka;
@@ -154,6 +154,6 @@ async fn a_queue_shows_its_current_counts_and_its_backlog() -> Result<()> {
     (request.max_records, request.share_acquire_mode) = (2, 1);
     worker.send(&request).await?;
     let counts = ["Waiting\">11<", "In flight\">2<", "Dead letters\">1<"];
-    shows(&cluster, "/ui/queues", &counts).await?;
+    wait_for_page(&cluster, "/ui/queues", &counts).await?;
     Ok(())
 }

@@ -6,7 +6,7 @@ use tidelog_client::{Admin, NewTopic};
 use tidelog_tests::client_suite::ground::client;
 use tidelog_tests::{BrokerId, Cluster, ClusterOptions, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 /// Kills a broker and waits until no other broker lists it.
 async fn kill(cluster: &mut Cluster, dead: BrokerId) -> Result<()> {
@@ -14,7 +14,7 @@ async fn kill(cluster: &mut Cluster, dead: BrokerId) -> Result<()> {
     for broker in cluster.brokers.iter().filter(|b| b.is_started()) {
         wait::until(
             "the broker is known to be dead",
-            RECOVERY_LIMIT,
+            RECOVERY_TIMEOUT,
             async || {
                 let metadata = topics::metadata(cluster, broker.id, "none").await?;
                 let listed = |id: i32| metadata.brokers.iter().any(|b| b.node_id.0 == id);
@@ -35,8 +35,8 @@ async fn new_partitions_avoid_a_dead_broker() -> Result<()> {
     let config = client(&cluster.bootstrap()).with_request_timeout(Duration::from_secs(5));
     let admin = Admin::new(config).await?;
     let one = admin.describe_topic("one").await?;
-    let on_living = one.partitions.iter().all(|p| p.replicas != [3]);
-    ensure!(on_living, "{one:?}");
+    let on_live_brokers = one.partitions.iter().all(|p| p.replicas != [3]);
+    ensure!(on_live_brokers, "{one:?}");
 
     // A partition that is assigned to the dead broker gets no leader. The broker must still respond
     // before the client retries; otherwise the retry fails because the topic already exists.
@@ -59,13 +59,13 @@ async fn a_dead_broker_can_be_decommissioned() -> Result<()> {
     topics::create(&cluster, "replicated", 4, 3).await?;
     topics::create(&cluster, "single", 4, 1).await?;
     kill(&mut cluster, 4).await?;
-    let unknown = cluster.refused(&["broker", "decommission", "9"])?;
+    let unknown = cluster.failing_command(&["broker", "decommission", "9"])?;
     ensure!(unknown.contains("not registered"), "{unknown}");
-    let stuck = cluster.refused(&["broker", "decommission", "4"])?;
+    let stuck = cluster.failing_command(&["broker", "decommission", "4"])?;
     ensure!(stuck.contains("single-"), "{stuck}");
     cluster.command(&["topic", "delete", "single"])?;
     for broker in 1..=3 {
-        wait::until("the topic is deleted", RECOVERY_LIMIT, async || {
+        wait::until("the topic is deleted", RECOVERY_TIMEOUT, async || {
             let metadata = topics::metadata(&cluster, broker, "single").await?;
             Ok(metadata.topics[0].partitions.is_empty().then_some(()))
         })

@@ -6,7 +6,7 @@ use krafka::{Compression, Record};
 use std::time::Duration;
 use tidelog_tests::{Cluster, load, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const COMPRESSIONS: [(&str, Compression); 4] = [
     ("none", Compression::None),
@@ -16,7 +16,7 @@ const COMPRESSIONS: [(&str, Compression); 4] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_come_back_unchanged_in_every_compression() -> Result<()> {
+async fn records_round_trip_with_every_codec() -> Result<()> {
     let cluster = Cluster::start().await?;
     for (name, compression) in COMPRESSIONS {
         let topic = format!("round-trip-{name}");
@@ -59,7 +59,7 @@ async fn round_trip(cluster: &Cluster, topic: &str, compression: Compression) ->
         .await?;
     consumer.assign(topic, vec![0, 1, 2]).await?;
     let mut read = Vec::new();
-    wait::until("600 records", RECOVERY_LIMIT, async || {
+    wait::until("600 records", RECOVERY_TIMEOUT, async || {
         read.extend(consumer.poll(Duration::from_millis(200)).await?);
         Ok((read.len() >= 600).then_some(()))
     })

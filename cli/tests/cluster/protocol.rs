@@ -39,7 +39,7 @@ type Advertised = BTreeMap<i16, (i16, i16)>;
 /// verify that these tests expect what Kafka returns.
 struct Target {
     broker: SocketAddr,
-    is_ours: bool,
+    is_tidelog: bool,
     _cluster: Option<Cluster>,
 }
 
@@ -48,7 +48,7 @@ impl Target {
         if let Ok(peer) = std::env::var("KAFKA_PEER") {
             return Ok(Self {
                 broker: peer.parse()?,
-                is_ours: false,
+                is_tidelog: false,
                 _cluster: None,
             });
         }
@@ -72,7 +72,7 @@ impl Target {
             .await?;
         Ok(Self {
             broker: cluster.broker(1).kafka,
-            is_ours: true,
+            is_tidelog: true,
             _cluster: Some(cluster),
         })
     }
@@ -95,26 +95,26 @@ fn advertised(response: &ApiVersionsResponse) -> Advertised {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_api_answers_in_every_version() -> Result<()> {
+async fn every_api_responds_in_every_version() -> Result<()> {
     let target = Target::start().await?;
     let mut wire = Wire::connect(target.broker).await?;
-    let served = advertised(&wire.call(&versions_request(), 4).await?);
+    let supported = advertised(&wire.call(&versions_request(), 4).await?);
     let mut sample = calls::Sample::create(target.broker).await?;
     let mut failures = Vec::new();
-    for (key, (min, max)) in served {
+    for (key, (min, max)) in supported {
         for version in min..=max {
             // Kafka has APIs that Tidelog does not support.
-            if !target.is_ours && !table::documented_here(key, version) {
+            if !target.is_tidelog && !table::is_documented(key, version) {
                 continue;
             }
-            let called = match ApiKey::try_from(key) {
+            let result = match ApiKey::try_from(key) {
                 Ok(api) => sample.call(&mut wire, api, version).await,
-                Err(()) if streams_groups::has(key) => {
+                Err(()) if streams_groups::is_streams_api(key) => {
                     streams_groups::call(&mut wire, key, version).await
                 }
                 Err(()) => bail!("key {key} is advertised"),
             };
-            if let Err(error) = called {
+            if let Err(error) = result {
                 failures.push(format!("{key} v{version}: {error:#}"));
                 // The broker may have closed the previous connection.
                 wire = Wire::connect(target.broker).await?;
@@ -131,7 +131,7 @@ async fn every_api_answers_in_every_version() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_handshake_is_kafkas() -> Result<()> {
+async fn api_versions_handshake_matches_kafka() -> Result<()> {
     let target = Target::start().await?;
     let mut wire = Wire::connect(target.broker).await?;
     let mut tables = Vec::new();
@@ -163,12 +163,12 @@ async fn the_handshake_is_kafkas() -> Result<()> {
     }
 
     // A client software name that Kafka rejects.
-    let odd = ApiVersionsRequest {
+    let invalid_name = ApiVersionsRequest {
         client_software_name: StrBytes::from_static_str("-x y-"),
         ..versions_request()
     };
     for version in 3..=5 {
-        let response = wire.call(&odd, version).await?;
+        let response = wire.call(&invalid_name, version).await?;
         ensure!(response.error_code == ResponseError::InvalidRequest.code());
         ensure!(
             response.api_keys.is_empty(),
@@ -182,13 +182,13 @@ async fn the_handshake_is_kafkas() -> Result<()> {
     let own = wire.call(&own, 1).await?.cluster_id;
     let other = StrBytes::from_static_str("another");
     let misrouted = ResponseError::RebootstrapRequired.code();
-    let half = ResponseError::InvalidRequest.code();
+    let incomplete = ResponseError::InvalidRequest.code();
     for (cluster_id, node_id, expected) in [
         (Some(&own), 1, 0),
         (Some(&own), 2, misrouted),
         (Some(&other), 1, misrouted),
-        (Some(&own), -1, half),
-        (None, 1, half),
+        (Some(&own), -1, incomplete),
+        (None, 1, incomplete),
     ] {
         let request = ApiVersionsRequest {
             cluster_id: cluster_id.cloned(),
@@ -200,35 +200,35 @@ async fn the_handshake_is_kafkas() -> Result<()> {
         ensure!(response.api_keys.is_empty() == (expected != 0));
     }
 
-    if target.is_ours {
+    if target.is_tidelog {
         table::check_document(&tables[0])?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pipelined_requests_are_answered_in_order() -> Result<()> {
+async fn pipelined_responses_keep_request_order() -> Result<()> {
     const ROUNDS: usize = 100;
     let target = Target::start().await?;
     let sample = calls::Sample::create(target.broker).await?;
     let mut wire = Wire::connect(target.broker).await?;
-    let mut asked = Vec::new();
+    let mut sent = Vec::new();
     for round in 0..ROUNDS {
         // A fetch that waits until its timeout precedes requests that complete immediately.
         if round % 10 == 0 {
             let (id, body) = wire.encode(&sample.waiting_fetch(200, &[1]), 12)?;
             wire.send_frame(&body).await?;
-            asked.push((id, 1));
+            sent.push((id, 1));
         }
         let (id, body) = wire.encode(&MetadataRequest::default().with_topics(None), 12)?;
         wire.send_frame(&body).await?;
-        asked.push((id, 3));
+        sent.push((id, 3));
         let (id, body) =
             wire.encode(&DescribeClusterRequest::default().with_endpoint_type(1), 1)?;
         wire.send_frame(&body).await?;
-        asked.push((id, 60));
+        sent.push((id, 60));
     }
-    for (id, key) in asked {
+    for (id, key) in sent {
         let mut frame = wire.receive_frame().await?.context("no response")?;
         match key {
             1 => drop(Wire::decode::<kafka_protocol::messages::FetchRequest>(

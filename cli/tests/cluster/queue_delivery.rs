@@ -1,9 +1,9 @@
 //! Queues deliver every job promptly, and one failing job does not fail others.
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 use super::operator_commands::json;
 use super::protocol::share_groups::member;
-use super::share_fetch::member::{ACCEPT, LAST, Member, said};
+use super::share_fetch::member::{ACCEPT, FINAL_EPOCH, Member, ack_batch};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use std::time::{Duration, Instant};
@@ -30,11 +30,11 @@ async fn one_broker() -> Result<Cluster> {
 /// Creates the topic, and starts the queue at offset 0 of each partition.
 async fn create(cluster: &Cluster, partitions: i32) -> Result<()> {
     topics::create(cluster, TOPIC, partitions, 1).await?;
-    set(cluster, "share.auto.offset.reset=earliest")?;
+    set_group_config(cluster, "share.auto.offset.reset=earliest")?;
     group::coordinator(cluster, GROUP).await.map(drop)
 }
 
-fn set(cluster: &Cluster, setting: &str) -> Result<()> {
+fn set_group_config(cluster: &Cluster, setting: &str) -> Result<()> {
     let alter = ["group", "alter", GROUP, "--set", setting];
     cluster.command(&alter).map(drop)
 }
@@ -62,7 +62,7 @@ async fn drain(cluster: &Cluster, count: usize) -> Result<()> {
     let client = client(&cluster.bootstrap());
     let consumer = ShareConsumer::new(client, ShareConfig::new(GROUP), [TOPIC]).await?;
     for done in 0..count {
-        let job = timeout(RECOVERY_LIMIT, consumer.next()).await;
+        let job = timeout(RECOVERY_TIMEOUT, consumer.next()).await;
         let job = job.with_context(|| format!("only {done} of {count} jobs arrived"))?;
         job?.ack().await?;
     }
@@ -97,7 +97,7 @@ async fn restart(
     partitions: &[i32],
 ) -> Result<(Member, Vec<(i32, i16)>)> {
     let mut worker = Member::connect(cluster.broker(broker).kafka, TOPIC, GROUP, "worker").await?;
-    let acquired = wait::until("records", RECOVERY_LIMIT, async || {
+    let acquired = wait::until("records", RECOVERY_TIMEOUT, async || {
         let acquired = fetch(&mut worker, partitions, 500).await?;
         Ok((!acquired.is_empty()).then_some(acquired))
     })
@@ -111,7 +111,7 @@ fn describe(cluster: &Cluster, queue: &str) -> Result<serde_json::Value> {
 }
 
 async fn wait_for_metric(cluster: &Cluster, line: &str) -> Result<()> {
-    wait::until(line, RECOVERY_LIMIT, async || {
+    wait::until(line, RECOVERY_TIMEOUT, async || {
         let (_, page) = http_get(cluster.broker(1).http, "/metrics").await?;
         Ok(page.lines().any(|found| found == line).then_some(()))
     })
@@ -119,7 +119,7 @@ async fn wait_for_metric(cluster: &Cluster, line: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_jobs_of_a_topic_that_is_newer_than_the_subscription_arrive() -> Result<()> {
+async fn a_topic_created_after_the_subscription_delivers_its_first_jobs() -> Result<()> {
     let cluster = one_broker().await?;
     for is_recreated in [false, true] {
         join(&cluster, "subscriber").await?;
@@ -143,7 +143,7 @@ async fn no_job_waits_for_a_member_that_does_not_fetch() -> Result<()> {
     })
     .await?;
     create(&cluster, 4).await?;
-    set(&cluster, "share.session.timeout.ms=900000")?;
+    set_group_config(&cluster, "share.session.timeout.ms=900000")?;
     for id in ["slow", "stuck", "dead"] {
         join(&cluster, id).await?;
     }
@@ -181,7 +181,7 @@ async fn a_job_that_crashes_its_worker_fails_no_job_of_another_partition() -> Re
     }
     drop(crashed);
     drain(&cluster, 5).await?;
-    wait::until("one failed job", RECOVERY_LIMIT, async || {
+    wait::until("one failed job", RECOVERY_TIMEOUT, async || {
         let queue = describe(&cluster, GROUP)?;
         Ok((queue["tried_in_vain"] == 1 && queue["acknowledged"] == 5).then_some(()))
     })
@@ -192,7 +192,7 @@ async fn a_job_that_crashes_its_worker_fails_no_job_of_another_partition() -> Re
 async fn brokers_stagger_the_final_deliveries_after_a_crash() -> Result<()> {
     let cluster = Cluster::start().await?;
     create(&cluster, 3).await?;
-    set(&cluster, "share.delivery.count.limit=2")?;
+    set_group_config(&cluster, "share.delivery.count.limit=2")?;
     for partition in 0..3 {
         write(&cluster, partition, 1).await?;
         let leader = topics::leader_of(&cluster, TOPIC, partition).await?;
@@ -214,8 +214,8 @@ async fn clean_restarts_do_not_use_up_the_attempts_of_prefetched_jobs() -> Resul
     for offset in 0..10 {
         let (mut worker, acquired) = restart(&cluster, 1, &[0]).await?;
         ensure!(acquired.iter().all(|job| job.1 <= 2), "{acquired:?}");
-        worker.epoch = LAST;
-        let done = vec![said(offset, offset, ACCEPT)];
+        worker.epoch = FINAL_EPOCH;
+        let done = vec![ack_batch(offset, offset, ACCEPT)];
         ensure!(worker.acknowledge(done).await?.1 == 0);
     }
     ensure!(describe(&cluster, GROUP)?["acknowledged"] == 10);
@@ -233,7 +233,7 @@ async fn a_close_without_any_acknowledgement_counts_for_every_job() -> Result<()
             acquired.iter().all(|job| job.1 == deliveries),
             "{acquired:?}"
         );
-        worker.epoch = LAST;
+        worker.epoch = FINAL_EPOCH;
         worker.acknowledge(Vec::new()).await?;
     }
     Ok(())
@@ -243,7 +243,7 @@ async fn a_close_without_any_acknowledgement_counts_for_every_job() -> Result<()
 async fn depth_counts_only_deliverable_records() -> Result<()> {
     let cluster = one_broker().await?;
     create(&cluster, 1).await?;
-    set(&cluster, "share.isolation.level=read_committed")?;
+    set_group_config(&cluster, "share.isolation.level=read_committed")?;
     let bootstrap = cluster.bootstrap();
     write(&cluster, 0, 1).await?;
     drain(&cluster, 1).await?;
@@ -259,9 +259,11 @@ async fn depth_counts_only_deliverable_records() -> Result<()> {
         }
     }
     let admin = tidelog_client::Admin::new(client(&bootstrap)).await?;
-    let place = tidelog_client::TopicPartition::new(TOPIC, 0);
+    let partition = tidelog_client::TopicPartition::new(TOPIC, 0);
     let copy = [Record::new(TOPIC, "copy")];
-    admin.write_for_share_group("others", &place, &copy).await?;
+    admin
+        .write_for_share_group("others", &partition, &copy)
+        .await?;
     let lag = "tidelog_share_group_lag{group=\"workers\",topic=\"jobs\"}";
     wait_for_metric(&cluster, &format!("{lag} 3")).await?;
 

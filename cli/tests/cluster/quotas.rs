@@ -23,7 +23,7 @@ use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 use tokio::time::timeout;
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 use super::tool_requests::{BROKER_RESOURCE, SET, alter};
 
 /// The client ID of [`Wire`].
@@ -45,8 +45,13 @@ async fn start(settings: &[(&str, &str)]) -> Result<(Cluster, Admin)> {
     Ok((cluster, admin))
 }
 
-async fn limit(admin: &Admin, entity: &QuotaEntity, key: &str, limit: Option<f64>) -> Result<()> {
-    let limits = [(key.to_owned(), limit)];
+async fn set_quota(
+    admin: &Admin,
+    entity: &QuotaEntity,
+    key: &str,
+    quota_value: Option<f64>,
+) -> Result<()> {
+    let limits = [(key.to_owned(), quota_value)];
     Ok(admin.alter_quotas(entity, &limits, false).await?)
 }
 
@@ -54,12 +59,12 @@ fn client_id(name: &str) -> QuotaEntity {
     QuotaEntity::default().with_client_id(QuotaName::Of(name.to_owned()))
 }
 
-async fn produce(at: SocketAddr) -> Result<(Wire, ProduceResponse)> {
-    let mut wire = Wire::connect(at).await?;
+async fn produce(broker_addr: SocketAddr) -> Result<(Wire, ProduceResponse)> {
+    let mut wire = Wire::connect(broker_addr).await?;
     let records = batch([Bytes::from(vec![7; BATCH_BYTES])])?;
     let request = request(TOPIC, 0, records);
-    let answer = wire.call(&request, PRODUCE_VERSION).await?;
-    let topic = answer
+    let response = wire.call(&request, PRODUCE_VERSION).await?;
+    let topic = response
         .responses
         .first()
         .context("no topic in the response")?;
@@ -68,11 +73,11 @@ async fn produce(at: SocketAddr) -> Result<(Wire, ProduceResponse)> {
         .first()
         .context("no partition in the response")?;
     ensure!(partition.error_code == 0, "{partition:?}");
-    Ok((wire, answer))
+    Ok((wire, response))
 }
 
-async fn fetch(at: SocketAddr) -> Result<FetchResponse> {
-    let asked = FetchPartition::default()
+async fn fetch(broker_addr: SocketAddr) -> Result<FetchResponse> {
+    let requested = FetchPartition::default()
         .with_current_leader_epoch(-1)
         .with_partition_max_bytes(1 << 20);
     let topic = FetchTopic::default().with_topic(topic_name(TOPIC));
@@ -81,41 +86,41 @@ async fn fetch(at: SocketAddr) -> Result<FetchResponse> {
         .with_max_wait_ms(1)
         .with_max_bytes(1 << 20)
         .with_session_epoch(-1)
-        .with_topics(vec![topic.with_partitions(vec![asked])]);
-    Wire::connect(at).await?.call(&request, 12).await
+        .with_topics(vec![topic.with_partitions(vec![requested])]);
+    Wire::connect(broker_addr).await?.call(&request, 12).await
 }
 
 /// The broker stores the records of a producer that exceeds its quota, then mutes the connection
 /// for the reported throttle time. The producer's heartbeats on another connection are unaffected.
-async fn a_producer_pauses(at: SocketAddr, admin: &Admin) -> Result<()> {
-    limit(admin, &client_id(WIRE), "producer_byte_rate", Some(1e3)).await?;
-    let (mut paused, answer) = produce(at).await?;
-    let pause_ms = answer.throttle_time_ms;
-    ensure!((15_000..=21_000).contains(&pause_ms), "{pause_ms} ms");
+async fn a_producer_is_throttled(broker_addr: SocketAddr, admin: &Admin) -> Result<()> {
+    set_quota(admin, &client_id(WIRE), "producer_byte_rate", Some(1e3)).await?;
+    let (mut muted, response) = produce(broker_addr).await?;
+    let throttle_ms = response.throttle_time_ms;
+    ensure!((15_000..=21_000).contains(&throttle_ms), "{throttle_ms} ms");
 
-    let (_, next) = paused.encode(&ApiVersionsRequest::default(), 0)?;
-    paused.send_frame(&next).await?;
-    let mut other = Wire::connect(at).await?;
+    let (_, next) = muted.encode(&ApiVersionsRequest::default(), 0)?;
+    muted.send_frame(&next).await?;
+    let mut other = Wire::connect(broker_addr).await?;
     let heartbeat = HeartbeatRequest::default().with_group_id(GroupId("none".into()));
     for _ in 0..5 {
-        let answer = other.call(&heartbeat, 4).await?;
-        ensure!(answer.throttle_time_ms == 0, "{answer:?}");
+        let response = other.call(&heartbeat, 4).await?;
+        ensure!(response.throttle_time_ms == 0, "{response:?}");
     }
-    let answer = timeout(Duration::from_millis(100), paused.receive_frame()).await;
+    let response = timeout(Duration::from_millis(100), muted.receive_frame()).await;
     ensure!(
-        answer.is_err(),
-        "the broker read from a throttled connection: {answer:?}"
+        response.is_err(),
+        "the broker read from a throttled connection: {response:?}"
     );
     Ok(())
 }
 
 /// A batch larger than the whole quota is still returned, because the consumer could otherwise
 /// never advance. The next fetch is empty.
-async fn a_fetch_is_put_off(at: SocketAddr, admin: &Admin) -> Result<()> {
-    limit(admin, &client_id(WIRE), "consumer_byte_rate", Some(1e3)).await?;
-    let first = fetch(at).await?;
+async fn a_fetch_is_throttled(broker_addr: SocketAddr, admin: &Admin) -> Result<()> {
+    set_quota(admin, &client_id(WIRE), "consumer_byte_rate", Some(1e3)).await?;
+    let first = fetch(broker_addr).await?;
     ensure!(first.throttle_time_ms > 0 && !first.responses.is_empty());
-    let next = fetch(at).await?;
+    let next = fetch(broker_addr).await?;
     ensure!(next.error_code == 0 && next.throttle_time_ms > first.throttle_time_ms);
     ensure!(next.responses.is_empty(), "{next:?}");
     Ok(())
@@ -123,11 +128,11 @@ async fn a_fetch_is_put_off(at: SocketAddr, admin: &Admin) -> Result<()> {
 
 /// A request may create any number of partitions while some quota remains. Later requests are
 /// rejected or, in older versions, throttled.
-async fn topics_are_refused(at: SocketAddr, admin: &Admin) -> Result<()> {
+async fn topic_creation_is_throttled(broker_addr: SocketAddr, admin: &Admin) -> Result<()> {
     let quota = "controller_mutation_rate";
-    limit(admin, &client_id(WIRE), quota, Some(0.1)).await?;
+    set_quota(admin, &client_id(WIRE), quota, Some(0.1)).await?;
     let exceeded = ResponseError::ThrottlingQuotaExceeded.code();
-    for (name, partitions, version, expected, pauses) in [
+    for (name, partitions, version, expected, is_throttled) in [
         ("first", 3, 7, 0, false),
         ("second", 1, 7, exceeded, true),
         ("third", 1, 5, 0, true),
@@ -139,71 +144,80 @@ async fn topics_are_refused(at: SocketAddr, admin: &Admin) -> Result<()> {
         let request = CreateTopicsRequest::default()
             .with_topics(vec![topic])
             .with_timeout_ms(10_000);
-        let answer = Wire::connect(at).await?.call(&request, version).await?;
-        let told = answer.topics.first().context("no topic in the response")?;
-        ensure!(told.error_code == expected, "{told:?}");
-        ensure!((answer.throttle_time_ms > 0) == pauses, "{answer:?}");
+        let response = Wire::connect(broker_addr)
+            .await?
+            .call(&request, version)
+            .await?;
+        let result = response
+            .topics
+            .first()
+            .context("no topic in the response")?;
+        ensure!(result.error_code == expected, "{result:?}");
+        ensure!(
+            (response.throttle_time_ms > 0) == is_throttled,
+            "{response:?}"
+        );
     }
     // Auto-creation through Metadata does not bypass the quota.
-    let asked = MetadataRequestTopic::default().with_name(Some(topic_name("fourth")));
+    let requested = MetadataRequestTopic::default().with_name(Some(topic_name("fourth")));
     let request = MetadataRequest::default()
-        .with_topics(Some(vec![asked]))
+        .with_topics(Some(vec![requested]))
         .with_allow_auto_topic_creation(true);
-    let answer = Wire::connect(at).await?.call(&request, 9).await?;
+    let response = Wire::connect(broker_addr).await?.call(&request, 9).await?;
     let unknown = ResponseError::UnknownTopicOrPartition.code();
-    ensure!(answer.topics[0].error_code == unknown && answer.throttle_time_ms > 0);
+    ensure!(response.topics[0].error_code == unknown && response.throttle_time_ms > 0);
     Ok(())
 }
 
 /// A client that exceeds its request time quota is throttled for at most one second.
-async fn requests_take_time(at: SocketAddr, admin: &Admin) -> Result<()> {
+async fn request_time_is_throttled(broker_addr: SocketAddr, admin: &Admin) -> Result<()> {
     let quota = "request_percentage";
-    limit(admin, &client_id(WIRE), quota, Some(1e-4)).await?;
+    set_quota(admin, &client_id(WIRE), quota, Some(1e-4)).await?;
     let request = ApiVersionsRequest::default()
         .with_client_software_name("test".into())
         .with_client_software_version("1".into());
-    let pause = wait::until("a throttled request", RECOVERY_LIMIT, async || {
-        let answer = Wire::connect(at).await?.call(&request, 3).await?;
-        Ok((answer.throttle_time_ms > 0).then_some(answer.throttle_time_ms))
+    let throttle = wait::until("a throttled request", RECOVERY_TIMEOUT, async || {
+        let response = Wire::connect(broker_addr).await?.call(&request, 3).await?;
+        Ok((response.throttle_time_ms > 0).then_some(response.throttle_time_ms))
     });
-    let pause_ms = pause.await?;
-    ensure!(pause_ms <= 1000, "{pause_ms} ms");
-    limit(admin, &client_id(WIRE), quota, None).await
+    let throttle_ms = throttle.await?;
+    ensure!(throttle_ms <= 1000, "{throttle_ms} ms");
+    set_quota(admin, &client_id(WIRE), quota, None).await
 }
 
 /// The broker accepts ten seconds' worth of connections, and closes further ones.
-async fn connections_are_closed(at: SocketAddr, admin: &Admin) -> Result<()> {
-    let address = QuotaName::Of(at.ip().to_string());
+async fn connections_are_closed(broker_addr: SocketAddr, admin: &Admin) -> Result<()> {
+    let address = QuotaName::Of(broker_addr.ip().to_string());
     let entity = QuotaEntity::default().with_ip(address);
     let quota = "connection_creation_rate";
-    limit(admin, &entity, quota, Some(1.0)).await?;
-    let closed = wait::until("a connection to be closed", RECOVERY_LIMIT, async || {
-        let mut wire = Wire::connect(at).await?;
+    set_quota(admin, &entity, quota, Some(1.0)).await?;
+    let closed = wait::until("a connection to be closed", RECOVERY_TIMEOUT, async || {
+        let mut wire = Wire::connect(broker_addr).await?;
         let (_, request) = wire.encode(&ApiVersionsRequest::default(), 0)?;
         // The connection may already be closed.
         let _ = wire.send_frame(&request).await;
         Ok(wire.receive_frame().await?.is_none().then_some(()))
     });
     closed.await?;
-    limit(admin, &entity, quota, None).await?;
-    let mut wire = Wire::connect(at).await?;
+    set_quota(admin, &entity, quota, None).await?;
+    let mut wire = Wire::connect(broker_addr).await?;
     wire.call(&ApiVersionsRequest::default(), 0).await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_beyond_their_quotas_pause_and_others_do_not() -> Result<()> {
+async fn only_clients_over_their_quota_are_throttled() -> Result<()> {
     let (cluster, admin) = start(&[]).await?;
     let broker = cluster.broker(1);
-    let at = broker.kafka;
-    wait::until("the leader serves", RECOVERY_LIMIT, async || {
-        Ok(produce(at).await.ok())
+    let broker_addr = broker.kafka;
+    wait::until("the leader serves", RECOVERY_TIMEOUT, async || {
+        Ok(produce(broker_addr).await.ok())
     })
     .await?;
-    a_producer_pauses(at, &admin).await?;
-    a_fetch_is_put_off(at, &admin).await?;
-    topics_are_refused(at, &admin).await?;
-    requests_take_time(at, &admin).await?;
+    a_producer_is_throttled(broker_addr, &admin).await?;
+    a_fetch_is_throttled(broker_addr, &admin).await?;
+    topic_creation_is_throttled(broker_addr, &admin).await?;
+    request_time_is_throttled(broker_addr, &admin).await?;
     let (_, metrics) = http_get(broker.http, "/metrics").await?;
     let quotas = [
         "producer_byte_rate",
@@ -217,13 +231,13 @@ async fn clients_beyond_their_quotas_pause_and_others_do_not() -> Result<()> {
     }
 
     for quota in quotas {
-        limit(&admin, &client_id(WIRE), quota, None).await?;
+        set_quota(&admin, &client_id(WIRE), quota, None).await?;
     }
-    let (_, answer) = produce(at).await?;
-    ensure!(answer.throttle_time_ms == 0, "{answer:?}");
-    let answer = fetch(at).await?;
-    ensure!(answer.throttle_time_ms == 0 && !answer.responses.is_empty());
-    connections_are_closed(at, &admin).await
+    let (_, response) = produce(broker_addr).await?;
+    ensure!(response.throttle_time_ms == 0, "{response:?}");
+    let response = fetch(broker_addr).await?;
+    ensure!(response.throttle_time_ms == 0 && !response.responses.is_empty());
+    connections_are_closed(broker_addr, &admin).await
 }
 
 /// Produces `kilobytes` records of 1 KB with client ID `name`, and returns the elapsed time.
@@ -231,7 +245,7 @@ async fn send(cluster: &Cluster, name: &str, kilobytes: usize) -> Result<Duratio
     let client = client(&cluster.bootstrap()).with_client_id(name);
     let config = ProducerConfig::default().with_batch_bytes(50_000);
     let producer = Producer::new(client, config).await?;
-    let began = Instant::now();
+    let started = Instant::now();
     let mut deliveries = Vec::new();
     for _ in 0..kilobytes {
         let record = Record::new(TOPIC, vec![b'x'; 1000]);
@@ -240,35 +254,35 @@ async fn send(cluster: &Cluster, name: &str, kilobytes: usize) -> Result<Duratio
     for delivery in deliveries {
         delivery.await?;
     }
-    Ok(began.elapsed())
+    Ok(started.elapsed())
 }
 
 /// Connections beyond the broker-wide rate limit are delayed, not closed.
-async fn connections_wait(at: SocketAddr) -> Result<()> {
-    let limit = ("max.connection.creation.rate", SET, Some("1"));
-    let answer = alter(
-        &mut Wire::connect(at).await?,
+async fn connections_are_delayed(broker_addr: SocketAddr) -> Result<()> {
+    let quota_value = ("max.connection.creation.rate", SET, Some("1"));
+    let response = alter(
+        &mut Wire::connect(broker_addr).await?,
         BROKER_RESOURCE,
         "1",
-        &[limit],
+        &[quota_value],
     )
     .await?;
-    ensure!(answer == (0, String::new()), "{answer:?}");
-    let began = Instant::now();
+    ensure!(response == (0, String::new()), "{response:?}");
+    let started = Instant::now();
     for _ in 0..3 {
-        let mut wire = Wire::connect(at).await?;
+        let mut wire = Wire::connect(broker_addr).await?;
         wire.call(&ApiVersionsRequest::default(), 0).await?;
     }
-    let took = began.elapsed();
+    let took = started.elapsed();
     ensure!(took > Duration::from_millis(1500), "{took:?}");
     Ok(())
 }
 
 /// With two samples of one second each, a new client may burst one second's worth of its quota.
 #[tokio::test(flavor = "multi_thread")]
-async fn producers_and_connections_keep_to_their_rates() -> Result<()> {
+async fn produce_and_connection_rates_are_enforced() -> Result<()> {
     let (cluster, admin) = start(&[("quota.window.num", "2")]).await?;
-    limit(&admin, &client_id("slow"), "producer_byte_rate", Some(1e6)).await?;
+    set_quota(&admin, &client_id("slow"), "producer_byte_rate", Some(1e6)).await?;
     let (slow, free) = tokio::join!(send(&cluster, "slow", 5000), send(&cluster, "free", 5000));
     let (slow, _) = (slow?, free?);
     ensure!(slow >= Duration::from_millis(3600), "{slow:?}");
@@ -283,5 +297,5 @@ async fn producers_and_connections_keep_to_their_rates() -> Result<()> {
     let throttled = throttled_seconds("slow")?.context("the slow client was never throttled")?;
     ensure!(throttled < 8.0, "throttled for {throttled} s");
     ensure!(throttled_seconds("free")?.is_none(), "{metrics}");
-    connections_wait(cluster.broker(1).kafka).await
+    connections_are_delayed(cluster.broker(1).kafka).await
 }

@@ -19,7 +19,7 @@ use tidelog_tests::read::{self, topic_name};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 pub const TOPIC: &str = "moving";
 pub const PARTITIONS: i32 = 4;
@@ -35,17 +35,17 @@ pub async fn start() -> Result<Cluster> {
 
 async fn reassign(
     cluster: &Cluster,
-    asked: BrokerId,
+    queried: BrokerId,
     targets: &[(i32, Option<Vec<i32>>)],
 ) -> Result<Vec<i16>> {
-    reassign_of(cluster, asked, TOPIC, targets).await
+    reassign_topic(cluster, queried, TOPIC, targets).await
 }
 
 /// Reassigns partitions of `topic`, and returns the error code of each. A target of `None` cancels
 /// the reassignment.
-pub async fn reassign_of(
+pub async fn reassign_topic(
     cluster: &Cluster,
-    asked: BrokerId,
+    queried: BrokerId,
     topic: &str,
     targets: &[(i32, Option<Vec<i32>>)],
 ) -> Result<Vec<i16>> {
@@ -64,22 +64,22 @@ pub async fn reassign_of(
         .with_timeout_ms(30_000)
         .with_allow_replication_factor_change(true)
         .with_topics(vec![topic]);
-    let response = Wire::connect(cluster.broker(asked).kafka)
+    let response = Wire::connect(cluster.broker(queried).kafka)
         .await?
         .call(&request, 1)
         .await?;
     ensure!(response.error_code == 0, "{response:?}");
-    let answers = response.responses.into_iter().flat_map(|t| t.partitions);
-    Ok(answers.map(|p| p.error_code).collect())
+    let results = response.responses.into_iter().flat_map(|t| t.partitions);
+    Ok(results.map(|p| p.error_code).collect())
 }
 
 /// Returns the adding and removing replicas of each reassignment in progress.
-pub async fn under_way(
+pub async fn list_reassignments(
     cluster: &Cluster,
-    asked: BrokerId,
+    queried: BrokerId,
 ) -> Result<BTreeMap<i32, (Vec<i32>, Vec<i32>)>> {
     let request = ListPartitionReassignmentsRequest::default().with_timeout_ms(30_000);
-    let response = Wire::connect(cluster.broker(asked).kafka)
+    let response = Wire::connect(cluster.broker(queried).kafka)
         .await?
         .call(&request, 0)
         .await?;
@@ -98,35 +98,38 @@ pub async fn under_way(
         .collect())
 }
 
-pub async fn unregister(cluster: &Cluster, asked: BrokerId, id: BrokerId) -> Result<i16> {
+pub async fn unregister(cluster: &Cluster, queried: BrokerId, id: BrokerId) -> Result<i16> {
     let request = UnregisterBrokerRequest::default().with_broker_id(NodeId(id));
-    let mut wire = Wire::connect(cluster.broker(asked).kafka).await?;
+    let mut wire = Wire::connect(cluster.broker(queried).kafka).await?;
     Ok(wire.call(&request, 0).await?.error_code)
 }
 
 /// Returns the voters of the metadata Raft group, in order.
-pub async fn metadata_voters(cluster: &Cluster, asked: BrokerId) -> Result<Vec<i32>> {
+pub async fn metadata_voters(cluster: &Cluster, queried: BrokerId) -> Result<Vec<i32>> {
     let partition = vec![PartitionData::default()];
     let topic = TopicData::default().with_topic_name(topic_name("__cluster_metadata"));
     let request =
         DescribeQuorumRequest::default().with_topics(vec![topic.with_partitions(partition)]);
-    let mut wire = Wire::connect(cluster.broker(asked).kafka).await?;
+    let mut wire = Wire::connect(cluster.broker(queried).kafka).await?;
     let response = wire.call(&request, 2).await?;
     let partitions = response.topics.into_iter().flat_map(|t| t.partitions);
     let voters = partitions.flat_map(|p| p.current_voters);
     Ok(voters.map(|v| v.replica_id.0).collect())
 }
 
-pub async fn moved(cluster: &Cluster, asked: BrokerId) -> Result<()> {
-    wait::until("all reassignments complete", RECOVERY_LIMIT, async || {
-        Ok(under_way(cluster, asked).await?.is_empty().then_some(()))
+pub async fn wait_for_reassignments(cluster: &Cluster, queried: BrokerId) -> Result<()> {
+    wait::until("all reassignments complete", RECOVERY_TIMEOUT, async || {
+        Ok(list_reassignments(cluster, queried)
+            .await?
+            .is_empty()
+            .then_some(()))
     })
     .await
 }
 
-pub async fn replicas(cluster: &Cluster, asked: BrokerId) -> Result<BTreeMap<i32, Vec<i32>>> {
-    let answer = topics::metadata(cluster, asked, TOPIC).await?;
-    let topic = answer
+pub async fn replicas(cluster: &Cluster, queried: BrokerId) -> Result<BTreeMap<i32, Vec<i32>>> {
+    let response = topics::metadata(cluster, queried, TOPIC).await?;
+    let topic = response
         .topics
         .into_iter()
         .next()
@@ -143,29 +146,37 @@ pub async fn replicas(cluster: &Cluster, asked: BrokerId) -> Result<BTreeMap<i32
         .collect())
 }
 
-pub fn has_folder(cluster: &Cluster, broker: BrokerId, partition: i32) -> bool {
+pub fn has_partition_dir(cluster: &Cluster, broker: BrokerId, partition: i32) -> bool {
     let partitions = cluster.broker(broker).data_dir.join("partitions");
     partitions.join(format!("{TOPIC}-{partition}")).exists()
 }
 
 /// Reads the topic through a client and from each replica, and checks the whole history.
-pub async fn judge(cluster: &Cluster, asked: BrokerId, mut history: History) -> Result<()> {
-    let placed = replicas(cluster, asked).await?;
-    let seen =
-        read::read_by_client(&cluster.broker(asked).kafka.to_string(), TOPIC, PARTITIONS).await?;
+pub async fn check_history(
+    cluster: &Cluster,
+    queried: BrokerId,
+    mut history: History,
+) -> Result<()> {
+    let assignment = replicas(cluster, queried).await?;
+    let seen = read::read_by_client(
+        &cluster.broker(queried).kafka.to_string(),
+        TOPIC,
+        PARTITIONS,
+    )
+    .await?;
     for (partition, records) in (0..).zip(seen) {
         let key = tidelog_tests::load::key_of(TOPIC, partition);
         let end = records.last().map_or(0, |(offset, _)| offset + 1);
         history.assign(1_000, &[&key]);
         history.poll_ok(1_000, &key, records);
-        for broker in &placed[&partition] {
+        for broker in &assignment[&partition] {
             let reader = 1_000 + broker.cast_unsigned();
-            let at = cluster.broker(*broker).kafka;
+            let address = cluster.broker(*broker).kafka;
             history.assign(reader, &[&key]);
             history.poll_ok(
                 reader,
                 &key,
-                read::read_replica(at, TOPIC, partition, end).await?,
+                read::read_replica(address, TOPIC, partition, end).await?,
             );
         }
     }
@@ -177,27 +188,27 @@ pub async fn judge(cluster: &Cluster, asked: BrokerId, mut history: History) -> 
 /// Two brokers join a cluster of three. All partitions are reassigned to them and one original
 /// broker, the vacated brokers delete their partition directories, and producers are unaffected.
 #[tokio::test(flavor = "multi_thread")]
-async fn partitions_move_to_brokers_that_join_while_they_are_written_to() -> Result<()> {
+async fn partitions_are_reassigned_to_new_brokers_under_load() -> Result<()> {
     let mut cluster = start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
     let load = Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     cluster.join(4).await?;
     cluster.join(5).await?;
-    load.progress(100, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
 
     let target = vec![5, 4, 3];
     let all: Vec<_> = (0..PARTITIONS).map(|p| (p, Some(target.clone()))).collect();
     ensure!(reassign(&cluster, 4, &all).await? == [0; PARTITIONS as usize]);
-    moved(&cluster, 4).await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
+    wait_for_reassignments(&cluster, 4).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     for (partition, replicas) in replicas(&cluster, 4).await? {
         ensure!(replicas == target, "{partition}: {replicas:?}");
     }
     for (broker, partition) in [(1, 0), (2, 0), (1, 3), (2, 3)] {
         let what = format!("removal of {TOPIC}-{partition} at broker {broker}");
-        wait::until(&what, RECOVERY_LIMIT, async || {
-            Ok((!has_folder(&cluster, broker, partition)).then_some(()))
+        wait::until(&what, RECOVERY_TIMEOUT, async || {
+            Ok((!has_partition_dir(&cluster, broker, partition)).then_some(()))
         })
         .await?;
     }
@@ -207,13 +218,13 @@ async fn partitions_move_to_brokers_that_join_while_they_are_written_to() -> Res
     ensure!(in_use == ResponseError::InvalidRequest.code(), "{in_use}");
     ensure!(unregister(&cluster, 4, 1).await? == 0);
     let what = "the unregistered broker exits";
-    wait::until(what, RECOVERY_LIMIT, async || {
-        cluster.broker_mut(1).take_ended()
+    wait::until(what, RECOVERY_TIMEOUT, async || {
+        cluster.broker_mut(1).take_exit_status()
     })
     .await?;
     cluster.broker_mut(2).kill()?;
     ensure!(unregister(&cluster, 5, 2).await? == 0);
-    wait::until("three metadata voters", RECOVERY_LIMIT, async || {
+    wait::until("three metadata voters", RECOVERY_TIMEOUT, async || {
         Ok((metadata_voters(&cluster, 4).await? == [3, 4, 5]).then_some(()))
     })
     .await?;
@@ -221,43 +232,48 @@ async fn partitions_move_to_brokers_that_join_while_they_are_written_to() -> Res
     for id in [1, 2] {
         cluster.start_one(id)?;
         let what = format!("unregistered broker {id} exits");
-        wait::until(&what, RECOVERY_LIMIT, async || {
-            cluster.broker_mut(id).take_ended()
+        wait::until(&what, RECOVERY_TIMEOUT, async || {
+            cluster.broker_mut(id).take_exit_status()
         })
         .await?;
     }
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     let written = load.finish().await?;
-    judge(&cluster, 4, written.history).await
+    check_history(&cluster, 4, written.history).await
 }
 
 /// A reassignment completes although the leader and the new replica are killed during it. A
 /// cancelled reassignment restores the original replicas.
 #[tokio::test(flavor = "multi_thread")]
-async fn moves_survive_deaths_and_can_be_cancelled() -> Result<()> {
+async fn reassignments_survive_crashes_and_can_be_cancelled() -> Result<()> {
     let mut cluster = start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
     cluster.join(4).await?;
     let load = Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     let before = replicas(&cluster, 4).await?;
 
     // The new broker is dead: the reassignments stall, and the other replicas keep serving.
     cluster.broker_mut(4).kill()?;
-    let refused = reassign(&cluster, 1, &[(0, Some(vec![9, 2, 3])), (7, None)]).await?;
+    let rejected = reassign(&cluster, 1, &[(0, Some(vec![9, 2, 3])), (7, None)]).await?;
     let invalid = ResponseError::InvalidReplicaAssignment.code();
-    ensure!(refused == [invalid, ResponseError::UnknownTopicOrPartition.code()]);
-    let asked = [(0, Some(vec![4, 2, 3])), (1, Some(vec![2, 3, 4]))];
-    ensure!(reassign(&cluster, 1, &asked).await? == [0, 0]);
-    ensure!(under_way(&cluster, 1).await?[&0] == (vec![4], vec![1]));
-    load.progress(300, RECOVERY_LIMIT).await?;
+    ensure!(rejected == [invalid, ResponseError::UnknownTopicOrPartition.code()]);
+    let queried = [(0, Some(vec![4, 2, 3])), (1, Some(vec![2, 3, 4]))];
+    ensure!(reassign(&cluster, 1, &queried).await? == [0, 0]);
+    ensure!(list_reassignments(&cluster, 1).await?[&0] == (vec![4], vec![1]));
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     ensure!(
-        under_way(&cluster, 2).await?.len() == 2,
+        list_reassignments(&cluster, 2).await?.len() == 2,
         "a reassignment to a dead broker completed"
     );
     ensure!(reassign(&cluster, 1, &[(0, None)]).await? == [0]);
-    wait::until("the cancellation completes", RECOVERY_LIMIT, async || {
-        Ok((under_way(&cluster, 1).await?.keys().collect::<Vec<_>>() == [&1]).then_some(()))
+    wait::until("the cancellation completes", RECOVERY_TIMEOUT, async || {
+        Ok((list_reassignments(&cluster, 1)
+            .await?
+            .keys()
+            .collect::<Vec<_>>()
+            == [&1])
+        .then_some(()))
     })
     .await?;
     ensure!(replicas(&cluster, 1).await?[&0] == before[&0]);
@@ -268,32 +284,36 @@ async fn moves_survive_deaths_and_can_be_cancelled() -> Result<()> {
     cluster.restart(4).await?;
     let leader = topics::leader_of(&cluster, TOPIC, 1).await?;
     cluster.broker_mut(leader).kill()?;
-    load.progress(100, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
     cluster.restart(leader).await?;
-    moved(&cluster, 4).await?;
+    wait_for_reassignments(&cluster, 4).await?;
     ensure!(replicas(&cluster, 4).await?[&1] == [2, 3, 4]);
     // Change the replication factor to four, then one, then two.
     for target in [vec![1, 2, 3, 4], vec![2], vec![3, 1]] {
-        wait::until("the reassignment is accepted", RECOVERY_LIMIT, async || {
-            let answer = reassign(&cluster, 2, &[(2, Some(target.clone()))]).await?;
-            // A broker may still be deleting its previous replica of the partition.
-            ensure!(answer == [0] || answer == [invalid], "{answer:?}");
-            Ok((answer == [0]).then_some(()))
-        })
+        wait::until(
+            "the reassignment is accepted",
+            RECOVERY_TIMEOUT,
+            async || {
+                let response = reassign(&cluster, 2, &[(2, Some(target.clone()))]).await?;
+                // A broker may still be deleting its previous replica of the partition.
+                ensure!(response == [0] || response == [invalid], "{response:?}");
+                Ok((response == [0]).then_some(()))
+            },
+        )
         .await?;
-        moved(&cluster, 2).await?;
-        load.progress(100, RECOVERY_LIMIT).await?;
+        wait_for_reassignments(&cluster, 2).await?;
+        load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
         ensure!(replicas(&cluster, 2).await?[&2] == target);
     }
     let written = load.finish().await?;
-    judge(&cluster, 4, written.history).await
+    check_history(&cluster, 4, written.history).await
 }
 
 /// Found by `tidelog-jepsen run --seed 11 --faults move,...`. If a reassignment starts before any
 /// original replica is up, those replicas must still bootstrap the Raft group, although a new
 /// replica is now the preferred leader.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_that_moves_before_it_was_formed_is_formed() -> Result<()> {
+async fn a_partition_reassigned_before_bootstrap_still_bootstraps() -> Result<()> {
     let options = ClusterOptions {
         brokers: 5,
         ..ClusterOptions::default()
@@ -318,10 +338,10 @@ async fn a_partition_that_moves_before_it_was_formed_is_formed() -> Result<()> {
     ensure!(reassign(&cluster, 1, &[(0, Some(vec![1, 4, 5]))]).await? == [0]);
     cluster.restart(2).await?;
     cluster.restart(3).await?;
-    moved(&cluster, 1).await?;
+    wait_for_reassignments(&cluster, 1).await?;
     ensure!(replicas(&cluster, 1).await?[&0] == [1, 4, 5]);
     let load = Load::start(&cluster.bootstrap(), TOPIC, 1).await?;
-    load.progress(100, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
     load.finish().await?;
     Ok(())
 }

@@ -12,8 +12,8 @@ use tidelog_tests::txn::TxnProducer;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, wait};
 
-use super::RECOVERY_LIMIT;
-use super::record_answers::{start, topic_of};
+use super::RECOVERY_TIMEOUT;
+use super::record_responses::{create_and_connect, start};
 
 const INVALID_RECORD: i16 = 87;
 const TRANSACTIONAL: i16 = 0x10;
@@ -30,7 +30,7 @@ fn zeros(bytes: usize) -> Result<Batch> {
     compressed(batch, Compression::Zstd)
 }
 
-fn request_of(topic: &str, batch: Bytes) -> ProduceRequest {
+fn produce_request(topic: &str, batch: Bytes) -> ProduceRequest {
     request(topic, 0, batch).with_timeout_ms(600_000)
 }
 
@@ -50,7 +50,7 @@ async fn receive(wire: &mut Wire, correlation_id: i32) -> Result<Vec<(i16, i64)>
 }
 
 async fn produce(wire: &mut Wire, topic: &str, batch: &Batch) -> Result<(i16, i64)> {
-    let correlation_id = send(wire, &request_of(topic, batch.encode())).await?;
+    let correlation_id = send(wire, &produce_request(topic, batch.encode())).await?;
     Ok(receive(wire, correlation_id).await?[0])
 }
 
@@ -62,7 +62,7 @@ async fn consume(cluster: &Cluster, topic: &str, count: usize) -> Result<Vec<(i6
     consumer.assign([start]).await?;
     let mut records = Vec::new();
     while records.len() < count {
-        let fetched = tokio::time::timeout(RECOVERY_LIMIT, consumer.next()).await??;
+        let fetched = tokio::time::timeout(RECOVERY_TIMEOUT, consumer.next()).await??;
         let lengths = fetched.records.iter();
         records.extend(lengths.map(|r| (r.offset, r.value.as_ref().map_or(0, Bytes::len))));
     }
@@ -72,7 +72,7 @@ async fn consume(cluster: &Cluster, topic: &str, count: usize) -> Result<Vec<(i6
 #[tokio::test(flavor = "multi_thread")]
 async fn batches_that_would_stop_consumers_are_rejected() -> Result<()> {
     let cluster = start().await?;
-    let mut wire = topic_of(&cluster, "checked", &[]).await?;
+    let mut wire = create_and_connect(&cluster, "checked", &[]).await?;
     // Length 10, attributes, two deltas, a null key, a null value, and the header count.
     let mut record = BytesMut::from(&[20, 0, 0, 0, 1, 1][..]);
     put_varint(&mut record, i32::MAX);
@@ -106,7 +106,7 @@ async fn batches_that_would_stop_consumers_are_rejected() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_offset_deltas_are_corrected() -> Result<()> {
     let cluster = start().await?;
-    let mut wire = topic_of(&cluster, "deltas", &[]).await?;
+    let mut wire = create_and_connect(&cluster, "deltas", &[]).await?;
     let mut records = BytesMut::new();
     put_record(&mut records, 1_000_000, b"a");
     put_record(&mut records, 0, b"bb");
@@ -126,8 +126,8 @@ async fn wrong_offset_deltas_are_corrected() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_decompressed_size_is_limited_by_max_message_bytes() -> Result<()> {
     let cluster = start().await?;
-    let mut wire = topic_of(&cluster, "default", &[]).await?;
-    topic_of(&cluster, "raised", &[("max.message.bytes", "2097152")]).await?;
+    let mut wire = create_and_connect(&cluster, "default", &[]).await?;
+    create_and_connect(&cluster, "raised", &[("max.message.bytes", "2097152")]).await?;
     let large = zeros(31 << 20)?;
     let (code, _) = produce(&mut wire, "default", &large).await?;
     ensure!(code == ResponseError::MessageTooLarge.code(), "{code}");
@@ -139,16 +139,16 @@ async fn the_decompressed_size_is_limited_by_max_message_bytes() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn small_batches_do_not_overtake_batches_that_are_still_being_decompressed() -> Result<()> {
     let cluster = start().await?;
-    let mut wire = topic_of(&cluster, "ordered", &[]).await?;
+    let mut wire = create_and_connect(&cluster, "ordered", &[]).await?;
     let sizes = [9 << 20, 1, 1 << 20, 2, 3, 9 << 20, 4];
     for (first, producer_id) in [(0, -1), (7, 42)] {
         let mut sent = Vec::new();
         for (sequence, size) in (0..).zip(sizes) {
             let mut batch = zeros(size)?;
             if producer_id >= 0 {
-                batch = batch.by(producer_id, 0, sequence);
+                batch = batch.with_producer(producer_id, 0, sequence);
             }
-            sent.push(send(&mut wire, &request_of("ordered", batch.encode())).await?);
+            sent.push(send(&mut wire, &produce_request("ordered", batch.encode())).await?);
         }
         for (offset, correlation_id) in (first..).zip(sent) {
             let received = receive(&mut wire, correlation_id).await?;
@@ -156,9 +156,9 @@ async fn small_batches_do_not_overtake_batches_that_are_still_being_decompressed
         }
     }
     // A producer with `acks=0` closes its connection right after sending.
-    let mut wire = topic_of(&cluster, "unacknowledged", &[]).await?;
+    let mut wire = create_and_connect(&cluster, "unacknowledged", &[]).await?;
     for size in sizes {
-        let request = request_of("unacknowledged", zeros(size)?.encode()).with_acks(0);
+        let request = produce_request("unacknowledged", zeros(size)?.encode()).with_acks(0);
         send(&mut wire, &request).await?;
     }
     drop(wire);
@@ -170,8 +170,8 @@ async fn small_batches_do_not_overtake_batches_that_are_still_being_decompressed
 #[tokio::test(flavor = "multi_thread")]
 async fn without_acknowledgements_a_rejected_batch_cancels_no_other() -> Result<()> {
     let cluster = start().await?;
-    let mut wire = topic_of(&cluster, "partly", &[]).await?;
-    let mut request = request_of("partly", zeros(9 << 20)?.encode()).with_acks(0);
+    let mut wire = create_and_connect(&cluster, "partly", &[]).await?;
+    let mut request = produce_request("partly", zeros(9 << 20)?.encode()).with_acks(0);
     let partitions = &mut request.topic_data[0].partition_data;
     partitions.insert(0, partitions[0].clone().with_index(7));
     send(&mut wire, &request).await?;
@@ -184,12 +184,12 @@ async fn without_acknowledgements_a_rejected_batch_cancels_no_other() -> Result<
 async fn a_transaction_may_begin_with_a_batch_that_is_decompressed_off_the_request_thread()
 -> Result<()> {
     let cluster = start().await?;
-    let mut wire = topic_of(&cluster, "ledger", &[]).await?;
+    let mut wire = create_and_connect(&cluster, "ledger", &[]).await?;
     let mut producer = TxnProducer::init(&cluster, "large", 60_000, false).await?;
-    let mut batch = zeros(1 << 20)?.by(producer.producer_id, producer.epoch, 0);
+    let mut batch = zeros(1 << 20)?.with_producer(producer.producer_id, producer.epoch, 0);
     batch.attributes |= TRANSACTIONAL;
     let request = producer.request_of("ledger", 0, batch.encode());
-    wait::until("the batch is written", RECOVERY_LIMIT, async || {
+    wait::until("the batch is written", RECOVERY_TIMEOUT, async || {
         let correlation_id = send(&mut wire, &request).await?;
         Ok((receive(&mut wire, correlation_id).await? == [(0, 0)]).then_some(()))
     })
@@ -203,9 +203,9 @@ async fn a_transaction_may_begin_with_a_batch_that_is_decompressed_off_the_reque
 #[tokio::test(flavor = "multi_thread")]
 async fn batches_that_expand_enormously_delay_no_other_producer() -> Result<()> {
     let cluster = start().await?;
-    topic_of(&cluster, "flooded", &[("cleanup.policy", "compact")]).await?;
-    let mut other = topic_of(&cluster, "other", &[]).await?;
-    let mut flood = request_of("flooded", zeros(250 << 20)?.encode());
+    create_and_connect(&cluster, "flooded", &[("cleanup.policy", "compact")]).await?;
+    let mut other = create_and_connect(&cluster, "other", &[]).await?;
+    let mut flood = produce_request("flooded", zeros(250 << 20)?.encode());
     let partitions = &mut flood.topic_data[0].partition_data;
     partitions.resize(500, partitions[0].clone());
     let mut flooders = Vec::new();
@@ -217,7 +217,7 @@ async fn batches_that_expand_enormously_delay_no_other_producer() -> Result<()> 
     // The first batch is decompressed on the request thread, and the second off it.
     for (offset, size) in [(0, 100), (1, 1 << 20)] {
         let batch = zeros(size)?;
-        let produced = tokio::time::timeout(RECOVERY_LIMIT, produce(&mut other, "other", &batch));
+        let produced = tokio::time::timeout(RECOVERY_TIMEOUT, produce(&mut other, "other", &batch));
         ensure!(produced.await?? == (0, offset));
     }
     let pid = cluster

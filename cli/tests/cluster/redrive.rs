@@ -1,6 +1,6 @@
 //! A redrive returns exactly the failed jobs, and harms no other record.
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 use super::operator_commands::json;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -54,7 +54,7 @@ fn take(cluster: &Cluster, count: usize, flags: &[&str]) -> Result<Vec<Value>> {
 async fn reject(cluster: &Cluster, count: usize) -> Result<()> {
     let before = values(cluster, "dlq.jobs")?.len();
     ensure!(take(cluster, count, &["--reject"])?.len() == count);
-    wait::until("the dead letters", RECOVERY_LIMIT, async || {
+    wait::until("the dead letters", RECOVERY_TIMEOUT, async || {
         Ok((values(cluster, "dlq.jobs")?.len() == before + count).then_some(()))
     })
     .await
@@ -100,14 +100,14 @@ async fn a_copy_replaces_no_newer_record_in_a_compacted_topic() -> Result<()> {
     ensure!(redrive(&cluster, &[])? == [1, 0, 0]);
     produce(&cluster, [job("12").with_key("tea")]).await?;
     let has_old_price = || anyhow::Ok(values(&cluster, "jobs")?.iter().any(|v| v == "10"));
-    wait::until("compaction", RECOVERY_LIMIT, async || {
+    wait::until("compaction", RECOVERY_TIMEOUT, async || {
         produce(&cluster, [job("filler").with_key("other")]).await?;
         Ok((!has_old_price()?).then_some(()))
     })
     .await?;
 
     ensure!(redrive(&cluster, &[])? == [0, 0, 0]);
-    let error = cluster.refused(&[&REDRIVE[..], &["--execute"]].concat())?;
+    let error = cluster.failing_command(&[&REDRIVE[..], &["--execute"]].concat())?;
     ensure!(error.contains("topic jobs is compacted"), "{error}");
     let mut browser = Browser::new(cluster.broker(1).http);
     let path = "/ui/queues/workers/letters/back";
@@ -149,14 +149,14 @@ async fn dead_letters_without_a_topic_id_are_compared_with_the_original() -> Res
     cluster.command(&["topic", "create", "jobs"])?;
     produce(&cluster, ["same", "other"].map(job)).await?;
     ensure!(take(&cluster, 2, &[])?.len() == 2);
-    let letters = [("0", "same"), ("1", "failed")].map(|(offset, value)| {
+    let dead_letters = [("0", "same"), ("1", "failed")].map(|(offset, value)| {
         Record::new("dlq.jobs", value)
             .with_header("__dlq.errors.topic", "jobs")
             .with_header("__dlq.errors.partition", "0")
             .with_header("__dlq.errors.offset", offset)
             .with_header("__dlq.errors.group", "workers")
     });
-    produce(&cluster, letters).await?;
+    produce(&cluster, dead_letters).await?;
 
     ensure!(redrive(&cluster, &["--execute"])? == [1, 1, 0]);
     let jobs = take(&cluster, 2, &[])?;

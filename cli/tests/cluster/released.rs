@@ -28,50 +28,50 @@ use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, read, wait};
 use tokio::time::timeout;
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 use super::features::{METADATA, NEWEST, level};
 
 /// A topic with one partition per codec, written by idempotent producers.
 const EVENTS: &str = "events";
 const COMPACTED: &str = "accounts";
 /// The value of the records that the current build writes into old data directories.
-const TODAY: &[u8] = b"today";
+const NEW_VALUE: &[u8] = b"today";
 
 /// The error for a feature upgrade that is not possible yet: Kafka's INVALID_UPDATE_VERSION.
-const NOT_YET: ErrorCode = ErrorCode(95);
+const INVALID_UPDATE_VERSION: ErrorCode = ErrorCode(95);
 
 /// Topic, partition and offset.
-type Place = (String, i32, i64);
+type RecordPosition = (String, i32, i64);
 
-fn released() -> PathBuf {
+fn fixtures_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released")
 }
 
 /// The data directory of an older release, and the manifest of its contents (see
 /// `tests/released/make`).
-struct Released {
-    written: Value,
-    folder: TempDir,
+struct Fixture {
+    manifest: Value,
+    dir: TempDir,
 }
 
-impl Released {
+impl Fixture {
     fn unpack(version: u32) -> Result<Self> {
-        let data = released().join("data");
-        let folder = TempDir::with_prefix("tidelog-released-")?;
+        let data = fixtures_dir().join("data");
+        let dir = TempDir::with_prefix("tidelog-released-")?;
         let mut tar = Command::new("tar");
         tar.arg("-xzf").arg(data.join(format!("{version}.tar.gz")));
-        let unpacked = tar.arg("-C").arg(folder.path()).status()?;
+        let unpacked = tar.arg("-C").arg(dir.path()).status()?;
         ensure!(unpacked.success(), "tar exited with {unpacked}");
         let written = fs::read_to_string(data.join(format!("{version}.json")))?;
         Ok(Self {
-            written: serde_json::from_str(&written)?,
-            folder,
+            manifest: serde_json::from_str(&written)?,
+            dir,
         })
     }
 
     /// Starts the current build on the data directory, with the settings of the older release.
     async fn open(&self) -> Result<Cluster> {
-        let settings = self.written["settings"].as_object().context("settings")?;
+        let settings = self.manifest["settings"].as_object().context("settings")?;
         // JSON numbers and plain strings are also valid TOML.
         let settings = settings
             .iter()
@@ -79,32 +79,32 @@ impl Released {
         Cluster::start_with(ClusterOptions {
             brokers: 1,
             settings: settings.collect(),
-            data_dirs: vec![(1, self.folder.path().to_owned())],
+            data_dirs: vec![(1, self.dir.path().to_owned())],
             ..ClusterOptions::default()
         })
         .await
     }
 
     fn list(&self, name: &str) -> Result<&Vec<Value>> {
-        self.written[name].as_array().context(name.to_owned())
+        self.manifest[name].as_array().context(name.to_owned())
     }
 
     /// Returns the records in the named lists of the manifest.
-    fn records(&self, lists: &[&str]) -> Result<BTreeMap<Place, Value>> {
+    fn records(&self, lists: &[&str]) -> Result<BTreeMap<RecordPosition, Value>> {
         let mut records = BTreeMap::new();
         for name in lists {
             for record in self.list(name)? {
                 let number = |field: &str| record[field].as_i64().context(field.to_owned());
                 let partition = i32::try_from(number("partition")?)?;
-                let place = (text(&record["topic"])?, partition, number("offset")?);
-                records.insert(place, record.clone());
+                let position = (text(&record["topic"])?, partition, number("offset")?);
+                records.insert(position, record.clone());
             }
         }
         Ok(records)
     }
 
     fn partitions(&self) -> Result<Vec<(String, i32)>> {
-        let topics = self.written["topics"].as_object().context("topics")?;
+        let topics = self.manifest["topics"].as_object().context("topics")?;
         let partitions = topics.iter().flat_map(|(name, options)| {
             let count = options["num_partitions"].as_i64().unwrap_or_default();
             (0..count as i32).map(|partition| (name.clone(), partition))
@@ -118,7 +118,7 @@ fn text(value: &Value) -> Result<String> {
 }
 
 /// Converts a record to its representation in the manifest.
-fn noted(record: ConsumerRecord) -> Result<(Place, Value)> {
+fn to_manifest_entry(record: ConsumerRecord) -> Result<(RecordPosition, Value)> {
     let text = |bytes: Option<bytes::Bytes>| -> Result<Option<String>> {
         let text = bytes.map(|bytes| String::from_utf8(bytes.to_vec()));
         Ok(text.transpose()?)
@@ -127,17 +127,17 @@ fn noted(record: ConsumerRecord) -> Result<(Place, Value)> {
     for header in record.headers {
         headers.push(json!([header.key, text(header.value)?]));
     }
-    let place = (record.topic.to_string(), record.partition, record.offset);
-    let noted = json!({
-        "topic": place.0,
-        "partition": place.1,
-        "offset": place.2,
+    let position = (record.topic.to_string(), record.partition, record.offset);
+    let entry = json!({
+        "topic": position.0,
+        "partition": position.1,
+        "offset": position.2,
         "timestamp_ms": record.timestamp_ms,
         "key": text(record.key)?,
         "value": text(record.value)?,
         "headers": headers,
     });
-    Ok((place, noted))
+    Ok((position, entry))
 }
 
 /// Reads all partitions to their end, waiting for open transactions. Returns the old records, and
@@ -146,60 +146,65 @@ async fn read_all(
     cluster: &Cluster,
     partitions: &[(String, i32)],
     isolation: Isolation,
-) -> Result<(BTreeMap<Place, Value>, usize)> {
+) -> Result<(BTreeMap<RecordPosition, Value>, usize)> {
     let config = ConsumerConfig::default()
         .with_isolation(isolation)
         .with_wait_max(Duration::from_millis(100));
     let mut consumer = Consumer::new(client(&cluster.bootstrap()), config).await?;
-    let places = partitions.iter().cloned();
-    let places = places.map(|(topic, partition)| (topic, partition, StartPosition::Earliest));
-    consumer.assign(places).await?;
-    let mut left: BTreeSet<_> = partitions.iter().cloned().collect();
-    let (mut records, mut todays) = (BTreeMap::new(), 0);
-    while !left.is_empty() {
-        let next = timeout(RECOVERY_LIMIT, consumer.next()).await;
-        let fetched = next.with_context(|| format!("did not reach the end of {left:?}"))??;
+    let assignments = partitions.iter().cloned();
+    let assignments =
+        assignments.map(|(topic, partition)| (topic, partition, StartPosition::Earliest));
+    consumer.assign(assignments).await?;
+    let mut remaining: BTreeSet<_> = partitions.iter().cloned().collect();
+    let (mut records, mut new_records) = (BTreeMap::new(), 0);
+    while !remaining.is_empty() {
+        let next = timeout(RECOVERY_TIMEOUT, consumer.next()).await;
+        let fetched = next.with_context(|| format!("did not reach the end of {remaining:?}"))??;
         if fetched.next_offset >= fetched.high_watermark {
-            left.remove(&(fetched.topic.to_string(), fetched.partition));
+            remaining.remove(&(fetched.topic.to_string(), fetched.partition));
         }
         for record in fetched.records {
-            if record.value.as_deref() == Some(TODAY) {
-                todays += 1;
+            if record.value.as_deref() == Some(NEW_VALUE) {
+                new_records += 1;
                 continue;
             }
-            let (place, record) = noted(record)?;
-            records.insert(place, record);
+            let (position, record) = to_manifest_entry(record)?;
+            records.insert(position, record);
         }
     }
-    Ok((records, todays))
+    Ok((records, new_records))
 }
 
 /// Fails at the first difference. In a compacted topic, superseded records and tombstones may be
 /// missing.
-fn compare(found: &BTreeMap<Place, Value>, written: &BTreeMap<Place, Value>) -> Result<()> {
-    for (place, record) in found {
-        let expected = written.get(place).unwrap_or(&Value::Null);
+fn compare(
+    found: &BTreeMap<RecordPosition, Value>,
+    written: &BTreeMap<RecordPosition, Value>,
+) -> Result<()> {
+    for (position, record) in found {
+        let expected = written.get(position).unwrap_or(&Value::Null);
         ensure!(
             record == expected,
-            "{place:?}: found {record}, expected {expected}"
+            "{position:?}: found {record}, expected {expected}"
         );
     }
-    for (place, record) in written {
-        let mut later = written.range(place..).skip(1);
+    for (position, record) in written {
+        let mut later = written.range(position..).skip(1);
         let is_replaced = later
             .any(|(_, other)| other["topic"] == record["topic"] && other["key"] == record["key"]);
-        let may_be_gone = place.0 == COMPACTED && (is_replaced || record["value"].is_null());
+        let may_be_compacted =
+            position.0 == COMPACTED && (is_replaced || record["value"].is_null());
         ensure!(
-            may_be_gone || found.contains_key(place),
-            "{place:?} is lost: {record}"
+            may_be_compacted || found.contains_key(position),
+            "{position:?} is lost: {record}"
         );
     }
     Ok(())
 }
 
 /// Checks the records at both isolation levels, the configs and the committed offsets.
-async fn all_is_there(cluster: &Cluster, released: &Released, todays: usize) -> Result<()> {
-    let partitions = released.partitions()?;
+async fn check_contents(cluster: &Cluster, fixture: &Fixture, new_records: usize) -> Result<()> {
+    let partitions = fixture.partitions()?;
     for (isolation, lists) in [
         (Isolation::ReadCommitted, &["records"][..]),
         (
@@ -208,13 +213,16 @@ async fn all_is_there(cluster: &Cluster, released: &Released, todays: usize) -> 
         ),
     ] {
         let (found, counted) = read_all(cluster, &partitions, isolation).await?;
-        let same = compare(&found, &released.records(lists)?);
+        let same = compare(&found, &fixture.records(lists)?);
         same.with_context(|| format!("{isolation:?}"))?;
-        ensure!(counted == todays, "found {counted} of {todays} new records");
+        ensure!(
+            counted == new_records,
+            "found {counted} of {new_records} new records"
+        );
     }
 
-    if let Some(access) = released.written.get("access") {
-        access::is_listed(cluster, access)?;
+    if let Some(access) = fixture.manifest.get("access") {
+        access::check_listings(cluster, access)?;
     }
     let admin = Admin::new(client(&cluster.bootstrap())).await?;
     let topics = admin.list_topics().await?;
@@ -222,13 +230,13 @@ async fn all_is_there(cluster: &Cluster, released: &Released, todays: usize) -> 
     let found = topics.flat_map(|t| t.partitions.iter().map(|p| (t.name.clone(), p.index)));
     let found: BTreeSet<_> = found.collect();
     ensure!(found == partitions.into_iter().collect(), "{found:?}");
-    settings_hold(&admin, released).await?;
-    for group in released.list("groups")? {
+    check_configs(&admin, fixture).await?;
+    for group in fixture.list("groups")? {
         let id = text(&group["group"])?;
         let offsets = admin.group_offsets(&id).await?;
-        let offsets = offsets.into_iter().map(|(place, at)| {
+        let offsets = offsets.into_iter().map(|(position, at)| {
             let metadata = at.metadata.unwrap_or_default();
-            json!({"partition": place.partition, "offset": at.offset, "metadata": metadata})
+            json!({"partition": position.partition, "offset": at.offset, "metadata": metadata})
         });
         let offsets: Value = offsets.collect();
         ensure!(offsets == group["offsets"], "{id}: {offsets}");
@@ -238,13 +246,13 @@ async fn all_is_there(cluster: &Cluster, released: &Released, todays: usize) -> 
     Ok(())
 }
 
-async fn settings_hold(admin: &Admin, released: &Released) -> Result<()> {
-    let topics = released.written["topics"].as_object().context("topics")?;
+async fn check_configs(admin: &Admin, fixture: &Fixture) -> Result<()> {
+    let topics = fixture.manifest["topics"].as_object().context("topics")?;
     let mut all: Vec<_> = topics
         .iter()
         .map(|(name, options)| (ConfigResource::Topic(name.clone()), &options["configs"]))
         .collect();
-    for altered in released.list("altered")? {
+    for altered in fixture.list("altered")? {
         let name = text(&altered["name"])?;
         let resource = match altered["kind"].as_str() {
             Some("TOPIC") => ConfigResource::Topic(name),
@@ -266,7 +274,7 @@ async fn settings_hold(admin: &Admin, released: &Released) -> Result<()> {
 }
 
 /// Header fields of a stored batch.
-struct Head {
+struct BatchHeader {
     base_offset: i64,
     codec: i16,
     producer_id: i64,
@@ -276,14 +284,14 @@ struct Head {
 }
 
 /// Returns the last batch of each producer of a partition.
-async fn last_batches(wire: &mut Wire, partition: i32) -> Result<BTreeMap<i64, Head>> {
+async fn last_batches(wire: &mut Wire, partition: i32) -> Result<BTreeMap<i64, BatchHeader>> {
     let data = read::fetch(wire, EVENTS, partition, 0).await?;
     let mut bytes = data.records.context("records")?;
     let mut last = BTreeMap::new();
     while !bytes.is_empty() {
         let length = i32::from_be_bytes(bytes[8..12].try_into()?);
         let batch = bytes.split_to(12 + usize::try_from(length)?);
-        let head = Head {
+        let header = BatchHeader {
             base_offset: i64::from_be_bytes(batch[..8].try_into()?),
             codec: i16::from_be_bytes(batch[21..23].try_into()?) & 7,
             producer_id: i64::from_be_bytes(batch[43..51].try_into()?),
@@ -291,14 +299,14 @@ async fn last_batches(wire: &mut Wire, partition: i32) -> Result<BTreeMap<i64, H
             sequence: i32::from_be_bytes(batch[53..57].try_into()?),
             count: i32::from_be_bytes(batch[57..61].try_into()?),
         };
-        last.insert(head.producer_id, head);
+        last.insert(header.producer_id, header);
     }
     Ok(last)
 }
 
 /// Each idempotent producer resends its last batch, sends the next one twice, and then sends one
 /// with a sequence gap. Returns the number of records written.
-async fn producers_go_on(cluster: &Cluster) -> Result<usize> {
+async fn resume_producers(cluster: &Cluster) -> Result<usize> {
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
     let mut written = 0;
     for partition in 0..5 {
@@ -306,8 +314,9 @@ async fn producers_go_on(cluster: &Cluster) -> Result<usize> {
         ensure!(producers.len() == 2, "{} producers", producers.len());
         for last in producers.values() {
             let batch = |count: i32, sequence: i32| {
-                let values = vec![TODAY; count as usize];
-                let batch = Batch::of(&values).by(last.producer_id, last.epoch, sequence);
+                let values = vec![NEW_VALUE; count as usize];
+                let batch =
+                    Batch::of(&values).with_producer(last.producer_id, last.epoch, sequence);
                 batch.encode()
             };
             let at = |base_offset: i64| Produced {
@@ -315,21 +324,24 @@ async fn producers_go_on(cluster: &Cluster) -> Result<usize> {
                 base_offset,
             };
             let again = batch(last.count, last.sequence);
-            let told = produce(&mut wire, EVENTS, partition, again).await?;
-            ensure!(told == at(last.base_offset), "the last batch: {told:?}");
+            let result = produce(&mut wire, EVENTS, partition, again).await?;
+            ensure!(result == at(last.base_offset), "the last batch: {result:?}");
 
             let end = read::end_offset(cluster.broker(1).kafka, EVENTS, partition).await?;
             let next = last.sequence + last.count;
             for sent in ["the next batch", "the next batch again"] {
-                let told = produce(&mut wire, EVENTS, partition, batch(1, next)).await?;
-                ensure!(told == at(end), "{sent}: {told:?}, expected offset {end}");
+                let result = produce(&mut wire, EVENTS, partition, batch(1, next)).await?;
+                ensure!(
+                    result == at(end),
+                    "{sent}: {result:?}, expected offset {end}"
+                );
             }
             written += 1;
-            let told = produce(&mut wire, EVENTS, partition, batch(1, next + 9)).await?;
+            let result = produce(&mut wire, EVENTS, partition, batch(1, next + 9)).await?;
             let gap = ResponseError::OutOfOrderSequenceNumber.code();
             ensure!(
-                told.error_code == gap,
-                "batch with a sequence gap: {told:?}"
+                result.error_code == gap,
+                "batch with a sequence gap: {result:?}"
             );
         }
     }
@@ -337,24 +349,24 @@ async fn producers_go_on(cluster: &Cluster) -> Result<usize> {
 }
 
 /// New members resume from the offsets that were committed on the older release.
-async fn groups_go_on(cluster: &Cluster, released: &Released) -> Result<()> {
+async fn resume_groups(cluster: &Cluster, fixture: &Fixture) -> Result<()> {
     for (id, group) in [
         ("classic", GroupConfig::new("classic")),
         ("next", GroupConfig::new("next").assigned_by_broker()),
     ] {
-        let groups = released.list("groups")?;
+        let groups = fixture.list("groups")?;
         let known = groups.iter().find(|group| group["group"] == id);
         let mut expected = BTreeMap::new();
-        for place in known.context(id)?["offsets"].as_array().context(id)? {
-            let partition = i32::try_from(place["partition"].as_i64().context(id)?)?;
-            expected.insert(partition, place["offset"].as_i64().context(id)?);
+        for position in known.context(id)?["offsets"].as_array().context(id)? {
+            let partition = i32::try_from(position["partition"].as_i64().context(id)?)?;
+            expected.insert(partition, position["offset"].as_i64().context(id)?);
         }
         let config = ConsumerConfig::group(group.with_auto_commit(None));
         let mut member = Consumer::new(client(&cluster.bootstrap()), config).await?;
         member.subscribe([EVENTS]).await?;
         let mut first = BTreeMap::new();
         while first.len() < expected.len() {
-            let fetched = timeout(RECOVERY_LIMIT, member.next()).await??;
+            let fetched = timeout(RECOVERY_TIMEOUT, member.next()).await??;
             if let Some(record) = fetched.records.first() {
                 first.entry(fetched.partition).or_insert(record.offset);
             }
@@ -365,9 +377,9 @@ async fn groups_go_on(cluster: &Cluster, released: &Released) -> Result<()> {
     Ok(())
 }
 
-async fn opens_whole(version: u32) -> Result<()> {
-    let released = Released::unpack(version)?;
-    let mut cluster = released.open().await?;
+async fn check_upgrade(version: u32) -> Result<()> {
+    let fixture = Fixture::unpack(version)?;
+    let mut cluster = fixture.open().await?;
     let found = level(&cluster, 1, METADATA).await?.0;
     ensure!(
         u32::try_from(found)? == version,
@@ -377,7 +389,7 @@ async fn opens_whole(version: u32) -> Result<()> {
 
     // One open transaction is aborted by fencing its transactional ID. The other times out.
     admin.fence_producer("open").await?;
-    all_is_there(&cluster, &released, 0).await?;
+    check_contents(&cluster, &fixture, 0).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
     for partition in 0..5 {
         let batches = last_batches(&mut wire, partition).await?;
@@ -387,26 +399,26 @@ async fn opens_whole(version: u32) -> Result<()> {
             "partition {partition} has codecs {codecs:?}"
         );
     }
-    let mut todays = producers_go_on(&cluster).await?;
-    groups_go_on(&cluster, &released).await?;
+    let mut new_records = resume_producers(&cluster).await?;
+    resume_groups(&cluster, &fixture).await?;
 
     let newest = i16::try_from(NEWEST)?;
     for to in found + 1..=newest {
         // The broker reports its supported versions shortly after the first upgrade.
-        wait::until("the next level", RECOVERY_LIMIT, async || {
+        wait::until("the next level", RECOVERY_TIMEOUT, async || {
             match admin.update_feature(METADATA, to, false, false).await {
-                Err(error) if error.code() == Some(NOT_YET) => Ok(None),
-                raised => Ok(Some(raised?)),
+                Err(error) if error.code() == Some(INVALID_UPDATE_VERSION) => Ok(None),
+                upgraded => Ok(Some(upgraded?)),
             }
         })
         .await?;
     }
-    todays += producers_go_on(&cluster).await?;
-    all_is_there(&cluster, &released, todays).await?;
+    new_records += resume_producers(&cluster).await?;
+    check_contents(&cluster, &fixture, new_records).await?;
     cluster.broker_mut(1).kill()?;
-    let access = released.written.get("access");
+    let access = fixture.manifest.get("access");
     if access.is_some() {
-        access::open_login(cluster.broker(1))?;
+        access::add_sasl_listener(cluster.broker(1))?;
     }
     cluster.restart(1).await?;
     let found = level(&cluster, 1, METADATA).await?.0;
@@ -415,10 +427,10 @@ async fn opens_whole(version: u32) -> Result<()> {
         "metadata.version is {found} after the restart"
     );
     if let Some(access) = access {
-        access::lets_in(&cluster, access).await?;
+        access::check_authentication(&cluster, access).await?;
     }
-    all_is_there(&cluster, &released, todays).await?;
-    if let Some(queues) = released.written.get("queues") {
+    check_contents(&cluster, &fixture, new_records).await?;
+    if let Some(queues) = fixture.manifest.get("queues") {
         queues::resume(&cluster, queues).await?;
     }
     Ok(())
@@ -426,15 +438,15 @@ async fn opens_whole(version: u32) -> Result<()> {
 
 /// Every metadata version but the newest has a final release, and therefore a fixture.
 #[tokio::test(flavor = "multi_thread")]
-async fn folders_of_older_builds_open_whole() -> Result<()> {
-    let packed = |version: &u32| released().join(format!("data/{version}.json")).exists();
+async fn data_dirs_of_older_releases_open_without_loss() -> Result<()> {
+    let packed = |version: &u32| fixtures_dir().join(format!("data/{version}.json")).exists();
     let versions: Vec<u32> = (1..=NEWEST).filter(packed).collect();
     ensure!(
         (1..NEWEST).all(|version| versions.contains(&version)),
         "fixtures exist only for {versions:?}: run tests/released/make to create the others"
     );
     let all = versions.into_iter().map(|version| async move {
-        let opened = opens_whole(version).await;
+        let opened = check_upgrade(version).await;
         opened.with_context(|| format!("the data directory of metadata.version {version}"))
     });
     try_join_all(all).await?;

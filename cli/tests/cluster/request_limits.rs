@@ -69,7 +69,7 @@ async fn small_request(wire: &mut Wire) -> Result<()> {
 }
 
 /// Checks that the broker is running and that no handler has failed.
-async fn is_unharmed(cluster: &SaslCluster) -> Result<()> {
+async fn ensure_healthy(cluster: &SaslCluster) -> Result<()> {
     let served = async { small_request(&mut cluster.connect(GUEST).await?).await };
     served.await.with_context(|| cluster.broker().log_tail())?;
     let log = cluster.log()?;

@@ -13,18 +13,18 @@ use tidelog_tests::read::topic_name;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{BrokerId, Cluster, topics, wait};
 
-use super::reassignment::{self, PARTITIONS, TOPIC, has_folder};
-use super::{RECOVERY_LIMIT, judge};
+use super::reassignment::{self, PARTITIONS, TOPIC, has_partition_dir};
+use super::{RECOVERY_TIMEOUT, verify_topic_history};
 
 /// A topic that is deleted and recreated while a broker is down.
-const TWICE: &str = "twice";
+const RECREATED: &str = "twice";
 
 /// Returns a broker's metadata for `topics`.
-async fn told(wire: &mut Wire, topics: &[&str]) -> Result<Vec<MetadataResponseTopic>> {
-    let asked = topics.iter().map(|name| topic_name(name));
-    let asked = asked.map(|name| MetadataRequestTopic::default().with_name(Some(name)));
+async fn topic_metadata(wire: &mut Wire, topics: &[&str]) -> Result<Vec<MetadataResponseTopic>> {
+    let requested = topics.iter().map(|name| topic_name(name));
+    let requested = requested.map(|name| MetadataRequestTopic::default().with_name(Some(name)));
     let request = MetadataRequest::default()
-        .with_topics(Some(asked.collect()))
+        .with_topics(Some(requested.collect()))
         .with_allow_auto_topic_creation(false);
     Ok(wire.call(&request, 12).await?.topics)
 }
@@ -35,13 +35,13 @@ async fn a_stopped_cluster_starts_again_with_its_data() -> Result<()> {
     let topic = "stopped";
     topics::create(&cluster, topic, 2, 3).await?;
     let load = Load::start(&cluster.bootstrap(), topic, 2).await?;
-    load.progress(1_000, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(1_000, RECOVERY_TIMEOUT).await?;
     let written = load.finish().await?;
     for broker in &mut cluster.brokers {
         broker.stop().await?;
     }
     cluster.start_all().await?;
-    judge(&cluster, topic, 2, written.history).await?;
+    verify_topic_history(&cluster, topic, 2, written.history).await?;
     Ok(())
 }
 
@@ -53,50 +53,50 @@ async fn a_rolling_restart_loses_no_request() -> Result<()> {
     topics::create(&cluster, topic, 3, 3).await?;
     let load = Load::start(&cluster.bootstrap(), topic, 3).await?;
     for id in 1..=3 {
-        load.progress(300, RECOVERY_LIMIT).await?;
+        load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
         cluster.broker_mut(id).stop().await?;
-        load.progress(300, RECOVERY_LIMIT).await?;
+        load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
         cluster.restart(id).await?;
     }
     let written = load.finish().await?;
-    judge(&cluster, topic, 3, written.history).await?;
+    verify_topic_history(&cluster, topic, 3, written.history).await?;
     Ok(())
 }
 
 /// A restarted broker must serve current metadata from the moment it listens: a recreated topic has
 /// its new ID, and a topic created during the downtime can be deleted.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_comes_back_knows_what_was_made_without_it() -> Result<()> {
+async fn a_restarted_broker_knows_topics_created_while_it_was_down() -> Result<()> {
     let mut cluster = Cluster::start().await?;
-    topics::create(&cluster, TWICE, 1, 3).await?;
+    topics::create(&cluster, RECREATED, 1, 3).await?;
     for round in 0..3 {
         let topic = format!("made-meanwhile-{round}");
-        let away = round + 1;
-        cluster.broker_mut(away).kill()?;
+        let restarted = round + 1;
+        cluster.broker_mut(restarted).kill()?;
         topics::create(&cluster, &topic, 1, 3).await?;
-        let other = away % 3 + 1;
+        let other = restarted % 3 + 1;
         let mut wire = Wire::connect(cluster.broker(other).kafka).await?;
-        let before = told(&mut wire, &[TWICE]).await?[0].topic_id;
-        topics::delete(&cluster, other, TWICE).await?;
-        topics::create(&cluster, TWICE, 1, 3).await?;
-        let made_again = wait::until("the new topic's id", RECOVERY_LIMIT, async || {
-            let told = told(&mut wire, &[TWICE]).await?;
-            let id = told[0].topic_id;
-            Ok((told[0].error_code == 0 && id != before).then_some(id))
+        let before = topic_metadata(&mut wire, &[RECREATED]).await?[0].topic_id;
+        topics::delete(&cluster, other, RECREATED).await?;
+        topics::create(&cluster, RECREATED, 1, 3).await?;
+        let recreated_id = wait::until("the new topic's id", RECOVERY_TIMEOUT, async || {
+            let described = topic_metadata(&mut wire, &[RECREATED]).await?;
+            let id = described[0].topic_id;
+            Ok((described[0].error_code == 0 && id != before).then_some(id))
         })
         .await?;
         // At first no peer responds to the restarted broker.
-        let others: Vec<BrokerId> = (1..=3).filter(|id| *id != away).collect();
+        let others: Vec<BrokerId> = (1..=3).filter(|id| *id != restarted).collect();
         for id in &others {
             cluster.broker(*id).pause()?;
         }
-        cluster.start_one(away)?;
-        let address = cluster.broker(away).kafka;
-        let mut wire = wait::until("the broker listens", RECOVERY_LIMIT, async || {
+        cluster.start_one(restarted)?;
+        let address = cluster.broker(restarted).kafka;
+        let mut wire = wait::until("the broker listens", RECOVERY_TIMEOUT, async || {
             Ok(Some(Wire::connect(address).await?))
         })
         .await?;
-        let deleted = topics::delete(&cluster, away, &topic);
+        let deleted = topics::delete(&cluster, restarted, &topic);
         let wake = async {
             tokio::time::sleep(Duration::from_secs(1)).await;
             others
@@ -106,9 +106,15 @@ async fn a_broker_that_comes_back_knows_what_was_made_without_it() -> Result<()>
         let (deleted, woken) = tokio::join!(deleted, wake);
         woken?;
         deleted?;
-        let id = told(&mut wire, &[TWICE]).await?[0].topic_id;
-        ensure!(id == made_again, "broker {away} reports a stale topic ID");
-        cluster.broker_mut(away).wait_ready(RECOVERY_LIMIT).await?;
+        let id = topic_metadata(&mut wire, &[RECREATED]).await?[0].topic_id;
+        ensure!(
+            id == recreated_id,
+            "broker {restarted} reports a stale topic ID"
+        );
+        cluster
+            .broker_mut(restarted)
+            .wait_ready(RECOVERY_TIMEOUT)
+            .await?;
     }
     Ok(())
 }
@@ -118,81 +124,83 @@ async fn a_broker_that_comes_back_knows_what_was_made_without_it() -> Result<()>
 /// beside the replica that has the records, even if it has received the current metadata by the
 /// time it opens that partition.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_that_was_moved_away_is_not_made_again_by_old_metadata() -> Result<()> {
+async fn stale_metadata_does_not_recreate_a_reassigned_replica() -> Result<()> {
     let mut cluster = reassignment::start().await?;
     // Topics are opened in name order, so this large topic delays the opening of the other.
     topics::create(&cluster, "before", 300, 3).await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 1).await?;
-    let placed = reassignment::replicas(&cluster, 3).await?;
-    let alone = placed.into_iter().find(|(_, replicas)| replicas == &[3]);
+    let assignment = reassignment::replicas(&cluster, 3).await?;
+    let alone = assignment
+        .into_iter()
+        .find(|(_, replicas)| replicas == &[3]);
     let (partition, _) = alone.context("a partition at broker 3")?;
     cluster.broker_mut(3).stop().await?;
     cluster.restart(3).await?;
 
     let target = [(partition, Some(vec![1]))];
-    let answers = reassignment::reassign_of(&cluster, 1, TOPIC, &target).await?;
-    ensure!(answers == [0], "{answers:?}");
+    let codes = reassignment::reassign_topic(&cluster, 1, TOPIC, &target).await?;
+    ensure!(codes == [0], "{codes:?}");
     // If the broker crashes before it logs the removal, it may recover the replica and remove it
     // again.
-    wait::until("the removal at broker 3", RECOVERY_LIMIT, async || {
-        let said = cluster.broker(3).log_tail();
-        Ok(said.contains("has moved away and is removed").then_some(()))
+    wait::until("the removal at broker 3", RECOVERY_TIMEOUT, async || {
+        let log = cluster.broker(3).log_tail();
+        Ok(log.contains("has moved away and is removed").then_some(()))
     })
     .await?;
     ensure!(
-        !has_folder(&cluster, 3, partition),
+        !has_partition_dir(&cluster, 3, partition),
         "the partition directory still exists"
     );
 
     cluster.broker_mut(3).kill()?;
     cluster.restart(3).await?;
     ensure!(
-        !has_folder(&cluster, 3, partition),
+        !has_partition_dir(&cluster, 3, partition),
         "the replica was recreated"
     );
     let load = Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
-    load.progress(300, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     let written = load.finish().await?;
-    reassignment::judge(&cluster, 1, written.history).await
+    reassignment::check_history(&cluster, 1, written.history).await
 }
 
 /// Startup removes the directories that a crash left of a deleted topic, even if the journal has no
 /// record of them.
 #[tokio::test(flavor = "multi_thread")]
-async fn folders_left_of_deleted_topics_go_with_a_start() -> Result<()> {
+async fn startup_removes_leftover_dirs_of_deleted_topics() -> Result<()> {
     let mut cluster = Cluster::start().await?;
-    for topic in ["gone", TWICE] {
+    for topic in ["gone", RECREATED] {
         topics::create(&cluster, topic, 1, 3).await?;
         topics::delete(&cluster, 1, topic).await?;
     }
-    topics::create(&cluster, TWICE, 1, 3).await?;
+    topics::create(&cluster, RECREATED, 1, 3).await?;
     let partitions = cluster.broker(2).data_dir.join("partitions");
-    let is_there = |folder: &str| partitions.join(folder).exists();
-    wait::until("the replicas", RECOVERY_LIMIT, async || {
-        let settled = is_there("twice-0") && !is_there("gone-0");
+    let dir_exists = |dir: &str| partitions.join(dir).exists();
+    wait::until("the replicas", RECOVERY_TIMEOUT, async || {
+        let settled = dir_exists("twice-0") && !dir_exists("gone-0");
         Ok(settled.then_some(()))
     })
     .await?;
     cluster.broker_mut(2).stop().await?;
-    for folder in ["gone-0", "foreign-0"] {
-        std::fs::create_dir(partitions.join(folder))?;
-        std::fs::write(partitions.join(folder).join("left"), "behind")?;
+    for dir in ["gone-0", "foreign-0"] {
+        std::fs::create_dir(partitions.join(dir))?;
+        std::fs::write(partitions.join(dir).join("left"), "behind")?;
     }
     cluster.restart(2).await?;
-    wait::until("the removal", RECOVERY_LIMIT, async || {
-        Ok((!is_there("gone-0")).then_some(()))
+    wait::until("the removal", RECOVERY_TIMEOUT, async || {
+        Ok((!dir_exists("gone-0")).then_some(()))
     })
     .await?;
-    ensure!(is_there("twice-0") && is_there("foreign-0"));
+    ensure!(dir_exists("twice-0") && dir_exists("foreign-0"));
     Ok(())
 }
 
 /// An isolated broker cannot know whether a topic in its stale metadata still exists, so it must
 /// not respond to CreateTopics with TOPIC_ALREADY_EXISTS.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_without_the_others_does_not_say_that_a_topic_exists() -> Result<()> {
+async fn an_isolated_broker_does_not_report_a_deleted_topic_as_existing() -> Result<()> {
     let mut cluster = Cluster::start().await?;
-    topics::create(&cluster, TWICE, 1, 3).await?;
+    topics::create(&cluster, RECREATED, 1, 3).await?;
     cluster.broker_mut(3).stop().await?;
     cluster.restart(3).await?;
     // The broker's stored metadata now includes the topic.
@@ -200,33 +208,33 @@ async fn a_broker_without_the_others_does_not_say_that_a_topic_exists() -> Resul
     let create = CreateTopicsRequest::default()
         .with_topics(vec![
             CreatableTopic::default()
-                .with_name(topic_name(TWICE))
+                .with_name(topic_name(RECREATED))
                 .with_num_partitions(1)
                 .with_replication_factor(3),
         ])
         .with_timeout_ms(10_000);
-    let answer = async |cluster: &Cluster| {
+    let try_create = async |cluster: &Cluster| {
         let mut wire = Wire::connect(cluster.broker(3).kafka).await?;
         Ok::<i16, anyhow::Error>(wire.call(&create, 5).await?.topics[0].error_code)
     };
     let exists = ResponseError::TopicAlreadyExists.code();
-    topics::delete(&cluster, 1, TWICE).await?;
+    topics::delete(&cluster, 1, RECREATED).await?;
     for id in [1, 2] {
         cluster.broker(id).pause()?;
     }
     cluster.start_one(3)?;
     let address = cluster.broker(3).kafka;
-    wait::until("the broker listens", RECOVERY_LIMIT, async || {
+    wait::until("the broker listens", RECOVERY_TIMEOUT, async || {
         Ok(Some(Wire::connect(address).await?))
     })
     .await?;
-    let code = answer(&cluster).await?;
+    let code = try_create(&cluster).await?;
     ensure!(code == ResponseError::NotController.code(), "error {code}");
     for id in [1, 2] {
         cluster.broker(id).resume()?;
     }
-    wait::until("the new topic", RECOVERY_LIMIT, async || {
-        let code = answer(&cluster).await?;
+    wait::until("the new topic", RECOVERY_TIMEOUT, async || {
+        let code = try_create(&cluster).await?;
         ensure!(
             code != exists,
             "broker 3 reports a deleted topic as existing"
@@ -240,21 +248,21 @@ async fn a_broker_without_the_others_does_not_say_that_a_topic_exists() -> Resul
 /// topic has since been recreated. Found by `tidelog-jepsen run --minutes 30 --seed 205`, where the
 /// broker had only been paused.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_remembers_an_earlier_topic_deletes_the_present_one() -> Result<()> {
+async fn a_broker_with_stale_metadata_deletes_the_recreated_topic() -> Result<()> {
     let mut cluster = Cluster::start().await?;
-    topics::create(&cluster, TWICE, 1, 3).await?;
+    topics::create(&cluster, RECREATED, 1, 3).await?;
     cluster.broker_mut(3).stop().await?;
     cluster.restart(3).await?;
     // The broker's stored metadata now includes the topic.
     cluster.broker_mut(3).kill()?;
-    topics::delete(&cluster, 1, TWICE).await?;
-    topics::create(&cluster, TWICE, 1, 3).await?;
+    topics::delete(&cluster, 1, RECREATED).await?;
+    topics::create(&cluster, RECREATED, 1, 3).await?;
     for id in [1, 2] {
         cluster.broker(id).pause()?;
     }
     cluster.start_one(3)?;
     let address = cluster.broker(3).kafka;
-    wait::until("the broker listens", RECOVERY_LIMIT, async || {
+    wait::until("the broker listens", RECOVERY_TIMEOUT, async || {
         Ok(Some(Wire::connect(address).await?))
     })
     .await?;
@@ -265,11 +273,11 @@ async fn a_broker_that_remembers_an_earlier_topic_deletes_the_present_one() -> R
             .into_iter()
             .try_for_each(|id| cluster.broker(id).resume())
     };
-    let (deleted, woken) = tokio::join!(topics::delete(&cluster, 3, TWICE), wake);
+    let (deleted, woken) = tokio::join!(topics::delete(&cluster, 3, RECREATED), wake);
     woken?;
     deleted?;
     let mut wire = Wire::connect(address).await?;
-    let code = told(&mut wire, &[TWICE]).await?[0].error_code;
+    let code = topic_metadata(&mut wire, &[RECREATED]).await?[0].error_code;
     let unknown = ResponseError::UnknownTopicOrPartition.code();
     ensure!(code == unknown, "error {code}");
     Ok(())

@@ -10,13 +10,13 @@ use tidelog_client::{
 use tidelog_tests::client_suite::ground::client;
 use tidelog_tests::{Cluster, ClusterOptions, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 /// One broker, and a directory for a backup.
 struct Fixture {
     cluster: Cluster,
     admin: Admin,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Fixture {
@@ -29,17 +29,15 @@ impl Fixture {
         Ok(Fixture {
             admin: Admin::new(client(&cluster.bootstrap())).await?,
             cluster,
-            folder: TempDir::new()?,
+            dir: TempDir::new()?,
         })
     }
 
     /// Runs a command line in which `BACKUP` stands for the backup directory.
     fn run(&self, line: &str) -> Result<String> {
-        let folder = self.folder.path().to_str().context("path is not UTF-8")?;
+        let dir = self.dir.path().to_str().context("path is not UTF-8")?;
         let args = line.split(' ');
-        let args: Vec<_> = args
-            .map(|a| if a == "BACKUP" { folder } else { a })
-            .collect();
+        let args: Vec<_> = args.map(|a| if a == "BACKUP" { dir } else { a }).collect();
         self.cluster.command(&args)
     }
 
@@ -82,10 +80,13 @@ async fn only_a_full_restore_changes_broker_settings_and_it_lists_them() -> Resu
     fixture.run("cluster restore BACKUP --beside")?;
     ensure!(fixture.default_retention_ms().await? == "7776000000");
     let prices = ConfigResource::Topic("prices".into());
-    let of_topic = fixture.settings(prices, ConfigSource::Topic).await?;
-    ensure!(of_topic["retention.ms"] == "43200000", "{of_topic:?}");
-    let of_group = fixture.settings(group, source).await?;
-    ensure!(of_group["share.delivery.count.limit"] == "4");
+    let topic_settings = fixture.settings(prices, ConfigSource::Topic).await?;
+    ensure!(
+        topic_settings["retention.ms"] == "43200000",
+        "{topic_settings:?}"
+    );
+    let group_settings = fixture.settings(group, source).await?;
+    ensure!(group_settings["share.delivery.count.limit"] == "4");
 
     fixture.run("topic delete prices ledger")?;
     let setting = "set log.retention.ms=43200000 for all brokers\n";
@@ -156,7 +157,7 @@ async fn a_group_keeps_its_offsets_in_other_topics() -> Result<()> {
     fixture.run("cluster backup BACKUP --topic deleted")?;
     let delete = async || {
         fixture.run("topic delete deleted")?;
-        wait::until("the offset is deleted", RECOVERY_LIMIT, async || {
+        wait::until("the offset is deleted", RECOVERY_TIMEOUT, async || {
             let committed = admin.group_offsets("g").await?;
             Ok((!committed.contains_key(&deleted)).then_some(()))
         })
@@ -176,13 +177,13 @@ async fn a_group_keeps_its_offsets_in_other_topics() -> Result<()> {
         .args(["--bootstrap", &bootstrap])
         .kill_on_drop(true)
         .spawn()?;
-    wait::until("a member", RECOVERY_LIMIT, async || {
+    wait::until("a member", RECOVERY_TIMEOUT, async || {
         Ok((!admin.describe_group("g").await?.members.is_empty()).then_some(()))
     })
     .await?;
-    let refused = fixture.run("cluster restore BACKUP --beside").err();
-    let refused = refused.context("the restore must fail")?.to_string();
-    ensure!(refused.contains("--skip-group g"), "{refused}");
+    let error = fixture.run("cluster restore BACKUP --beside").err();
+    let error = error.context("the restore must fail")?.to_string();
+    ensure!(error.contains("--skip-group g"), "{error}");
     fixture.run("cluster restore BACKUP --beside --skip-group g")?;
     Ok(())
 }

@@ -16,7 +16,7 @@ use tidelog_tests::read::{fetch, topic_name};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Broker, Cluster, ClusterOptions, dev, segments, topics, wait};
 
-use super::reassignment::{moved, reassign_of};
+use super::reassignment::{reassign_topic, wait_for_reassignments};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -71,14 +71,18 @@ async fn try_alter(
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let broker = cluster.brokers.iter().find(|b| b.is_started());
     let mut wire = Wire::connect(broker.context("no broker is running")?.kafka).await?;
-    let answer = wire.call(&request, 1).await?;
-    let told = &answer.responses[0];
-    let message = told.error_message.as_ref().map(ToString::to_string);
-    Ok((told.error_code, message.unwrap_or_default()))
+    let response = wire.call(&request, 1).await?;
+    let result = &response.responses[0];
+    let message = result.error_message.as_ref().map(ToString::to_string);
+    Ok((result.error_code, message.unwrap_or_default()))
 }
 
 /// Waits until all brokers report the same log start offset and it satisfies `expected`.
-async fn starts_at(cluster: &Cluster, topic: &str, wanted: impl Fn(i64) -> bool) -> Result<i64> {
+async fn wait_for_log_start(
+    cluster: &Cluster,
+    topic: &str,
+    expected: impl Fn(i64) -> bool,
+) -> Result<i64> {
     wait::until("all replicas start at the same offset", LIMIT, async || {
         let mut starts = Vec::new();
         for broker in &cluster.brokers {
@@ -86,17 +90,21 @@ async fn starts_at(cluster: &Cluster, topic: &str, wanted: impl Fn(i64) -> bool)
             starts.push(fetch(&mut wire, topic, 0, i64::MAX).await?.log_start_offset);
         }
         let same = starts.iter().all(|s| *s == starts[0]);
-        Ok((same && wanted(starts[0])).then_some(starts[0]))
+        Ok((same && expected(starts[0])).then_some(starts[0]))
     })
     .await
 }
 
 /// Waits until a replica's segment count satisfies `expected`. Segments are deleted shortly after
 /// the log start offset advances.
-async fn files_become(broker: &Broker, topic: &str, wanted: impl Fn(usize) -> bool) -> Result<()> {
+async fn wait_for_segment_count(
+    broker: &Broker,
+    topic: &str,
+    expected: impl Fn(usize) -> bool,
+) -> Result<()> {
     let dir = segments::partition_dir(broker, topic, 0);
     wait::until("segments are removed", LIMIT, async || {
-        Ok(wanted(segments::files(&dir)?.len()).then_some(()))
+        Ok(expected(segments::files(&dir)?.len()).then_some(()))
     })
     .await
 }
@@ -108,20 +116,20 @@ async fn retention_is_changed_at_run_time_and_all_replicas_follow() -> Result<()
     topics::create(&cluster, topic, 1, 3).await?;
     let mut writer = Writer::new(topic);
     write(&cluster, &mut writer, 6, now_ms()).await?;
-    starts_at(&cluster, topic, |s| s == 0).await?;
+    wait_for_log_start(&cluster, topic, |s| s == 0).await?;
     // Retention by size: 24 records, slightly fewer than four per segment.
     alter(&cluster, topic, "retention.bytes", "3000000").await?;
-    let start = starts_at(&cluster, topic, |s| s > 0).await?;
+    let start = wait_for_log_start(&cluster, topic, |s| s > 0).await?;
     ensure!((9..=15).contains(&start), "{start}");
     for broker in &cluster.brokers {
-        files_become(broker, topic, |count| count <= 5).await?;
+        wait_for_segment_count(broker, topic, |count| count <= 5).await?;
     }
     // Retention by time, which also covers the active segment.
     alter(&cluster, topic, "retention.ms", "1").await?;
-    starts_at(&cluster, topic, |s| s == 24).await?;
+    wait_for_log_start(&cluster, topic, |s| s == 24).await?;
     alter(&cluster, topic, "retention.ms", "-1").await?;
     write(&cluster, &mut writer, 1, now_ms()).await?;
-    starts_at(&cluster, topic, |s| s == 24).await?;
+    wait_for_log_start(&cluster, topic, |s| s == 24).await?;
     Ok(())
 }
 
@@ -142,21 +150,24 @@ async fn records_are_deleted_up_to_the_high_watermark_everywhere() -> Result<()>
                 .with_partitions(vec![partition]),
         ]);
     let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
-    let answer = wire.call(&request, 2).await?;
-    let told = answer.topics[0]
+    let response = wire.call(&request, 2).await?;
+    let result = response.topics[0]
         .partitions
         .first()
         .context("no partition in the response")?;
-    ensure!((told.error_code, told.low_watermark) == (0, 12), "{told:?}");
-    starts_at(&cluster, topic, |s| s == 12).await?;
+    ensure!(
+        (result.error_code, result.low_watermark) == (0, 12),
+        "{result:?}"
+    );
+    wait_for_log_start(&cluster, topic, |s| s == 12).await?;
     for broker in &cluster.brokers {
-        files_become(broker, topic, |count| count == 0).await?;
+        wait_for_segment_count(broker, topic, |count| count == 0).await?;
     }
     // The log start offset survives a leader change and a restart, and writes continue.
     cluster.broker_mut(leader).kill()?;
     write(&cluster, &mut writer, 1, now_ms()).await?;
     cluster.restart(leader).await?;
-    starts_at(&cluster, topic, |s| s == 12).await?;
+    wait_for_log_start(&cluster, topic, |s| s == 12).await?;
     Ok(())
 }
 
@@ -167,24 +178,29 @@ const INVALID_CONFIG: i16 = 40;
 
 /// Sends a one-record batch to the leader until the error code is `expected`. Config changes reach
 /// the brokers asynchronously.
-async fn answered(cluster: &Cluster, topic: &str, timestamp: i64, wanted: i16) -> Result<()> {
-    let what = format!("error {wanted} for a batch with timestamp {timestamp}");
+async fn wait_for_produce_code(
+    cluster: &Cluster,
+    topic: &str,
+    timestamp: i64,
+    expected: i16,
+) -> Result<()> {
+    let what = format!("error {expected} for a batch with timestamp {timestamp}");
     wait::until(&what, LIMIT, async || {
         let leader = topics::leader_of(cluster, topic, 0).await?;
         let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
         let batch = batch(&[(1, Some(vec![5; 500]))], timestamp)?;
-        let told = produce(&mut wire, topic, 0, batch).await?;
-        Ok((told.error_code == wanted).then_some(()))
+        let result = produce(&mut wire, topic, 0, batch).await?;
+        Ok((result.error_code == expected).then_some(()))
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_of_a_topic_hold_from_the_next_batch_on() -> Result<()> {
+async fn topic_configs_apply_from_the_next_batch() -> Result<()> {
     let mut cluster = start().await?;
     let topic = "settings";
     topics::create(&cluster, topic, 1, 3).await?;
-    answered(&cluster, topic, now_ms(), 0).await?;
+    wait_for_produce_code(&cluster, topic, now_ms(), 0).await?;
     let leader = topics::leader_of(&cluster, topic, 0).await?;
 
     // The broker compresses uncompressed batches.
@@ -192,8 +208,8 @@ async fn settings_of_a_topic_hold_from_the_next_batch_on() -> Result<()> {
     wait::until("a compressed batch", LIMIT, async || {
         let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
         let sent = batch(&[(1, Some(vec![5; 50_000]))], now_ms())?;
-        let at = produce(&mut wire, topic, 0, sent).await?.base_offset;
-        let data = fetch(&mut wire, topic, 0, at).await?.records;
+        let offset = produce(&mut wire, topic, 0, sent).await?.base_offset;
+        let data = fetch(&mut wire, topic, 0, offset).await?.records;
         let stored = data.context("the batch")?;
         let codec = stored.get(22).context("attributes")? & 7;
         Ok((codec == 4 && stored.len() < 1_000).then_some(()))
@@ -202,13 +218,13 @@ async fn settings_of_a_topic_hold_from_the_next_batch_on() -> Result<()> {
     alter(&cluster, topic, "compression.type", "producer").await?;
 
     alter(&cluster, topic, "max.message.bytes", "200").await?;
-    answered(&cluster, topic, now_ms(), MESSAGE_TOO_LARGE).await?;
+    wait_for_produce_code(&cluster, topic, now_ms(), MESSAGE_TOO_LARGE).await?;
     alter(&cluster, topic, "max.message.bytes", "100000").await?;
     alter(&cluster, topic, "message.timestamp.before.max.ms", "60000").await?;
-    answered(&cluster, topic, now_ms() - 120_000, INVALID_TIMESTAMP).await?;
+    wait_for_produce_code(&cluster, topic, now_ms() - 120_000, INVALID_TIMESTAMP).await?;
     alter(&cluster, topic, "message.timestamp.after.max.ms", "60000").await?;
-    answered(&cluster, topic, now_ms() + 120_000, INVALID_TIMESTAMP).await?;
-    answered(&cluster, topic, now_ms(), 0).await?;
+    wait_for_produce_code(&cluster, topic, now_ms() + 120_000, INVALID_TIMESTAMP).await?;
+    wait_for_produce_code(&cluster, topic, now_ms(), 0).await?;
     for (name, value) in [("flush.messages", "1"), ("flush.ms", "1000")] {
         alter(&cluster, topic, name, value).await?;
     }
@@ -221,16 +237,16 @@ async fn settings_of_a_topic_hold_from_the_next_batch_on() -> Result<()> {
 
     // Require all three replicas, although two are a majority.
     alter(&cluster, topic, "min.insync.replicas", "3").await?;
-    answered(&cluster, topic, now_ms(), 0).await?;
-    let away = leader % 3 + 1;
-    cluster.broker_mut(away).kill()?;
-    answered(&cluster, topic, now_ms(), NOT_ENOUGH_REPLICAS).await?;
+    wait_for_produce_code(&cluster, topic, now_ms(), 0).await?;
+    let follower = leader % 3 + 1;
+    cluster.broker_mut(follower).kill()?;
+    wait_for_produce_code(&cluster, topic, now_ms(), NOT_ENOUGH_REPLICAS).await?;
     alter(&cluster, topic, "min.insync.replicas", "2").await?;
-    answered(&cluster, topic, now_ms(), 0).await
+    wait_for_produce_code(&cluster, topic, now_ms(), 0).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reassignment_ends_although_retention_overtakes_its_snapshot() -> Result<()> {
+async fn a_reassignment_completes_although_retention_overtakes_its_snapshot() -> Result<()> {
     let mut cluster = start().await?;
     let topic = "overtaken";
     topics::create(&cluster, topic, 1, 1).await?;
@@ -244,8 +260,8 @@ async fn a_reassignment_ends_although_retention_overtakes_its_snapshot() -> Resu
     let throttle = "replication.throttled.rate=500000";
     cluster.command(&["broker", "alter", &target.to_string(), "--set", throttle])?;
 
-    ensure!(reassign_of(&cluster, source, topic, &[(0, Some(vec![target]))]).await? == [0]);
-    files_become(cluster.broker(target), topic, |count| count > 0).await?;
+    ensure!(reassign_topic(&cluster, source, topic, &[(0, Some(vec![target]))]).await? == [0]);
+    wait_for_segment_count(cluster.broker(target), topic, |count| count > 0).await?;
     cluster.broker(target).pause()?;
     let retention = "retention.bytes=1500000";
     let bootstrap = cluster.broker(source).kafka.to_string();
@@ -256,10 +272,10 @@ async fn a_reassignment_ends_although_retention_overtakes_its_snapshot() -> Resu
         Ok(dev::run(&args)?.status.success().then_some(()))
     })
     .await?;
-    files_become(cluster.broker(source), topic, |count| count <= 3).await?;
+    wait_for_segment_count(cluster.broker(source), topic, |count| count <= 3).await?;
     cluster.broker(target).resume()?;
 
-    moved(&cluster, target).await?;
+    wait_for_reassignments(&cluster, target).await?;
     write(&cluster, &mut writer, 1, now_ms()).await?;
     let mut wire = Wire::connect(cluster.broker(target).kafka).await?;
     let data = fetch(&mut wire, topic, 0, 95).await?;

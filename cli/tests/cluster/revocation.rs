@@ -14,23 +14,23 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
 };
 use tidelog_client::{Admin, ClientConfig, Error, NewTopic, Sasl, TlsConfig};
-use tidelog_test_certificates::Authority;
+use tidelog_test_certificates::TestCa;
 use tidelog_tests::read::topic_name;
 use tidelog_tests::wait;
 use tidelog_tests::wire::Wire;
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 use sasl_cluster::{ADMIN, HASH, PASSWORD, SaslCluster, authenticate, connect};
 
 const TOKEN_ENDED: &str = "its delegation token has expired or was removed";
 
-async fn is_served(wire: &mut Wire) -> Result<()> {
+async fn ensure_served(wire: &mut Wire) -> Result<()> {
     wire.call(&MetadataRequest::default(), 9).await.map(drop)
 }
 
 /// Connects, retrying until the user's password has propagated to the broker.
-async fn connect_soon(broker: SocketAddr, user: &str, password: &str) -> Result<Wire> {
-    wait::until("authentication", RECOVERY_LIMIT, async || {
+async fn connect_with_retry(broker: SocketAddr, user: &str, password: &str) -> Result<Wire> {
+    wait::until("authentication", RECOVERY_TIMEOUT, async || {
         connect(broker, user, password).await.map(Some)
     })
     .await
@@ -60,15 +60,15 @@ async fn removing_a_user_closes_its_connections_and_a_new_password_does_not() ->
         .with_max_wait_ms(60_000);
     let (mut idle, mut polling, mut others) = (Vec::new(), Vec::new(), Vec::new());
     for broker in &cluster.cluster.brokers {
-        idle.push(connect_soon(broker.kafka, "ann", PASSWORD).await?);
+        idle.push(connect_with_retry(broker.kafka, "ann", PASSWORD).await?);
         polling.push(connect(broker.kafka, "ann", PASSWORD).await?);
         others.push(connect(broker.kafka, ADMIN, PASSWORD).await?);
     }
 
     cluster.set_password("ann", "rotated").await?;
     for (broker, wire) in cluster.cluster.brokers.iter().zip(&mut idle) {
-        connect_soon(broker.kafka, "ann", "rotated").await?;
-        is_served(wire).await?;
+        connect_with_retry(broker.kafka, "ann", "rotated").await?;
+        ensure_served(wire).await?;
     }
 
     for wire in &mut polling {
@@ -84,7 +84,7 @@ async fn removing_a_user_closes_its_connections_and_a_new_password_does_not() ->
         while wire.receive_frame().await?.is_some() {}
     }
     for wire in &mut others {
-        is_served(wire).await?;
+        ensure_served(wire).await?;
     }
     Ok(())
 }
@@ -112,10 +112,10 @@ async fn connections_end_with_their_delegation_token_and_tokens_with_their_owner
 
     cluster.admin.delete_password("ann", HASH).await?;
     cluster.wait_for_log(TOKEN_ENDED, 3).await?;
-    let refused = client(&cluster, tokens[2].sasl()).await.err();
+    let error = client(&cluster, tokens[2].sasl()).await.err();
     ensure!(
-        matches!(refused, Some(Error::Authentication { .. })),
-        "{refused:?}"
+        matches!(error, Some(Error::Authentication { .. })),
+        "{error:?}"
     );
     Ok(())
 }
@@ -123,7 +123,7 @@ async fn connections_end_with_their_delegation_token_and_tokens_with_their_owner
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_ends_when_its_certificate_expires() -> Result<()> {
     let mut cluster = SaslCluster::start(1, &[]).await?;
-    let authority = Authority::new("CA")?;
+    let broker_ca = TestCa::new("CA")?;
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let client_ca = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
@@ -131,7 +131,7 @@ async fn a_connection_ends_when_its_certificate_expires() -> Result<()> {
     let broker = cluster.broker();
     let encrypted = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
     let keystore = broker.config_path.with_extension("pem");
-    fs::write(&keystore, authority.certify("broker")?.keystore())?;
+    fs::write(&keystore, broker_ca.certify("broker")?.keystore())?;
     let listeners = format!(
         "listeners = 'PLAINTEXT://{},SSL://{encrypted}'\n\
          ssl.keystore.type = 'PEM'\n\
@@ -155,13 +155,13 @@ async fn a_connection_ends_when_its_certificate_expires() -> Result<()> {
         params.not_after = date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed()? + lifetime;
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &client_ca)?.pem();
-        let (ca, key) = (authority.pem(), key.serialize_pem());
+        let (ca, key) = (broker_ca.pem(), key.serialize_pem());
         let tls = TlsConfig::with_identity(ca.as_bytes(), certificate.as_bytes(), key.as_bytes())?;
         anyhow::Ok(Admin::new(ClientConfig::new(&encrypted.to_string()).with_tls(tls)).await?)
     };
     let _valid = connect("bob", Duration::from_secs(86_400)).await?;
     // On a busy machine a certificate may expire before its handshake.
-    let _expiring = wait::until("a connection", RECOVERY_LIMIT, async || {
+    let _expiring = wait::until("a connection", RECOVERY_TIMEOUT, async || {
         connect("ann", Duration::from_secs(3)).await.map(Some)
     })
     .await?;
@@ -179,7 +179,7 @@ async fn a_broker_that_has_not_caught_up_authenticates_no_client() -> Result<()>
     let stale = sasl.cluster.broker(3).kafka;
     for user in ["removed", "rotated"] {
         sasl.add_user(user).await?;
-        connect_soon(stale, user, PASSWORD).await?;
+        connect_with_retry(stale, user, PASSWORD).await?;
     }
     sasl.cluster.broker_mut(3).stop().await?;
     sasl.admin.delete_password("removed", HASH).await?;
@@ -195,7 +195,7 @@ async fn a_broker_that_has_not_caught_up_authenticates_no_client() -> Result<()>
         ("rotated", "new"),
     ];
     for (user, password) in attempts {
-        let mut wire = wait::until("the listener", RECOVERY_LIMIT, async || {
+        let mut wire = wait::until("the listener", RECOVERY_TIMEOUT, async || {
             Wire::connect(stale).await.map(Some)
         })
         .await?;

@@ -16,14 +16,14 @@ use tidelog_tests::cluster::binary;
 use tidelog_tests::dev::{Dev, free_base_port, kafka};
 use tidelog_tests::wait;
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
-struct Place {
+struct Fixture {
     dir: TempDir,
     port: u16,
 }
 
-impl Place {
+impl Fixture {
     fn data(&self) -> PathBuf {
         self.dir.path().join("data")
     }
@@ -67,13 +67,13 @@ impl Place {
 }
 
 fn printed(output: &Output) -> Result<String> {
-    let told = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{told}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{stderr}");
     Ok(String::from_utf8(output.stdout.clone())?)
 }
 
-fn texts(folder: &Path) -> Result<BTreeMap<PathBuf, String>> {
-    let files = fs::read_dir(folder)?;
+fn read_files(dir: &Path) -> Result<BTreeMap<PathBuf, String>> {
+    let files = fs::read_dir(dir)?;
     files
         .map(|file| {
             let path = file?.path();
@@ -84,33 +84,34 @@ fn texts(folder: &Path) -> Result<BTreeMap<PathBuf, String>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_secure_cluster_lets_in_who_has_its_files() -> Result<()> {
-    let place = Place {
+async fn a_secure_cluster_admits_clients_with_its_generated_files() -> Result<()> {
+    let fixture = Fixture {
         dir: TempDir::with_prefix("tidelog-secure-")?,
         port: free_base_port()?,
     };
-    let mut dev = place.start(&["--secure"])?;
-    dev.prints("Ctrl-C stops all", RECOVERY_LIMIT).await?;
+    let mut dev = fixture.start(&["--secure"])?;
+    dev.wait_for_output("Ctrl-C stops all", RECOVERY_TIMEOUT)
+        .await?;
 
     let read = ["consume", "user-numbers", "--from-beginning"];
-    let written = place.tidelog("user", &["produce", "user-numbers"], "1\n2\n")?;
+    let written = fixture.tidelog("user", &["produce", "user-numbers"], "1\n2\n")?;
     printed(&written)?;
-    ensure!(printed(&place.tidelog("user", &read, "")?)?.contains("1\n2\n"));
-    printed(&place.tidelog("admin", &["topic", "create", "others"], "")?)?;
-    let refused = place.tidelog("user", &["produce", "others"], "1\n")?;
+    ensure!(printed(&fixture.tidelog("user", &read, "")?)?.contains("1\n2\n"));
+    printed(&fixture.tidelog("admin", &["topic", "create", "others"], "")?)?;
+    let denied = fixture.tidelog("user", &["produce", "others"], "1\n")?;
     ensure!(
-        !refused.status.success(),
+        !denied.status.success(),
         "the user could write to an unauthorized topic"
     );
 
     // A third-party client, if it is installed.
     let kcat = Path::new("/usr/bin/kcat");
     if kcat.exists() {
-        let settings = place.clients().join("user.librdkafka.conf");
+        let settings = fixture.clients().join("user.librdkafka.conf");
         let settings = settings.display().to_string();
         let kcat = |args: &[&str]| {
             let args = [&["-F", &settings, "-t", "user-numbers"], args].concat();
-            printed(&place.run(kcat, &args, "3\n")?)
+            printed(&fixture.run(kcat, &args, "3\n")?)
         };
         kcat(&["-P"])?;
         let all = kcat(&["-C", "-e", "-q", "-o", "beginning"])?;
@@ -118,58 +119,71 @@ async fn a_secure_cluster_lets_in_who_has_its_files() -> Result<()> {
         all.sort_unstable();
         ensure!(all == ["1", "2", "3"], "{all:?}");
     }
-    let stranger = ClientConfig::new(&kafka(place.port, 0).to_string());
-    let stranger = stranger.with_call_timeout(std::time::Duration::from_secs(2));
-    let asked = match Admin::new(stranger).await {
+    let plaintext = ClientConfig::new(&kafka(fixture.port, 0).to_string());
+    let plaintext = plaintext.with_call_timeout(std::time::Duration::from_secs(2));
+    let result = match Admin::new(plaintext).await {
         Ok(admin) => admin.describe_cluster().await.map(drop),
         Err(error) => Err(error),
     };
-    ensure!(asked.is_err(), "a client connected without TLS");
+    ensure!(result.is_err(), "a client connected without TLS");
 
-    wait::until("the denial in the audit log", RECOVERY_LIMIT, async || {
-        let log = fs::read_to_string(place.audit_log())?;
-        let lines = log.lines().map(serde_json::from_str);
-        let lines: Vec<Value> = lines.collect::<Result<_, _>>()?;
-        let has = |wanted: &[(&str, &str)]| {
-            let is_it = |line: &&Value| wanted.iter().all(|(field, text)| line[*field] == *text);
-            lines.iter().any(|line| is_it(&line))
-        };
-        let who = ("principal", "User:user");
-        let denial = [
-            who,
-            ("result", "denied"),
-            ("resource", "Topic"),
-            ("name", "others"),
-        ];
-        let login = [who, ("event", "login"), ("mechanism", "SCRAM-SHA-512")];
-        let change = [("event", "change"), ("resource", "User"), ("name", "user")];
-        let is_there = has(&denial) && has(&login) && has(&change);
-        Ok(is_there.then_some(()))
-    })
+    wait::until(
+        "the denial in the audit log",
+        RECOVERY_TIMEOUT,
+        async || {
+            let log = fs::read_to_string(fixture.audit_log())?;
+            let lines = log.lines().map(serde_json::from_str);
+            let lines: Vec<Value> = lines.collect::<Result<_, _>>()?;
+            let has = |expected: &[(&str, &str)]| {
+                let is_match =
+                    |line: &&Value| expected.iter().all(|(field, text)| line[*field] == *text);
+                lines.iter().any(|line| is_match(&line))
+            };
+            let principal = ("principal", "User:user");
+            let denial = [
+                principal,
+                ("result", "denied"),
+                ("resource", "Topic"),
+                ("name", "others"),
+            ];
+            let authentication = [
+                principal,
+                ("event", "login"),
+                ("mechanism", "SCRAM-SHA-512"),
+            ];
+            let change = [("event", "change"), ("resource", "User"), ("name", "user")];
+            let is_logged = has(&denial) && has(&authentication) && has(&change);
+            Ok(is_logged.then_some(()))
+        },
+    )
     .await?;
 
     // The broker's data directory contains SCRAM credentials.
-    let folder = place.clients().with_file_name("1");
-    let mode = fs::metadata(folder)?.permissions().mode();
+    let dir = fixture.clients().with_file_name("1");
+    let mode = fs::metadata(dir)?.permissions().mode();
     ensure!(mode & 0o077 == 0, "mode {mode:o}");
 
-    let before = texts(&place.clients())?;
+    let before = read_files(&fixture.clients())?;
     ensure!(before.len() == 7, "{:?}", before.keys());
     dev.stop().await?;
-    let mut open = place.start(&[])?;
-    open.prints("add --secure", RECOVERY_LIMIT).await?;
-    let mut dev = place.start(&["--secure"])?;
-    dev.prints("Ctrl-C stops all", RECOVERY_LIMIT).await?;
+    let mut unsecured = fixture.start(&[])?;
+    unsecured
+        .wait_for_output("add --secure", RECOVERY_TIMEOUT)
+        .await?;
+    let mut dev = fixture.start(&["--secure"])?;
+    dev.wait_for_output("Ctrl-C stops all", RECOVERY_TIMEOUT)
+        .await?;
     ensure!(
-        texts(&place.clients())? == before,
+        read_files(&fixture.clients())? == before,
         "the client files changed"
     );
-    ensure!(printed(&place.tidelog("user", &read, "")?)?.contains("1\n2\n"));
+    ensure!(printed(&fixture.tidelog("user", &read, "")?)?.contains("1\n2\n"));
     dev.stop().await?;
 
     // A regenerated password would exist only in the client files, not in the cluster.
-    fs::remove_file(place.clients().join("admin.password"))?;
-    let mut dev = place.start(&["--secure"])?;
-    dev.prints("admin.password is gone", RECOVERY_LIMIT).await?;
+    fs::remove_file(fixture.clients().join("admin.password"))?;
+    let mut dev = fixture.start(&["--secure"])?;
+    dev.wait_for_output("admin.password is gone", RECOVERY_TIMEOUT)
+        .await?;
     Ok(())
 }

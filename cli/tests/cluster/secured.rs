@@ -10,15 +10,16 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::Request;
 use tidelog_client::{
-    Admin, ClientConfig, NamePattern, Operation, ResourceType, Rule, RuleFilter, TlsConfig,
+    AclBinding, AclBindingFilter, Admin, ClientConfig, NamePattern, Operation, ResourceType,
+    TlsConfig,
 };
-use tidelog_test_certificates::Authority;
+use tidelog_test_certificates::TestCa;
 use tidelog_tests::broker::Broker;
 use tidelog_tests::cluster::ClusterOptions;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const ORDINARY: &str = "ANONYMOUS";
 /// All authorization errors.
@@ -31,75 +32,78 @@ const DENIALS: [ResponseError; 5] = [
 ];
 
 /// Returns an ACL that allows the ordinary user `operation` on the named resource.
-pub(super) fn allow(operation: Operation, kind: ResourceType, name: &str) -> Rule {
-    Rule::allow(ORDINARY, operation, kind, NamePattern::Literal(name.into()))
+pub(super) fn allow(operation: Operation, kind: ResourceType, name: &str) -> AclBinding {
+    AclBinding::allow(ORDINARY, operation, kind, NamePattern::Literal(name.into()))
 }
 
 /// Returns an ACL that allows the ordinary user `operation` on the cluster.
-pub(super) fn allow_to_cluster(operation: Operation) -> Rule {
-    Rule::allow_to_cluster(ORDINARY, operation)
+pub(super) fn allow_to_cluster(operation: Operation) -> AclBinding {
+    AclBinding::allow_to_cluster(ORDINARY, operation)
 }
 
-type Ask = Box<dyn Fn(SocketAddr) -> LocalBoxFuture<'static, Result<i16>>>;
+type SendRequest = Box<dyn Fn(SocketAddr) -> LocalBoxFuture<'static, Result<i16>>>;
 
 /// A request whose authorization depends on one ACL.
-pub(super) struct Row {
+pub(super) struct AclCase {
     api: String,
-    has: Vec<Rule>,
-    lacks: Rule,
+    other_acls: Vec<AclBinding>,
+    required: AclBinding,
     denied: ResponseError,
-    ask: Ask,
+    send: SendRequest,
 }
 
-impl Row {
+impl AclCase {
     /// Without the `required` ACL, the response to `request` has the error `denied`, which
     /// `error_code` extracts.
     pub(super) fn new<R>(
         (request, version): (R, i16),
-        lacks: Rule,
+        required: AclBinding,
         denied: ResponseError,
-        place: fn(&R::Response) -> i16,
-    ) -> Row
+        error_code: fn(&R::Response) -> i16,
+    ) -> AclCase
     where
         R: Request + Clone + 'static,
     {
         let api =
             ApiKey::try_from(R::KEY).map_or_else(|()| R::KEY.to_string(), |api| format!("{api:?}"));
-        let ask = move |at| -> LocalBoxFuture<'static, Result<i16>> {
+        let send = move |address| -> LocalBoxFuture<'static, Result<i16>> {
             let request = request.clone();
             Box::pin(async move {
-                let answer = Wire::connect(at).await?.call(&request, version).await?;
-                Ok(place(&answer))
+                let response = Wire::connect(address)
+                    .await?
+                    .call(&request, version)
+                    .await?;
+                Ok(error_code(&response))
             })
         };
-        Row {
+        AclCase {
             api: format!("{api} v{version}"),
-            has: Vec::new(),
-            lacks,
+            other_acls: Vec::new(),
+            required,
             denied,
-            ask: Box::new(ask),
+            send: Box::new(send),
         }
     }
 
     /// Sets the other ACLs that the request needs.
-    pub(super) fn having<const N: usize>(mut self, rules: [Rule; N]) -> Row {
-        self.has = rules.into();
+    pub(super) fn with_acls<const N: usize>(mut self, acls: [AclBinding; N]) -> AclCase {
+        self.other_acls = acls.into();
         self
     }
 }
 
-pub(super) struct Secured {
+pub(super) struct SecuredCluster {
     pub(super) cluster: Cluster,
     /// The super user.
     pub(super) root: Admin,
 }
 
 /// Adds a mutual TLS listener, which takes effect at the broker's next start.
-fn add_listener(broker: &Broker, authority: &Authority) -> Result<SocketAddr> {
+fn add_listener(broker: &Broker, ca: &TestCa) -> Result<SocketAddr> {
     // The broker's peer port is unused on this second loopback address.
     let encrypted = SocketAddr::from(([127, 0, 0, 2], broker.peer.port()));
     let keystore = broker.config_path.with_extension("pem");
-    fs::write(&keystore, authority.certify("broker")?.keystore())?;
+    fs::write(&keystore, ca.certify("broker")?.keystore())?;
     let file = fs::read_to_string(&broker.config_path)?;
     let before = format!("listeners = \"{}\"\n", broker.kafka);
     ensure!(file.contains(&before), "{file}");
@@ -112,15 +116,15 @@ fn add_listener(broker: &Broker, authority: &Authority) -> Result<SocketAddr> {
          ssl.client.auth = 'required'\n",
         broker.kafka,
         keystore.display(),
-        authority.pem()
+        ca.pem()
     );
     fs::write(&broker.config_path, file.replace(&before, &after))?;
     Ok(encrypted)
 }
 
-impl Secured {
+impl SecuredCluster {
     /// Starts one broker without any ACLs.
-    pub(super) async fn start() -> Result<Secured> {
+    pub(super) async fn start() -> Result<SecuredCluster> {
         let settings = [
             (
                 "authorizer.class.name",
@@ -137,66 +141,66 @@ impl Secured {
             ..Default::default()
         };
         let mut cluster = Cluster::start_with(options).await?;
-        let authority = Authority::new("CA")?;
+        let ca = TestCa::new("CA")?;
         cluster.broker_mut(1).kill()?;
-        let encrypted = add_listener(cluster.broker(1), &authority)?;
+        let encrypted = add_listener(cluster.broker(1), &ca)?;
         cluster.restart(1).await?;
-        let own = authority.certify("root")?;
-        let authorities = authority.pem();
-        let parts = [&authorities, &own.certificate, &own.key].map(|part| part.as_bytes());
+        let identity = ca.certify("root")?;
+        let ca_pem = ca.pem();
+        let parts = [&ca_pem, &identity.certificate, &identity.key].map(|part| part.as_bytes());
         let tls = TlsConfig::with_identity(parts[0], parts[1], parts[2])?;
         let client = ClientConfig::new(&encrypted.to_string()).with_tls(tls);
         let root = Admin::new(client).await?;
-        Ok(Secured { cluster, root })
+        Ok(SecuredCluster { cluster, root })
     }
 
     /// Address of the plaintext listener, which the ordinary user connects to.
-    pub(super) fn open(&self) -> SocketAddr {
+    pub(super) fn plaintext_address(&self) -> SocketAddr {
         self.cluster.broker(1).kafka
     }
 
     /// Deletes the given ACLs.
-    pub(super) async fn withdraw(&self, rules: &[Rule]) -> Result<()> {
-        let filters: Vec<_> = rules.iter().map(RuleFilter::from).collect();
-        let gone = self.root.delete_rules(&filters).await?;
+    pub(super) async fn delete_acls(&self, acls: &[AclBinding]) -> Result<()> {
+        let filters: Vec<_> = acls.iter().map(AclBindingFilter::from).collect();
+        let deleted = self.root.delete_acls(&filters).await?;
         ensure!(
-            gone.len() == rules.len(),
-            "deleted {gone:?}, expected {rules:?}"
+            deleted.len() == acls.len(),
+            "deleted {deleted:?}, expected {acls:?}"
         );
         Ok(())
     }
 
     /// Checks that each request is denied, allowed once its required ACL exists, and denied again
     /// after that ACL is deleted.
-    pub(super) async fn decides(&self, rows: Vec<Row>) -> Result<()> {
-        for row in rows {
-            self.root.create_rules(&row.has).await?;
-            self.denies(&row, true).await?;
-            let lacked = std::slice::from_ref(&row.lacks);
-            self.root.create_rules(lacked).await?;
-            self.denies(&row, false).await?;
-            self.withdraw(lacked).await?;
-            self.denies(&row, true).await?;
-            self.withdraw(&row.has).await?;
+    pub(super) async fn check_cases(&self, cases: Vec<AclCase>) -> Result<()> {
+        for case in cases {
+            self.root.create_acls(&case.other_acls).await?;
+            self.wait_for_decision(&case, true).await?;
+            let required = std::slice::from_ref(&case.required);
+            self.root.create_acls(required).await?;
+            self.wait_for_decision(&case, false).await?;
+            self.delete_acls(required).await?;
+            self.wait_for_decision(&case, true).await?;
+            self.delete_acls(&case.other_acls).await?;
         }
         Ok(())
     }
 
     /// Polls for the expected decision, because ACL changes take effect asynchronously.
-    async fn denies(&self, row: &Row, denies: bool) -> Result<()> {
-        let outcome = if denies { "denied" } else { "allowed" };
+    async fn wait_for_decision(&self, case: &AclCase, expect_denial: bool) -> Result<()> {
+        let outcome = if expect_denial { "denied" } else { "allowed" };
         let what = format!(
             "{} is {outcome} depending on the ACL {}",
-            row.api, row.lacks
+            case.api, case.required
         );
-        wait::until(&what, RECOVERY_LIMIT, async || {
-            let told = (row.ask)(self.open()).await?;
-            let is_denial = DENIALS.iter().any(|denial| denial.code() == told);
-            let is_it = match denies {
-                true => told == row.denied.code(),
+        wait::until(&what, RECOVERY_TIMEOUT, async || {
+            let code = (case.send)(self.plaintext_address()).await?;
+            let is_denial = DENIALS.iter().any(|denial| denial.code() == code);
+            let is_expected = match expect_denial {
+                true => code == case.denied.code(),
                 false => !is_denial,
             };
-            ensure!(is_it, "error code is {told}");
+            ensure!(is_expected, "error code is {code}");
             Ok(Some(()))
         })
         .await

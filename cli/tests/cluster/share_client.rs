@@ -11,7 +11,7 @@ use tidelog_client::{
 use tidelog_tests::client_suite::ground::client;
 use tidelog_tests::{Cluster, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const TOPIC: &str = "jobs";
 const GROUP: &str = "workers";
@@ -23,15 +23,15 @@ const HANDLERS: usize = 32;
 
 /// The jobs that the two members have processed, by record value.
 #[derive(Default)]
-struct Diary {
+struct JobLog {
     handled: BTreeMap<usize, u32>,
     /// Jobs whose acknowledgement the broker confirmed.
     acknowledged: BTreeSet<usize>,
-    given_back: BTreeSet<usize>,
-    again: Vec<usize>,
+    released: BTreeSet<usize>,
+    redelivered_after_ack: Vec<usize>,
 }
 
-type Shared = Arc<Mutex<Diary>>;
+type Shared = Arc<Mutex<JobLog>>;
 
 fn number(job: &Job) -> usize {
     let value = String::from_utf8_lossy(job.value.as_deref().unwrap_or_default());
@@ -39,8 +39,8 @@ fn number(job: &Job) -> usize {
 }
 
 /// Handles jobs until the consumer is closed.
-async fn handle(consumer: Arc<ShareConsumer>, diary: Shared) -> Result<()> {
-    let open = || diary.lock().unwrap_or_else(PoisonError::into_inner);
+async fn handle(consumer: Arc<ShareConsumer>, job_log: Shared) -> Result<()> {
+    let lock = || job_log.lock().unwrap_or_else(PoisonError::into_inner);
     loop {
         let job = match consumer.next().await {
             Ok(job) => job,
@@ -49,21 +49,21 @@ async fn handle(consumer: Arc<ShareConsumer>, diary: Shared) -> Result<()> {
         };
         let number = number(&job);
         {
-            let mut diary = open();
-            *diary.handled.entry(number).or_default() += 1;
-            if diary.acknowledged.contains(&number) {
-                diary.again.push(number);
+            let mut job_log = lock();
+            *job_log.handled.entry(number).or_default() += 1;
+            if job_log.acknowledged.contains(&number) {
+                job_log.redelivered_after_ack.push(number);
             }
         }
         // Some jobs skip this branch, because their first delivery was in a response lost with the
         // broker.
         if number % 10 == 3 && job.deliveries() == 1 {
-            open().given_back.insert(number);
+            lock().released.insert(number);
             job.retry();
             continue;
         }
         match job.ack().await {
-            Ok(()) => drop(open().acknowledged.insert(number)),
+            Ok(()) => drop(lock().acknowledged.insert(number)),
             // The job will be redelivered.
             Err(Error::LockLost { .. }) => {}
             Err(error) => return Err(error.into()),
@@ -96,15 +96,15 @@ async fn start() -> Result<Cluster> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_job_is_done_although_a_broker_is_killed() -> Result<()> {
+async fn every_job_is_processed_although_a_broker_is_killed() -> Result<()> {
     let mut cluster = start().await?;
     let bootstrap = cluster.bootstrap();
     write(&bootstrap, 0..JOBS).await?;
 
-    let diary = Shared::default();
+    let job_log = Shared::default();
     let acknowledged = || {
-        let diary = diary.lock().unwrap_or_else(PoisonError::into_inner);
-        diary.acknowledged.len()
+        let job_log = job_log.lock().unwrap_or_else(PoisonError::into_inner);
+        job_log.acknowledged.len()
     };
     let (mut members, mut tasks) = (Vec::new(), Vec::new());
     for _ in 0..2 {
@@ -112,11 +112,11 @@ async fn each_job_is_done_although_a_broker_is_killed() -> Result<()> {
         let consumer = ShareConsumer::new(client(&bootstrap), config, [TOPIC]).await?;
         let consumer = Arc::new(consumer);
         for _ in 0..HANDLERS {
-            tasks.push(tokio::spawn(handle(consumer.clone(), diary.clone())));
+            tasks.push(tokio::spawn(handle(consumer.clone(), job_log.clone())));
         }
         members.push(consumer);
     }
-    wait::until("some jobs are done", RECOVERY_LIMIT, async || {
+    wait::until("some jobs are done", RECOVERY_TIMEOUT, async || {
         Ok((acknowledged() > JOBS / 10).then_some(()))
     })
     .await?;
@@ -126,7 +126,7 @@ async fn each_job_is_done_although_a_broker_is_killed() -> Result<()> {
     // whether those jobs will be redelivered.
     let admin = Admin::new(client(&bootstrap)).await?;
     // Allow for six leader elections and the lock timeouts of in-flight jobs on a busy machine.
-    wait::until("all jobs are done", 3 * RECOVERY_LIMIT, async || {
+    wait::until("all jobs are done", 3 * RECOVERY_TIMEOUT, async || {
         let partitions = admin.share_group_progress(GROUP).await?;
         let done = partitions
             .values()
@@ -141,17 +141,17 @@ async fn each_job_is_done_although_a_broker_is_killed() -> Result<()> {
     for task in tasks {
         task.await??;
     }
-    let diary = diary.lock().unwrap_or_else(PoisonError::into_inner);
+    let job_log = job_log.lock().unwrap_or_else(PoisonError::into_inner);
     ensure!(
-        diary.again.is_empty(),
+        job_log.redelivered_after_ack.is_empty(),
         "redelivered after acknowledgement: {:?}",
-        diary.again
+        job_log.redelivered_after_ack
     );
-    ensure!(diary.handled.keys().copied().eq(0..JOBS));
-    ensure!(!diary.given_back.is_empty(), "the test released no job");
-    for number in &diary.given_back {
+    ensure!(job_log.handled.keys().copied().eq(0..JOBS));
+    ensure!(!job_log.released.is_empty(), "the test released no job");
+    for number in &job_log.released {
         ensure!(
-            diary.handled[number] >= 2,
+            job_log.handled[number] >= 2,
             "job {number} was released but not redelivered"
         );
     }
@@ -160,7 +160,7 @@ async fn each_job_is_done_although_a_broker_is_killed() -> Result<()> {
 
 /// The next worker processes the jobs that a stopped worker leaves.
 #[tokio::test(flavor = "multi_thread")]
-async fn workers_that_come_and_go_leave_no_job_undone() -> Result<()> {
+async fn successive_workers_process_every_job() -> Result<()> {
     let cluster = start().await?;
     let bootstrap = cluster.bootstrap();
     write(&bootstrap, 0..JOBS).await?;
@@ -169,19 +169,19 @@ async fn workers_that_come_and_go_leave_no_job_undone() -> Result<()> {
     for part in 1..=3 {
         let config = ShareConfig::new(GROUP);
         let consumer = ShareConsumer::new(client(&bootstrap), config, [TOPIC]).await?;
-        let noted = done.clone();
+        let processed = done.clone();
         let worker = Worker::new(consumer, 16, move |job: Arc<Job>| {
-            let noted = noted.clone();
+            let processed = processed.clone();
             async move {
                 tokio::task::yield_now().await;
-                let mut noted = noted.lock().unwrap_or_else(PoisonError::into_inner);
-                noted.insert(number(&job));
+                let mut processed = processed.lock().unwrap_or_else(PoisonError::into_inner);
+                processed.insert(number(&job));
             }
         });
-        let enough = wait::until("enough jobs are done", RECOVERY_LIMIT, async || {
+        let enough = wait::until("enough jobs are done", RECOVERY_TIMEOUT, async || {
             Ok((count() >= JOBS * part / 3).then_some(()))
         });
-        tokio::time::timeout(2 * RECOVERY_LIMIT, worker.run_until(enough))
+        tokio::time::timeout(2 * RECOVERY_TIMEOUT, worker.run_until(enough))
             .await
             .context("the worker has not stopped")??;
     }

@@ -8,7 +8,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
-use member::{ACCEPT, LAST, Member, REJECT, RELEASE, RENEW, Range, handed, partition, said, text};
+use member::{
+    ACCEPT, AcquiredRange, FINAL_EPOCH, Member, REJECT, RELEASE, RENEW, ack_batch, acquired_ranges,
+    partition, text,
+};
 use tidelog_client::{Admin, QuotaEntity, QuotaName};
 use tidelog_proto_kafka::ShareFetchRequest;
 use tidelog_tests::broker::http_get;
@@ -18,7 +21,7 @@ use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, group, topics, wait};
 use uuid::Uuid;
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 use super::tool_requests::{SET, alter};
 
 const TOPIC: &str = "jobs";
@@ -41,7 +44,7 @@ async fn start() -> Result<Cluster> {
 }
 
 /// Initializes a share group at the earliest offset, with the additional configs `more`.
-async fn begin(cluster: &Cluster, group: &str, more: &[(&str, &str)]) -> Result<()> {
+async fn init_group(cluster: &Cluster, group: &str, more: &[(&str, &str)]) -> Result<()> {
     // Find the coordinator first, as every client does.
     let coordinator = group::coordinator(cluster, group).await?;
     let mut wire = Wire::connect(coordinator.kafka).await?;
@@ -52,82 +55,89 @@ async fn begin(cluster: &Cluster, group: &str, more: &[(&str, &str)]) -> Result<
     // The first fetch creates the share partition, which may take longer than a request waits.
     let leader = topics::leader_of(cluster, TOPIC, 0).await?;
     let mut first = Member::connect(cluster.broker(leader).kafka, TOPIC, group, "first").await?;
-    wait::until("the share partition exists", RECOVERY_LIMIT, async || {
+    wait::until("the share partition exists", RECOVERY_TIMEOUT, async || {
         first.fetch(Vec::new()).await.map(Some)
     })
     .await?;
-    first.epoch = LAST;
-    let (answer, _) = first.acknowledge(Vec::new()).await?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    first.epoch = FINAL_EPOCH;
+    let (response, _) = first.acknowledge(Vec::new()).await?;
+    ensure!(response.error_code == 0, "{response:?}");
     Ok(())
 }
 
 async fn write(wire: &mut Wire, records: usize) -> Result<()> {
     let values = (0..records).map(|n| Bytes::from(format!("job {n}")));
     // Use a longer timeout than `produce` does, because a retry would append duplicate records.
-    let answer = wire
+    let response = wire
         .call(&request(TOPIC, 0, batch(values)?), PRODUCE_VERSION)
         .await?;
-    let told = &answer.responses[0].partition_responses[0];
-    ensure!(told.error_code == 0, "{told:?}");
+    let actual = &response.responses[0].partition_responses[0];
+    ensure!(actual.error_code == 0, "{actual:?}");
     Ok(())
 }
 
-fn expect(got: &[Range], expected: &[Range]) -> Result<()> {
+fn ensure_acquired(got: &[AcquiredRange], expected: &[AcquiredRange]) -> Result<()> {
     ensure!(got == expected, "got {got:?}, expected {expected:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_acknowledgement_does_what_it_says() -> Result<()> {
+async fn each_acknowledge_type_takes_effect() -> Result<()> {
     let cluster = start().await?;
-    let at = cluster.broker(1).kafka;
-    let mut wire = Wire::connect(at).await?;
-    begin(&cluster, "g", &[]).await?;
+    let address = cluster.broker(1).kafka;
+    let mut wire = Wire::connect(address).await?;
+    init_group(&cluster, "g", &[]).await?;
     write(&mut wire, 10).await?;
-    let mut ann = Member::connect(at, TOPIC, "g", "ann").await?;
-    let mut ben = Member::connect(at, TOPIC, "g", "ben").await?;
+    let mut ann = Member::connect(address, TOPIC, "g", "ann").await?;
+    let mut ben = Member::connect(address, TOPIC, "g", "ben").await?;
 
     let request = ann.request(Vec::new());
-    let answer = ann.send(&request).await?;
-    ensure!(answer.acquisition_lock_timeout_ms == 30_000, "{answer:?}");
-    expect(&handed(&answer)?, &[(0, 9, 1)])?;
-    expect(&ben.fetch(Vec::new()).await?, &[])?;
+    let response = ann.send(&request).await?;
+    ensure!(
+        response.acquisition_lock_timeout_ms == 30_000,
+        "{response:?}"
+    );
+    ensure_acquired(&acquired_ranges(&response)?, &[(0, 9, 1)])?;
+    ensure_acquired(&ben.fetch(Vec::new()).await?, &[])?;
 
     // Released records can be acquired again in the same request. Rejected and accepted records are
     // never redelivered.
-    let done = vec![said(0, 3, ACCEPT), said(4, 5, RELEASE), said(6, 6, REJECT)];
-    expect(&ann.fetch(done).await?, &[(4, 5, 2)])?;
+    let done = vec![
+        ack_batch(0, 3, ACCEPT),
+        ack_batch(4, 5, RELEASE),
+        ack_batch(6, 6, REJECT),
+    ];
+    ensure_acquired(&ann.fetch(done).await?, &[(4, 5, 2)])?;
     // A partition's acknowledgements are atomic: if the member no longer holds one of the records,
     // all fail.
     let (_, error) = ann
-        .acknowledge(vec![said(7, 7, ACCEPT), said(3, 3, ACCEPT)])
+        .acknowledge(vec![ack_batch(7, 7, ACCEPT), ack_batch(3, 3, ACCEPT)])
         .await?;
     ensure!(error == ResponseError::InvalidRequest.code(), "{error}");
     let (_, error) = ann
-        .acknowledge(vec![said(6, 6, ACCEPT), said(7, 7, ACCEPT)])
+        .acknowledge(vec![ack_batch(6, 6, ACCEPT), ack_batch(7, 7, ACCEPT)])
         .await?;
     ensure!(error == ResponseError::InvalidRecordState.code(), "{error}");
-    let (answer, error) = ann
-        .acknowledge(vec![said(7, 7, RENEW), said(8, 8, RELEASE)])
+    let (response, error) = ann
+        .acknowledge(vec![ack_batch(7, 7, RENEW), ack_batch(8, 8, RELEASE)])
         .await?;
     ensure!(
-        (answer.acquisition_lock_timeout_ms, error) == (30_000, 0),
-        "{answer:?}"
+        (response.acquisition_lock_timeout_ms, error) == (30_000, 0),
+        "{response:?}"
     );
-    expect(&ben.fetch(Vec::new()).await?, &[(8, 8, 2)])?;
-    let request = ben.request(vec![said(7, 7, ACCEPT)]);
-    let answer = ben.send(&request).await?;
-    let told = partition(&answer).map(|p| (p.error_code, p.acknowledge_error_code));
-    let not_its_own = (0, ResponseError::InvalidRecordState.code());
-    ensure!(told == Some(not_its_own), "{answer:?}");
+    ensure_acquired(&ben.fetch(Vec::new()).await?, &[(8, 8, 2)])?;
+    let request = ben.request(vec![ack_batch(7, 7, ACCEPT)]);
+    let response = ben.send(&request).await?;
+    let actual = partition(&response).map(|p| (p.error_code, p.acknowledge_error_code));
+    let not_acquired = (0, ResponseError::InvalidRecordState.code());
+    ensure!(actual == Some(not_acquired), "{response:?}");
 
     // The final request of a session applies its acknowledgements, then releases the remaining
     // acquired records.
-    ann.epoch = LAST;
-    let (_, error) = ann.acknowledge(vec![said(4, 5, ACCEPT)]).await?;
+    ann.epoch = FINAL_EPOCH;
+    let (_, error) = ann.acknowledge(vec![ack_batch(4, 5, ACCEPT)]).await?;
     ensure!(error == 0, "{error}");
-    expect(&ben.fetch(Vec::new()).await?, &[(7, 7, 2), (9, 9, 1)])?;
+    ensure_acquired(&ben.fetch(Vec::new()).await?, &[(7, 7, 2), (9, 9, 1)])?;
 
     let (_, page) = http_get(cluster.broker(1).http, "/metrics").await?;
     for line in [
@@ -143,13 +153,13 @@ async fn each_acknowledgement_does_what_it_says() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_are_refused_as_kafka_refuses_them() -> Result<()> {
+async fn invalid_requests_are_rejected_as_in_kafka() -> Result<()> {
     let cluster = start().await?;
-    let at = cluster.broker(1).kafka;
-    let mut wire = Wire::connect(at).await?;
-    begin(&cluster, "g", &[]).await?;
+    let address = cluster.broker(1).kafka;
+    let mut wire = Wire::connect(address).await?;
+    init_group(&cluster, "g", &[]).await?;
     write(&mut wire, 10).await?;
-    let mut ann = Member::connect(at, TOPIC, "g", "ann").await?;
+    let mut ann = Member::connect(address, TOPIC, "g", "ann").await?;
 
     let good = ann.request(Vec::new());
     let next = ShareFetchRequest {
@@ -174,14 +184,14 @@ async fn requests_are_refused_as_kafka_refuses_them() -> Result<()> {
         (&long_name, ResponseError::InvalidRequest),
         (&renews_and_fetches, ResponseError::InvalidRequest),
         (
-            &ann.request(vec![said(0, 0, ACCEPT)]),
+            &ann.request(vec![ack_batch(0, 0, ACCEPT)]),
             ResponseError::InvalidRequest,
         ),
     ] {
-        let answer = ann.wire.call(request, member::VERSION).await?;
+        let response = ann.wire.call(request, member::VERSION).await?;
         ensure!(
-            answer.error_code == expected.code(),
-            "{request:?} {answer:?}"
+            response.error_code == expected.code(),
+            "{request:?} {response:?}"
         );
     }
 
@@ -191,8 +201,8 @@ async fn requests_are_refused_as_kafka_refuses_them() -> Result<()> {
         share_acquire_mode: 1,
         ..good
     };
-    expect(&handed(&ann.send(&strict).await?)?, &[(0, 2, 1)])?;
-    let answer = ann
+    ensure_acquired(&acquired_ranges(&ann.send(&strict).await?)?, &[(0, 2, 1)])?;
+    let response = ann
         .wire
         .call(
             &ShareFetchRequest {
@@ -203,61 +213,61 @@ async fn requests_are_refused_as_kafka_refuses_them() -> Result<()> {
         )
         .await?;
     let wrong_epoch = ResponseError::InvalidShareSessionEpoch.code();
-    ensure!(answer.error_code == wrong_epoch, "{answer:?}");
+    ensure!(response.error_code == wrong_epoch, "{response:?}");
 
     // Such an error is returned immediately the first time, and delayed after that.
-    let mut other = Member::connect(at, TOPIC, "g", "other").await?;
+    let mut other = Member::connect(address, TOPIC, "g", "other").await?;
     other.topic = Uuid::from_u128(7);
     let waits = |member: &Member| ShareFetchRequest {
         max_wait_ms: 300,
         ..member.request(Vec::new())
     };
     for at_once in [true, false] {
-        let (mut request, began) = (waits(&other), Instant::now());
+        let (mut request, started) = (waits(&other), Instant::now());
         if at_once {
             // The call would time out if the broker waited.
             request.max_wait_ms = i32::MAX;
         }
-        let answer = other.send(&request).await?;
-        let told = partition(&answer).map(|p| p.error_code);
+        let response = other.send(&request).await?;
+        let actual = partition(&response).map(|p| p.error_code);
         ensure!(
-            told == Some(ResponseError::UnknownTopicId.code()),
-            "{answer:?}"
+            actual == Some(ResponseError::UnknownTopicId.code()),
+            "{response:?}"
         );
-        ensure!(at_once || began.elapsed() >= Duration::from_millis(300));
+        ensure!(at_once || started.elapsed() >= Duration::from_millis(300));
     }
 
-    Member::connect(at, TOPIC, "g", "third")
+    Member::connect(address, TOPIC, "g", "third")
         .await?
         .fetch(Vec::new())
         .await?;
     // That member's connection is now closed, which ends its session.
-    let mut third = Member::connect(at, TOPIC, "g", "3").await?;
-    wait::until("a free session slot", RECOVERY_LIMIT, async || {
+    let mut third = Member::connect(address, TOPIC, "g", "3").await?;
+    wait::until("a free session slot", RECOVERY_TIMEOUT, async || {
         let request = third.request(Vec::new());
         Ok((third.send(&request).await?.error_code == 0).then_some(()))
     })
     .await?;
-    let mut fourth = Member::connect(at, TOPIC, "g", "4").await?;
-    let (request, began) = (waits(&fourth), Instant::now());
-    let answer = fourth.send(&request).await?;
+    let mut fourth = Member::connect(address, TOPIC, "g", "4").await?;
+    let (request, started) = (waits(&fourth), Instant::now());
+    let response = fourth.send(&request).await?;
     let too_many = ResponseError::ShareSessionLimitReached.code();
-    ensure!(answer.error_code == too_many, "{answer:?}");
+    ensure!(response.error_code == too_many, "{response:?}");
     ensure!(
-        began.elapsed() >= Duration::from_millis(300),
+        started.elapsed() >= Duration::from_millis(300),
         "an immediate error would make the client spin"
     );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_member_does_not_finish_goes_to_another() -> Result<()> {
+async fn unacknowledged_records_are_redelivered_to_another_member() -> Result<()> {
     let cluster = start().await?;
-    let at = cluster.broker(1).kafka;
-    let mut wire = Wire::connect(at).await?;
+    let address = cluster.broker(1).kafka;
+    let mut wire = Wire::connect(address).await?;
     // From half the delivery limit on, fewer records are acquired at a time.
-    begin(&cluster, "g", &[("share.delivery.count.limit", "10")]).await?;
-    begin(
+    init_group(&cluster, "g", &[("share.delivery.count.limit", "10")]).await?;
+    init_group(
         &cluster,
         "short",
         &[("share.record.lock.duration.ms", "200")],
@@ -266,83 +276,85 @@ async fn what_a_member_does_not_finish_goes_to_another() -> Result<()> {
     write(&mut wire, 2).await?;
 
     // A closed connection releases its records, even during a long poll.
-    let mut ann = Member::connect(at, TOPIC, "g", "ann").await?;
-    expect(&ann.fetch(Vec::new()).await?, &[(0, 1, 1)])?;
+    let mut ann = Member::connect(address, TOPIC, "g", "ann").await?;
+    ensure_acquired(&ann.fetch(Vec::new()).await?, &[(0, 1, 1)])?;
     let waiting = ShareFetchRequest {
         max_wait_ms: 60_000,
         ..ann.request(Vec::new())
     };
     let (_, frame) = ann.wire.encode(&waiting, member::VERSION)?;
     ann.wire.send_frame(&frame).await?;
-    let mut ben = Member::connect(at, TOPIC, "g", "ben").await?;
-    expect(&ben.fetch(Vec::new()).await?, &[])?;
+    let mut ben = Member::connect(address, TOPIC, "g", "ben").await?;
+    ensure_acquired(&ben.fetch(Vec::new()).await?, &[])?;
     drop(ann);
-    expect(&ben.fetch_in(20_000).await?, &[(0, 1, 2)])?;
+    ensure_acquired(&ben.fetch_within(20_000).await?, &[(0, 1, 2)])?;
 
     // The same member opens a new session on another connection. Closing the first connection does
     // not end the new session.
-    let mut again = Member::connect(at, TOPIC, "g", "ben").await?;
-    expect(&again.fetch(Vec::new()).await?, &[(0, 1, 3)])?;
+    let mut reconnected = Member::connect(address, TOPIC, "g", "ben").await?;
+    ensure_acquired(&reconnected.fetch(Vec::new()).await?, &[(0, 1, 3)])?;
     let request = ben.request(Vec::new());
-    let answer = ben.send(&request).await?;
-    ensure!(answer.error_code != 0, "{answer:?}");
+    let response = ben.send(&request).await?;
+    ensure!(response.error_code != 0, "{response:?}");
     drop(ben);
     // A waiting member acquires new records immediately.
     let waits = tokio::spawn(async move {
-        let records = again.fetch_in(20_000).await;
-        (again, records)
+        let records = reconnected.fetch_within(20_000).await;
+        (reconnected, records)
     });
     write(&mut wire, 1).await?;
-    let (mut again, records) = waits.await?;
-    expect(&records?, &[(2, 2, 1)])?;
-    let (_, error) = again.acknowledge(vec![said(0, 2, ACCEPT)]).await?;
+    let (mut reconnected, records) = waits.await?;
+    ensure_acquired(&records?, &[(2, 2, 1)])?;
+    let (_, error) = reconnected
+        .acknowledge(vec![ack_batch(0, 2, ACCEPT)])
+        .await?;
     ensure!(error == 0, "{error}");
 
     // Lock expiry.
-    let mut first = Member::connect(at, TOPIC, "short", "first").await?;
-    expect(&first.fetch(Vec::new()).await?, &[(0, 2, 1)])?;
-    let mut second = Member::connect(at, TOPIC, "short", "second").await?;
-    let began = Instant::now();
-    expect(&second.fetch_in(20_000).await?, &[(0, 2, 2)])?;
+    let mut first = Member::connect(address, TOPIC, "short", "first").await?;
+    ensure_acquired(&first.fetch(Vec::new()).await?, &[(0, 2, 1)])?;
+    let mut second = Member::connect(address, TOPIC, "short", "second").await?;
+    let started = Instant::now();
+    ensure_acquired(&second.fetch_within(20_000).await?, &[(0, 2, 2)])?;
     ensure!(
-        began.elapsed() < Duration::from_secs(10),
+        started.elapsed() < Duration::from_secs(10),
         "{:?}",
-        began.elapsed()
+        started.elapsed()
     );
-    let (_, error) = first.acknowledge(vec![said(0, 0, ACCEPT)]).await?;
+    let (_, error) = first.acknowledge(vec![ack_batch(0, 0, ACCEPT)]).await?;
     ensure!(error == ResponseError::InvalidRecordState.code(), "{error}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_for_much_keeps_nothing_from_others() -> Result<()> {
+async fn a_member_waiting_for_min_bytes_does_not_block_others() -> Result<()> {
     let cluster = start().await?;
-    let at = cluster.broker(1).kafka;
-    let mut wire = Wire::connect(at).await?;
-    begin(&cluster, "g", &[]).await?;
-    let mut ann = Member::connect(at, TOPIC, "g", "ann").await?;
+    let address = cluster.broker(1).kafka;
+    let mut wire = Wire::connect(address).await?;
+    init_group(&cluster, "g", &[]).await?;
+    let mut ann = Member::connect(address, TOPIC, "g", "ann").await?;
     // The first response includes partitions without records. Later responses omit them.
     for is_first in [true, false] {
         let request = ann.request(Vec::new());
-        let answer = ann.send(&request).await?;
-        expect(&handed(&answer)?, &[])?;
-        ensure!(partition(&answer).is_some() == is_first, "{answer:?}");
+        let response = ann.send(&request).await?;
+        ensure_acquired(&acquired_ranges(&response)?, &[])?;
+        ensure!(partition(&response).is_some() == is_first, "{response:?}");
     }
     let waiting = ShareFetchRequest {
         max_wait_ms: 25_000,
         min_bytes: 20_000,
         ..ann.request(Vec::new())
     };
-    let began = Instant::now();
+    let started = Instant::now();
     let waits = tokio::spawn(async move { ann.send(&waiting).await });
     write(&mut wire, 1).await?;
-    let mut ben = Member::connect(at, TOPIC, "g", "ben").await?;
-    expect(&ben.fetch_in(20_000).await?, &[(0, 0, 1)])?;
+    let mut ben = Member::connect(address, TOPIC, "g", "ben").await?;
+    ensure_acquired(&ben.fetch_within(20_000).await?, &[(0, 0, 1)])?;
     let large = batch([Bytes::from(vec![7; 30_000])])?;
     produce(&mut wire, TOPIC, 0, large).await?;
-    expect(&handed(&waits.await??)?, &[(1, 1, 1)])?;
+    ensure_acquired(&acquired_ranges(&waits.await??)?, &[(1, 1, 1)])?;
     ensure!(
-        began.elapsed() < Duration::from_secs(25),
+        started.elapsed() < Duration::from_secs(25),
         "the fetch waited although `min_bytes` was reached"
     );
     Ok(())
@@ -350,11 +362,11 @@ async fn who_waits_for_much_keeps_nothing_from_others() -> Result<()> {
 
 /// The broker could not send it the records that it would acquire.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_beyond_its_quota_is_handed_nothing() -> Result<()> {
+async fn a_member_over_its_quota_acquires_nothing() -> Result<()> {
     let cluster = start().await?;
-    let at = cluster.broker(1).kafka;
-    let mut wire = Wire::connect(at).await?;
-    begin(&cluster, "g", &[]).await?;
+    let address = cluster.broker(1).kafka;
+    let mut wire = Wire::connect(address).await?;
+    init_group(&cluster, "g", &[]).await?;
     let value = Bytes::from(vec![7; 30_000]);
     for _ in 0..2 {
         produce(&mut wire, TOPIC, 0, batch([value.clone()])?).await?;
@@ -365,81 +377,85 @@ async fn a_member_beyond_its_quota_is_handed_nothing() -> Result<()> {
     admin
         .alter_quotas(&entity, &limits(Some(1e3)), false)
         .await?;
-    let mut ann = Member::connect(at, TOPIC, "g", "ann").await?;
+    let mut ann = Member::connect(address, TOPIC, "g", "ann").await?;
     let request = ann.request(Vec::new());
-    let answer = ann.send(&request).await?;
-    ensure!(answer.throttle_time_ms > 10_000, "{answer:?}");
-    expect(&handed(&answer)?, &[(0, 0, 1)])?;
+    let response = ann.send(&request).await?;
+    ensure!(response.throttle_time_ms > 10_000, "{response:?}");
+    ensure_acquired(&acquired_ranges(&response)?, &[(0, 0, 1)])?;
     // The same client on another connection, which is not muted.
-    let mut ben = Member::connect(at, TOPIC, "g", "ben").await?;
+    let mut ben = Member::connect(address, TOPIC, "g", "ben").await?;
     let request = ben.request(Vec::new());
-    let answer = ben.send(&request).await?;
-    ensure!(answer.throttle_time_ms > 10_000, "{answer:?}");
-    expect(&handed(&answer)?, &[])?;
+    let response = ben.send(&request).await?;
+    ensure!(response.throttle_time_ms > 10_000, "{response:?}");
+    ensure_acquired(&acquired_ranges(&response)?, &[])?;
     admin.alter_quotas(&entity, &limits(None), false).await?;
-    let mut third = Member::connect(at, TOPIC, "g", "third").await?;
-    let got = third.fetch_in(20_000).await?;
+    let mut third = Member::connect(address, TOPIC, "g", "third").await?;
+    let got = third.fetch_within(20_000).await?;
     // The delivery count is 1, so the record was never acquired before.
-    expect(&got, &[(1, 1, 1)])
+    ensure_acquired(&got, &[(1, 1, 1)])
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_leader_knows_who_has_what() -> Result<()> {
+async fn acquisitions_survive_a_leader_change() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
     let leader = topics::leader_of(&cluster, TOPIC, 0).await?;
-    let at = cluster.broker(leader).kafka;
-    let mut wire = Wire::connect(at).await?;
-    begin(&cluster, "g", &[]).await?;
+    let address = cluster.broker(leader).kafka;
+    let mut wire = Wire::connect(address).await?;
+    init_group(&cluster, "g", &[]).await?;
     write(&mut wire, 9).await?;
-    let mut ann = Member::connect(at, TOPIC, "g", "ann").await?;
+    let mut ann = Member::connect(address, TOPIC, "g", "ann").await?;
     let six = ShareFetchRequest {
         max_records: 6,
         share_acquire_mode: 1,
         ..ann.request(Vec::new())
     };
-    expect(&handed(&ann.send(&six).await?)?, &[(0, 5, 1)])?;
-    let (_, error) = ann.acknowledge(vec![said(0, 2, ACCEPT)]).await?;
+    ensure_acquired(&acquired_ranges(&ann.send(&six).await?)?, &[(0, 5, 1)])?;
+    let (_, error) = ann.acknowledge(vec![ack_batch(0, 2, ACCEPT)]).await?;
     ensure!(error == 0, "{error}");
-    let mut eve = Member::connect(at, TOPIC, "g", "eve").await?;
-    expect(&eve.fetch(Vec::new()).await?, &[(6, 8, 1)])?;
+    let mut eve = Member::connect(address, TOPIC, "g", "eve").await?;
+    ensure_acquired(&eve.fetch(Vec::new()).await?, &[(6, 8, 1)])?;
 
     // Other brokers respond with the leader's ID and address.
-    let mut elsewhere = Vec::new();
+    let mut follower_sessions = Vec::new();
     for other in cluster.brokers.iter().filter(|other| other.id != leader) {
         let mut eve = Member::connect(other.kafka, TOPIC, "g", "eve").await?;
-        wait::until("the leader's address", RECOVERY_LIMIT, async || {
+        wait::until("the leader's address", RECOVERY_TIMEOUT, async || {
             let request = eve.request(Vec::new());
-            let answer = eve.send(&request).await?;
-            let told = partition(&answer).map(|p| (p.error_code, p.current_leader.leader_id));
+            let response = eve.send(&request).await?;
+            let actual = partition(&response).map(|p| (p.error_code, p.current_leader.leader_id));
             let expected = (ResponseError::NotLeaderOrFollower.code(), leader);
-            ensure!(told == Some(expected), "{answer:?}");
-            let ports: Vec<_> = answer.node_endpoints.iter().map(|node| node.port).collect();
-            ensure!(ports == [i32::from(at.port())], "{answer:?}");
+            ensure!(actual == Some(expected), "{response:?}");
+            let ports: Vec<_> = response
+                .node_endpoints
+                .iter()
+                .map(|node| node.port)
+                .collect();
+            ensure!(ports == [i32::from(address.port())], "{response:?}");
             Ok(Some(()))
         })
         .await?;
-        elsewhere.push((other.id, eve));
+        follower_sessions.push((other.id, eve));
     }
 
     cluster.broker_mut(leader).kill()?;
     let what = "the new leader serves share fetches";
-    let (next, mut ben, mut ann) = wait::until(what, RECOVERY_LIMIT, async || {
+    let (next, mut ben, mut ann) = wait::until(what, RECOVERY_TIMEOUT, async || {
         let next = topics::leader_of(&cluster, TOPIC, 0).await?;
         ensure!(next != leader, "the killed broker is still the leader");
-        let at = cluster.broker(next).kafka;
-        let mut ben = Member::connect(at, TOPIC, "g", "ben").await?;
+        let address = cluster.broker(next).kafka;
+        let mut ben = Member::connect(address, TOPIC, "g", "ben").await?;
         // The records are still acquired by other members.
-        expect(&ben.fetch(Vec::new()).await?, &[])?;
-        let ann = Member::connect(at, TOPIC, "g", "ann").await?;
+        ensure_acquired(&ben.fetch(Vec::new()).await?, &[])?;
+        let ann = Member::connect(address, TOPIC, "g", "ann").await?;
         Ok(Some((next, ben, ann)))
     })
     .await?;
     // A new session releases the records that its member acquired from the previous leader.
-    expect(&ann.fetch(Vec::new()).await?, &[(3, 5, 2)])?;
+    ensure_acquired(&ann.fetch(Vec::new()).await?, &[(3, 5, 2)])?;
     // So does an existing session in which the partition could not be served before.
-    let eve = elsewhere.iter_mut().find(|(id, _)| *id == next);
+    let eve = follower_sessions.iter_mut().find(|(id, _)| *id == next);
     let (_, eve) = eve.context("no session with the new leader")?;
-    expect(&eve.fetch(Vec::new()).await?, &[(6, 8, 2)])?;
-    expect(&ben.fetch(Vec::new()).await?, &[])
+    ensure_acquired(&eve.fetch(Vec::new()).await?, &[(6, 8, 2)])?;
+    ensure_acquired(&ben.fetch(Vec::new()).await?, &[])
 }

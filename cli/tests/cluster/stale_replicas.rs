@@ -12,7 +12,7 @@ use tidelog_tests::read::{fetch, topic_name};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const TOPIC: &str = "ends";
 const PARTITIONS: i32 = 6;
@@ -21,7 +21,7 @@ const VERSION: i16 = 4;
 /// Appends a record to every partition through one of `brokers`.
 async fn append_to_all(cluster: &Cluster, brokers: &[BrokerId]) -> Result<()> {
     for partition in 0..PARTITIONS {
-        wait::until("an acknowledgement", RECOVERY_LIMIT, async || {
+        wait::until("an acknowledgement", RECOVERY_TIMEOUT, async || {
             for broker in brokers {
                 let mut wire = Wire::connect(cluster.broker(*broker).kafka).await?;
                 let batch = batch([Bytes::from_static(b"0")])?;
@@ -42,7 +42,7 @@ async fn append_to_all(cluster: &Cluster, brokers: &[BrokerId]) -> Result<()> {
 
 /// Waits until the broker reports the end offset of a non-empty partition, and returns it.
 async fn reported_end(wire: &mut Wire, partition: i32) -> Result<i64> {
-    wait::until("the end of the partition", RECOVERY_LIMIT, async || {
+    wait::until("the end of the partition", RECOVERY_TIMEOUT, async || {
         let end = fetch(wire, TOPIC, partition, 0).await?.high_watermark;
         let at_end = fetch(wire, TOPIC, partition, end.max(0)).await?;
         let is_end = end > 0 && at_end.error_code == 0 && at_end.high_watermark == end;
@@ -52,7 +52,7 @@ async fn reported_end(wire: &mut Wire, partition: i32) -> Result<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_wakes_from_a_pause_reports_no_old_ends() -> Result<()> {
+async fn a_resumed_broker_reports_no_stale_end_offsets() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
     append_to_all(&cluster, &[1, 2, 3]).await?;
@@ -88,8 +88,8 @@ async fn a_broker_that_wakes_from_a_pause_reports_no_old_ends() -> Result<()> {
     ensure!(response.responses[0].partitions.len() == PARTITIONS as usize);
     for data in &response.responses[0].partitions {
         let has_records = data.records.as_ref().is_some_and(|r| !r.is_empty());
-        let is_refused = data.error_code == ResponseError::NotLeaderOrFollower.code();
-        ensure!(has_records || is_refused, "{data:?}");
+        let is_rejected = data.error_code == ResponseError::NotLeaderOrFollower.code();
+        ensure!(has_records || is_rejected, "{data:?}");
     }
     // The broker reports end offsets again once it has caught up.
     for partition in 0..PARTITIONS {
@@ -109,7 +109,7 @@ async fn an_idle_leader_without_a_majority_serves_its_records_and_reports_no_end
     let others = || cluster.brokers.iter().filter(|broker| broker.id != leader);
     others().try_for_each(|broker| broker.pause())?;
 
-    wait::until("the lease expires", RECOVERY_LIMIT, async || {
+    wait::until("the lease expires", RECOVERY_TIMEOUT, async || {
         let data = fetch(&mut wire, TOPIC, 0, end).await?;
         Ok((data.error_code == ResponseError::NotLeaderOrFollower.code()).then_some(()))
     })

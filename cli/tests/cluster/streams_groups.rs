@@ -6,12 +6,12 @@ use tidelog_tests::client_suite::ground::{topic, write};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, wait};
 
-use crate::RECOVERY_LIMIT;
+use crate::RECOVERY_TIMEOUT;
 use crate::operator_commands::{json, run};
-use crate::protocol::streams_groups::{application, join_reading, staying};
+use crate::protocol::streams_groups::{heartbeat_request, join_reading, join_request_for};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tasks_stay_where_they_are_when_the_coordinator_dies() -> Result<()> {
+async fn task_assignments_survive_a_coordinator_crash() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
         ..ClusterOptions::default()
@@ -27,9 +27,9 @@ async fn tasks_stay_where_they_are_when_the_coordinator_dies() -> Result<()> {
     cluster.broker_mut(1).kill()?;
     cluster.start_all().await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
-    let still = staying(&joined, "words");
-    let reply = wait::until("the coordinator", RECOVERY_LIMIT, async || {
-        let reply = wire.call(&still, 1).await?;
+    let heartbeat = heartbeat_request(&joined, "words");
+    let reply = wait::until("the coordinator", RECOVERY_TIMEOUT, async || {
+        let reply = wire.call(&heartbeat, 1).await?;
         Ok((reply.error_code == 0).then_some(reply))
     })
     .await?;
@@ -60,11 +60,11 @@ async fn tasks_stay_where_they_are_when_the_coordinator_dies() -> Result<()> {
     let topics = run(&bootstrap, &["topic", "describe", "words-state-changelog"])?;
     ensure!(!topics.is_empty());
     // A member with a different topology is rejected while the group has members.
-    let mut other = application("words", "you", &source);
+    let mut other = join_request_for("words", "you", &source);
     let topology = other.topology.as_mut().context("no topology")?;
     topology.subtopologies[0].state_changelog_topics.clear();
-    let refused = wire.call(&other, 1).await?;
-    let message = refused.error_message.context("no error message")?;
-    ensure!(refused.error_code != 0 && message.contains("stop all members"));
+    let rejected = wire.call(&other, 1).await?;
+    let message = rejected.error_message.context("no error message")?;
+    ensure!(rejected.error_code != 0 && message.contains("stop all members"));
     Ok(())
 }

@@ -3,18 +3,18 @@
 use anyhow::{Context, Result, ensure};
 use std::path::Path;
 use tempfile::TempDir;
-use tidelog_test_certificates::Authority;
+use tidelog_test_certificates::TestCa;
 use tidelog_tests::cluster::binary;
 use tidelog_tests::{Cluster, ClusterOptions, dev};
 
 /// Saves `text` with a byte order mark and CRLF, and returns the path.
-fn save(folder: &TempDir, name: &str, text: &str, is_utf16: bool) -> Result<String> {
+fn save(dir: &TempDir, name: &str, text: &str, is_utf16: bool) -> Result<String> {
     let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let bytes = match is_utf16 {
         true => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         false => text.into_bytes(),
     };
-    let path = folder.path().join(name);
+    let path = dir.path().join(name);
     std::fs::write(&path, bytes)?;
     Ok(path.to_str().context("path is not UTF-8")?.to_owned())
 }
@@ -29,12 +29,12 @@ async fn one_broker() -> Result<Cluster> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_line_of_an_offsets_file_is_planned_or_reported() -> Result<()> {
-    let (cluster, folder) = (one_broker().await?, TempDir::new()?);
+    let (cluster, dir) = (one_broker().await?, TempDir::new()?);
     cluster.command(&["topic", "create", "orders", "--partitions", "2"])?;
     let bootstrap = cluster.bootstrap();
     for is_utf16 in [false, true] {
         let text = "orders,0,0\norders,1,0 \n,,\nordres,0,0\norders,2,0\n";
-        let file = save(&folder, "offsets.csv", text, is_utf16)?;
+        let file = save(&dir, "offsets.csv", text, is_utf16)?;
         let reset = ["group", "reset-offsets", "g", "--to-file", &file];
         let options = ["--output", "json", "--bootstrap", &bootstrap];
         let output = dev::run(&[&reset[..], &options].concat())?;
@@ -52,16 +52,16 @@ async fn every_line_of_an_offsets_file_is_planned_or_reported() -> Result<()> {
 /// other.
 #[tokio::test(flavor = "multi_thread")]
 async fn passwords_certificates_and_profiles_are_read_in_any_encoding() -> Result<()> {
-    let (mut cluster, folder) = (one_broker().await?, TempDir::new()?);
+    let (mut cluster, dir) = (one_broker().await?, TempDir::new()?);
     for (user, is_utf16) in [("ann", false), ("bob", true)] {
-        let file = save(&folder, user, "sécret\n", is_utf16)?;
+        let file = save(&dir, user, "sécret\n", is_utf16)?;
         cluster.command(&["user", "add", user, "--password-file", &file])?;
     }
-    std::fs::write(folder.path().join("plain"), "sécret\n")?;
+    std::fs::write(dir.path().join("plain"), "sécret\n")?;
 
-    let authority = Authority::new("CA")?;
-    let keystore = authority.certify("127.0.0.1")?.keystore();
-    let keystore = save(&folder, "broker.pem", &keystore, true)?;
+    let ca = TestCa::new("CA")?;
+    let keystore = ca.certify("127.0.0.1")?.keystore();
+    let keystore = save(&dir, "broker.pem", &keystore, true)?;
     let broker = cluster.broker_mut(1);
     broker.stop().await?;
     let settings = std::fs::read_to_string(&broker.config_path)?;
@@ -70,10 +70,10 @@ async fn passwords_certificates_and_profiles_are_read_in_any_encoding() -> Resul
          sasl.enabled.mechanisms = 'SCRAM-SHA-512'\n\
          ssl.keystore.type = 'PEM'\nssl.keystore.location = '{keystore}'\n"
     );
-    broker.config_path = save(&folder, "broker.toml", &settings, true)?.into();
+    broker.config_path = save(&dir, "broker.toml", &settings, true)?.into();
     cluster.restart(1).await?;
 
-    let padded = authority.pem().replace('\n', " \n");
+    let padded = ca.pem().replace('\n', " \n");
     for (user, password_file, is_utf16) in [
         ("ann", "plain", false),
         ("bob", "plain", true),
@@ -84,10 +84,10 @@ async fn passwords_certificates_and_profiles_are_read_in_any_encoding() -> Resul
             "[profiles.p]\nbootstrap = '{}'\ntls.authorities = '{}'\n\
              sasl = {{ mechanism = 'SCRAM-SHA-512', user = '{user}', password_file = '{}' }}\n",
             cluster.bootstrap(),
-            save(&folder, "ca.pem", &padded, is_utf16)?,
-            folder.path().join(password_file).display()
+            save(&dir, "ca.pem", &padded, is_utf16)?,
+            dir.path().join(password_file).display()
         );
-        let profiles = save(&folder, "profiles.toml", &profile, is_utf16)?;
+        let profiles = save(&dir, "profiles.toml", &profile, is_utf16)?;
         let output = std::process::Command::new(binary()?)
             .args(["topic", "list", "--profile", "p"])
             .env("TIDELOG_PROFILES", Path::new(&profiles))

@@ -5,15 +5,15 @@ use serde_json::Value;
 use tidelog_client::{Admin, ClientConfig, Sasl, ScramHash};
 use tidelog_tests::wait;
 
-use super::RECOVERY_LIMIT;
-use super::access_commands::{Doors, refused, succeeded};
+use super::RECOVERY_TIMEOUT;
+use super::access_commands::{SecuredBroker, failed, succeeded};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_are_created_listed_renewed_and_expired() -> Result<()> {
-    let doors = Doors::open().await?;
-    doors.root(&["user", "add", "ann"], "a secret")?;
-    doors.root(&["user", "add", "bob"], "a secret")?;
-    let run = |user: &str, args: &[&str]| doors.user(user, "a secret", args, "");
+    let fixture = SecuredBroker::start().await?;
+    fixture.root(&["user", "add", "ann"], "a secret")?;
+    fixture.root(&["user", "add", "bob"], "a secret")?;
+    let run = |user: &str, args: &[&str]| fixture.user(user, "a secret", args, "");
     let as_ann = |args: &[&str]| succeeded(args, run("ann", args)?);
     let as_json = |args: &[&str]| -> Result<Value> {
         Ok(serde_json::from_str(&as_ann(
@@ -37,11 +37,11 @@ async fn tokens_are_created_listed_renewed_and_expired() -> Result<()> {
     );
 
     let ann = Sasl::scram(ScramHash::Sha256, "ann", "a secret");
-    let ann = Admin::new(ClientConfig::new(&doors.login).with_sasl(ann)).await?;
+    let ann = Admin::new(ClientConfig::new(&fixture.sasl_address).with_sasl(ann)).await?;
     let hmac = ann.describe_delegation_tokens(None).await?.remove(0).hmac;
     let sasl = Sasl::delegation_token(ScramHash::Sha256, id, &hmac);
     ensure!(matches!(&sasl, Sasl::DelegationToken { password, .. } if password == secret));
-    let client = ClientConfig::new(&doors.login).with_sasl(sasl);
+    let client = ClientConfig::new(&fixture.sasl_address).with_sasl(sasl);
     Admin::new(client.clone()).await?.describe_cluster().await?;
     let listed = as_ann(&["token", "list"])?;
     ensure!(listed.contains(id) && listed.contains("cid") && !listed.contains(secret));
@@ -50,10 +50,10 @@ async fn tokens_are_created_listed_renewed_and_expired() -> Result<()> {
     let lifetime_ms = renewed["expires_ms"].as_i64().context("no expiry time")? - issued_ms;
     ensure!((7_200_000..86_400_000).contains(&lifetime_ms), "{renewed}");
     let expire = ["token", "expire", id];
-    let error = refused(&expire, run("bob", &expire)?)?;
+    let error = failed(&expire, run("bob", &expire)?)?;
     ensure!(error.contains("there is no delegation token"), "{error}");
     ensure!(as_ann(&expire)?.contains("expired"));
-    wait::until("the token is rejected", RECOVERY_LIMIT, async || {
+    wait::until("the token is rejected", RECOVERY_TIMEOUT, async || {
         Ok(Admin::new(client.clone()).await.err())
     })
     .await?;

@@ -16,21 +16,21 @@ use tidelog_tests::cluster::ClusterOptions;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 /// Keys of an identity provider, and tokens for `ann` signed with them.
-const KNOWN: &str = include_str!("../../../broker/src/security/bearer/known.json");
+const OAUTH_FIXTURE: &str = include_str!("../../../broker/src/security/oauth/known.json");
 
 /// A broker with an authorizer. The anonymous user and `ann` are super users.
-struct Doors {
+struct Fixture {
     cluster: Cluster,
     /// Address of the SASL listener.
-    login: String,
+    sasl_address: String,
     root: Admin,
 }
 
-impl Doors {
-    async fn open() -> Result<Doors> {
+impl Fixture {
+    async fn start() -> Result<Fixture> {
         let settings = [
             (
                 "authorizer.class.name",
@@ -50,15 +50,15 @@ impl Doors {
         cluster.broker_mut(1).kill()?;
         let broker = cluster.broker(1);
         // The broker's peer port is unused on this second loopback address.
-        let login = format!("127.0.0.2:{}", broker.peer.port());
+        let sasl_address = format!("127.0.0.2:{}", broker.peer.port());
         let keys = broker.config_path.with_extension("json");
-        let known: serde_json::Value = serde_json::from_str(KNOWN)?;
+        let known: serde_json::Value = serde_json::from_str(OAUTH_FIXTURE)?;
         fs::write(&keys, known["jwks"].to_string())?;
         let file = fs::read_to_string(&broker.config_path)?;
         let before = format!("listeners = \"{}\"\n", broker.kafka);
         ensure!(file.contains(&before), "{file}");
         let after = format!(
-            "listeners = 'PLAINTEXT://{},SASL_PLAINTEXT://{login}'\n\
+            "listeners = 'PLAINTEXT://{},SASL_PLAINTEXT://{sasl_address}'\n\
              sasl.enabled.mechanisms = 'SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER'\n\
              sasl.oauthbearer.jwks.endpoint.url = 'file://{}'\n",
             broker.kafka,
@@ -67,15 +67,16 @@ impl Doors {
         fs::write(&broker.config_path, file.replace(&before, &after))?;
         cluster.restart(1).await?;
         let root = Admin::new(ClientConfig::new(&cluster.bootstrap())).await?;
-        Ok(Doors {
+        Ok(Fixture {
             cluster,
-            login,
+            sasl_address,
             root,
         })
     }
 
-    async fn enter(&self, sasl: Sasl) -> tidelog_client::Result<Admin> {
-        let client = ClientConfig::new(&self.login).with_call_timeout(Duration::from_secs(10));
+    async fn authenticate(&self, sasl: Sasl) -> tidelog_client::Result<Admin> {
+        let client =
+            ClientConfig::new(&self.sasl_address).with_call_timeout(Duration::from_secs(10));
         Admin::new(client.with_sasl(sasl)).await
     }
 
@@ -84,7 +85,7 @@ impl Doors {
         let credential = ScramCredential::new(ScramHash::Sha256);
         self.root.set_password(name, "secret", credential).await?;
         let sasl = Sasl::scram(ScramHash::Sha256, name, "secret");
-        Ok(self.enter(sasl).await?)
+        Ok(self.authenticate(sasl).await?)
     }
 }
 
@@ -97,39 +98,42 @@ async fn is_super_user(admin: &Admin) -> bool {
     admin.create_topic(&new, true).await.is_ok()
 }
 
-fn code<T>(answer: tidelog_client::Result<T>) -> Option<ErrorCode> {
-    answer.err().and_then(|error| error.code())
+fn code<T>(result: tidelog_client::Result<T>) -> Option<ErrorCode> {
+    result.err().and_then(|error| error.code())
 }
 
-async fn renewable(owner: &Admin, renewer: &str) -> Result<DelegationToken> {
+async fn create_renewable(owner: &Admin, renewer: &str) -> Result<DelegationToken> {
     let mut new = NewDelegationToken::default();
     new.renewers = vec![renewer.to_owned()];
     Ok(owner.create_delegation_token(&new).await?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delegation_token_lets_in_as_its_owner_until_its_end() -> Result<()> {
-    let doors = Doors::open().await?;
-    let (ann, bob, eve) =
-        tokio::try_join!(doors.user("ann"), doors.user("bob"), doors.user("eve"))?;
+async fn a_delegation_token_authenticates_as_its_owner_until_it_expires() -> Result<()> {
+    let fixture = Fixture::start().await?;
+    let (ann, bob, eve) = tokio::try_join!(
+        fixture.user("ann"),
+        fixture.user("bob"),
+        fixture.user("eve")
+    )?;
     ensure!(is_super_user(&ann).await && !is_super_user(&eve).await);
-    let token = renewable(&ann, "bob").await?;
+    let token = create_renewable(&ann, "bob").await?;
     ensure!(
         token.owner == "ann" && token.expires_ms < token.ends_ms,
         "{token:?}"
     );
     for hash in [ScramHash::Sha256, ScramHash::Sha512] {
         let sasl = Sasl::delegation_token(hash, &*token.id, &token.hmac);
-        let delegate = doors.enter(sasl).await?;
+        let delegate = fixture.authenticate(sasl).await?;
         ensure!(is_super_user(&delegate).await, "the token must act as ann");
         let another = delegate.create_delegation_token(&Default::default()).await;
         ensure!(code(another) == Some(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED));
     }
-    let nobody = doors
+    let anonymous = fixture
         .root
         .create_delegation_token(&Default::default())
         .await;
-    ensure!(code(nobody) == Some(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED));
+    ensure!(code(anonymous) == Some(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED));
 
     // Only the owner and the renewers can see the token.
     let seen = bob.describe_delegation_tokens(None).await?;
@@ -137,8 +141,8 @@ async fn a_delegation_token_lets_in_as_its_owner_until_its_end() -> Result<()> {
     ensure!(eve.describe_delegation_tokens(None).await?.is_empty());
     let mut for_ann = NewDelegationToken::default();
     for_ann.owner = Some("ann".to_owned());
-    let taken = eve.create_delegation_token(&for_ann).await;
-    ensure!(code(taken) == Some(ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED));
+    let impersonated = eve.create_delegation_token(&for_ann).await;
+    ensure!(code(impersonated) == Some(ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED));
     let renewed = eve.renew_delegation_token(&token.hmac, None).await;
     ensure!(code(renewed) == Some(ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH));
     let unknown = eve.renew_delegation_token(b"unknown", None).await;
@@ -157,66 +161,67 @@ async fn a_delegation_token_lets_in_as_its_owner_until_its_end() -> Result<()> {
         "{latest} is not the token's maximum lifetime"
     );
     ann.expire_delegation_token(&token.hmac, None).await?;
-    let refused = doors.enter(token.sasl()).await;
+    let rejected = fixture.authenticate(token.sasl()).await;
     ensure!(
-        matches!(refused, Err(Error::Authentication { .. })),
+        matches!(rejected, Err(Error::Authentication { .. })),
         "{:?}",
-        refused.err()
+        rejected.err()
     );
 
     // Until cleanup removes it, an expired token gives a different error than an unknown one.
-    let mut told = None;
+    let mut error_code = None;
     for _ in 0..10 {
-        let token = renewable(&ann, "bob").await?;
+        let token = create_renewable(&ann, "bob").await?;
         let now = Some(Duration::ZERO);
         ann.expire_delegation_token(&token.hmac, now).await?;
         ensure!(
-            doors.enter(token.sasl()).await.is_err(),
+            fixture.authenticate(token.sasl()).await.is_err(),
             "an expired token authenticated"
         );
-        told = code(bob.renew_delegation_token(&token.hmac, None).await);
-        if told == Some(ErrorCode::DELEGATION_TOKEN_EXPIRED) {
+        error_code = code(bob.renew_delegation_token(&token.hmac, None).await);
+        if error_code == Some(ErrorCode::DELEGATION_TOKEN_EXPIRED) {
             break;
         }
     }
     ensure!(
-        told == Some(ErrorCode::DELEGATION_TOKEN_EXPIRED),
-        "{told:?}"
+        error_code == Some(ErrorCode::DELEGATION_TOKEN_EXPIRED),
+        "{error_code:?}"
     );
-    wait::until("expired tokens are removed", RECOVERY_LIMIT, async || {
+    wait::until("expired tokens are removed", RECOVERY_TIMEOUT, async || {
         let left = ann.describe_delegation_tokens(None).await?;
         Ok(left.is_empty().then_some(()))
     })
     .await?;
-    ensure!(doors.cluster.broker(1).is_ready().await);
+    ensure!(fixture.cluster.broker(1).is_ready().await);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_of_an_identity_provider_lets_in_whom_it_names() -> Result<()> {
-    let doors = Doors::open().await?;
-    let known: serde_json::Value = serde_json::from_str(KNOWN)?;
+async fn an_oauth_token_authenticates_its_subject() -> Result<()> {
+    let fixture = Fixture::start().await?;
+    let known: serde_json::Value = serde_json::from_str(OAUTH_FIXTURE)?;
     let tokens = known["tokens"].as_object().context("tokens")?;
-    let enter = async |token: &str| {
+    let authenticate = async |token: &str| {
         let token = token.to_owned();
         let sasl = Sasl::oauth_bearer(move || std::future::ready(Ok(token.clone())));
-        doors.enter(sasl).await
+        fixture.authenticate(sasl).await
     };
 
     // A rejected token is counted even if the client disconnects before the failed exchange
     // completes.
-    let mut wire = Wire::connect(doors.login.parse()?).await?;
+    let mut wire = Wire::connect(fixture.sasl_address.parse()?).await?;
     let mechanism = StrBytes::from_static_str("OAUTHBEARER");
     let begin = SaslHandshakeRequest::default().with_mechanism(mechanism);
     wire.call(&begin, 1).await?;
-    let proof = &b"n,,\x01auth=Bearer a.b.c\x01\x01"[..];
-    let proof = SaslAuthenticateRequest::default().with_auth_bytes(proof.into());
-    ensure!(!wire.call(&proof, 2).await?.auth_bytes.is_empty());
+    let initial_response = &b"n,,\x01auth=Bearer a.b.c\x01\x01"[..];
+    let initial_response =
+        SaslAuthenticateRequest::default().with_auth_bytes(initial_response.into());
+    ensure!(!wire.call(&initial_response, 2).await?.auth_bytes.is_empty());
     drop(wire);
-    let http = doors.cluster.broker(1).http;
+    let http = fixture.cluster.broker(1).http;
     wait::until(
         "a failed authentication in the metrics",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
             let (_, metrics) = http_get(http, "/metrics").await?;
             let counted = "tidelog_refused_logins_total{listener=\"SASL_PLAINTEXT\"} 1\n";
@@ -226,7 +231,7 @@ async fn a_token_of_an_identity_provider_lets_in_whom_it_names() -> Result<()> {
     .await?;
 
     for (algorithm, token) in tokens {
-        let admin = enter(token.as_str().context("the token is not a string")?).await;
+        let admin = authenticate(token.as_str().context("the token is not a string")?).await;
         let admin = admin.with_context(|| algorithm.clone())?;
         ensure!(
             is_super_user(&admin).await,
@@ -239,11 +244,11 @@ async fn a_token_of_an_identity_provider_lets_in_whom_it_names() -> Result<()> {
     let (signed, _) = good
         .rsplit_once('.')
         .context("the token has no signature")?;
-    let refused = enter(&format!("{signed}.")).await;
+    let rejected = authenticate(&format!("{signed}.")).await;
     ensure!(
-        matches!(refused, Err(Error::Authentication { .. })),
+        matches!(rejected, Err(Error::Authentication { .. })),
         "{:?}",
-        refused.err()
+        rejected.err()
     );
     Ok(())
 }

@@ -28,8 +28,8 @@ use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 use tokio::io::AsyncReadExt;
 
-use super::RECOVERY_LIMIT;
-use super::reassignment::{reassign_of, under_way};
+use super::RECOVERY_TIMEOUT;
+use super::reassignment::{list_reassignments, reassign_topic};
 
 pub(super) const TOPIC_RESOURCE: i8 = 2;
 pub(super) const BROKER_RESOURCE: i8 = 4;
@@ -63,12 +63,12 @@ async fn create(wire: &mut Wire, name: &str, settings: &[(&str, &str)]) -> Resul
         .with_timeout_ms(10_000)
         .with_topics(vec![topic]);
     let response = wire.call(&request, 7).await?;
-    let answer = response
+    let result = response
         .topics
         .first()
         .context("no result in the response")?;
-    let message = answer.error_message.as_deref().unwrap_or_default();
-    Ok((answer.error_code, message.to_owned()))
+    let message = result.error_message.as_deref().unwrap_or_default();
+    Ok((result.error_code, message.to_owned()))
 }
 
 async fn start(brokers: BrokerId) -> Result<Cluster> {
@@ -99,12 +99,12 @@ pub(super) async fn alter(
         .with_configs(configs.collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let response = wire.call(&request, 1).await?;
-    let answer = response
+    let result = response
         .responses
         .first()
         .context("no result in the response")?;
-    let message = answer.error_message.as_deref().unwrap_or_default();
-    Ok((answer.error_code, message.to_owned()))
+    let message = result.error_message.as_deref().unwrap_or_default();
+    Ok((result.error_code, message.to_owned()))
 }
 
 /// Returns the value and source of every config of a resource.
@@ -134,7 +134,7 @@ async fn settings(
 /// MirrorMaker 2 sends a deletion for each config that has its default value at the source, whether
 /// or not Tidelog knows it.
 #[tokio::test(flavor = "multi_thread")]
-async fn deleting_what_is_not_set_does_nothing() -> Result<()> {
+async fn deleting_an_unset_config_is_a_no_op() -> Result<()> {
     let cluster = start(1).await?;
     topics::create(&cluster, "mirrored", 1, 1).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
@@ -155,8 +155,8 @@ async fn deleting_what_is_not_set_does_nothing() -> Result<()> {
             (name, SET, Some(value)),
             ("flush.ms", DELETE, None),
         ];
-        let answer = alter(&mut wire, kind, resource, &changes).await?;
-        ensure!(answer == (0, String::new()), "{resource}: {answer:?}");
+        let result = alter(&mut wire, kind, resource, &changes).await?;
+        ensure!(result == (0, String::new()), "{resource}: {result:?}");
         let found = settings(&mut wire, kind, resource).await?;
         let found = found.get(name).and_then(|(value, _)| value.as_deref());
         ensure!(found == Some(value), "{resource}: {found:?}");
@@ -172,10 +172,10 @@ async fn deleting_what_is_not_set_does_nothing() -> Result<()> {
 
 /// Topic configs that Terraform, Ansible and tools that copy Kafka topics send.
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_take_the_settings_kafkas_have() -> Result<()> {
+async fn topics_accept_kafka_configs() -> Result<()> {
     let cluster = start(1).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
-    let given = [
+    let configs = [
         ("cleanup.policy", ""),
         ("compression.gzip.level", "9"),
         ("compression.lz4.level", "17"),
@@ -186,16 +186,16 @@ async fn topics_take_the_settings_kafkas_have() -> Result<()> {
         ("remote.storage.enable", "FALSE"),
         ("unclean.leader.election.enable", "False"),
     ];
-    let answer = create(&mut wire, "copied", &given).await?;
-    ensure!(answer == (0, String::new()), "{answer:?}");
+    let result = create(&mut wire, "copied", &configs).await?;
+    ensure!(result == (0, String::new()), "{result:?}");
     let found = settings(&mut wire, TOPIC_RESOURCE, "copied").await?;
-    for (name, value) in given {
+    for (name, value) in configs {
         let expected = Some((Some(value.to_lowercase()), 1));
         ensure!(found.get(name) == expected.as_ref(), "{name}: {found:?}");
     }
     let changes = [("preallocate", SET, Some("True"))];
-    let answer = alter(&mut wire, TOPIC_RESOURCE, "copied", &changes).await?;
-    ensure!(answer == (0, String::new()), "{answer:?}");
+    let result = alter(&mut wire, TOPIC_RESOURCE, "copied", &changes).await?;
+    ensure!(result == (0, String::new()), "{result:?}");
     let found = settings(&mut wire, TOPIC_RESOURCE, "copied").await?;
     let preallocate = found.get("preallocate").context("preallocate")?;
     ensure!(preallocate.0.as_deref() == Some("true"), "{preallocate:?}");
@@ -221,7 +221,7 @@ async fn every_replica_describes_its_producers() -> Result<()> {
     for broker in &cluster.brokers {
         let mut wire = Wire::connect(broker.kafka).await?;
         // A follower may receive the record shortly after its leader.
-        let begun = wait::until("the open transaction", RECOVERY_LIMIT, async || {
+        let start_offset = wait::until("the open transaction", RECOVERY_TIMEOUT, async || {
             let response = wire.call(&request, 0).await?;
             let partition = response.topics.first().and_then(|t| t.partitions.first());
             let partition = partition.context("no partition in the response")?;
@@ -230,8 +230,8 @@ async fn every_replica_describes_its_producers() -> Result<()> {
             let mut own = producers.filter(|p| p.producer_id.0 == producer.producer_id);
             Ok(own.next().map(|p| p.current_txn_start_offset))
         });
-        let begun = begun.await?;
-        ensure!(begun == 0, "broker {}: {begun}", broker.id);
+        let start_offset = start_offset.await?;
+        ensure!(start_offset == 0, "broker {}: {start_offset}", broker.id);
     }
     Ok(())
 }
@@ -239,7 +239,7 @@ async fn every_replica_describes_its_producers() -> Result<()> {
 /// The config changes of `kafka-reassign-partitions --execute --throttle` before a reassignment,
 /// and of `--verify` after it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_move_with_kafkas_throttles_begins_and_ends() -> Result<()> {
+async fn a_reassignment_with_kafka_throttles_completes() -> Result<()> {
     let cluster = start(2).await?;
     topics::create(&cluster, "heavy", 1, 2).await?;
     let mut throttles = vec![(
@@ -262,40 +262,43 @@ async fn a_move_with_kafkas_throttles_begins_and_ends() -> Result<()> {
         let broker = if *resource == "2" { 2 } else { 1 };
         let mut wire = Wire::connect(cluster.broker(broker).kafka).await?;
         let changes = [(*leader, SET, Some(*value)), (*follower, SET, Some(*value))];
-        let answer = alter(&mut wire, *kind, resource, &changes).await?;
-        ensure!(answer == (0, String::new()), "{resource}: {answer:?}");
+        let result = alter(&mut wire, *kind, resource, &changes).await?;
+        ensure!(result == (0, String::new()), "{resource}: {result:?}");
         let found = settings(&mut wire, *kind, resource).await?;
         for name in [leader, follower] {
             let found = found.get(*name).and_then(|(value, _)| value.as_deref());
             ensure!(found == Some(*value), "{resource}, {name}: {found:?}");
         }
     }
-    let codes = reassign_of(&cluster, 1, "heavy", &[(0, Some(vec![2]))]).await?;
+    let codes = reassign_topic(&cluster, 1, "heavy", &[(0, Some(vec![2]))]).await?;
     ensure!(codes == [0], "{codes:?}");
-    wait::until("the reassignment completes", RECOVERY_LIMIT, async || {
-        Ok(under_way(&cluster, 1).await?.is_empty().then_some(()))
+    wait::until("the reassignment completes", RECOVERY_TIMEOUT, async || {
+        Ok(list_reassignments(&cluster, 1)
+            .await?
+            .is_empty()
+            .then_some(()))
     })
     .await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
     for (kind, resource, leader, follower, _) in &throttles {
         let changes = [(*leader, DELETE, None), (*follower, DELETE, None)];
-        let answer = alter(&mut wire, *kind, resource, &changes).await?;
-        ensure!(answer == (0, String::new()), "{resource}: {answer:?}");
+        let result = alter(&mut wire, *kind, resource, &changes).await?;
+        ensure!(result == (0, String::new()), "{resource}: {result:?}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_get_the_number_of_partitions_that_was_set_at_run_time() -> Result<()> {
+async fn new_topics_use_the_dynamic_num_partitions() -> Result<()> {
     let cluster = start(1).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
     for (resource, count) in [("", "3"), ("1", "5")] {
         let changes = [("num.partitions", SET, Some(count))];
-        let answer = alter(&mut wire, BROKER_RESOURCE, resource, &changes).await?;
-        ensure!(answer == (0, String::new()), "{answer:?}");
+        let result = alter(&mut wire, BROKER_RESOURCE, resource, &changes).await?;
+        ensure!(result == (0, String::new()), "{result:?}");
         let name = format!("of-{count}");
-        let answer = create(&mut wire, &name, &[]).await?;
-        ensure!(answer == (0, String::new()), "{answer:?}");
+        let result = create(&mut wire, &name, &[]).await?;
+        ensure!(result == (0, String::new()), "{result:?}");
         let leaders = topics::leaders(&cluster, 1, &name).await?;
         ensure!(leaders.len().to_string() == count, "{leaders:?}");
     }
@@ -303,39 +306,42 @@ async fn topics_get_the_number_of_partitions_that_was_set_at_run_time() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_least_lag_of_compaction_is_not_above_the_longest() -> Result<()> {
+async fn min_compaction_lag_cannot_exceed_max_compaction_lag() -> Result<()> {
     const MIN: &str = "min.compaction.lag.ms";
     const MAX: &str = "max.compaction.lag.ms";
-    const REFUSED: &str =
+    const CONFLICT_MESSAGE: &str =
         "conflict topic config setting min.compaction.lag.ms (10) > max.compaction.lag.ms (5)";
     let cluster = start(1).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
-    let refused = (code(ResponseError::InvalidConfig), REFUSED.to_owned());
-    let answer = create(&mut wire, "late", &[(MIN, "10"), (MAX, "5")]).await?;
-    ensure!(answer == refused, "{answer:?}");
-    let answer = create(&mut wire, "late", &[(MIN, "10")]).await?;
-    ensure!(answer.0 == 0, "{answer:?}");
-    let answer = alter(&mut wire, TOPIC_RESOURCE, "late", &[(MAX, SET, Some("5"))]).await?;
-    ensure!(answer == refused, "{answer:?}");
+    let rejected = (
+        code(ResponseError::InvalidConfig),
+        CONFLICT_MESSAGE.to_owned(),
+    );
+    let result = create(&mut wire, "late", &[(MIN, "10"), (MAX, "5")]).await?;
+    ensure!(result == rejected, "{result:?}");
+    let result = create(&mut wire, "late", &[(MIN, "10")]).await?;
+    ensure!(result.0 == 0, "{result:?}");
+    let result = alter(&mut wire, TOPIC_RESOURCE, "late", &[(MAX, SET, Some("5"))]).await?;
+    ensure!(result == rejected, "{result:?}");
     let changes = [(MAX, SET, Some("5")), (MIN, DELETE, None)];
-    let answer = alter(&mut wire, TOPIC_RESOURCE, "late", &changes).await?;
-    ensure!(answer.0 == 0, "{answer:?}");
+    let result = alter(&mut wire, TOPIC_RESOURCE, "late", &changes).await?;
+    ensure!(result.0 == 0, "{result:?}");
 
     let (min, max) = (
         "log.cleaner.min.compaction.lag.ms",
         "log.cleaner.max.compaction.lag.ms",
     );
-    let answer = alter(&mut wire, BROKER_RESOURCE, "", &[(min, SET, Some("10"))]).await?;
-    ensure!(answer.0 == 0, "{answer:?}");
+    let result = alter(&mut wire, BROKER_RESOURCE, "", &[(min, SET, Some("10"))]).await?;
+    ensure!(result.0 == 0, "{result:?}");
     for resource in ["", "1"] {
-        let answer = alter(
+        let result = alter(
             &mut wire,
             BROKER_RESOURCE,
             resource,
             &[(max, SET, Some("5"))],
         )
         .await?;
-        ensure!(answer == refused, "{answer:?}");
+        ensure!(result == rejected, "{result:?}");
     }
     Ok(())
 }
@@ -376,68 +382,71 @@ async fn a_setting_in_coarser_units_leaves_the_finer_ones_empty() -> Result<()> 
 
 /// Without an authorizer, Kafka reports all operations as authorized.
 #[tokio::test(flavor = "multi_thread")]
-async fn authorized_operations_are_all_there_are() -> Result<()> {
-    const NOT_ASKED: i32 = i32::MIN;
+async fn all_operations_are_authorized_without_an_authorizer() -> Result<()> {
+    const NOT_REQUESTED: i32 = i32::MIN;
     // Read, Write, Create, Delete, Alter, Describe, DescribeConfigs and AlterConfigs.
-    const OF_TOPIC: i32 = 0b1101_1111_1000;
-    const OF_GROUP: i32 = 0b1101_0100_1000;
-    const OF_CLUSTER: i32 = 0b1_1111_1010_0000;
+    const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
+    const GROUP_OPERATIONS: i32 = 0b1101_0100_1000;
+    const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
     let cluster = start(1).await?;
     topics::create(&cluster, "open", 1, 1).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
-    let expected = |asked, all| if asked { all } else { NOT_ASKED };
+    let expected = |requested, all| if requested { all } else { NOT_REQUESTED };
     // The first FindCoordinator request creates the offsets topic.
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("nobody")]);
     wire.call(&find, 4).await?;
-    for asked in [false, true] {
-        let of_topic = expected(asked, OF_TOPIC);
-        let of_cluster = expected(asked, OF_CLUSTER);
+    for requested in [false, true] {
+        let topic_operations = expected(requested, TOPIC_OPERATIONS);
+        let cluster_operations = expected(requested, CLUSTER_OPERATIONS);
         let request = MetadataRequest::default()
             .with_topics(None)
-            .with_include_topic_authorized_operations(asked);
+            .with_include_topic_authorized_operations(requested);
         for version in [8, 13] {
             let request = request
                 .clone()
-                .with_include_cluster_authorized_operations(asked && version == 8);
+                .with_include_cluster_authorized_operations(requested && version == 8);
             let response = wire.call(&request, version).await?;
             let topic = response
                 .topics
                 .first()
                 .context("no topic in the response")?;
-            ensure!(topic.topic_authorized_operations == of_topic, "{topic:?}");
+            ensure!(
+                topic.topic_authorized_operations == topic_operations,
+                "{topic:?}"
+            );
             let found = response.cluster_authorized_operations;
-            ensure!(version == 13 || found == of_cluster, "{response:?}");
+            ensure!(version == 13 || found == cluster_operations, "{response:?}");
         }
         let request = DescribeClusterRequest::default()
             .with_endpoint_type(1)
-            .with_include_cluster_authorized_operations(asked);
+            .with_include_cluster_authorized_operations(requested);
         let response = wire.call(&request, 2).await?;
         let found = response.cluster_authorized_operations;
-        ensure!(found == of_cluster, "{response:?}");
+        ensure!(found == cluster_operations, "{response:?}");
         let request = DescribeGroupsRequest::default()
             .with_groups(vec![GroupId(text("nobody"))])
-            .with_include_authorized_operations(asked);
+            .with_include_authorized_operations(requested);
         // Before version 6, an unknown group is reported as `Dead` without an error.
-        wait::until("the group's coordinator", RECOVERY_LIMIT, async || {
+        wait::until("the group's coordinator", RECOVERY_TIMEOUT, async || {
             let response = wire.call(&request, 5).await?;
             let group = response
                 .groups
                 .first()
                 .context("no group in the response")?;
             let found = group.authorized_operations;
-            ensure!(group.error_code != 0 || found == expected(asked, OF_GROUP));
+            ensure!(group.error_code != 0 || found == expected(requested, GROUP_OPERATIONS));
             Ok((group.error_code == 0).then_some(()))
         })
         .await?;
         let request = ConsumerGroupDescribeRequest::default()
             .with_group_ids(vec![GroupId(text("nobody"))])
-            .with_include_authorized_operations(asked);
+            .with_include_authorized_operations(requested);
         let response = wire.call(&request, 1).await?;
         let group = response
             .groups
             .first()
             .context("no group in the response")?;
-        ensure!(group.error_code != 0 && group.authorized_operations == NOT_ASKED);
+        ensure!(group.error_code != 0 && group.authorized_operations == NOT_REQUESTED);
     }
     let request = DescribeTopicPartitionsRequest::default().with_response_partition_limit(10);
     let response = wire.call(&request, 0).await?;
@@ -445,7 +454,10 @@ async fn authorized_operations_are_all_there_are() -> Result<()> {
         .topics
         .first()
         .context("no topic in the response")?;
-    ensure!(topic.topic_authorized_operations == OF_TOPIC, "{topic:?}");
+    ensure!(
+        topic.topic_authorized_operations == TOPIC_OPERATIONS,
+        "{topic:?}"
+    );
     Ok(())
 }
 
@@ -491,7 +503,7 @@ async fn success_has_no_message() -> Result<()> {
 
 /// DescribeQuorum uses this name for the metadata log.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_topic_has_the_name_of_the_metadata() -> Result<()> {
+async fn the_metadata_topic_name_is_reserved() -> Result<()> {
     const NAME: &str = "__cluster_metadata";
     let cluster = start(1).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
@@ -499,9 +511,9 @@ async fn no_topic_has_the_name_of_the_metadata() -> Result<()> {
     ensure!(error == code(ResponseError::InvalidRequest), "{message}");
     ensure!(message == "Creation of internal topic __cluster_metadata is prohibited.");
     // Auto-creation does not create it either.
-    let asked = MetadataRequestTopic::default().with_name(Some(topic_name(NAME)));
+    let requested = MetadataRequestTopic::default().with_name(Some(topic_name(NAME)));
     let request = MetadataRequest::default()
-        .with_topics(Some(vec![asked]))
+        .with_topics(Some(vec![requested]))
         .with_allow_auto_topic_creation(true);
     let response = wire.call(&request, 12).await?;
     let topic = response
@@ -514,18 +526,18 @@ async fn no_topic_has_the_name_of_the_metadata() -> Result<()> {
 
 /// `kafka-configs --entity-type broker-loggers` changes log levels at run time.
 #[tokio::test(flavor = "multi_thread")]
-async fn levels_of_loggers_are_shown_and_changed() -> Result<()> {
+async fn log_levels_are_described_and_altered() -> Result<()> {
     const LOGGER: &str = "tidelog_broker::kafka";
     let cluster = start(1).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
     let found = settings(&mut wire, LOGGERS_RESOURCE, "1").await?;
-    let level = |word: &str| Some((Some(word.to_owned()), 6));
+    let level = |level_name: &str| Some((Some(level_name.to_owned()), 6));
     ensure!(found.get("root").cloned() == level("INFO"), "{found:?}");
     ensure!(found.get(LOGGER).cloned() == level("INFO"), "{found:?}");
 
     let changes = [(LOGGER, SET, Some("DEBUG"))];
-    let answer = alter(&mut wire, LOGGERS_RESOURCE, "1", &changes).await?;
-    ensure!(answer == (0, String::new()), "{answer:?}");
+    let result = alter(&mut wire, LOGGERS_RESOURCE, "1", &changes).await?;
+    ensure!(result == (0, String::new()), "{result:?}");
     let found = settings(&mut wire, LOGGERS_RESOURCE, "1").await?;
     ensure!(found.get(LOGGER).cloned() == level("DEBUG"), "{found:?}");
     let log = || std::fs::read_to_string(&cluster.broker(1).log_path);
@@ -534,27 +546,29 @@ async fn levels_of_loggers_are_shown_and_changed() -> Result<()> {
     let (_, body) = wire.encode(&MetadataRequest::default(), 12)?;
     wire.send_frame(&[&body[..], &[0; 3]].concat()).await?;
     wire.receive_frame().await?.context("no response")?;
-    wait::until("the debug message is logged", RECOVERY_LIMIT, async || {
-        Ok(log()?.contains("bytes too many").then_some(()))
-    })
+    wait::until(
+        "the debug message is logged",
+        RECOVERY_TIMEOUT,
+        async || Ok(log()?.contains("bytes too many").then_some(())),
+    )
     .await?;
 
     let changes = [(LOGGER, DELETE, None)];
-    let answer = alter(&mut wire, LOGGERS_RESOURCE, "1", &changes).await?;
-    ensure!(answer == (0, String::new()), "{answer:?}");
+    let result = alter(&mut wire, LOGGERS_RESOURCE, "1", &changes).await?;
+    ensure!(result == (0, String::new()), "{result:?}");
     let found = settings(&mut wire, LOGGERS_RESOURCE, "1").await?;
     ensure!(found.get(LOGGER).cloned() == level("INFO"), "{found:?}");
 
     let invalid = code(ResponseError::InvalidConfig);
-    for (logger, word, error) in [
+    for (logger, level_name, error) in [
         ("kafka.server.KafkaApis", Some("DEBUG"), invalid),
         ("root", Some("LOUD"), invalid),
         ("root", None, code(ResponseError::InvalidRequest)),
     ] {
-        let operation = if word.is_some() { SET } else { DELETE };
-        let changes = [(logger, operation, word)];
-        let answer = alter(&mut wire, LOGGERS_RESOURCE, "1", &changes).await?;
-        ensure!(answer.0 == error, "{logger}: {answer:?}");
+        let operation = if level_name.is_some() { SET } else { DELETE };
+        let changes = [(logger, operation, level_name)];
+        let result = alter(&mut wire, LOGGERS_RESOURCE, "1", &changes).await?;
+        ensure!(result.0 == error, "{logger}: {result:?}");
     }
     let (error, _) = alter(&mut wire, LOGGERS_RESOURCE, "2", &[]).await?;
     ensure!(error == code(ResponseError::InvalidRequest));
@@ -563,10 +577,10 @@ async fn levels_of_loggers_are_shown_and_changed() -> Result<()> {
 
 /// Configs that Kafka brokers can change dynamically.
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_of_a_running_broker_take_effect_at_once() -> Result<()> {
+async fn dynamic_broker_configs_take_effect_immediately() -> Result<()> {
     let cluster = start(1).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
-    let given = [
+    let configs = [
         ("background.threads", "20"),
         ("log.cleaner.threads", "2"),
         ("max.connections.per.ip", "1000"),
@@ -576,11 +590,11 @@ async fn settings_of_a_running_broker_take_effect_at_once() -> Result<()> {
         ("transaction.partition.verification.enable", "false"),
         ("unclean.leader.election.enable", "false"),
     ];
-    let changes = given.map(|(name, value)| (name, SET, Some(value)));
-    let answer = alter(&mut wire, BROKER_RESOURCE, "1", &changes).await?;
-    ensure!(answer == (0, String::new()), "{answer:?}");
+    let changes = configs.map(|(name, value)| (name, SET, Some(value)));
+    let result = alter(&mut wire, BROKER_RESOURCE, "1", &changes).await?;
+    ensure!(result == (0, String::new()), "{result:?}");
     let found = settings(&mut wire, BROKER_RESOURCE, "1").await?;
-    for (name, value) in given {
+    for (name, value) in configs {
         let expected = Some((Some(value.to_owned()), 2));
         ensure!(found.get(name) == expected.as_ref(), "{name}: {found:?}");
     }
@@ -590,7 +604,7 @@ async fn settings_of_a_running_broker_take_effect_at_once() -> Result<()> {
         .pid()
         .context("the broker is not running")?;
     let threads = format!("/proc/{threads}/task");
-    wait::until("two cleaners", RECOVERY_LIMIT, async || {
+    wait::until("two cleaners", RECOVERY_TIMEOUT, async || {
         let tasks = std::fs::read_dir(&threads)?.filter_map(Result::ok);
         // A thread may have exited in the meantime.
         let names = tasks.filter_map(|t| std::fs::read_to_string(t.path().join("comm")).ok());
@@ -603,8 +617,8 @@ async fn settings_of_a_running_broker_take_effect_at_once() -> Result<()> {
     let mut second = tokio::net::TcpStream::connect(cluster.broker(1).kafka).await?;
     ensure!(second.read(&mut [0]).await.is_ok_and(|bytes| bytes == 0));
     let changes = [("max.connections.per.ip.overrides", DELETE, None)];
-    let answer = alter(&mut wire, BROKER_RESOURCE, "1", &changes).await?;
-    ensure!(answer == (0, String::new()), "{answer:?}");
+    let result = alter(&mut wire, BROKER_RESOURCE, "1", &changes).await?;
+    ensure!(result == (0, String::new()), "{result:?}");
     let mut second = Wire::connect(cluster.broker(1).kafka).await?;
     settings(&mut second, BROKER_RESOURCE, "1").await?;
     Ok(())

@@ -10,18 +10,18 @@ use tidelog_client::GroupConfig;
 use tidelog_tests::client_suite::ground::{create, member, write};
 use tidelog_tests::{Cluster, ClusterOptions, cluster, dev};
 
-use super::operator_commands::{json, refused, run};
+use super::operator_commands::{json, run, run_failing};
 
 /// Runs a command that must succeed, and returns its stdout and stderr.
-fn told(bootstrap: &str, args: &[&str]) -> Result<(String, String)> {
+fn run_capturing(bootstrap: &str, args: &[&str]) -> Result<(String, String)> {
     let output = dev::run(&[args, &["--bootstrap", bootstrap]].concat())?;
-    let said = String::from_utf8(output.stderr)?;
-    ensure!(output.status.success(), "{args:?}: {said}");
-    Ok((String::from_utf8(output.stdout)?, said))
+    let stderr = String::from_utf8(output.stderr)?;
+    ensure!(output.status.success(), "{args:?}: {stderr}");
+    Ok((String::from_utf8(output.stdout)?, stderr))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_and_groups_are_handled_as_people_type() -> Result<()> {
+async fn topic_and_group_commands_accept_typical_input() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
         settings: vec![
@@ -31,19 +31,22 @@ async fn topics_and_groups_are_handled_as_people_type() -> Result<()> {
         ..ClusterOptions::default()
     })
     .await?;
-    let at = cluster.bootstrap();
-    amounts_have_units(&at)?;
-    a_topic_that_is_there_is_left(&at)?;
-    names_are_patterns_or_exact(&at)?;
-    records_before_a_place_are_deleted(&at).await?;
-    what_waits_is_counted(&at).await
+    let bootstrap = cluster.bootstrap();
+    config_values_accept_units(&bootstrap)?;
+    if_not_exists_leaves_an_existing_topic_unchanged(&bootstrap)?;
+    names_are_patterns_or_exact(&bootstrap)?;
+    records_before_a_position_are_deleted(&bootstrap).await?;
+    group_lag_is_reported(&bootstrap).await
 }
 
-fn amounts_have_units(at: &str) -> Result<()> {
+fn config_values_accept_units(bootstrap: &str) -> Result<()> {
     let create = ["topic", "create", "units", "--config", "retention.ms=1d12h"];
-    let (done, said) = told(at, &create)?;
-    ensure!(done == "created topic units\n", "{done}");
-    ensure!(said.contains("retention.ms=129600000 (1d12h)"), "{said}");
+    let (stdout, stderr) = run_capturing(bootstrap, &create)?;
+    ensure!(stdout == "created topic units\n", "{stdout}");
+    ensure!(
+        stderr.contains("retention.ms=129600000 (1d12h)"),
+        "{stderr}"
+    );
     let alter = [
         "topic",
         "alter",
@@ -51,13 +54,13 @@ fn amounts_have_units(at: &str) -> Result<()> {
         "--config",
         "segment.bytes=16 MiB",
     ];
-    run(at, &alter)?;
-    let configs = json(at, &["topic", "describe", "units"])?[0]["configs"].clone();
+    run(bootstrap, &alter)?;
+    let configs = json(bootstrap, &["topic", "describe", "units"])?[0]["configs"].clone();
     let values = configs.as_array().context("settings")?.iter();
     let values: Vec<_> = values.map(|config| config["value"].clone()).collect();
     ensure!(values == ["129600000", "16777216"], "{configs}");
 
-    let described = run(at, &["broker", "describe", "1"])?;
+    let described = run(bootstrap, &["broker", "describe", "1"])?;
     let from_file = described
         .lines()
         .find(|line| line.starts_with("log.retention.hours"));
@@ -66,13 +69,16 @@ fn amounts_have_units(at: &str) -> Result<()> {
         "{described}"
     );
     let set = ["broker", "alter", "1", "--set", "message.max.bytes=2MB"];
-    let (_, said) = told(at, &set)?;
-    ensure!(said.contains("message.max.bytes=2000000 (2MB)"), "{said}");
-    let wrong = refused(
-        at,
+    let (_, stderr) = run_capturing(bootstrap, &set)?;
+    ensure!(
+        stderr.contains("message.max.bytes=2000000 (2MB)"),
+        "{stderr}"
+    );
+    let error = run_failing(
+        bootstrap,
         &["topic", "alter", "units", "--config", "retention.ms=7x"],
     )?;
-    ensure!(wrong.contains("7d or 1h30m"), "{wrong}");
+    ensure!(error.contains("7d or 1h30m"), "{error}");
 
     let too_many = [
         "topic",
@@ -81,16 +87,16 @@ fn amounts_have_units(at: &str) -> Result<()> {
         "--config",
         "min.insync.replicas=5",
     ];
-    let (_, said) = told(at, &too_many)?;
+    let (_, stderr) = run_capturing(bootstrap, &too_many)?;
     ensure!(
-        said.contains("has 1 replicas") && said.contains("min.insync.replicas=1`"),
-        "{said}"
+        stderr.contains("has 1 replicas") && stderr.contains("min.insync.replicas=1`"),
+        "{stderr}"
     );
-    run(at, &["topic", "delete", "units"])?;
+    run(bootstrap, &["topic", "delete", "units"])?;
     Ok(())
 }
 
-fn a_topic_that_is_there_is_left(at: &str) -> Result<()> {
+fn if_not_exists_leaves_an_existing_topic_unchanged(bootstrap: &str) -> Result<()> {
     let create = [
         "topic",
         "create",
@@ -98,19 +104,19 @@ fn a_topic_that_is_there_is_left(at: &str) -> Result<()> {
         "--if-not-exists",
         "--partitions",
     ];
-    let (done, said) = told(at, &[&create[..], &["2"]].concat())?;
+    let (stdout, stderr) = run_capturing(bootstrap, &[&create[..], &["2"]].concat())?;
     ensure!(
-        done == "created topic orders\n" && !said.contains("partitions"),
-        "{done}{said}"
+        stdout == "created topic orders\n" && !stderr.contains("partitions"),
+        "{stdout}{stderr}"
     );
-    let (done, said) = told(at, &[&create[..], &["2"]].concat())?;
+    let (stdout, stderr) = run_capturing(bootstrap, &[&create[..], &["2"]].concat())?;
     ensure!(
-        done == "topic orders is there already\n" && !said.contains("partitions"),
-        "{done}{said}"
+        stdout == "topic orders is there already\n" && !stderr.contains("partitions"),
+        "{stdout}{stderr}"
     );
-    let (_, said) = told(at, &[&create[..], &["3"]].concat())?;
-    ensure!(said.contains("2 partitions, not 3"), "{said}");
-    let line = json(at, &[&create[..], &["3"]].concat())?;
+    let (_, stderr) = run_capturing(bootstrap, &[&create[..], &["3"]].concat())?;
+    ensure!(stderr.contains("2 partitions, not 3"), "{stderr}");
+    let line = json(bootstrap, &[&create[..], &["3"]].concat())?;
     ensure!(
         line[0]["done"] == "left" && line[0]["partitions"] == 2,
         "{line:?}"
@@ -118,60 +124,60 @@ fn a_topic_that_is_there_is_left(at: &str) -> Result<()> {
     Ok(())
 }
 
-fn names_are_patterns_or_exact(at: &str) -> Result<()> {
-    run(at, &["topic", "create", "payments"])?;
+fn names_are_patterns_or_exact(bootstrap: &str) -> Result<()> {
+    run(bootstrap, &["topic", "create", "payments"])?;
     let names = |args: &[&str]| -> Result<Vec<Value>> {
-        let listed = json(at, &[&["topic", "list"], args].concat())?;
+        let listed = json(bootstrap, &[&["topic", "list"], args].concat())?;
         Ok(listed.iter().map(|topic| topic["name"].clone()).collect())
     };
     ensure!(names(&[])? == ["orders", "payments"]);
     ensure!(names(&["o*", "nothing*"])? == ["orders"]);
     ensure!(names(&["payments"])? == ["payments"]);
     // Global options may precede the subcommand.
-    let before = dev::run(&["-b", at, "--output=json", "topic", "describe", "*s"])?;
+    let before = dev::run(&["-b", bootstrap, "--output=json", "topic", "describe", "*s"])?;
     ensure!(String::from_utf8(before.stdout)?.lines().count() == 2);
-    let said = refused(at, &["topic", "delete", "*s"])?;
-    ensure!(said.contains("it fits 2: orders payments"), "{said}");
-    let said = refused(at, &["topic", "list", "order"])?;
-    ensure!(said.contains("'order*' lists"), "{said}");
+    let stderr = run_failing(bootstrap, &["topic", "delete", "*s"])?;
+    ensure!(stderr.contains("it fits 2: orders payments"), "{stderr}");
+    let stderr = run_failing(bootstrap, &["topic", "list", "order"])?;
+    ensure!(stderr.contains("'order*' lists"), "{stderr}");
 
-    let said = refused(at, &["topic", "delete", "ordres"])?;
-    ensure!(said.contains("did you mean \"orders\"?"), "{said}");
-    let said = refused(at, &["topic", "delete", "nosuch"])?;
+    let stderr = run_failing(bootstrap, &["topic", "delete", "ordres"])?;
+    ensure!(stderr.contains("did you mean \"orders\"?"), "{stderr}");
+    let stderr = run_failing(bootstrap, &["topic", "delete", "nosuch"])?;
     ensure!(
-        said.contains("topic list") && !said.contains("topic create"),
-        "{said}"
+        stderr.contains("topic list") && !stderr.contains("topic create"),
+        "{stderr}"
     );
     Ok(())
 }
 
-async fn records_before_a_place_are_deleted(at: &str) -> Result<()> {
-    let made = run(at, &["topic", "create", "old-1", "old-2"])?;
+async fn records_before_a_position_are_deleted(bootstrap: &str) -> Result<()> {
+    let created = run(bootstrap, &["topic", "create", "old-1", "old-2"])?;
     ensure!(
-        made == "created topic old-1\ncreated topic old-2\n",
-        "{made}"
+        created == "created topic old-1\ncreated topic old-2\n",
+        "{created}"
     );
-    let said = refused(at, &["topic", "create", "old-1", "old-3"])?;
-    ensure!(said.contains("'old-1' already exists"), "{said}");
-    write(at, "old-1", 1, 0..10).await?;
+    let stderr = run_failing(bootstrap, &["topic", "create", "old-1", "old-3"])?;
+    ensure!(stderr.contains("'old-1' already exists"), "{stderr}");
+    write(bootstrap, "old-1", 1, 0..10).await?;
     for (before, start) in [("1h", 0), ("-7", 3), ("4", 4), ("now", 10), ("end", 10)] {
         let deleted = json(
-            at,
+            bootstrap,
             &["topic", "delete-records", "old-1", "--before", before],
         )?;
         ensure!(deleted[0]["start_offset"] == start, "{before}: {deleted:?}");
     }
-    run(at, &["topic", "delete", "old-1", "old-2", "old-3"]).map(drop)
+    run(bootstrap, &["topic", "delete", "old-1", "old-2", "old-3"]).map(drop)
 }
 
-async fn what_waits_is_counted(at: &str) -> Result<()> {
-    create(at, "waiting", 1).await?;
-    write(at, "waiting", 1, 0..4).await?;
+async fn group_lag_is_reported(bootstrap: &str) -> Result<()> {
+    create(bootstrap, "waiting", 1).await?;
+    write(bootstrap, "waiting", 1, 0..4).await?;
     let group = GroupConfig::new("fresh").with_auto_commit(None);
-    let mut reader = member(at, group).await?;
-    reader.subscribe(["waiting"]).await?;
-    reader.next_record().await?;
-    let described = json(at, &["group", "describe", "fresh"])?;
+    let mut consumer = member(bootstrap, group).await?;
+    consumer.subscribe(["waiting"]).await?;
+    consumer.next_record().await?;
+    let described = json(bootstrap, &["group", "describe", "fresh"])?;
     let partition = &described[0]["partitions"][0];
     ensure!(
         partition["committed"].is_null() && partition["lag"] == 4,
@@ -189,8 +195,8 @@ async fn what_waits_is_counted(at: &str) -> Result<()> {
         "3",
         "--execute",
     ];
-    run(at, &reset)?;
-    let lags = json(at, &["group", "lag"])?;
+    run(bootstrap, &reset)?;
+    let lags = json(bootstrap, &["group", "lag"])?;
     let lags: Vec<_> = lags
         .iter()
         .map(|line| (&line["group"], &line["lag"]))
@@ -199,7 +205,7 @@ async fn what_waits_is_counted(at: &str) -> Result<()> {
         format!("{lags:?}") == r#"[(String("fresh"), Number(4)), (String("behind"), Number(1))]"#,
         "{lags:?}"
     );
-    let text = run(at, &["group", "lag"])?;
+    let text = run(bootstrap, &["group", "lag"])?;
     let worst = text.lines().nth(1).context("no group in the output")?;
     ensure!(
         worst.starts_with("fresh") && worst.ends_with("waiting-0"),
@@ -209,25 +215,25 @@ async fn what_waits_is_counted(at: &str) -> Result<()> {
 }
 
 #[test]
-fn profiles_are_made_chosen_and_removed() -> Result<()> {
-    let folder = TempDir::new()?;
-    let file = folder.path().join("clusters").join("profiles.toml");
+fn profiles_are_added_selected_and_removed() -> Result<()> {
+    let dir = TempDir::new()?;
+    let file = dir.path().join("clusters").join("profiles.toml");
     let profile = |args: &[&str]| -> Result<Output> {
         let mut command = Command::new(cluster::binary()?);
         command.arg("profile").args(args).stdin(Stdio::null());
         Ok(command.env("TIDELOG_PROFILES", &file).output()?)
     };
-    let works = |args: &[&str]| -> Result<String> {
+    let run_ok = |args: &[&str]| -> Result<String> {
         let output = profile(args)?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "{args:?}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{args:?}: {stderr}");
         Ok(String::from_utf8(output.stdout)?)
     };
-    ensure!(works(&["list"])?.contains("tidelog profile add"));
-    works(&["add", "here", "-b", "127.0.0.1:9092"])?;
-    fs::write(folder.path().join("ann"), "pw-of-ann\n")?;
-    let password = folder.path().join("ann").display().to_string();
-    let login = [
+    ensure!(run_ok(&["list"])?.contains("tidelog profile add"));
+    run_ok(&["add", "here", "-b", "127.0.0.1:9092"])?;
+    fs::write(dir.path().join("ann"), "pw-of-ann\n")?;
+    let password = dir.path().join("ann").display().to_string();
+    let sasl_args = [
         "--sasl-mechanism",
         "plain",
         "--sasl-user",
@@ -235,11 +241,17 @@ fn profiles_are_made_chosen_and_removed() -> Result<()> {
         "--sasl-password-file",
         &password,
     ];
-    works(&[&["add", "prod", "--bootstrap", "a:9093,b:9093"], &login[..]].concat())?;
-    works(&["use", "prod"])?;
-    let listed = works(&["list"])?;
+    run_ok(
+        &[
+            &["add", "prod", "--bootstrap", "a:9093,b:9093"],
+            &sasl_args[..],
+        ]
+        .concat(),
+    )?;
+    run_ok(&["use", "prod"])?;
+    let listed = run_ok(&["list"])?;
     ensure!(listed.lines().count() == 3, "{listed}");
-    let shown = works(&["show"])?;
+    let shown = run_ok(&["show"])?;
     ensure!(
         shown.contains("a:9093,b:9093") && !shown.contains("pw-of-ann"),
         "{shown}"
@@ -247,7 +259,7 @@ fn profiles_are_made_chosen_and_removed() -> Result<()> {
 
     let again = profile(&["add", "here", "-b", "127.0.0.1:1"])?;
     ensure!(String::from_utf8(again.stderr)?.contains("tidelog profile remove here"));
-    works(&["remove", "prod"])?;
+    run_ok(&["remove", "prod"])?;
     let left = fs::read_to_string(&file)?;
     ensure!(
         left.trim() == "[profiles.here]\nbootstrap = \"127.0.0.1:9092\"",

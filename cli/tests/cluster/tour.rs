@@ -38,8 +38,8 @@ pub(super) fn steps(page: &str) -> Vec<Step> {
 /// Whether a printed line matches the expected one. `…` matches any non-empty text, and runs of
 /// whitespace are equivalent.
 pub(super) fn matches(expected: &str, printed: &str) -> bool {
-    let one_blank = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
-    let (expected, printed) = (one_blank(expected), one_blank(printed));
+    let normalize = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    let (expected, printed) = (normalize(expected), normalize(printed));
     let mut pieces = expected.split('…');
     let first = pieces.next().unwrap_or_default();
     let Some(mut rest) = printed.strip_prefix(first) else {
@@ -63,19 +63,19 @@ pub(super) fn matches(expected: &str, printed: &str) -> bool {
 }
 
 /// Runs a shell command, and returns whether it succeeded and the lines that it printed.
-pub(super) fn run(command: &str, folder: &Path, bootstrap: &str) -> Result<(bool, Vec<String>)> {
+pub(super) fn run(command: &str, dir: &Path, bootstrap: &str) -> Result<(bool, Vec<String>)> {
     let binary = cluster::binary()?;
-    let beside = binary
+    let binary_dir = binary
         .parent()
         .context("the binary has no parent directory")?;
     let path = std::env::var("PATH")?;
     let output = Command::new("sh")
         .args(["-c", &format!("({command}) 2>&1")])
-        .current_dir(folder)
-        .env("PATH", format!("{}:{path}", beside.display()))
+        .current_dir(dir)
+        .env("PATH", format!("{}:{path}", binary_dir.display()))
         .env("TIDELOG_BOOTSTRAP", bootstrap)
         .env_remove("TIDELOG_PROFILE")
-        .env("TIDELOG_PROFILES", folder.join("none.toml"))
+        .env("TIDELOG_PROFILES", dir.join("none.toml"))
         .stdin(Stdio::null())
         .output()?;
     let text = String::from_utf8(output.stdout)?;
@@ -85,14 +85,14 @@ pub(super) fn run(command: &str, folder: &Path, bootstrap: &str) -> Result<(bool
 }
 
 /// Runs the commands of a page of `docs/` in `dir`, and compares their output with the page.
-fn shows(page: &str, at_least: usize, folder: &Path, bootstrap: &str) -> Result<()> {
+fn check_page(page: &str, at_least: usize, dir: &Path, bootstrap: &str) -> Result<()> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../docs")
         .join(page);
     let steps = steps(&std::fs::read_to_string(path)?);
     ensure!(steps.len() >= at_least, "only {} steps", steps.len());
     for Step { command, expected } in steps {
-        let (_, printed) = run(&command, folder, bootstrap)?;
+        let (_, printed) = run(&command, dir, bootstrap)?;
         let same = printed.len() == expected.len()
             && expected.iter().zip(&printed).all(|(e, p)| matches(e, p));
         ensure!(
@@ -107,37 +107,37 @@ fn shows(page: &str, at_least: usize, folder: &Path, bootstrap: &str) -> Result<
 
 /// Starts the tour's single-broker cluster, and creates a directory that links to its data where
 /// `tidelog dev` would put it.
-pub(super) async fn cluster_and_folder() -> Result<(Cluster, TempDir)> {
+pub(super) async fn cluster_and_dir() -> Result<(Cluster, TempDir)> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
         ..ClusterOptions::default()
     })
     .await?;
-    let folder = TempDir::new()?;
-    std::fs::create_dir(folder.path().join("tidelog-data"))?;
+    let dir = TempDir::new()?;
+    std::fs::create_dir(dir.path().join("tidelog-data"))?;
     let data = &cluster.broker(1).data_dir;
-    symlink(data, folder.path().join("tidelog-data/1"))?;
-    Ok((cluster, folder))
+    symlink(data, dir.path().join("tidelog-data/1"))?;
+    Ok((cluster, dir))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_tour_shows_what_the_commands_print() -> Result<()> {
-    let (cluster, folder) = cluster_and_folder().await?;
-    shows("cli.md", 21, folder.path(), &cluster.bootstrap())
+async fn the_tour_matches_the_command_output() -> Result<()> {
+    let (cluster, dir) = cluster_and_dir().await?;
+    check_page("cli.md", 21, dir.path(), &cluster.bootstrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_operators_pages_show_what_the_commands_print() -> Result<()> {
+async fn the_operator_pages_match_the_command_output() -> Result<()> {
     let cluster = Cluster::start().await?;
-    let folder = TempDir::new()?;
+    let dir = TempDir::new()?;
     let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
-    symlink(deploy, folder.path().join("deploy"))?;
-    shows("operations.md", 11, folder.path(), &cluster.bootstrap())?;
-    shows("security.md", 3, folder.path(), &cluster.bootstrap())
+    symlink(deploy, dir.path().join("deploy"))?;
+    check_page("operations.md", 11, dir.path(), &cluster.bootstrap())?;
+    check_page("security.md", 3, dir.path(), &cluster.bootstrap())
 }
 
 #[test]
-fn an_ellipsis_stands_for_something() {
+fn an_ellipsis_matches_non_empty_text() {
     assert!(matches("a  b", "a b"));
     assert!(matches("at … ms, …", "at 1.2 ms, 3"));
     assert!(!matches("at … ms", "at  ms"));

@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 /// Starts a local collector, and returns its URL and a receiver of the request bodies.
 async fn collector() -> Result<(String, mpsc::UnboundedReceiver<Bytes>)> {
@@ -27,7 +27,7 @@ async fn collector() -> Result<(String, mpsc::UnboundedReceiver<Bytes>)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_is_followed_from_its_producer_to_its_consumer() -> Result<()> {
+async fn a_record_is_traced_from_producer_to_consumer() -> Result<()> {
     let (url, mut received) = collector().await?;
     let setting = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     let cluster = Cluster::start_with(ClusterOptions {
@@ -60,7 +60,7 @@ async fn a_record_is_followed_from_its_producer_to_its_consumer() -> Result<()> 
     let count = |body: &[u8], part: &[u8]| body.windows(part.len()).filter(|w| *w == part).count();
     let (mut spans, mut steps) = (0, [0; 3]);
     while steps.contains(&0) {
-        let body = timeout(RECOVERY_LIMIT, received.recv()).await?;
+        let body = timeout(RECOVERY_TIMEOUT, received.recv()).await?;
         let body = body.context("the collector has stopped")?;
         spans += count(&body, &id);
         for (step, name) in steps.iter_mut().zip(["produce", "replicate", "fetch"]) {

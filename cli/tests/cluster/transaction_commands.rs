@@ -7,8 +7,8 @@ use tidelog_tests::txn::{TxnProducer, read_committed};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics};
 
-use super::operator_commands::{json, refused, run};
-use super::transactions::{code, settled};
+use super::operator_commands::{json, run, run_failing};
+use super::transactions::{code, wait_until_stable};
 
 const TIMEOUT_MS: i32 = 60_000;
 
@@ -26,18 +26,18 @@ fn listed(bootstrap: &str, filters: &[&str]) -> Result<Vec<Value>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Result<()> {
     let cluster = Cluster::start().await?;
-    let at = cluster.bootstrap();
+    let bootstrap = cluster.bootstrap();
     topics::create(&cluster, "orders", 2, 3).await?;
     let mut open = TxnProducer::init(&cluster, "open", TIMEOUT_MS, false).await?;
     let mut done = TxnProducer::init(&cluster, "done", TIMEOUT_MS, false).await?;
     let empty = TxnProducer::init(&cluster, "empty", TIMEOUT_MS, false).await?;
     ensure!(done.produce(&cluster, "orders", 1, &["d"]).await?.0 == 0);
     ensure!(done.end(&cluster, true).await? == 0);
-    settled(&cluster, "orders", 1).await?;
+    wait_until_stable(&cluster, "orders", 1).await?;
     ensure!(open.produce(&cluster, "orders", 0, &["a"]).await?.0 == 0);
     ensure!(open.produce(&cluster, "orders", 1, &["b"]).await?.0 == 0);
 
-    ensure!(ids(&listed(&at, &[])?) == ["done", "empty", "open"]);
+    ensure!(ids(&listed(&bootstrap, &[])?) == ["done", "empty", "open"]);
     let cases: [(&[&str], &[&str]); 9] = [
         (&["--state", "Ongoing"], &["open"]),
         (
@@ -54,15 +54,15 @@ async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Resu
         (&["--state", "Empty", "--pattern", "o.*"], &[]),
     ];
     for (filters, expected) in cases {
-        let listed = listed(&at, filters)?;
+        let listed = listed(&bootstrap, filters)?;
         ensure!(ids(&listed) == expected, "{filters:?}: {listed:?}");
     }
-    let error = refused(&at, &["txn", "list", "--state", "Sleeping"])?;
+    let error = run_failing(&bootstrap, &["txn", "list", "--state", "Sleeping"])?;
     ensure!(error.contains("Sleeping is no state"), "{error}");
-    let error = refused(&at, &["txn", "list", "--pattern", "("])?;
+    let error = run_failing(&bootstrap, &["txn", "list", "--pattern", "("])?;
     ensure!(error.contains("InvalidRegularExpression"), "{error}");
 
-    let described = json(&at, &["txn", "describe", "open"])?;
+    let described = json(&bootstrap, &["txn", "describe", "open"])?;
     let described = described.first().context("no description")?;
     ensure!(
         described["state"] == "Ongoing"
@@ -72,21 +72,21 @@ async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Resu
             && described["partitions"].as_array().map(Vec::len) == Some(2),
         "{described}"
     );
-    let error = refused(&at, &["txn", "describe", "nobody"])?;
+    let error = run_failing(&bootstrap, &["txn", "describe", "nobody"])?;
     ensure!(error.contains("TransactionalIdNotFound"), "{error}");
 
-    let error = refused(&at, &["txn", "abort", "nobody"])?;
+    let error = run_failing(&bootstrap, &["txn", "abort", "nobody"])?;
     ensure!(error.contains("TransactionalIdNotFound"), "{error}");
-    ensure!(ids(&listed(&at, &[])?) == ["done", "empty", "open"]);
-    let aborted = run(&at, &["txn", "abort", "open"])?;
+    ensure!(ids(&listed(&bootstrap, &[])?) == ["done", "empty", "open"]);
+    let aborted = run(&bootstrap, &["txn", "abort", "open"])?;
     ensure!(aborted == "aborted the transaction of open\n", "{aborted}");
     for (partition, values) in [(0, &[][..]), (1, &["d"])] {
-        let read = settled(&cluster, "orders", partition).await?;
+        let read = wait_until_stable(&cluster, "orders", partition).await?;
         ensure!(read.values == values, "{partition}: {read:?}");
     }
-    let told = open.end(&cluster, true).await?;
-    ensure!(told == code(ResponseError::ProducerFenced), "{told}");
-    let aborted = json(&at, &["txn", "abort", "done"])?;
+    let result = open.end(&cluster, true).await?;
+    ensure!(result == code(ResponseError::ProducerFenced), "{result}");
+    let aborted = json(&bootstrap, &["txn", "abort", "done"])?;
     ensure!(aborted[0]["aborted"] == false, "{aborted:?}");
     Ok(())
 }
@@ -103,39 +103,49 @@ async fn a_hanging_transaction_is_found_and_aborted() -> Result<()> {
         ..ClusterOptions::default()
     })
     .await?;
-    let at = cluster.bootstrap();
+    let bootstrap = cluster.bootstrap();
     topics::create(&cluster, "hanging", 1, 3).await?;
     let mut producer = TxnProducer::init(&cluster, "unheard-of", TIMEOUT_MS, true).await?;
     let request = producer.request("hanging", 0, &["never"]);
     let leader = topics::leader_of(&cluster, "hanging", 0).await?;
     let leader = cluster.broker(leader);
     let mut wire = Wire::connect(leader.kafka).await?;
-    let answer = wire.call(&request, producer.produce_version()).await?;
-    let told = &answer.responses[0].partition_responses[0];
-    ensure!(told.error_code == 0, "{told:?}");
-    let held = read_committed(leader, "hanging", 0).await?;
-    ensure!((held.last_stable_offset, held.high_watermark) == (0, 1));
+    let response = wire.call(&request, producer.produce_version()).await?;
+    let result = &response.responses[0].partition_responses[0];
+    ensure!(result.error_code == 0, "{result:?}");
+    let blocked = read_committed(leader, "hanging", 0).await?;
+    ensure!((blocked.last_stable_offset, blocked.high_watermark) == (0, 1));
 
-    let place = ["--topic", "hanging", "--partition", "0"];
-    let found = json(&at, &[&["txn", "producers"], &place[..]].concat())?;
+    let partition_args = ["--topic", "hanging", "--partition", "0"];
+    let found = json(
+        &bootstrap,
+        &[&["txn", "producers"], &partition_args[..]].concat(),
+    )?;
     ensure!(found.len() == 1, "{found:?}");
     ensure!(found[0]["producer_id"] == producer.producer_id, "{found:?}");
     ensure!(found[0]["transaction_start"] == 0, "{found:?}");
-    let abort = |start| [&["txn", "abort"], &place[..], &["--start-offset", start]].concat();
-    let error = refused(&at, &abort("7"))?;
+    let abort = |start| {
+        [
+            &["txn", "abort"],
+            &partition_args[..],
+            &["--start-offset", start],
+        ]
+        .concat()
+    };
+    let error = run_failing(&bootstrap, &abort("7"))?;
     ensure!(error.contains("begins at offset 7"), "{error}");
-    let aborted = run(&at, &abort("0"))?;
+    let aborted = run(&bootstrap, &abort("0"))?;
     ensure!(aborted.contains("in hanging-0"), "{aborted}");
-    let read = settled(&cluster, "hanging", 0).await?;
+    let read = wait_until_stable(&cluster, "hanging", 0).await?;
     ensure!(read.values.is_empty(), "{read:?}");
     ensure!(read.last_stable_offset == 2, "{read:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_bench_commits_whole_transactions_and_sums_up() -> Result<()> {
+async fn the_benchmark_commits_whole_transactions_and_prints_a_summary() -> Result<()> {
     let cluster = Cluster::start().await?;
-    let at = cluster.bootstrap();
+    let bootstrap = cluster.bootstrap();
     topics::create(&cluster, "load", 2, 3).await?;
     let bench = [
         "bench",
@@ -152,25 +162,28 @@ async fn the_bench_commits_whole_transactions_and_sums_up() -> Result<()> {
         "--seconds",
         "1",
     ];
-    let sum = json(&at, &bench)?;
-    let sum = sum.first().context("no summary")?;
-    let count = sum["transactions"]
+    let summary = json(&bootstrap, &bench)?;
+    let summary = summary.first().context("no summary")?;
+    let count = summary["transactions"]
         .as_u64()
         .context("no transaction count")?;
-    ensure!(count > 1, "{sum}");
-    ensure!(sum["commit_ms"]["p50"].as_f64() <= sum["transaction_ms"]["max"].as_f64());
-    let seconds = sum["seconds"].as_f64().context("no duration")?;
-    let rate = sum["records_per_second"].as_f64().context("no rate")?;
-    ensure!((rate * seconds - (count * 10) as f64).abs() < 1.0, "{sum}");
+    ensure!(count > 1, "{summary}");
+    ensure!(summary["commit_ms"]["p50"].as_f64() <= summary["transaction_ms"]["max"].as_f64());
+    let seconds = summary["seconds"].as_f64().context("no duration")?;
+    let rate = summary["records_per_second"].as_f64().context("no rate")?;
+    ensure!(
+        (rate * seconds - (count * 10) as f64).abs() < 1.0,
+        "{summary}"
+    );
     let mut records = 0;
     for partition in 0..2 {
-        let read = settled(&cluster, "load", partition).await?;
+        let read = wait_until_stable(&cluster, "load", partition).await?;
         records += read.values.len() as u64;
     }
-    ensure!(records == count * 10, "{records} records, {sum}");
-    let without = run(&at, &["bench", "transactions", "--seconds", "1"])?;
-    ensure!(without.contains("transactions/s"), "{without}");
-    let left = run(&at, &["topic", "list"])?;
+    ensure!(records == count * 10, "{records} records, {summary}");
+    let without_topic = run(&bootstrap, &["bench", "transactions", "--seconds", "1"])?;
+    ensure!(without_topic.contains("transactions/s"), "{without_topic}");
+    let left = run(&bootstrap, &["topic", "list"])?;
     ensure!(
         !left.contains("bench"),
         "the benchmark topic was not deleted: {left}"

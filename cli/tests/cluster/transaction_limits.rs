@@ -8,11 +8,15 @@ use tidelog_tests::txn::{self, TxnProducer, read_committed};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{BrokerId, Cluster, ClusterOptions, topics, wait};
 
-use super::RECOVERY_LIMIT;
-use super::transactions::{code, settled};
+use super::RECOVERY_TIMEOUT;
+use super::transactions::{code, wait_until_stable};
 
 /// Creates a single-partition topic whose leader is not `broker`.
-async fn led_elsewhere(cluster: &Cluster, name: &str, broker: BrokerId) -> Result<String> {
+async fn create_topic_not_led_by(
+    cluster: &Cluster,
+    name: &str,
+    broker: BrokerId,
+) -> Result<String> {
     for n in 0..6 {
         let topic = format!("{name}-{n}");
         topics::create(cluster, &topic, 1, 3).await?;
@@ -33,20 +37,23 @@ async fn a_coordinator_that_hangs_does_not_hold_the_last_stable_offset() -> Resu
         let id = format!("hangs-{decided}");
         let mut producer = TxnProducer::init(&cluster, &id, 3_000, false).await?;
         let coordinator = txn::coordinator(&cluster, &id).await?;
-        let topic = led_elsewhere(&cluster, &id, coordinator.id).await?;
+        let topic = create_topic_not_led_by(&cluster, &id, coordinator.id).await?;
         let topic = topic.as_str();
         ensure!(producer.produce(&cluster, topic, 0, &["x"]).await?.0 == 0);
         let leader = topics::leader_of(&cluster, topic, 0).await?;
-        let held = read_committed(cluster.broker(leader), topic, 0).await?;
-        ensure!(held.last_stable_offset < held.high_watermark, "{held:?}");
+        let blocked = read_committed(cluster.broker(leader), topic, 0).await?;
+        ensure!(
+            blocked.last_stable_offset < blocked.high_watermark,
+            "{blocked:?}"
+        );
         if decided {
             let mut wire = Wire::connect(coordinator.kafka).await?;
             let request = producer.end_request(true);
-            let answer = wire.call(&request, producer.end_version()).await?;
-            ensure!(answer.error_code == 0, "{answer:?}");
+            let response = wire.call(&request, producer.end_version()).await?;
+            ensure!(response.error_code == 0, "{response:?}");
         }
         coordinator.pause()?;
-        let read = wait::until("the last stable offset", RECOVERY_LIMIT, async || {
+        let read = wait::until("the last stable offset", RECOVERY_TIMEOUT, async || {
             let read = read_committed(cluster.broker(leader), topic, 0).await?;
             Ok((read.last_stable_offset == read.high_watermark).then_some(read))
         })
@@ -59,13 +66,13 @@ async fn a_coordinator_that_hangs_does_not_hold_the_last_stable_offset() -> Resu
         );
         // The resumed old coordinator does not change the outcome.
         let again = producer.end(&cluster, true).await?;
-        let told = if decided {
+        let error_code = if decided {
             0
         } else {
             code(ResponseError::ProducerFenced)
         };
-        ensure!(again == told, "{again}");
-        let read = settled(&cluster, topic, 0).await?;
+        ensure!(again == error_code, "{again}");
+        let read = wait_until_stable(&cluster, topic, 0).await?;
         ensure!(read.values == expected, "{read:?}");
     }
     Ok(())
@@ -97,16 +104,16 @@ async fn idle_transactional_ids_expire() -> Result<()> {
         listed().await?.contains(&"idle".to_owned()),
         "the ID expired immediately"
     );
-    wait::until("the idle ID to expire", RECOVERY_LIMIT, async || {
+    wait::until("the idle ID to expire", RECOVERY_TIMEOUT, async || {
         Ok((listed().await? == ["open"]).then_some(()))
     })
     .await?;
     let coordinator = txn::coordinator(&cluster, "idle").await?.id;
     cluster.broker_mut(coordinator).kill()?;
-    let told = producer.end(&cluster, true).await?;
+    let error_code = producer.end(&cluster, true).await?;
     ensure!(
-        told == code(ResponseError::InvalidProducerIdMapping),
-        "{told}"
+        error_code == code(ResponseError::InvalidProducerIdMapping),
+        "{error_code}"
     );
     ensure!(open.end(&cluster, true).await? == 0);
     // A producer that reuses the expired ID gets a new producer ID.
@@ -123,7 +130,7 @@ async fn idle_transactional_ids_expire() -> Result<()> {
 /// KIP-890: a late batch from the epoch of a committed or aborted transaction does not open a new
 /// transaction.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_that_comes_after_the_end_is_refused() -> Result<()> {
+async fn a_batch_after_the_end_of_its_transaction_is_rejected() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "late", 2, 3).await?;
     for commit in [true, false] {
@@ -134,15 +141,15 @@ async fn a_batch_that_comes_after_the_end_is_refused() -> Result<()> {
         // without.
         let late = [0, 1].map(|partition| producer.request("late", partition, &["late"]));
         ensure!(producer.end(&cluster, commit).await? == 0);
-        settled(&cluster, "late", 0).await?;
+        wait_until_stable(&cluster, "late", 0).await?;
         for (partition, request) in (0..).zip(&late) {
             let leader = topics::leader_of(&cluster, "late", partition).await?;
             let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
-            let answer = wire.call(request, producer.produce_version()).await?;
-            let told = answer.responses[0].partition_responses[0].error_code;
+            let response = wire.call(request, producer.produce_version()).await?;
+            let error_code = response.responses[0].partition_responses[0].error_code;
             ensure!(
-                told == code(ResponseError::InvalidProducerEpoch),
-                "{partition}: {told}"
+                error_code == code(ResponseError::InvalidProducerEpoch),
+                "{partition}: {error_code}"
             );
             let read = read_committed(cluster.broker(leader), "late", partition).await?;
             ensure!(read.last_stable_offset == read.high_watermark, "{read:?}");

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use kafka_protocol::error::ResponseError;
-use tidelog_tests::read::leaders_end_offset;
+use tidelog_tests::read::leader_end_offset;
 use tidelog_tests::txn::{self, Committed, TxnProducer, read_committed};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, topics, wait};
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const TIMEOUT_MS: i32 = 60_000;
 
@@ -18,17 +18,21 @@ pub(super) fn code(error: ResponseError) -> i16 {
 }
 
 /// Waits until the partition's leader has no open transaction, and returns the committed records.
-pub(super) async fn settled(cluster: &Cluster, topic: &str, partition: i32) -> Result<Committed> {
+pub(super) async fn wait_until_stable(
+    cluster: &Cluster,
+    topic: &str,
+    partition: i32,
+) -> Result<Committed> {
     let what = format!("no open transaction in {topic}-{partition}");
-    wait::until(&what, RECOVERY_LIMIT, async || {
+    wait::until(&what, RECOVERY_TIMEOUT, async || {
         let leader = topics::leader_of(cluster, topic, partition).await?;
         let broker = cluster.broker(leader);
         // Only a leader returns the end offset. A leader that was just replaced may not know the
         // commit point yet.
-        let end = leaders_end_offset(broker.kafka, topic, partition).await?;
+        let end = leader_end_offset(broker.kafka, topic, partition).await?;
         let read = read_committed(broker, topic, partition).await?;
-        let whole = read.high_watermark >= end;
-        Ok((whole && read.last_stable_offset == read.high_watermark).then_some(read))
+        let is_complete = read.high_watermark >= end;
+        Ok((is_complete && read.last_stable_offset == read.high_watermark).then_some(read))
     })
     .await
 }
@@ -53,11 +57,11 @@ async fn every_replica_shows_committed_transactions_only() -> Result<()> {
             if commit {
                 expected.extend(values.map(str::to_owned));
             }
-            settled(&cluster, "seen", 0).await?;
+            wait_until_stable(&cluster, "seen", 0).await?;
         }
     }
     for broker in &cluster.brokers {
-        wait::until("the replica to follow", RECOVERY_LIMIT, async || {
+        wait::until("the replica to follow", RECOVERY_TIMEOUT, async || {
             let read = read_committed(broker, "seen", 0).await?;
             let stable = read.last_stable_offset == read.high_watermark;
             Ok((read.values == expected && stable).then_some(()))
@@ -71,7 +75,7 @@ async fn every_replica_shows_committed_transactions_only() -> Result<()> {
 /// coordinator is dead when the transaction commits. The other partitions get their markers
 /// immediately, and its partitions get theirs once they have a new leader.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_killed_between_the_markers_leaves_no_half_transaction() -> Result<()> {
+async fn a_broker_killed_between_markers_leaves_no_partial_transaction() -> Result<()> {
     for old in [true, false] {
         let mut cluster = Cluster::start().await?;
         topics::create(&cluster, "half", 6, 3).await?;
@@ -87,7 +91,7 @@ async fn a_broker_killed_between_the_markers_leaves_no_half_transaction() -> Res
         cluster.broker_mut(victim).kill()?;
         ensure!(producer.end(&cluster, true).await? == 0);
         for partition in 0..6 {
-            let read = settled(&cluster, "half", partition).await?;
+            let read = wait_until_stable(&cluster, "half", partition).await?;
             ensure!(read.values == ["x"], "{partition}: {read:?}");
         }
         // The next transaction begins once all of this one's markers are written.
@@ -99,7 +103,7 @@ async fn a_broker_killed_between_the_markers_leaves_no_half_transaction() -> Res
         }
         ensure!(producer.end(&cluster, false).await? == 0);
         for partition in 0..6 {
-            let read = settled(&cluster, "half", partition).await?;
+            let read = wait_until_stable(&cluster, "half", partition).await?;
             ensure!(read.values == ["x"], "{partition}: {read:?}");
         }
     }
@@ -110,7 +114,7 @@ async fn a_broker_killed_between_the_markers_leaves_no_half_transaction() -> Res
 /// transaction. If the coordinator is killed before a decision, the transaction stays open and the
 /// producer continues it.
 #[tokio::test(flavor = "multi_thread")]
-async fn another_coordinator_ends_what_the_killed_one_has_decided() -> Result<()> {
+async fn a_new_coordinator_completes_a_decided_transaction() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, "decided", 3, 3).await?;
     let mut producer = TxnProducer::init(&cluster, "decided", TIMEOUT_MS, false).await?;
@@ -124,16 +128,16 @@ async fn another_coordinator_ends_what_the_killed_one_has_decided() -> Result<()
     let (id, address) = (coordinator.id, coordinator.kafka);
     let mut wire = Wire::connect(address).await?;
     let request = producer.end_request(true);
-    let answer = wire.call(&request, producer.end_version()).await?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = wire.call(&request, producer.end_version()).await?;
+    ensure!(response.error_code == 0, "{response:?}");
     cluster.broker_mut(id).kill()?;
     for partition in 0..3 {
-        let read = settled(&cluster, "decided", partition).await?;
+        let read = wait_until_stable(&cluster, "decided", partition).await?;
         ensure!(read.values == ["x"], "{partition}: {read:?}");
     }
     // The response might have been lost: on a retry, the new coordinator returns the same result.
     ensure!(producer.end(&cluster, true).await? == 0);
-    ensure!(producer.epoch == answer.producer_epoch);
+    ensure!(producer.epoch == response.producer_epoch);
 
     cluster.restart(id).await?;
     let written = producer.produce(&cluster, "decided", 0, &["y"]).await?;
@@ -144,37 +148,37 @@ async fn another_coordinator_ends_what_the_killed_one_has_decided() -> Result<()
     ensure!(written.0 == 0, "{written:?}");
     ensure!(producer.end(&cluster, true).await? == 0);
     for partition in 0..2 {
-        let read = settled(&cluster, "decided", partition).await?;
+        let read = wait_until_stable(&cluster, "decided", partition).await?;
         ensure!(read.values == ["x", "y"], "{partition}: {read:?}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn zombies_are_fenced_and_transactions_run_out_of_time() -> Result<()> {
+async fn zombies_are_fenced_and_transactions_time_out() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "fenced", 1, 3).await?;
     for old in [true, false] {
         let mut zombie = TxnProducer::init(&cluster, "fenced", TIMEOUT_MS, old).await?;
         ensure!(zombie.produce(&cluster, "fenced", 0, &["z"]).await?.0 == 0);
-        let mut heir = TxnProducer::init(&cluster, "fenced", 1_000, old).await?;
-        let read = settled(&cluster, "fenced", 0).await?;
+        let mut successor = TxnProducer::init(&cluster, "fenced", 1_000, old).await?;
+        let read = wait_until_stable(&cluster, "fenced", 0).await?;
         ensure!(read.values.is_empty(), "{read:?}");
-        ensure!(heir.produce(&cluster, "fenced", 0, &["h"]).await?.0 == 0);
+        ensure!(successor.produce(&cluster, "fenced", 0, &["h"]).await?.0 == 0);
         let written = zombie.produce(&cluster, "fenced", 0, &["z"]).await?.0;
-        let refused = [
+        let fencing_errors = [
             ResponseError::InvalidProducerEpoch,
             ResponseError::ProducerFenced,
         ];
-        ensure!(refused.map(code).contains(&written), "{written}");
+        ensure!(fencing_errors.map(code).contains(&written), "{written}");
         let ended = zombie.end(&cluster, true).await?;
         ensure!(ended == code(ResponseError::ProducerFenced), "{ended}");
         // The successor's transaction times out, so a later commit fails.
-        let read = settled(&cluster, "fenced", 0).await?;
+        let read = wait_until_stable(&cluster, "fenced", 0).await?;
         ensure!(read.values.is_empty(), "{read:?}");
-        let ended = heir.end(&cluster, true).await?;
+        let ended = successor.end(&cluster, true).await?;
         ensure!(ended == code(ResponseError::ProducerFenced), "{ended}");
-        let aborted = heir.end(&cluster, false).await?;
+        let aborted = successor.end(&cluster, false).await?;
         if old {
             ensure!(aborted == code(ResponseError::ProducerFenced), "{aborted}");
             continue;
@@ -182,9 +186,9 @@ async fn zombies_are_fenced_and_transactions_run_out_of_time() -> Result<()> {
         // An abort succeeds because the transaction is already aborted, and the successor
         // continues.
         ensure!(aborted == 0, "{aborted}");
-        ensure!(heir.produce(&cluster, "fenced", 0, &["n"]).await?.0 == 0);
-        ensure!(heir.end(&cluster, true).await? == 0);
-        let read = settled(&cluster, "fenced", 0).await?;
+        ensure!(successor.produce(&cluster, "fenced", 0, &["n"]).await?.0 == 0);
+        ensure!(successor.end(&cluster, true).await? == 0);
+        let read = wait_until_stable(&cluster, "fenced", 0).await?;
         ensure!(read.values == ["n"], "{read:?}");
     }
     Ok(())
@@ -193,36 +197,36 @@ async fn zombies_are_fenced_and_transactions_run_out_of_time() -> Result<()> {
 /// KAFKA-17754: a delayed EndTxn that was meanwhile retried on another connection must not end the
 /// next transaction.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delayed_end_does_not_hit_the_next_transaction() -> Result<()> {
+async fn a_delayed_end_txn_does_not_end_the_next_transaction() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "delayed", 1, 3).await?;
     let mut producer = TxnProducer::init(&cluster, "delayed", TIMEOUT_MS, false).await?;
     ensure!(producer.produce(&cluster, "delayed", 0, &["a"]).await?.0 == 0);
     let coordinator = txn::coordinator(&cluster, "delayed").await?;
-    let mut held_up = Wire::connect(coordinator.kafka).await?;
+    let mut delayed = Wire::connect(coordinator.kafka).await?;
     let request = producer.end_request(true);
-    let (correlation, bytes) = held_up.encode(&request, producer.end_version())?;
+    let (correlation, bytes) = delayed.encode(&request, producer.end_version())?;
     // The broker has received all but the last byte of the request.
     let mut frame = (bytes.len() as i32).to_be_bytes().to_vec();
     frame.extend_from_slice(&bytes);
     let (last, most) = frame.split_last().expect("the frame is not empty");
-    held_up.send_bytes(most).await?;
+    delayed.send_bytes(most).await?;
 
     ensure!(producer.end(&cluster, true).await? == 0);
     ensure!(producer.produce(&cluster, "delayed", 0, &["b"]).await?.0 == 0);
-    held_up.send_bytes(&[*last]).await?;
-    let mut answer = held_up.receive_frame().await?.expect("the broker responds");
+    delayed.send_bytes(&[*last]).await?;
+    let mut response = delayed.receive_frame().await?.expect("the broker responds");
     type End = kafka_protocol::messages::EndTxnRequest;
-    let answer = Wire::decode::<End>(&mut answer, producer.end_version(), correlation)?;
+    let response = Wire::decode::<End>(&mut response, producer.end_version(), correlation)?;
     ensure!(
-        answer.error_code == code(ResponseError::ProducerFenced),
-        "{answer:?}"
+        response.error_code == code(ResponseError::ProducerFenced),
+        "{response:?}"
     );
     let leader = topics::leader_of(&cluster, "delayed", 0).await?;
     let read = read_committed(cluster.broker(leader), "delayed", 0).await?;
     ensure!(read.values == ["a"], "{read:?}");
     ensure!(producer.end(&cluster, false).await? == 0);
-    let read = settled(&cluster, "delayed", 0).await?;
+    let read = wait_until_stable(&cluster, "delayed", 0).await?;
     ensure!(read.values == ["a"], "{read:?}");
     Ok(())
 }
@@ -251,14 +255,14 @@ async fn pipelined_requests_of_a_new_transaction_keep_their_order() -> Result<()
             type Produce = kafka_protocol::messages::ProduceRequest;
             for correlation in sent {
                 let mut frame = wire.receive_frame().await?.expect("the broker responds");
-                let answer = Wire::decode::<Produce>(&mut frame, version, correlation)?;
-                let answer = &answer.responses[0].partition_responses[0];
-                ensure!(answer.error_code == 0, "{answer:?}");
+                let response = Wire::decode::<Produce>(&mut frame, version, correlation)?;
+                let response = &response.responses[0].partition_responses[0];
+                ensure!(response.error_code == 0, "{response:?}");
             }
             ensure!(producer.end(&cluster, true).await? == 0);
         }
     }
-    let read = settled(&cluster, "pipelined", 0).await?;
+    let read = wait_until_stable(&cluster, "pipelined", 0).await?;
     let once: Vec<String> = (0..20).map(|i| format!("{i:02}")).collect();
     ensure!(read.values == vec![once; 6].concat(), "{read:?}");
     Ok(())
@@ -267,7 +271,7 @@ async fn pipelined_requests_of_a_new_transaction_keep_their_order() -> Result<()
 /// A batch that belongs to no transaction known to the coordinator is rejected, and nothing is
 /// written.
 #[tokio::test(flavor = "multi_thread")]
-async fn records_outside_of_a_transaction_are_refused() -> Result<()> {
+async fn records_outside_of_a_transaction_are_rejected() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "outside", 2, 3).await?;
     let mut producer = TxnProducer::init(&cluster, "outside", TIMEOUT_MS, true).await?;
@@ -278,22 +282,25 @@ async fn records_outside_of_a_transaction_are_refused() -> Result<()> {
         let request = producer.request("outside", 1, &["lost"]);
         let leader = topics::leader_of(&cluster, "outside", 1).await?;
         let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
-        let answer = wire.call(&request, version).await?;
-        codes.insert(answer.responses[0].partition_responses[0].error_code);
+        let response = wire.call(&request, version).await?;
+        codes.insert(response.responses[0].partition_responses[0].error_code);
     }
     let expected = [
         ResponseError::InvalidTxnState,
         ResponseError::TransactionAbortable,
     ];
     ensure!(codes == expected.map(code).into(), "{codes:?}");
-    let mut stranger = TxnProducer::init(&cluster, "stranger", TIMEOUT_MS, false).await?;
-    stranger.producer_id += 1_000_000;
-    let written = stranger.produce(&cluster, "outside", 1, &["lost"]).await?.0;
+    let mut unknown_producer = TxnProducer::init(&cluster, "stranger", TIMEOUT_MS, false).await?;
+    unknown_producer.producer_id += 1_000_000;
+    let written = unknown_producer
+        .produce(&cluster, "outside", 1, &["lost"])
+        .await?
+        .0;
     ensure!(
         written == code(ResponseError::InvalidProducerIdMapping),
         "{written}"
     );
-    let read = settled(&cluster, "outside", 1).await?;
+    let read = wait_until_stable(&cluster, "outside", 1).await?;
     ensure!(read.high_watermark == 0, "{read:?}");
     Ok(())
 }

@@ -11,16 +11,16 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::time::timeout;
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 /// A running command, which is killed when dropped.
-struct Running {
+struct RunningCommand {
     process: Child,
     errors: Lines<BufReader<ChildStderr>>,
 }
 
-impl Running {
-    async fn start(cluster: &Cluster, args: &[&str], input: &[u8]) -> Result<Running> {
+impl RunningCommand {
+    async fn start(cluster: &Cluster, args: &[&str], input: &[u8]) -> Result<RunningCommand> {
         let mut process = Command::new(binary()?)
             .args(args)
             .args(["--bootstrap", &cluster.bootstrap()])
@@ -33,29 +33,29 @@ impl Running {
         stdin.write_all(input).await?;
         let errors = process.stderr.take().context("stderr is not piped")?;
         let errors = BufReader::new(errors).lines();
-        Ok(Running { process, errors })
+        Ok(RunningCommand { process, errors })
     }
 
     /// Returns the next line on stderr that contains `text`.
-    async fn says(&mut self, text: &str) -> Result<String> {
-        let mut said = Vec::new();
+    async fn wait_for_stderr(&mut self, text: &str) -> Result<String> {
+        let mut printed = Vec::new();
         let found = async {
             while let Some(line) = self.errors.next_line().await? {
                 if line.contains(text) {
                     return Ok(Some(line));
                 }
-                said.push(line);
+                printed.push(line);
             }
             anyhow::Ok(None)
         };
-        let found = timeout(RECOVERY_LIMIT, found).await;
+        let found = timeout(RECOVERY_TIMEOUT, found).await;
         let found = found.ok().transpose()?.flatten();
-        found.with_context(|| format!("stderr never contained {text:?}: {said:?}"))
+        found.with_context(|| format!("stderr never contained {text:?}: {printed:?}"))
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_is_told_why() -> Result<()> {
+async fn waiting_commands_report_the_reason() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     cluster.command(&["topic", "create", "spread", "--partitions", "6"])?;
     cluster.command(&[
@@ -69,7 +69,7 @@ async fn who_waits_is_told_why() -> Result<()> {
     let describe = ["topic", "describe", "careful", "--output", "json"];
     wait::until(
         "the partition is under-replicated",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
             let topic: Value = serde_json::from_str(&cluster.command(&describe)?)?;
             let in_sync = topic["partitions"][0]["in_sync"].as_array();
@@ -77,37 +77,44 @@ async fn who_waits_is_told_why() -> Result<()> {
         },
     )
     .await?;
-    let mut produce = Running::start(&cluster, &["produce", "careful"], b"x\n").await?;
-    let said = produce.says("still trying: ").await?;
+    let mut produce = RunningCommand::start(&cluster, &["produce", "careful"], b"x\n").await?;
+    let printed = produce.wait_for_stderr("still trying: ").await?;
     ensure!(
-        said.contains("careful wants more replicas in sync"),
-        "{said}"
+        printed.contains("careful wants more replicas in sync"),
+        "{printed}"
     );
 
     // Without a majority, topics cannot be created and the dead brokers' partitions get no leader.
     let describe = ["topic", "describe", "spread", "--output", "json"];
-    let led = wait::until("broker 2 leads a partition", RECOVERY_LIMIT, async || {
+    let partition_index = wait::until("broker 2 leads a partition", RECOVERY_TIMEOUT, async || {
         let topic: Value = serde_json::from_str(&cluster.command(&describe)?)?;
         let mut partitions = topic["partitions"].as_array().into_iter().flatten();
         Ok(partitions.position(|partition| partition["leader"] == 2))
     })
     .await?;
     cluster.broker_mut(2).kill()?;
-    let produce = ["produce", "spread", "--partition", &led.to_string()];
-    let mut produce = Running::start(&cluster, &produce, b"x\n").await?;
-    let said = produce.says("has no leader; no majority").await?;
-    ensure!(said.contains("waits for brokers 2, 3"), "{said}");
-    let mut create = Running::start(&cluster, &["topic", "create", "late"], b"").await?;
-    let said = create.says("still trying: ").await?;
+    let produce = [
+        "produce",
+        "spread",
+        "--partition",
+        &partition_index.to_string(),
+    ];
+    let mut produce = RunningCommand::start(&cluster, &produce, b"x\n").await?;
+    let printed = produce
+        .wait_for_stderr("has no leader; no majority")
+        .await?;
+    ensure!(printed.contains("waits for brokers 2, 3"), "{printed}");
+    let mut create = RunningCommand::start(&cluster, &["topic", "create", "late"], b"").await?;
+    let printed = create.wait_for_stderr("still trying: ").await?;
     ensure!(
-        said.contains("no majority") && said.contains("waits for brokers 2, 3"),
-        "{said}"
+        printed.contains("no majority") && printed.contains("waits for brokers 2, 3"),
+        "{printed}"
     );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mistakes_are_answered_with_what_to_do() -> Result<()> {
+async fn errors_suggest_a_remedy() -> Result<()> {
     let cluster = Cluster::start().await?;
     let broker = cluster.broker(1);
     for (port, problem) in [
@@ -118,27 +125,29 @@ async fn mistakes_are_answered_with_what_to_do() -> Result<()> {
             .args(["topic", "list", "--bootstrap", &port.to_string()])
             .output()
             .await?;
-        let said = String::from_utf8_lossy(&output.stderr);
+        let printed = String::from_utf8_lossy(&output.stderr);
         ensure!(
-            said.contains(problem) && said.contains("`listeners`"),
-            "{said}"
+            printed.contains(problem) && printed.contains("`listeners`"),
+            "{printed}"
         );
     }
 
     cluster.command(&["topic", "create", "orders"])?;
     let mut large = vec![b'x'; 2 << 20];
     large.push(b'\n');
-    let mut refused = Running::start(&cluster, &["produce", "orders"], &large).await?;
-    let said = refused.says("`tidelog topic alter orders").await?;
-    let remedy = said.split('`').nth(1).context("no suggested command")?;
+    let mut rejected = RunningCommand::start(&cluster, &["produce", "orders"], &large).await?;
+    let printed = rejected
+        .wait_for_stderr("`tidelog topic alter orders")
+        .await?;
+    let remedy = printed.split('`').nth(1).context("no suggested command")?;
     let remedy: Vec<&str> = remedy.split(' ').skip(1).collect();
     cluster.command(&remedy)?;
-    let mut taken = Running::start(&cluster, &["produce", "orders"], &large).await?;
-    let ended = taken.process.wait().await?;
-    ensure!(ended.success(), "still rejected after {remedy:?}");
+    let mut accepted = RunningCommand::start(&cluster, &["produce", "orders"], &large).await?;
+    let status = accepted.process.wait().await?;
+    ensure!(status.success(), "still rejected after {remedy:?}");
 
     completes_names(&cluster).await?;
-    stopped_load_leaves_nothing(&cluster).await
+    an_interrupted_benchmark_deletes_its_topic(&cluster).await
 }
 
 /// Requests completions as bash does when the user presses Tab.
@@ -166,19 +175,19 @@ async fn completes_names(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-async fn stopped_load_leaves_nothing(cluster: &Cluster) -> Result<()> {
+async fn an_interrupted_benchmark_deletes_its_topic(cluster: &Cluster) -> Result<()> {
     let load = ["bench", "transactions", "--seconds", "600"];
-    let mut load = Running::start(cluster, &load, b"").await?;
+    let mut load = RunningCommand::start(cluster, &load, b"").await?;
     let topics = || cluster.command(&["topic", "list", "--output", "json"]);
     wait::until(
         "the benchmark has created its topic",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || Ok(topics()?.contains("tidelog-bench").then_some(())),
     )
     .await?;
     let pid = load.process.id().and_then(|id| Pid::from_raw(id as i32));
     kill_process(pid.context("the benchmark is not running")?, Signal::INT)?;
-    load.says("is deleted").await?;
+    load.wait_for_stderr("is deleted").await?;
     ensure!(!load.process.wait().await?.success());
     let left = topics()?;
     ensure!(!left.contains("tidelog-bench"), "{left}");

@@ -7,11 +7,11 @@
 //! arbitrary offsets, and [`listing`] lists groups.
 
 pub mod acl;
-pub mod letters;
+pub mod dead_letters;
+pub mod lag;
 pub mod listing;
-pub mod next_records;
+pub mod peek;
 pub mod position;
-pub mod progress;
 pub mod queue;
 pub mod reader;
 pub mod reset;
@@ -29,7 +29,7 @@ pub const STREAMS: &str = "streams";
 /// The state of a group that does not exist.
 pub const DEAD: &str = "Dead";
 /// The number of groups that are queried concurrently.
-const GROUPS_AT_ONCE: usize = 32;
+const CONCURRENT_GROUPS_MAX: usize = 32;
 
 /// Offsets by partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
@@ -38,30 +38,41 @@ pub type Offsets = BTreeMap<TopicPartition, i64>;
 ///
 /// # Errors
 /// Fails if a partition's leader does not respond.
-pub async fn ends(
+pub async fn existing_offsets(
     admin: &Admin,
-    mut places: BTreeSet<TopicPartition>,
+    mut topic_partitions: BTreeSet<TopicPartition>,
     at: StartPosition,
 ) -> Result<Offsets> {
-    let topics: BTreeSet<&str> = places.iter().map(|place| &*place.topic).collect();
+    let topics: BTreeSet<&str> = topic_partitions
+        .iter()
+        .map(|topic_partition| &*topic_partition.topic)
+        .collect();
     let topics: Vec<String> = topics.into_iter().map(str::to_owned).collect();
     let topics = admin.existing_topics(&topics).await?;
-    places.retain(|place| {
-        let topic = topics.iter().find(|topic| *topic.name == *place.topic);
-        topic.is_some_and(|topic| topic.partition(place.partition).is_some())
+    topic_partitions.retain(|topic_partition| {
+        let topic = topics
+            .iter()
+            .find(|topic| *topic.name == *topic_partition.topic);
+        topic.is_some_and(|topic| topic.partition(topic_partition.partition).is_some())
     });
-    offsets(admin, places, at).await
+    offsets(admin, topic_partitions, at).await
 }
 
 async fn offsets(
     admin: &Admin,
-    places: BTreeSet<TopicPartition>,
+    topic_partitions: BTreeSet<TopicPartition>,
     at: StartPosition,
 ) -> Result<Offsets> {
-    let places = places.into_iter();
-    let places = places.map(|place| (place.topic.to_string(), place.partition, at));
-    let places: Vec<_> = places.collect();
-    let found = admin.offsets(places).await?.into_iter();
+    let topic_partitions = topic_partitions.into_iter();
+    let topic_partitions = topic_partitions.map(|topic_partition| {
+        (
+            topic_partition.topic.to_string(),
+            topic_partition.partition,
+            at,
+        )
+    });
+    let topic_partitions: Vec<_> = topic_partitions.collect();
+    let found = admin.offsets(topic_partitions).await?.into_iter();
     Ok(found
         .map(|(topic, partition, offset)| (TopicPartition::new(topic, partition), offset))
         .collect())

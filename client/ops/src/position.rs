@@ -4,7 +4,7 @@ use crate::Offsets;
 use tidelog_client::{Admin, Consumer, Result, StartPosition, TopicPartition};
 use tidelog_values::clock::now_ms;
 use tidelog_values::date_time;
-use tidelog_values::position::{Place, place};
+use tidelog_values::position::{Position, parse_position};
 
 /// Values in this range, read as milliseconds, fall in the years 2001 to 2286.
 const MS_LIKE: std::ops::Range<i64> = 1_000_000_000_000..10_000_000_000_000;
@@ -28,14 +28,14 @@ pub enum Position {
 /// # Errors
 /// Fails with a message that lists the accepted forms.
 pub fn position(text: &str) -> Result<Position, String> {
-    Ok(match place(text)? {
-        Place::Earliest => Position::At(StartPosition::Earliest),
-        Place::Latest => Position::At(StartPosition::Latest),
-        Place::Offset(offset) => Position::At(StartPosition::Offset(offset)),
-        Place::Time(ms) => Position::At(StartPosition::Timestamp(ms)),
-        Place::Forward(count) => Position::Forward(count),
-        Place::Back(count) => Position::Back(count),
-        Place::Ago(ms) => Position::Ago(ms),
+    Ok(match parse_position(text)? {
+        Position::Earliest => Position::At(StartPosition::Earliest),
+        Position::Latest => Position::At(StartPosition::Latest),
+        Position::Offset(offset) => Position::At(StartPosition::Offset(offset)),
+        Position::Time(ms) => Position::At(StartPosition::Timestamp(ms)),
+        Position::Forward(count) => Position::Forward(count),
+        Position::Back(count) => Position::Back(count),
+        Position::Ago(ms) => Position::Ago(ms),
     })
 }
 
@@ -52,14 +52,16 @@ pub fn ago(ms: i64) -> StartPosition {
 /// Fails if a partition's leader does not respond.
 pub async fn find(
     consumer: &Consumer,
-    places: &[TopicPartition],
+    topic_partitions: &[TopicPartition],
     position: Position,
 ) -> Result<Offsets> {
-    let mut answers = Vec::new();
-    for start in questions(position) {
-        answers.push(by_place(consumer.offsets(asked(places, start)).await?));
+    let mut results = Vec::new();
+    for start in lookups(position) {
+        results.push(by_partition(
+            consumer.offsets(requests(topic_partitions, start)).await?,
+        ));
     }
-    Ok(answer(position, answers))
+    Ok(combine(position, results))
 }
 
 /// Like [`find`], but with `read_committed` isolation and without a consumer.
@@ -68,19 +70,21 @@ pub async fn find(
 /// Fails if a partition's leader does not respond.
 pub async fn find_committed(
     admin: &Admin,
-    places: &[TopicPartition],
+    topic_partitions: &[TopicPartition],
     position: Position,
 ) -> Result<Offsets> {
-    let mut answers = Vec::new();
-    for start in questions(position) {
-        let found = admin.committed_offsets(asked(places, start)).await?;
-        answers.push(by_place(found));
+    let mut results = Vec::new();
+    for start in lookups(position) {
+        let found = admin
+            .committed_offsets(requests(topic_partitions, start))
+            .await?;
+        results.push(by_partition(found));
     }
-    Ok(answer(position, answers))
+    Ok(combine(position, results))
 }
 
 /// The offset lookups needed to resolve a position.
-fn questions(position: Position) -> Vec<StartPosition> {
+fn lookups(position: Position) -> Vec<StartPosition> {
     match position {
         Position::At(start) => vec![start],
         Position::Ago(ms) => vec![ago(ms)],
@@ -91,25 +95,28 @@ fn questions(position: Position) -> Vec<StartPosition> {
 }
 
 /// Combines the results of the [`lookups`] into offsets.
-fn answer(position: Position, mut answers: Vec<Offsets>) -> Offsets {
-    let mut found = answers.pop().unwrap_or_default();
-    if let (Position::Back(count), Some(first)) = (position, answers.pop()) {
-        for (place, offset) in &mut found {
-            let kept = first.get(place).copied().unwrap_or(0);
-            *offset = (*offset - count).max(kept);
+fn combine(position: Position, mut results: Vec<Offsets>) -> Offsets {
+    let mut found = results.pop().unwrap_or_default();
+    if let (Position::Back(count), Some(first)) = (position, results.pop()) {
+        for (item, offset) in &mut found {
+            let log_start = first.get(item).copied().unwrap_or(0);
+            *offset = (*offset - count).max(log_start);
         }
     }
     found
 }
 
-fn asked(places: &[TopicPartition], start: StartPosition) -> Vec<(String, i32, StartPosition)> {
-    let places = places.iter();
-    places
-        .map(|place| (place.topic.to_string(), place.partition, start))
+fn requests(
+    topic_partitions: &[TopicPartition],
+    start: StartPosition,
+) -> Vec<(String, i32, StartPosition)> {
+    let topic_partitions = topic_partitions.iter();
+    topic_partitions
+        .map(|item| (item.topic.to_string(), item.partition, start))
         .collect()
 }
 
-fn by_place(found: Vec<(String, i32, i64)>) -> Offsets {
+fn by_partition(found: Vec<(String, i32, i64)>) -> Offsets {
     let found = found.into_iter();
     found
         .map(|(topic, partition, offset)| (TopicPartition::new(topic, partition), offset))
@@ -142,7 +149,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_place_is_said_in_many_ways() {
+    fn parses_every_form_of_position() {
         let at_time = |ms| Position::At(StartPosition::Timestamp(ms));
         for (text, expected) in [
             ("earliest", Position::At(StartPosition::Earliest)),
@@ -179,13 +186,13 @@ mod tests {
             "99999999999999999d",
             "9223372036854775808",
         ] {
-            let said = position(wrong).unwrap_err();
-            assert!(said.contains("2026-12-20"), "{said}");
+            let message = position(wrong).unwrap_err();
+            assert!(message.contains("2026-12-20"), "{message}");
         }
     }
 
     #[test]
-    fn only_offsets_that_may_be_times_are_told_so() {
+    fn only_offsets_that_look_like_timestamps_get_a_hint() {
         let hint = time_hint(1_797_748_463_727).unwrap();
         assert!(hint.ends_with("@1797748463727"), "{hint}");
         assert!(hint.contains("2026-12-20T"), "{hint}");
@@ -193,11 +200,14 @@ mod tests {
     }
 
     #[test]
-    fn seconds_that_are_taken_for_milliseconds_are_told_so() {
+    fn timestamps_in_seconds_get_a_hint() {
         let hint = |text| seconds_hint(position(text).unwrap());
-        let told = hint("@1797748463").unwrap();
-        assert!(told.starts_with("@1797748463 is 1970-01-21T"), "{told}");
-        assert!(told.ends_with("write @1797748463000"), "{told}");
+        let message = hint("@1797748463").unwrap();
+        assert!(
+            message.starts_with("@1797748463 is 1970-01-21T"),
+            "{message}"
+        );
+        assert!(message.ends_with("write @1797748463000"), "{message}");
         for right in [
             "@1797748463000",
             "@17",
@@ -214,9 +224,9 @@ mod tests {
     #[test]
     fn the_last_records_are_counted_from_the_end() {
         let of = |offset| Offsets::from([(TopicPartition::new("t", 0), offset)]);
-        assert_eq!(answer(Position::Back(3), vec![of(2), of(9)]), of(6));
-        assert_eq!(answer(Position::Back(8), vec![of(2), of(9)]), of(2));
-        assert_eq!(answer(Position::Ago(8), vec![of(5)]), of(5));
+        assert_eq!(combine(Position::Back(3), vec![of(2), of(9)]), of(6));
+        assert_eq!(combine(Position::Back(8), vec![of(2), of(9)]), of(2));
+        assert_eq!(combine(Position::Ago(8), vec![of(5)]), of(5));
     }
 
     #[test]
@@ -271,20 +281,20 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(2_000))]
 
         #[test]
-        fn what_was_read_once_keeps_its_meaning(
+        fn previously_accepted_positions_keep_their_meaning(
             text in "[-@+]?[0-9]{0,14}[smhdw]?|[a-z]{0,8}|[-+@0-9a-zT:.]{0,12}\
                      |(19[78]|20[0-9])[0-9]-[01][0-9]-[0-3][0-9](T[0-2][0-9]:[0-5][0-9](Z|[+-]0[0-9]:00)?)?"
         ) {
             let read = position(&text).ok();
-            if let Some(place) = released(&text, false) {
-                prop_assert_eq!(read, Some(place), "{}", text);
+            if let Some(item) = released(&text, false) {
+                prop_assert_eq!(read, Some(item), "{}", text);
             }
             match (released(&text, true), read) {
                 // `consume` has always read `+N` as the absolute offset N.
                 (Some(Position::At(StartPosition::Offset(n))), Some(Position::Forward(read))) => {
                     prop_assert_eq!(n, read);
                 }
-                (Some(place), read) => prop_assert_eq!(read, Some(place), "{}", text),
+                (Some(item), read) => prop_assert_eq!(read, Some(item), "{}", text),
                 (None, _) => {}
             }
         }

@@ -1,6 +1,6 @@
 //! Describes a queue: its members and the delivery state of its records.
 
-use crate::{DEAD, GROUPS_AT_ONCE, SHARE, boxed};
+use crate::{CONCURRENT_GROUPS_MAX, DEAD, SHARE, boxed};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use tidelog_client::{
@@ -9,36 +9,36 @@ use tidelog_client::{
 };
 
 /// The share group config that names the dead-letter topic.
-pub const LETTERS: &str = "errors.deadletterqueue.topic.name";
+pub const DEAD_LETTER_TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
 
 /// A queue's description and per-partition progress.
-pub struct Known {
+pub struct QueueDescription {
     pub description: GroupDescription,
     pub partitions: BTreeMap<TopicPartition, ShareGroupProgress>,
     /// The errors of the partitions that are missing from `partitions`.
-    pub silent: Vec<Error>,
+    pub partition_errors: Vec<Error>,
 }
 
-impl Known {
+impl QueueDescription {
     /// Loads the progress of the described queue.
     ///
     /// # Errors
     /// Fails if the queue's coordinator cannot be reached.
     #[boxed]
-    pub async fn of(admin: &Admin, description: GroupDescription) -> Result<Known> {
-        let mut known = Known {
+    pub async fn of(admin: &Admin, description: GroupDescription) -> Result<QueueDescription> {
+        let mut queue = QueueDescription {
             partitions: BTreeMap::new(),
-            silent: Vec::new(),
+            partition_errors: Vec::new(),
             description,
         };
-        let progress = admin.share_group_progress(&known.description.group_id);
-        for (place, progress) in progress.await? {
+        let progress = admin.share_group_progress(&queue.description.group_id);
+        for (topic_partition, progress) in progress.await? {
             match progress {
-                Ok(progress) => drop(known.partitions.insert(place, progress)),
-                Err(error) => known.silent.push(error),
+                Ok(progress) => drop(queue.partitions.insert(topic_partition, progress)),
+                Err(error) => queue.partition_errors.push(error),
             }
         }
-        Ok(known)
+        Ok(queue)
     }
 
     /// The number of records that are neither acknowledged nor archived; `None` if no broker
@@ -47,7 +47,7 @@ impl Known {
     pub fn depth(&self) -> Option<i64> {
         self.partitions
             .values()
-            .filter_map(|one| one.lag)
+            .filter_map(|partition| partition.lag)
             .reduce(|sum, more| sum + more)
     }
 
@@ -62,7 +62,7 @@ impl Known {
     pub fn queues(&self) -> impl Iterator<Item = &QueueStatus> {
         self.partitions
             .values()
-            .filter_map(|one| one.queue.as_ref())
+            .filter_map(|partition| partition.queue.as_ref())
     }
 
     /// The sum of a status value over all partitions; `None` if no broker reports it.
@@ -89,34 +89,39 @@ pub fn waiting(progress: &ShareGroupProgress) -> Option<i64> {
 
 /// Loads several queues concurrently. A queue that was deleted in the meantime is omitted, and one
 /// that could not be loaded has its own error.
-pub async fn known(admin: &Admin, names: &[String]) -> Vec<(String, Result<Known>)> {
+pub async fn load_queues(
+    admin: &Admin,
+    names: &[String],
+) -> Vec<(String, Result<QueueDescription>)> {
     let mut found = Vec::new();
-    for some in names.chunks(GROUPS_AT_ONCE) {
-        let asked = some.iter().map(|name| ask(admin, name));
-        let answers = join_all(asked).await;
-        let answers = some.iter().zip(answers);
-        found.extend(answers.filter_map(|(name, known)| Some((name.clone(), known.transpose()?))));
+    for chunk in names.chunks(CONCURRENT_GROUPS_MAX) {
+        let requests = chunk.iter().map(|name| load_queue(admin, name));
+        let results = join_all(requests).await;
+        let results = chunk.iter().zip(results);
+        found.extend(results.filter_map(|(name, queue)| Some((name.clone(), queue.transpose()?))));
     }
     found
 }
 
 /// Returns `None` if the queue no longer exists.
-async fn ask(admin: &Admin, group: &str) -> Result<Option<Known>> {
+async fn load_queue(admin: &Admin, group: &str) -> Result<Option<QueueDescription>> {
     let description = admin.describe_group(group).await?;
     if description.kind != SHARE || description.state == DEAD {
         return Ok(None);
     }
-    Known::of(admin, description).await.map(Some)
+    QueueDescription::of(admin, description).await.map(Some)
 }
 
 /// Returns the queue's configured dead-letter topic, if any.
 ///
 /// # Errors
 /// Fails if a request to the cluster fails.
-pub async fn letters_topic(admin: &Admin, group: &str) -> Result<Option<String>> {
+pub async fn dead_letter_topic(admin: &Admin, group: &str) -> Result<Option<String>> {
     let of = ConfigResource::Group(group.to_owned());
     let settings = admin.describe_configs(&of).await?;
-    let set = settings.into_iter().find(|setting| setting.name == LETTERS);
+    let set = settings
+        .into_iter()
+        .find(|setting| setting.name == DEAD_LETTER_TOPIC_CONFIG);
     let topic = set.and_then(|setting| setting.value);
     Ok(topic.filter(|topic| !topic.is_empty()))
 }

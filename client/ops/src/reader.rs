@@ -8,31 +8,31 @@ use tidelog_client::{
 
 /// The reader seeks to a record that is more than this many offsets ahead, instead of reading up to
 /// it.
-const NEAR: i64 = 1_000;
+const SEEK_DISTANCE: i64 = 1_000;
 
 /// The client, consumer and producer settings for reading and writing records, including the
 /// caller's limits.
 #[derive(Debug, Clone)]
-pub struct Reach {
+pub struct ClientSettings {
     pub client: ClientConfig,
-    pub reading: ConsumerConfig,
-    pub writing: ProducerConfig,
+    pub consumer_config: ConsumerConfig,
+    pub producer_config: ProducerConfig,
 }
 
-impl From<ClientConfig> for Reach {
-    fn from(client: ClientConfig) -> Reach {
-        Reach {
+impl From<ClientConfig> for ClientSettings {
+    fn from(client: ClientConfig) -> ClientSettings {
+        ClientSettings {
             client,
-            reading: ConsumerConfig::default(),
-            writing: ProducerConfig::default(),
+            consumer_config: ConsumerConfig::default(),
+            producer_config: ProducerConfig::default(),
         }
     }
 }
 
-impl Reach {
+impl ClientSettings {
     /// Creates a consumer that resets to the earliest offset.
     pub(crate) async fn consumer(&self, isolation: Isolation) -> Result<Consumer> {
-        let config = self.reading.clone().with_isolation(isolation);
+        let config = self.consumer_config.clone().with_isolation(isolation);
         let config = config.with_offset_reset(OffsetReset::Earliest);
         Consumer::new(self.client.clone(), config).await
     }
@@ -43,9 +43,9 @@ pub struct Reader(Consumer);
 impl Reader {
     /// # Errors
     /// Fails if no broker responds.
-    pub async fn new(reach: &Reach) -> Result<Reader> {
+    pub async fn new(clients: &ClientSettings) -> Result<Reader> {
         // By default, share groups also receive records of open transactions.
-        Ok(Reader(reach.consumer(Isolation::ReadUncommitted).await?))
+        Ok(Reader(clients.consumer(Isolation::ReadUncommitted).await?))
     }
 
     /// Reads the records at these offsets, which must be sorted and below the partition's end.
@@ -55,27 +55,34 @@ impl Reader {
     /// Fails if the partition cannot be read.
     pub async fn at(
         &mut self,
-        place: &TopicPartition,
+        topic_partition: &TopicPartition,
         offsets: Vec<i64>,
     ) -> Result<Vec<ConsumerRecord>> {
-        let mut wanted = offsets.into_iter().peekable();
+        let mut remaining = offsets.into_iter().peekable();
         let mut found = Vec::new();
         let mut next = None;
-        while let Some(&first) = wanted.peek() {
-            if next.is_none_or(|next| first - next > NEAR) {
+        while let Some(&first) = remaining.peek() {
+            if next.is_none_or(|next| first - next > SEEK_DISTANCE) {
                 let start = StartPosition::Offset(first);
-                let partition = (place.topic.clone(), place.partition, start);
+                let partition = (
+                    topic_partition.topic.clone(),
+                    topic_partition.partition,
+                    start,
+                );
                 self.0.assign([partition]).await?;
             }
             let fetched = self.0.next().await?;
             next = Some(fetched.next_offset);
             for record in fetched.records {
-                while wanted.next_if(|&offset| offset < record.offset).is_some() {}
-                if wanted.next_if_eq(&record.offset).is_some() {
+                while remaining
+                    .next_if(|&offset| offset < record.offset)
+                    .is_some()
+                {}
+                if remaining.next_if_eq(&record.offset).is_some() {
                     found.push(record);
                 }
             }
-            while wanted.next_if(|&o| o < fetched.next_offset).is_some() {}
+            while remaining.next_if(|&o| o < fetched.next_offset).is_some() {}
             if fetched.next_offset >= fetched.high_watermark {
                 break;
             }
@@ -89,25 +96,25 @@ impl Reader {
     /// Fails if the partition cannot be read.
     pub async fn from(
         &mut self,
-        place: &TopicPartition,
+        topic_partition: &TopicPartition,
         Range { start, end }: Range<i64>,
         count: usize,
-        is_wanted: impl Fn(&ConsumerRecord) -> bool,
+        matches: impl Fn(&ConsumerRecord) -> bool,
     ) -> Result<Vec<ConsumerRecord>> {
         let mut found: Vec<ConsumerRecord> = Vec::new();
         if start >= end || count == 0 {
             return Ok(found);
         }
         let partition = (
-            place.topic.clone(),
-            place.partition,
+            topic_partition.topic.clone(),
+            topic_partition.partition,
             StartPosition::Offset(start),
         );
         self.0.assign([partition]).await?;
         loop {
             let fetched = self.0.next().await?;
             let records = fetched.records.into_iter();
-            found.extend(records.filter(|record| record.offset < end && is_wanted(record)));
+            found.extend(records.filter(|record| record.offset < end && matches(record)));
             if found.len() >= count || fetched.next_offset >= end {
                 found.truncate(count);
                 return Ok(found);

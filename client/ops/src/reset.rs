@@ -1,22 +1,22 @@
 //! Resets a group's offsets in two steps: plan, then execute.
 
 use crate::position::{self, Position};
-use crate::{Offsets, SHARE, boxed, ends};
+use crate::{Offsets, SHARE, boxed, existing_offsets};
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_client::{Admin, Result, StartPosition, TopicPartition};
 
 /// The target of an offset reset.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Goal {
+pub enum ResetTarget {
     /// A position. `+N` and `-N` are relative to the group's current offsets.
     At(Position),
     /// The offsets of another group.
-    As(Offsets),
+    SameAs(Offsets),
 }
 
 /// The offset change in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Step {
+pub struct OffsetChange {
     /// `None` if the group has no committed offset in the partition.
     pub from: Option<i64>,
     pub to: i64,
@@ -24,7 +24,7 @@ pub struct Step {
     pub end: i64,
 }
 
-pub type Plan = BTreeMap<TopicPartition, Step>;
+pub type Plan = BTreeMap<TopicPartition, OffsetChange>;
 
 /// Returns a group's current offsets: the committed offsets, or for a share group the start
 /// offsets. Resetting a share group to an earlier offset redelivers the records from there on.
@@ -35,12 +35,14 @@ pub type Plan = BTreeMap<TopicPartition, Step>;
 pub async fn progress(admin: &Admin, group: &str, kind: &str) -> Result<Offsets> {
     if kind != SHARE {
         let committed = admin.group_offsets(group).await?.into_iter();
-        return Ok(committed.map(|(place, c)| (place, c.offset)).collect());
+        return Ok(committed
+            .map(|(topic_partition, c)| (topic_partition, c.offset))
+            .collect());
     }
     let mut starts = Offsets::new();
-    for (place, progress) in admin.share_group_progress(group).await? {
+    for (topic_partition, progress) in admin.share_group_progress(group).await? {
         if let Some(offset) = progress?.start {
-            starts.insert(place, offset);
+            starts.insert(topic_partition, offset);
         }
     }
     Ok(starts)
@@ -54,24 +56,28 @@ pub async fn progress(admin: &Admin, group: &str, kind: &str) -> Result<Offsets>
 #[boxed]
 pub async fn plan(
     admin: &Admin,
-    places: &BTreeSet<TopicPartition>,
+    topic_partitions: &BTreeSet<TopicPartition>,
     from: &Offsets,
-    goal: &Goal,
+    target: &ResetTarget,
 ) -> Result<Plan> {
-    let first = ends(admin, places.clone(), StartPosition::Earliest).await?;
-    let last = ends(admin, places.clone(), StartPosition::Latest).await?;
-    let wanted = match goal {
-        Goal::At(Position::At(start)) => ends(admin, places.clone(), *start).await?,
-        Goal::At(Position::Ago(ms)) => ends(admin, places.clone(), position::ago(*ms)).await?,
-        Goal::At(Position::Forward(by)) => shifted(places, from, *by),
-        Goal::At(Position::Back(by)) => shifted(places, from, -by),
-        Goal::As(offsets) => {
+    let first = existing_offsets(admin, topic_partitions.clone(), StartPosition::Earliest).await?;
+    let last = existing_offsets(admin, topic_partitions.clone(), StartPosition::Latest).await?;
+    let requested = match target {
+        ResetTarget::At(Position::At(start)) => {
+            existing_offsets(admin, topic_partitions.clone(), *start).await?
+        }
+        ResetTarget::At(Position::Ago(ms)) => {
+            existing_offsets(admin, topic_partitions.clone(), position::ago(*ms)).await?
+        }
+        ResetTarget::At(Position::Forward(by)) => shifted(topic_partitions, from, *by),
+        ResetTarget::At(Position::Back(by)) => shifted(topic_partitions, from, -by),
+        ResetTarget::SameAs(offsets) => {
             let mut offsets = offsets.clone();
-            offsets.retain(|place, _| places.contains(place));
+            offsets.retain(|topic_partition, _| topic_partitions.contains(topic_partition));
             offsets
         }
     };
-    Ok(within(&wanted, from, &first, &last))
+    Ok(clamp_offsets(&requested, from, &first, &last))
 }
 
 /// Sets the offsets of a group of this type.
@@ -85,57 +91,61 @@ pub async fn execute(admin: &Admin, group: &str, kind: &str, to: &Offsets) -> Re
     }
 }
 
-fn shifted(places: &BTreeSet<TopicPartition>, from: &Offsets, by: i64) -> Offsets {
-    let known = from.iter().filter(|(place, _)| places.contains(place));
+fn shifted(topic_partitions: &BTreeSet<TopicPartition>, from: &Offsets, by: i64) -> Offsets {
+    let known = from
+        .iter()
+        .filter(|(topic_partition, _)| topic_partitions.contains(topic_partition));
     known
-        .map(|(place, offset)| (place.clone(), offset.saturating_add(by)))
+        .map(|(topic_partition, offset)| (topic_partition.clone(), offset.saturating_add(by)))
         .collect()
 }
 
 /// Clamps each offset between the partition's log start offset and its end.
-fn within(wanted: &Offsets, from: &Offsets, first: &Offsets, last: &Offsets) -> Plan {
-    let within = wanted.iter().filter_map(|(place, &offset)| {
-        let (first, end) = (*first.get(place)?, *last.get(place)?);
-        let step = Step {
-            from: from.get(place).copied(),
+fn clamp_offsets(requested: &Offsets, from: &Offsets, first: &Offsets, last: &Offsets) -> Plan {
+    let clamp_offsets = requested.iter().filter_map(|(topic_partition, &offset)| {
+        let (first, end) = (*first.get(topic_partition)?, *last.get(topic_partition)?);
+        let change = OffsetChange {
+            from: from.get(topic_partition).copied(),
             to: offset.clamp(first, end.max(first)),
             end,
         };
-        Some((place.clone(), step))
+        Some((topic_partition.clone(), change))
     });
-    within.collect()
+    clamp_offsets.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn place(partition: i32) -> TopicPartition {
+    fn topic_partition(partition: i32) -> TopicPartition {
         TopicPartition::new("t", partition)
     }
 
     fn of(offsets: &[i64]) -> Offsets {
         let offsets = offsets.iter().enumerate();
-        offsets.map(|(p, &o)| (place(p as i32), o)).collect()
+        offsets
+            .map(|(p, &o)| (topic_partition(p as i32), o))
+            .collect()
     }
 
     #[test]
-    fn offsets_are_kept_within_what_the_partition_has() {
-        let plan = within(
+    fn offsets_are_clamped_to_the_partitions_range() {
+        let plan = clamp_offsets(
             &of(&[5, 50, 500, 7]),
             &of(&[20, 20]),
             &of(&[10, 10, 10]),
             &of(&[90, 90, 90]),
         );
-        let steps = plan.values().map(|step| (step.from, step.to));
+        let steps = plan.values().map(|change| (change.from, change.to));
         let expected = [(Some(20), 10), (Some(20), 50), (None, 90)];
         assert_eq!(steps.collect::<Vec<_>>(), expected);
     }
 
     #[test]
-    fn only_what_was_committed_is_counted_from() {
-        let places = BTreeSet::from([place(0), place(2)]);
-        let shifted = shifted(&places, &of(&[5, 6]), -3);
+    fn relative_shifts_apply_only_to_committed_partitions() {
+        let topic_partitions = BTreeSet::from([topic_partition(0), topic_partition(2)]);
+        let shifted = shifted(&topic_partitions, &of(&[5, 6]), -3);
         assert_eq!(shifted, of(&[2]));
     }
 }

@@ -43,7 +43,7 @@ impl Admin {
                 }
                 Err(error) => retry.pause(error).await?,
             }
-            self.look_again().await;
+            self.refresh_metadata().await;
         }
     }
 
@@ -57,9 +57,13 @@ impl Admin {
     #[boxed]
     pub async fn unregister_broker(&self, id: i32) -> Result<()> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(id));
-        self.ask_controller("unregister the broker", &request, |_, response| {
-            let what = format!("unregister broker {id}");
-            Error::check(what, response.error_code, response.error_message.as_deref())
+        self.call_controller("unregister the broker", &request, |_, response| {
+            let operation = format!("unregister broker {id}");
+            Error::check(
+                operation,
+                response.error_code,
+                response.error_message.as_deref(),
+            )
         })
         .await
     }

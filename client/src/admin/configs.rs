@@ -1,6 +1,6 @@
 //! Describes and alters the configs of topics, brokers and groups.
 
-use super::{Admin, as_unknown_topic, left_out, text};
+use super::{Admin, as_unknown_topic, missing_from_response, text};
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::connection::Connection;
@@ -39,7 +39,7 @@ pub enum ConfigResource {
 
 impl ConfigResource {
     /// Returns `None` for resource types that this client does not know.
-    fn of(kind: i8, name: &str) -> Option<ConfigResource> {
+    fn from_wire(kind: i8, name: &str) -> Option<ConfigResource> {
         Some(match kind {
             2 => ConfigResource::Topic(name.to_owned()),
             4 if name.is_empty() => ConfigResource::AllBrokers,
@@ -113,7 +113,7 @@ pub enum ConfigSource {
 }
 
 impl ConfigSource {
-    fn of(id: i8) -> ConfigSource {
+    fn from_id(id: i8) -> ConfigSource {
         match id {
             1 => ConfigSource::Topic,
             2 => ConfigSource::DynamicBroker,
@@ -126,7 +126,7 @@ impl ConfigSource {
     }
 
     /// Whether the value is an override on the resource itself, which can be deleted.
-    fn is_own(self) -> bool {
+    fn is_override(self) -> bool {
         matches!(
             self,
             ConfigSource::Topic | ConfigSource::DynamicBroker | ConfigSource::Group
@@ -168,7 +168,7 @@ impl From<DescribeConfigsResourceResult> for ConfigEntry {
         ConfigEntry {
             name: config.name.to_string(),
             value: config.value.map(|value| value.to_string()),
-            source: ConfigSource::of(config.config_source),
+            source: ConfigSource::from_id(config.config_source),
             read_only: config.read_only,
             sensitive: config.is_sensitive,
         }
@@ -178,7 +178,7 @@ impl From<DescribeConfigsResourceResult> for ConfigEntry {
 /// A config with its documentation and inherited value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct ConfigExplained {
+pub struct ConfigDescription {
     /// The config and its current value.
     pub entry: ConfigEntry,
     /// The config's documentation, if the broker provides it.
@@ -188,15 +188,15 @@ pub struct ConfigExplained {
     pub inherited: Option<(String, ConfigSource)>,
 }
 
-impl From<DescribeConfigsResourceResult> for ConfigExplained {
-    fn from(config: DescribeConfigsResourceResult) -> ConfigExplained {
+impl From<DescribeConfigsResourceResult> for ConfigDescription {
+    fn from(config: DescribeConfigsResourceResult) -> ConfigDescription {
         let known = config.synonyms.iter().filter_map(|synonym| {
             let value = synonym.value.as_deref()?;
-            Some((value.to_owned(), ConfigSource::of(synonym.source)))
+            Some((value.to_owned(), ConfigSource::from_id(synonym.source)))
         });
-        let mut below = known.filter(|(_, source)| !source.is_own());
-        ConfigExplained {
-            inherited: below.next(),
+        let mut inherited = known.filter(|(_, source)| !source.is_override());
+        ConfigDescription {
+            inherited: inherited.next(),
             documentation: config.documentation.as_deref().map(str::to_owned),
             entry: config.into(),
         }
@@ -218,8 +218,8 @@ impl Admin {
     /// # Errors
     /// Fails if the broker rejects the request.
     #[boxed]
-    pub async fn describe_configs(&self, of: &ConfigResource) -> Result<Vec<ConfigEntry>> {
-        let found = self.ask_configs(of, false).await?;
+    pub async fn describe_configs(&self, target: &ConfigResource) -> Result<Vec<ConfigEntry>> {
+        let found = self.fetch_configs(target, false).await?;
         Ok(found.into_iter().map(ConfigEntry::from).collect())
     }
 
@@ -229,34 +229,35 @@ impl Admin {
     /// # Errors
     /// Fails if the broker rejects the request.
     #[boxed]
-    pub async fn explain_configs(&self, of: &ConfigResource) -> Result<Vec<ConfigExplained>> {
-        let found = self.ask_configs(of, true).await?;
-        Ok(found.into_iter().map(ConfigExplained::from).collect())
+    pub async fn explain_configs(&self, target: &ConfigResource) -> Result<Vec<ConfigDescription>> {
+        let found = self.fetch_configs(target, true).await?;
+        Ok(found.into_iter().map(ConfigDescription::from).collect())
     }
 
-    async fn ask_configs(
+    async fn fetch_configs(
         &self,
-        of: &ConfigResource,
-        with_all: bool,
+        target: &ConfigResource,
+        include_details: bool,
     ) -> Result<Vec<DescribeConfigsResourceResult>> {
         let resource = DescribeConfigsResource::default()
-            .with_resource_type(of.kind())
-            .with_resource_name(text(&of.name()))
+            .with_resource_type(target.kind())
+            .with_resource_name(text(&target.name()))
             .with_configuration_keys(None);
         let request = DescribeConfigsRequest::default()
             .with_resources(vec![resource])
-            .with_include_synonyms(with_all)
-            .with_include_documentation(with_all);
+            .with_include_synonyms(include_details)
+            .with_include_documentation(include_details);
         let mut retry = self.cluster.retry("describe the settings");
         loop {
             let attempt = async {
-                let connection = self.broker_for(of).await?;
+                let connection = self.broker_for(target).await?;
                 let deadline = retry.deadline();
                 let response = self.cluster.send(&connection, &request, deadline).await?;
                 let result = response.results.into_iter().next();
-                let result = result.ok_or_else(|| left_out(&connection, &of.name()))?;
+                let result =
+                    result.ok_or_else(|| missing_from_response(&connection, &target.name()))?;
                 let message = result.error_message.as_deref();
-                Error::check(format!("settings of {of}"), result.error_code, message)?;
+                Error::check(format!("settings of {target}"), result.error_code, message)?;
                 Ok(result.configs)
             };
             let error = match attempt.await {
@@ -267,7 +268,7 @@ impl Admin {
                 Err(error) => error,
             };
             retry.pause(error).await?;
-            self.look_again().await;
+            self.refresh_metadata().await;
         }
     }
 
@@ -279,7 +280,7 @@ impl Admin {
     #[boxed]
     pub async fn alter_configs(
         &self,
-        of: &ConfigResource,
+        target: &ConfigResource,
         changes: &[ConfigChange],
         validate_only: bool,
     ) -> Result<()> {
@@ -294,8 +295,8 @@ impl Admin {
                 .with_value(None),
         });
         let resource = AlterConfigsResource::default()
-            .with_resource_type(of.kind())
-            .with_resource_name(text(&of.name()))
+            .with_resource_type(target.kind())
+            .with_resource_name(text(&target.name()))
             .with_configs(configs.collect());
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![resource])
@@ -306,25 +307,30 @@ impl Admin {
             let attempt = async {
                 let connection = match is_down {
                     true => self.cluster.controller().await?,
-                    false => self.broker_for(of).await?,
+                    false => self.broker_for(target).await?,
                 };
                 let deadline = retry.deadline();
                 let response = self.cluster.send(&connection, &request, deadline).await?;
                 let result = response.responses.first();
-                let result = result.ok_or_else(|| left_out(&connection, &of.name()))?;
-                let what = format!("alter the settings of {of}");
-                Error::check(what, result.error_code, result.error_message.as_deref())
+                let result =
+                    result.ok_or_else(|| missing_from_response(&connection, &target.name()))?;
+                let operation = format!("alter the settings of {target}");
+                Error::check(
+                    operation,
+                    result.error_code,
+                    result.error_message.as_deref(),
+                )
             };
             let Err(error) = attempt.await else {
                 return Ok(());
             };
-            let error = of.as_unknown(error);
+            let error = target.as_unknown(error);
             if matches!(error, Error::UnknownTopic { .. }) {
                 return Err(error);
             }
             retry.pause(error).await?;
-            self.look_again().await;
-            if let ConfigResource::Broker(id) = of {
+            self.refresh_metadata().await;
+            if let ConfigResource::Broker(id) = target {
                 is_down = !self.cluster.metadata().brokers.contains_key(id);
             }
         }
@@ -358,10 +364,11 @@ impl Admin {
                 Ok(response) => break response,
                 Err(error) => retry.pause(error).await?,
             }
-            self.look_again().await;
+            self.refresh_metadata().await;
         };
         let found = response.config_resources.iter();
-        let found = found.filter_map(|r| ConfigResource::of(r.resource_type, &r.resource_name));
+        let found =
+            found.filter_map(|r| ConfigResource::from_wire(r.resource_type, &r.resource_name));
         let mut found: Vec<_> = found.collect();
         found.sort();
         Ok(found)
@@ -369,8 +376,8 @@ impl Admin {
 
     /// Returns a connection to the broker itself for broker configs, and to the controller
     /// otherwise.
-    async fn broker_for(&self, of: &ConfigResource) -> Result<Connection> {
-        match of {
+    async fn broker_for(&self, target: &ConfigResource) -> Result<Connection> {
+        match target {
             ConfigResource::Broker(id) | ConfigResource::BrokerLogger(id) => {
                 self.cluster.broker(*id, Lane::Main).await
             }
@@ -384,7 +391,7 @@ mod tests {
     use super::*;
     use kafka_protocol::messages::describe_configs_response::DescribeConfigsSynonym;
 
-    fn explained(synonyms: &[(&str, i8)]) -> ConfigExplained {
+    fn explained(synonyms: &[(&str, i8)]) -> ConfigDescription {
         let synonyms = synonyms.iter().map(|(value, source)| {
             DescribeConfigsSynonym::default()
                 .with_value(Some(text(value)))
@@ -399,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_inherited_is_the_next_value_of_somebody_else() {
+    fn the_inherited_value_is_the_first_synonym_that_is_not_an_override() {
         let set = explained(&[("1", 1), ("2", 4), ("3", 5)]);
         let broker = ("2".to_owned(), ConfigSource::StaticBroker);
         assert_eq!(set.inherited, Some(broker));

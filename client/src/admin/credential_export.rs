@@ -56,15 +56,16 @@ impl Admin {
     /// [`ErrorCode::UNSUPPORTED_VERSION`] if the broker cannot export credentials.
     #[boxed]
     pub async fn export_credentials(&self) -> Result<Vec<ExportedCredential>> {
-        let what = "export the users' credentials";
+        let operation = "export the users' credentials";
         let mut exported = Vec::new();
-        for user in self.describe_with_tag(what, EXPORT).await?.results {
+        for user in self.describe_with_tag(operation, EXPORT).await?.results {
             for info in &user.credential_infos {
                 let decoded = hash(info.mechanism).and_then(|hash| {
                     let field = info.unknown_tagged_fields.get(&TAG)?;
                     Some((hash, ScramKeys::decode(field, key_bytes(hash))?))
                 });
-                let unsupported = || Error::broker(what, ErrorCode::UNSUPPORTED_SASL_MECHANISM);
+                let unsupported =
+                    || Error::broker(operation, ErrorCode::UNSUPPORTED_SASL_MECHANISM);
                 let (hash, keys) = decoded.ok_or_else(unsupported)?;
                 let iterations = info.iterations.try_into().unwrap_or(0);
                 exported.push(ExportedCredential {
@@ -106,24 +107,28 @@ impl Admin {
                 .with_unknown_tagged_field(TAG, keys.encode());
             let request =
                 AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
-            let what = format!("import the credential of user {:?}", exported.user);
-            self.alter_user(what, &request).await?;
+            let operation = format!("import the credential of user {:?}", exported.user);
+            self.alter_user(operation, &request).await?;
         }
         Ok(())
     }
 
     async fn describe_with_tag(
         &self,
-        what: &'static str,
+        operation: &'static str,
         field: &'static [u8],
     ) -> Result<DescribeUserScramCredentialsResponse> {
         let request = DescribeUserScramCredentialsRequest::default()
             .with_users(Some(Vec::new()))
             .with_unknown_tagged_field(TAG, Bytes::from_static(field));
-        let described = self.ask_controller(what, &request, |_, response| {
-            Error::check(what, response.error_code, response.error_message.as_deref())?;
+        let described = self.call_controller(operation, &request, |_, response| {
+            Error::check(
+                operation,
+                response.error_code,
+                response.error_message.as_deref(),
+            )?;
             if !response.unknown_tagged_fields.contains_key(&TAG) {
-                return Err(Error::broker(what, ErrorCode::UNSUPPORTED_VERSION));
+                return Err(Error::broker(operation, ErrorCode::UNSUPPORTED_VERSION));
             }
             Ok(response)
         });

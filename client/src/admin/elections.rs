@@ -44,13 +44,13 @@ impl Admin {
     pub async fn elect_leaders(
         &self,
         election: Election,
-        places: Option<&[TopicPartition]>,
+        topic_partitions: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, Result<()>>> {
-        let topics = places.map(|places| {
+        let topics = topic_partitions.map(|topic_partitions| {
             let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-            for place in places {
-                let partitions = topics.entry(&*place.topic).or_default();
-                partitions.push(place.partition);
+            for topic_partition in topic_partitions {
+                let partitions = topics.entry(&*topic_partition.topic).or_default();
+                partitions.push(topic_partition.partition);
             }
             let topics = topics.into_iter().map(|(name, partitions)| {
                 TopicPartitions::default()
@@ -83,7 +83,7 @@ impl Admin {
                 Ok(response) => return Ok(outcomes(response)),
                 Err(error) => retry.pause(error).await?,
             }
-            self.look_again().await;
+            self.refresh_metadata().await;
         }
     }
 }
@@ -93,11 +93,11 @@ fn outcomes(response: ElectLeadersResponse) -> BTreeMap<TopicPartition, Result<(
     let outcomes = results.flat_map(|topic| {
         let name = topic.topic.0;
         topic.partition_result.into_iter().map(move |partition| {
-            let place = TopicPartition::new(&*name, partition.partition_id);
-            let what = format!("elect the leader of {place}");
+            let topic_partition = TopicPartition::new(&*name, partition.partition_id);
+            let operation = format!("elect the leader of {topic_partition}");
             let message = partition.error_message.as_deref();
-            let outcome = Error::check(what, partition.error_code, message);
-            (place, outcome)
+            let outcome = Error::check(operation, partition.error_code, message);
+            (topic_partition, outcome)
         })
     });
     outcomes.collect()

@@ -35,14 +35,14 @@ impl Admin {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(text("tidelog-client"))
             .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
-        let what = "describe the features";
-        let mut retry = self.cluster.retry(what);
+        let operation = "describe the features";
+        let mut retry = self.cluster.retry(operation);
         let response = loop {
             let attempt = async {
                 let connection = self.cluster.any().await?;
                 let deadline = retry.deadline();
                 let response = self.cluster.send(&connection, &request, deadline).await?;
-                Error::check(what, response.error_code, None)?;
+                Error::check(operation, response.error_code, None)?;
                 Ok(response)
             };
             match attempt.await {
@@ -51,19 +51,19 @@ impl Admin {
             }
         };
         let mut features: BTreeMap<String, Feature> = BTreeMap::new();
-        for known in response.supported_features {
+        for supported in response.supported_features {
             let feature = Feature {
-                name: known.name.to_string(),
-                min: known.min_version,
-                max: known.max_version,
+                name: supported.name.to_string(),
+                min: supported.min_version,
+                max: supported.max_version,
                 level: 0,
             };
             features.insert(feature.name.clone(), feature);
         }
-        for used in response.finalized_features {
-            let feature = features.entry(used.name.to_string()).or_default();
-            feature.name = used.name.to_string();
-            feature.level = used.max_version_level;
+        for finalized in response.finalized_features {
+            let feature = features.entry(finalized.name.to_string()).or_default();
+            feature.name = finalized.name.to_string();
+            feature.level = finalized.max_version_level;
         }
         let features = features.into_values().collect();
         Ok((features, response.finalized_features_epoch))
@@ -90,12 +90,16 @@ impl Admin {
             .with_timeout_ms(self.broker_timeout_ms())
             .with_feature_updates(vec![update])
             .with_validate_only(validate_only);
-        self.ask_controller("update the feature", &request, |_, response| {
-            let what = format!("set feature {name:?} to level {level}");
+        self.call_controller("update the feature", &request, |_, response| {
+            let operation = format!("set feature {name:?} to level {level}");
             let message = response.error_message.as_deref();
-            Error::check(&what, response.error_code, message)?;
+            Error::check(&operation, response.error_code, message)?;
             for result in response.results {
-                Error::check(&what, result.error_code, result.error_message.as_deref())?;
+                Error::check(
+                    &operation,
+                    result.error_code,
+                    result.error_message.as_deref(),
+                )?;
             }
             Ok(())
         })

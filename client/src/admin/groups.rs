@@ -121,7 +121,7 @@ impl Admin {
                 Ok(response) => break response,
                 Err(error) => retry.pause(error).await?,
             }
-            self.look_again().await;
+            self.refresh_metadata().await;
         };
         let groups = response.groups.into_iter().map(|group| GroupListing {
             group_id: group.group_id.0.to_string(),
@@ -154,9 +154,9 @@ impl Admin {
             return Ok(description);
         }
         let described = streams_groups::describe(&coordinator).await;
-        let described = match if_there(described)? {
+        let described = match if_exists(described)? {
             Some(described) => Some(described),
-            None => if_there(share_groups::describe(&coordinator).await)?,
+            None => if_exists(share_groups::describe(&coordinator).await)?,
         };
         Ok(described.unwrap_or(description))
     }
@@ -187,8 +187,8 @@ impl Admin {
         let group = Group::new(self.cluster.clone(), group_id, None);
         group.commit(offsets).await.map_err(|error| match error {
             Error::Rebalanced { .. } => {
-                let what = format!("set the offsets of group {group_id:?}");
-                Error::broker(what, ErrorCode::NON_EMPTY_GROUP)
+                let operation = format!("set the offsets of group {group_id:?}");
+                Error::broker(operation, ErrorCode::NON_EMPTY_GROUP)
             }
             error => error,
         })
@@ -209,13 +209,16 @@ impl Admin {
         keep: Duration,
     ) -> Result<()> {
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-        for (place, committed) in offsets {
+        for (topic_partition, committed) in offsets {
             let metadata = committed.metadata.as_deref().unwrap_or_default();
             let partition = OffsetCommitRequestPartition::default()
-                .with_partition_index(place.partition)
+                .with_partition_index(topic_partition.partition)
                 .with_committed_offset(committed.offset)
                 .with_committed_metadata(Some(text(metadata)));
-            topics.entry(&*place.topic).or_default().push(partition);
+            topics
+                .entry(&*topic_partition.topic)
+                .or_default()
+                .push(partition);
         }
         let topics = topics.into_iter().map(|(name, partitions)| {
             OffsetCommitRequestTopic::default()
@@ -239,13 +242,13 @@ impl Admin {
                     }
                     code => code,
                 };
-                let what = format!("commit the offsets of group {group_id:?}");
-                Error::check(what, code.0, None)
+                let operation = format!("commit the offsets of group {group_id:?}");
+                Error::check(operation, code.0, None)
             })
         };
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Group, group_id);
-        let noted = coordinator.call("commit the offsets", LAST_WITH_RETENTION, build, check);
-        noted.await.map(drop)
+        let commit = coordinator.call("commit the offsets", LAST_WITH_RETENTION, build, check);
+        commit.await.map(drop)
     }
 
     /// Deletes a group's committed offsets for the given partitions.
@@ -256,14 +259,17 @@ impl Admin {
     pub async fn delete_group_offsets(
         &self,
         group_id: &str,
-        places: &[TopicPartition],
+        topic_partitions: &[TopicPartition],
     ) -> Result<()> {
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Group, group_id);
         let mut topics: BTreeMap<&str, Vec<OffsetDeleteRequestPartition>> = BTreeMap::new();
-        for place in places {
-            let asked =
-                OffsetDeleteRequestPartition::default().with_partition_index(place.partition);
-            topics.entry(&*place.topic).or_default().push(asked);
+        for topic_partition in topic_partitions {
+            let requested = OffsetDeleteRequestPartition::default()
+                .with_partition_index(topic_partition.partition);
+            topics
+                .entry(&*topic_partition.topic)
+                .or_default()
+                .push(requested);
         }
         let topics = topics.into_iter().map(|(name, partitions)| {
             OffsetDeleteRequestTopic::default()
@@ -277,10 +283,10 @@ impl Admin {
                 .with_topics(topics.clone())
         };
         let check = |response: &OffsetDeleteResponse| {
-            let what = || format!("delete offsets of group {group_id:?}");
-            Error::check(what(), response.error_code, None)?;
+            let operation = || format!("delete offsets of group {group_id:?}");
+            Error::check(operation(), response.error_code, None)?;
             let mut partitions = response.topics.iter().flat_map(|t| &t.partitions);
-            partitions.try_for_each(|p| Error::check(what(), p.error_code, None))
+            partitions.try_for_each(|p| Error::check(operation(), p.error_code, None))
         };
         let deleted = coordinator.call("delete the offsets", i16::MAX, build, check);
         deleted.await.map(|_| ())
@@ -308,12 +314,13 @@ impl Admin {
                 .with_members(members.collect())
         };
         let check = |response: &LeaveGroupResponse| {
-            let what = |member: &str| format!("remove member {member:?} from group {group_id:?}");
-            Error::check(what("-"), response.error_code, None)?;
+            let operation =
+                |member: &str| format!("remove member {member:?} from group {group_id:?}");
+            Error::check(operation("-"), response.error_code, None)?;
             response.members.iter().try_for_each(|member| {
                 let instance = member.group_instance_id.as_deref();
                 let name = instance.unwrap_or(&member.member_id);
-                Error::check(what(name), member.error_code, None)
+                Error::check(operation(name), member.error_code, None)
             })
         };
         if members.is_empty() {
@@ -337,8 +344,8 @@ impl Admin {
         let check = |response: &DeleteGroupsResponse| {
             let mut results = response.results.iter();
             results.try_for_each(|result| {
-                let what = format!("delete group {group_id:?}");
-                Error::check(what, result.error_code, None)
+                let operation = format!("delete group {group_id:?}");
+                Error::check(operation, result.error_code, None)
             })
         };
         let deleted = coordinator.call("delete the group", i16::MAX, build, check);
@@ -347,7 +354,7 @@ impl Admin {
 }
 
 /// Returns `None` if the group does not exist or the broker does not support its type.
-fn if_there(described: Result<GroupDescription>) -> Result<Option<GroupDescription>> {
+fn if_exists(described: Result<GroupDescription>) -> Result<Option<GroupDescription>> {
     match described {
         Err(Error::Unsupported { .. }) => Ok(None),
         Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(None),
@@ -375,15 +382,15 @@ async fn describe_consumer_group(coordinator: &Coordinator) -> Result<GroupDescr
     let check = |response: &ConsumerGroupDescribeResponse| {
         let mut groups = response.groups.iter();
         groups.try_for_each(|group| {
-            let what = format!("describe group {:?}", coordinator.name());
-            Error::check(what, group.error_code, group.error_message.as_deref())
+            let operation = format!("describe group {:?}", coordinator.name());
+            Error::check(operation, group.error_code, group.error_message.as_deref())
         })
     };
     let described = coordinator.call("describe the group", i16::MAX, build, check);
     let mut groups = described.await?.groups.into_iter();
     let group = groups.next().ok_or_else(|| {
-        let what = format!("describe group {:?}", coordinator.name());
-        Error::broker(what, ErrorCode::GROUP_ID_NOT_FOUND)
+        let operation = format!("describe group {:?}", coordinator.name());
+        Error::broker(operation, ErrorCode::GROUP_ID_NOT_FOUND)
     })?;
     Ok(group.into())
 }
@@ -394,8 +401,8 @@ impl From<consumer_group_describe_response::DescribedGroup> for GroupDescription
             let topics = member.assignment.topic_partitions.iter();
             let partitions = topics.flat_map(|topic| {
                 let name: &str = &topic.topic_name.0;
-                let places = topic.partitions.iter();
-                places.map(move |&p| TopicPartition::new(name, p))
+                let topic_partitions = topic.partitions.iter();
+                topic_partitions.map(move |&p| TopicPartition::new(name, p))
             });
             GroupMember {
                 partitions: partitions.collect(),
@@ -412,7 +419,7 @@ impl From<consumer_group_describe_response::DescribedGroup> for GroupDescription
             state: group.group_state.to_string(),
             kind: "consumer".to_owned(),
             assignor: group.assignor_name.to_string(),
-            members: in_order(members.collect()),
+            members: sorted_by_id(members.collect()),
         }
     }
 }
@@ -424,9 +431,13 @@ async fn describe_classic_group(coordinator: &Coordinator) -> Result<GroupDescri
         let mut groups = response.groups.iter();
         groups.try_for_each(|group| {
             // Newer versions return GROUP_ID_NOT_FOUND; older ones describe a dead group.
-            let gone = ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND;
-            let what = format!("describe group {:?}", coordinator.name());
-            Error::check(what, if gone { 0 } else { group.error_code }, None)
+            let not_found = ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND;
+            let operation = format!("describe group {:?}", coordinator.name());
+            Error::check(
+                operation,
+                if not_found { 0 } else { group.error_code },
+                None,
+            )
         })
     };
     let described = coordinator.call("describe the group", i16::MAX, build, check);
@@ -461,12 +472,12 @@ impl From<describe_groups_response::DescribedGroup> for GroupDescription {
             },
             kind: "classic".to_owned(),
             assignor: group.protocol_data.to_string(),
-            members: in_order(members.collect()),
+            members: sorted_by_id(members.collect()),
         }
     }
 }
 
-pub(super) fn in_order(mut members: Vec<GroupMember>) -> Vec<GroupMember> {
+pub(super) fn sorted_by_id(mut members: Vec<GroupMember>) -> Vec<GroupMember> {
     members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
     members
 }

@@ -2,51 +2,51 @@
 //! methods for one area, such as configs, groups, reassignments, transactions, users, ACLs or
 //! quotas.
 
+mod acls;
 mod brokers;
 mod configs;
-mod contents;
 mod credential_export;
 mod elections;
 mod features;
-mod glances;
-mod group_copies;
+mod group_summaries;
 mod groups;
 mod new_topics;
+mod partition_sizes;
 mod partitions;
 mod quorum;
 mod quotas;
-mod readers;
 mod reassignments;
 mod records;
-mod rules;
+mod redrive;
 mod share_groups;
 mod streams_groups;
 mod tokens;
+mod topic_groups;
 mod transactions;
 mod users;
 
+pub use acls::{AclBinding, AclBindingFilter, NameFilter, NamePattern, Operation, ResourceType};
 pub use brokers::ApiRange;
-pub use contents::PartitionContents;
 pub use credential_export::ExportedCredential;
 pub use elections::Election;
 pub use features::Feature;
-pub use glances::GroupGlance;
+pub use group_summaries::GroupSummary;
 pub use groups::{GroupDescription, GroupListing, GroupMember};
 pub use new_topics::NewTopic;
+pub use partition_sizes::PartitionContents;
 pub use partitions::{PartitionProducer, ReplicaOnDisk};
 pub use quorum::{MetadataQuorum, QuorumReplica};
 pub use quotas::{Quota, QuotaEntity, QuotaName};
-pub use readers::TopicReader;
 pub use reassignments::Reassignment;
-pub use records::{Excerpt, StoredBatch};
-pub use rules::{NameFilter, NamePattern, Operation, ResourceType, Rule, RuleFilter};
+pub use records::{RecordPage, StoredBatch};
 pub use share_groups::{QueueRecords, QueueStatus, ShareGroupProgress};
 pub use streams_groups::StreamsTask;
 pub use tokens::{DelegationToken, NewDelegationToken};
+pub use topic_groups::TopicReader;
 pub use transactions::{TransactionDescription, TransactionFilters, TransactionListing};
 pub use users::{ScramCredential, ScramUser};
 
-pub use configs::{ConfigChange, ConfigEntry, ConfigExplained, ConfigResource, ConfigSource};
+pub use configs::{ConfigChange, ConfigDescription, ConfigEntry, ConfigResource, ConfigSource};
 
 use crate::boxed;
 use crate::cluster::Cluster;
@@ -119,9 +119,9 @@ impl Admin {
     #[boxed]
     pub async fn delete_topics(&self, names: &[String]) -> Result<Vec<(String, Result<()>)>> {
         let all = names.iter().cloned().collect();
-        self.until_settled("delete the topics", all, |left, deadline| async move {
-            let left = names.iter().filter(|name| left.contains(*name));
-            let states = left.map(|name| {
+        self.retry_per_topic("delete the topics", all, |remaining, deadline| async move {
+            let remaining = names.iter().filter(|name| remaining.contains(*name));
+            let states = remaining.map(|name| {
                 let name = Some(topic_name(name));
                 DeleteTopicState::default().with_name(name)
             });
@@ -143,8 +143,12 @@ impl Admin {
         let mut retry = self.cluster.retry("delete the topic");
         loop {
             let deleted = self.try_delete(&states, retry.deadline()).await;
-            let deleted =
-                deleted.map(|each| each.into_iter().next().map_or(Ok(()), |(_, one)| one));
+            let deleted = deleted.map(|results| {
+                results
+                    .into_iter()
+                    .next()
+                    .map_or(Ok(()), |(_, result)| result)
+            });
             let error = match deleted {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(error)) if error.is_unknown_topic() => {
@@ -153,7 +157,7 @@ impl Admin {
                 Ok(Err(error)) | Err(error) => error,
             };
             retry.pause(error).await?;
-            self.look_again().await;
+            self.refresh_metadata().await;
         }
     }
 
@@ -178,9 +182,9 @@ impl Admin {
         let response = self.cluster.send(&connection, &request, deadline).await?;
         let results = response.responses.into_iter().map(|result| {
             let name = result.name.map(|n| n.0.to_string()).unwrap_or_default();
-            let what = format!("delete topic {name:?}");
+            let operation = format!("delete topic {name:?}");
             let message = result.error_message.as_deref();
-            let checked = Error::check(what, result.error_code, message);
+            let checked = Error::check(operation, result.error_code, message);
             let checked = checked.map_err(|error| as_unknown_topic(error, &name));
             (name, checked)
         });
@@ -228,11 +232,15 @@ impl Admin {
                     .with_assignments(None),
             ])
             .with_timeout_ms(self.broker_timeout_ms());
-        self.ask_controller("add partitions", &request, |connection, response| {
+        self.call_controller("add partitions", &request, |connection, response| {
             let result = response.results.first();
-            let result = result.ok_or_else(|| left_out(connection, topic))?;
-            let what = format!("add partitions to topic {topic:?}");
-            let added = Error::check(what, result.error_code, result.error_message.as_deref());
+            let result = result.ok_or_else(|| missing_from_response(connection, topic))?;
+            let operation = format!("add partitions to topic {topic:?}");
+            let added = Error::check(
+                operation,
+                result.error_code,
+                result.error_message.as_deref(),
+            );
             match added.map_err(|error| as_unknown_topic(error, topic)) {
                 Err(error @ Error::UnknownTopic { .. }) => Ok(Err(error)),
                 added => added.map(Ok),
@@ -302,10 +310,13 @@ impl Admin {
     /// Fails if an offset cannot be found before the call's deadline.
     pub async fn offsets(
         &self,
-        places: impl IntoIterator<Item = (String, i32, StartPosition)>,
+        partitions: impl IntoIterator<Item = (String, i32, StartPosition)>,
     ) -> Result<Vec<(String, i32, i64)>> {
-        let places = places.into_iter().map(|(topic, p, at)| ((topic, p), at));
-        let found = offsets::find(&self.cluster, places.collect(), Isolation::default()).await?;
+        let partitions = partitions
+            .into_iter()
+            .map(|(topic, p, position)| ((topic, p), position));
+        let found =
+            offsets::find(&self.cluster, partitions.collect(), Isolation::default()).await?;
         Ok(found.into_iter().map(|((t, p), o)| (t, p, o)).collect())
     }
 
@@ -316,11 +327,13 @@ impl Admin {
     /// Fails if an offset cannot be found before the call's deadline.
     pub async fn committed_offsets(
         &self,
-        places: impl IntoIterator<Item = (String, i32, StartPosition)>,
+        partitions: impl IntoIterator<Item = (String, i32, StartPosition)>,
     ) -> Result<Vec<(String, i32, i64)>> {
-        let places = places.into_iter().map(|(topic, p, at)| ((topic, p), at));
+        let partitions = partitions
+            .into_iter()
+            .map(|(topic, p, position)| ((topic, p), position));
         let isolation = Isolation::ReadCommitted;
-        let found = offsets::find(&self.cluster, places.collect(), isolation).await?;
+        let found = offsets::find(&self.cluster, partitions.collect(), isolation).await?;
         Ok(found.into_iter().map(|((t, p), o)| (t, p, o)).collect())
     }
 
@@ -333,13 +346,13 @@ impl Admin {
 
     /// Sends a request to the controller. Retries if there is no response or `read` returns a
     /// retriable error.
-    async fn ask_controller<R: Request + 'static, T>(
+    async fn call_controller<R: Request + 'static, T>(
         &self,
-        what: &'static str,
+        operation: &'static str,
         request: &R,
         read: impl Fn(&Connection, R::Response) -> Result<T>,
     ) -> Result<T> {
-        let mut retry = self.cluster.retry(what);
+        let mut retry = self.cluster.retry(operation);
         loop {
             let attempt = async {
                 let connection = self.cluster.controller().await?;
@@ -350,36 +363,36 @@ impl Admin {
                 Ok(done) => return Ok(done),
                 Err(error) => retry.pause(error).await?,
             }
-            self.look_again().await;
+            self.refresh_metadata().await;
         }
     }
 
     /// Runs an operation on the named topics and retries it only for topics that failed with a
     /// retriable error, so that the other topics do not wait for a new controller twice.
-    async fn until_settled<F>(
+    async fn retry_per_topic<F>(
         &self,
-        what: &'static str,
-        mut left: BTreeSet<String>,
-        ask: impl Fn(BTreeSet<String>, Instant) -> F,
+        operation: &'static str,
+        mut remaining: BTreeSet<String>,
+        attempt: impl Fn(BTreeSet<String>, Instant) -> F,
     ) -> Result<Vec<(String, Result<()>)>>
     where
         F: Future<Output = Result<Vec<(String, Result<()>)>>>,
     {
-        let may_pass =
+        let is_retriable =
             |(_, result): &(String, Result<()>)| result.as_ref().is_err_and(Error::is_transient);
         let mut done = Vec::new();
-        let mut retry = self.cluster.retry(what);
+        let mut retry = self.cluster.retry(operation);
         loop {
-            let error = match ask(left.clone(), retry.deadline()).await {
+            let error = match attempt(remaining.clone(), retry.deadline()).await {
                 Ok(results) => {
-                    let (again, settled): (Vec<_>, Vec<_>) =
-                        results.into_iter().partition(may_pass);
+                    let (retriable, settled): (Vec<_>, Vec<_>) =
+                        results.into_iter().partition(is_retriable);
                     done.extend(settled);
-                    let Some((_, Err(error))) = again.first() else {
+                    let Some((_, Err(error))) = retriable.first() else {
                         return Ok(done);
                     };
                     let error = error.clone();
-                    left = again.into_iter().map(|(name, _)| name).collect();
+                    remaining = retriable.into_iter().map(|(name, _)| name).collect();
                     error
                 }
                 Err(error) => error,
@@ -388,16 +401,16 @@ impl Admin {
                 if done.is_empty() {
                     return Err(error);
                 }
-                done.extend(left.into_iter().map(|name| (name, Err(error.clone()))));
+                done.extend(remaining.into_iter().map(|name| (name, Err(error.clone()))));
                 return Ok(done);
             }
-            self.look_again().await;
+            self.refresh_metadata().await;
         }
     }
 
     /// Refreshes the metadata to find the controller. A failure is ignored because the next attempt
     /// reports it.
-    async fn look_again(&self) {
+    async fn refresh_metadata(&self) {
         let _ = self.cluster.refresh().await;
     }
 }
@@ -412,7 +425,7 @@ fn as_unknown_topic(error: Error, topic: &str) -> Error {
     }
 }
 
-fn left_out(connection: &crate::connection::Connection, name: &str) -> Error {
+fn missing_from_response(connection: &crate::connection::Connection, name: &str) -> Error {
     Error::Malformed {
         address: connection.address().clone(),
         reason: format!("{name:?} is missing from the response"),

@@ -1,6 +1,6 @@
 //! Creates topics.
 
-use super::{Admin, left_out, text, topic_name};
+use super::{Admin, missing_from_response, text, topic_name};
 use crate::boxed;
 use crate::error::{Error, Result};
 use kafka_protocol::messages::create_topics_request::{
@@ -57,7 +57,10 @@ impl Admin {
     pub async fn create_topic(&self, topic: &NewTopic, validate_only: bool) -> Result<()> {
         let topics = std::slice::from_ref(topic);
         let created = self.create_topics(topics, validate_only).await?;
-        created.into_iter().next().map_or(Ok(()), |(_, one)| one)
+        created
+            .into_iter()
+            .next()
+            .map_or(Ok(()), |(_, result)| result)
     }
 
     /// Creates or validates topics in one request and returns a result for each. Hundreds of topics
@@ -72,15 +75,17 @@ impl Admin {
         topics: &[NewTopic],
         validate_only: bool,
     ) -> Result<Vec<(String, Result<()>)>> {
-        let what = match topics {
+        let operation = match topics {
             [_] => "create the topic",
             _ => "create the topics",
         };
         let all = topics.iter().map(|topic| topic.name.clone()).collect();
-        self.until_settled(what, all, |left, deadline| async move {
-            let left = topics.iter().filter(|topic| left.contains(&topic.name));
-            let left: Vec<_> = left.collect();
-            self.try_create(&left, validate_only, deadline).await
+        self.retry_per_topic(operation, all, |remaining, deadline| async move {
+            let remaining = topics
+                .iter()
+                .filter(|topic| remaining.contains(&topic.name));
+            let remaining: Vec<_> = remaining.collect();
+            self.try_create(&remaining, validate_only, deadline).await
         })
         .await
     }
@@ -99,13 +104,13 @@ impl Admin {
         let connection = self.cluster.controller().await?;
         let response = self.cluster.send(&connection, &request, deadline).await?;
         if let Some(topic) = topics.get(response.topics.len()) {
-            return Err(left_out(&connection, &topic.name));
+            return Err(missing_from_response(&connection, &topic.name));
         }
         let results = response.topics.into_iter().map(|result| {
             let name = result.name.0.to_string();
-            let what = format!("create topic {name:?}");
+            let operation = format!("create topic {name:?}");
             let message = result.error_message.as_deref();
-            let checked = Error::check(what, result.error_code, message);
+            let checked = Error::check(operation, result.error_code, message);
             (name, checked)
         });
         Ok(results.collect())
@@ -126,11 +131,11 @@ mod tests {
 
     /// Simulates a controller that fails partway through a request.
     #[tokio::test(start_paused = true)]
-    async fn only_topics_that_may_still_be_created_are_asked_for_again() {
-        let asked_for = Arc::new(Mutex::new(Vec::<Vec<String>>::new()));
-        let seen = asked_for.clone();
-        let client = mock::client(move |asked| {
-            let created = asked.with(|request: CreateTopicsRequest| {
+    async fn only_topics_with_retriable_errors_are_retried() {
+        let requested = Arc::new(Mutex::new(Vec::<Vec<String>>::new()));
+        let seen = requested.clone();
+        let client = mock::client(move |incoming| {
+            let created = incoming.with(|request: CreateTopicsRequest| {
                 let mut seen = seen.lock();
                 let is_first = seen.is_empty();
                 seen.push(request.topics.iter().map(|t| t.name.to_string()).collect());
@@ -146,7 +151,7 @@ mod tests {
                 });
                 CreateTopicsResponse::default().with_topics(results.collect())
             });
-            created.or(asked.with(|_: MetadataRequest| mock::cluster("t", &[])))
+            created.or(incoming.with(|_: MetadataRequest| mock::cluster("t", &[])))
         });
         let admin = Admin::new(client).await.unwrap();
         let topics = ["new", "late", "there"].map(|name| NewTopic {
@@ -154,14 +159,14 @@ mod tests {
             ..NewTopic::default()
         });
         let created = admin.create_topics(&topics, false).await.unwrap();
-        let told = created.iter().map(|(name, created)| {
+        let outcomes = created.iter().map(|(name, created)| {
             let code = created.as_ref().err().and_then(Error::code);
             (name.as_str(), code)
         });
         let exists = Some(ErrorCode::TOPIC_ALREADY_EXISTS);
         let expected = [("new", None), ("there", exists), ("late", None)];
-        assert_eq!(told.collect::<Vec<_>>(), expected);
+        assert_eq!(outcomes.collect::<Vec<_>>(), expected);
         let expected: [Vec<&str>; 2] = [vec!["new", "late", "there"], vec!["late"]];
-        assert_eq!(*asked_for.lock(), expected);
+        assert_eq!(*requested.lock(), expected);
     }
 }

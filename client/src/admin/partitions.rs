@@ -66,17 +66,19 @@ impl Admin {
         let mut done = BTreeMap::new();
         let mut retry = self.cluster.retry("delete records");
         while done.len() < before.len() {
-            let attempt = self.delete_some(before, &mut done, retry.deadline()).await;
+            let attempt = self
+                .try_delete_records(before, &mut done, retry.deadline())
+                .await;
             if let Err(error) = attempt {
                 retry.pause(error).await?;
-                self.look_again().await;
+                self.refresh_metadata().await;
             }
         }
         Ok(done)
     }
 
     /// Makes one attempt for the partitions that are not yet in `done`.
-    async fn delete_some(
+    async fn try_delete_records(
         &self,
         before: &BTreeMap<TopicPartition, Option<i64>>,
         done: &mut BTreeMap<TopicPartition, i64>,
@@ -84,17 +86,22 @@ impl Admin {
     ) -> Result<()> {
         let mut by_leader: HashMap<i32, BTreeMap<&str, Vec<DeleteRecordsPartition>>> =
             HashMap::new();
-        for (place, offset) in before
+        for (topic_partition, offset) in before
             .iter()
-            .filter(|(place, _)| !done.contains_key(*place))
+            .filter(|(topic_partition, _)| !done.contains_key(*topic_partition))
         {
-            self.cluster.topic(&place.topic, false).await?;
-            let (_, _, leader) = self.cluster.leader(&place.topic, place.partition)?;
-            let asked = DeleteRecordsPartition::default()
-                .with_partition_index(place.partition)
+            self.cluster.topic(&topic_partition.topic, false).await?;
+            let (_, _, leader) = self
+                .cluster
+                .leader(&topic_partition.topic, topic_partition.partition)?;
+            let requested = DeleteRecordsPartition::default()
+                .with_partition_index(topic_partition.partition)
                 .with_offset(offset.unwrap_or(-1));
             let of_leader = by_leader.entry(leader).or_default();
-            of_leader.entry(&*place.topic).or_default().push(asked);
+            of_leader
+                .entry(&*topic_partition.topic)
+                .or_default()
+                .push(requested);
         }
         for (leader, topics) in by_leader {
             let topics = topics.into_iter().map(|(name, partitions)| {
@@ -110,13 +117,13 @@ impl Admin {
             for topic in response.topics {
                 for partition in topic.partitions {
                     let name: &str = &topic.name.0;
-                    let place = TopicPartition::new(name, partition.partition_index);
+                    let topic_partition = TopicPartition::new(name, partition.partition_index);
                     Error::check(
-                        format!("delete records of {place}"),
+                        format!("delete records of {topic_partition}"),
                         partition.error_code,
                         None,
                     )?;
-                    done.insert(place, partition.low_watermark);
+                    done.insert(topic_partition, partition.low_watermark);
                 }
             }
         }
@@ -144,9 +151,13 @@ impl Admin {
                 let request = DescribeProducersRequest::default().with_topics(vec![topic]);
                 let sent = self.cluster.send(&connection, &request, retry.deadline());
                 let response = sent.await?;
-                for answer in response.topics.iter().flat_map(|t| &t.partitions) {
-                    let what = format!("describe the producers of {partition}");
-                    Error::check(what, answer.error_code, answer.error_message.as_deref())?;
+                for partition_response in response.topics.iter().flat_map(|t| &t.partitions) {
+                    let operation = format!("describe the producers of {partition}");
+                    Error::check(
+                        operation,
+                        partition_response.error_code,
+                        partition_response.error_message.as_deref(),
+                    )?;
                 }
                 Ok(response)
             };
@@ -154,10 +165,11 @@ impl Admin {
                 Ok(response) => break response,
                 Err(error) => retry.pause(error).await?,
             }
-            self.look_again().await;
+            self.refresh_metadata().await;
         };
-        let answers = response.topics.into_iter().flat_map(|t| t.partitions);
-        let producers = answers.flat_map(|answer| answer.active_producers);
+        let partition_responses = response.topics.into_iter().flat_map(|t| t.partitions);
+        let producers =
+            partition_responses.flat_map(|partition_response| partition_response.active_producers);
         let mut producers: Vec<PartitionProducer> = producers
             .map(|p| PartitionProducer {
                 producer_id: p.producer_id.0,
@@ -185,9 +197,9 @@ impl Admin {
                 let request = DescribeLogDirsRequest::default().with_topics(None);
                 let sent = self.cluster.send(&connection, &request, retry.deadline());
                 let response = sent.await?;
-                for folder in &response.results {
-                    let what = format!("describe the log directories of broker {broker}");
-                    Error::check(what, folder.error_code, None)?;
+                for dir in &response.results {
+                    let operation = format!("describe the log directories of broker {broker}");
+                    Error::check(operation, dir.error_code, None)?;
                 }
                 Ok(response)
             };
@@ -195,15 +207,15 @@ impl Admin {
                 Ok(response) => break response,
                 Err(error) => retry.pause(error).await?,
             }
-            self.look_again().await;
+            self.refresh_metadata().await;
         };
         let mut replicas = Vec::new();
-        for folder in response.results {
-            for topic in folder.topics {
+        for dir in response.results {
+            for topic in dir.topics {
                 let name: &str = &topic.name.0;
                 replicas.extend(topic.partitions.iter().map(|replica| ReplicaOnDisk {
                     broker,
-                    folder: folder.log_dir.to_string(),
+                    folder: dir.log_dir.to_string(),
                     partition: TopicPartition::new(name, replica.partition_index),
                     bytes: replica.partition_size,
                     lag_records: replica.offset_lag,

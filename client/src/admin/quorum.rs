@@ -1,6 +1,6 @@
 //! Describes the metadata quorum: its voters and their replication progress.
 
-use super::{Admin, left_out, text};
+use super::{Admin, missing_from_response, text};
 use crate::boxed;
 use crate::error::{Error, Result};
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -39,18 +39,18 @@ pub struct MetadataQuorum {
     pub observers: Vec<QuorumReplica>,
 }
 
-fn known(value: i64) -> Option<i64> {
+fn non_negative(value: i64) -> Option<i64> {
     (value >= 0).then_some(value)
 }
 
 fn replicas(states: Vec<ReplicaState>) -> Vec<QuorumReplica> {
-    let one = |state: ReplicaState| QuorumReplica {
+    let convert = |state: ReplicaState| QuorumReplica {
         id: state.replica_id.0,
-        log_end: known(state.log_end_offset),
-        last_fetch_ms: known(state.last_fetch_timestamp),
-        last_caught_up_ms: known(state.last_caught_up_timestamp),
+        log_end: non_negative(state.log_end_offset),
+        last_fetch_ms: non_negative(state.last_fetch_timestamp),
+        last_caught_up_ms: non_negative(state.last_caught_up_timestamp),
     };
-    states.into_iter().map(one).collect()
+    states.into_iter().map(convert).collect()
 }
 
 impl Admin {
@@ -64,19 +64,24 @@ impl Admin {
             .with_topic_name(TopicName(text(METADATA_TOPIC)))
             .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        let what = "describe the metadata quorum";
-        let mut retry = self.cluster.retry(what);
+        let operation = "describe the metadata quorum";
+        let mut retry = self.cluster.retry(operation);
         loop {
             let attempt = async {
                 let connection = self.cluster.any().await?;
                 let deadline = retry.deadline();
                 let response = self.cluster.send(&connection, &request, deadline).await?;
-                Error::check(what, response.error_code, response.error_message.as_deref())?;
+                Error::check(
+                    operation,
+                    response.error_code,
+                    response.error_message.as_deref(),
+                )?;
                 let mut topics = response.topics.into_iter();
                 let partition = topics.next().and_then(|t| t.partitions.into_iter().next());
-                let partition = partition.ok_or_else(|| left_out(&connection, METADATA_TOPIC))?;
+                let partition =
+                    partition.ok_or_else(|| missing_from_response(&connection, METADATA_TOPIC))?;
                 let message = partition.error_message.as_deref();
-                Error::check(what, partition.error_code, message)?;
+                Error::check(operation, partition.error_code, message)?;
                 Ok(partition)
             };
             match attempt.await {

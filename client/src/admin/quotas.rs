@@ -75,9 +75,9 @@ impl QuotaEntity {
 /// Formats the entity as `user "ann" with client "app"`.
 impl fmt::Display for QuotaEntity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, (part, name)) in self.parts().enumerate() {
+        for (index, (part, name)) in self.parts().enumerate() {
             let part = if part == CLIENT_ID { "client" } else { part };
-            let with = if at > 0 { " with " } else { "" };
+            let with = if index > 0 { " with " } else { "" };
             match name {
                 Some(name) => write!(f, "{with}{part} {name:?}")?,
                 None => write!(f, "{with}each {part}")?,
@@ -106,19 +106,27 @@ impl Admin {
     /// # Errors
     /// Fails if the cluster rejects the request.
     #[boxed]
-    pub async fn describe_quotas(&self, of: &QuotaEntity) -> Result<Vec<Quota>> {
-        const IS: i8 = 0;
-        const IS_DEFAULT: i8 = 1;
-        let components = of.parts().map(|(part, name)| {
+    pub async fn describe_quotas(&self, target: &QuotaEntity) -> Result<Vec<Quota>> {
+        const MATCH_EXACT: i8 = 0;
+        const MATCH_DEFAULT: i8 = 1;
+        let components = target.parts().map(|(part, name)| {
             ComponentData::default()
                 .with_entity_type(text(part))
-                .with_match_type(if name.is_some() { IS } else { IS_DEFAULT })
+                .with_match_type(if name.is_some() {
+                    MATCH_EXACT
+                } else {
+                    MATCH_DEFAULT
+                })
                 .with_match(name.map(text))
         });
         let request = DescribeClientQuotasRequest::default().with_components(components.collect());
-        let what = "list the quotas";
-        let described = self.ask_controller(what, &request, |_, response| {
-            Error::check(what, response.error_code, response.error_message.as_deref())?;
+        let operation = "list the quotas";
+        let described = self.call_controller(operation, &request, |_, response| {
+            Error::check(
+                operation,
+                response.error_code,
+                response.error_message.as_deref(),
+            )?;
             let quotas = response.entries.unwrap_or_default().into_iter();
             let quotas = quotas.map(|entry| {
                 let mut entity = QuotaEntity::default();
@@ -152,11 +160,11 @@ impl Admin {
     #[boxed]
     pub async fn alter_quotas(
         &self,
-        of: &QuotaEntity,
+        target: &QuotaEntity,
         limits: &[(String, Option<f64>)],
         validate_only: bool,
     ) -> Result<()> {
-        let entity = of.parts().map(|(part, name)| {
+        let entity = target.parts().map(|(part, name)| {
             EntityData::default()
                 .with_entity_type(text(part))
                 .with_entity_name(name.map(text))
@@ -173,10 +181,10 @@ impl Admin {
         let request = AlterClientQuotasRequest::default()
             .with_entries(vec![entry])
             .with_validate_only(validate_only);
-        let altered = self.ask_controller("alter the quota", &request, |_, response| {
+        let altered = self.call_controller("alter the quota", &request, |_, response| {
             response.entries.iter().try_for_each(|entry| {
-                let what = format!("alter the quota of {of}");
-                Error::check(what, entry.error_code, entry.error_message.as_deref())
+                let operation = format!("alter the quota of {target}");
+                Error::check(operation, entry.error_code, entry.error_message.as_deref())
             })
         });
         altered.await
@@ -195,8 +203,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_default_is_an_entity_without_a_name() {
-        let client = mock::client(|asked| {
-            let altered = asked.with(|request: AlterClientQuotasRequest| {
+        let client = mock::client(|incoming| {
+            let altered = incoming.with(|request: AlterClientQuotasRequest| {
                 let entry = &request.entries[0];
                 let entity = entry.entity.iter();
                 let entity: Vec<_> = entity
@@ -210,10 +218,10 @@ mod tests {
                     ("consumer_byte_rate", 0.0, true),
                 ];
                 assert_eq!(ops, expected);
-                let refused = altered::EntryData::default().with_error_code(42);
-                AlterClientQuotasResponse::default().with_entries(vec![refused])
+                let rejected = altered::EntryData::default().with_error_code(42);
+                AlterClientQuotasResponse::default().with_entries(vec![rejected])
             });
-            let described = asked.with(|request: DescribeClientQuotasRequest| {
+            let described = incoming.with(|request: DescribeClientQuotasRequest| {
                 let parts = request.components.iter();
                 let parts: Vec<_> = parts
                     .map(|part| (part.match_type, part._match.as_deref()))
@@ -232,7 +240,7 @@ mod tests {
                     .with_values(vec![value]);
                 DescribeClientQuotasResponse::default().with_entries(Some(vec![entry]))
             });
-            let metadata = asked.with(|_: MetadataRequest| mock::cluster("t", &[]));
+            let metadata = incoming.with(|_: MetadataRequest| mock::cluster("t", &[]));
             altered.or(described).or(metadata)
         });
         let admin = Admin::new(client).await.unwrap();
@@ -243,9 +251,12 @@ mod tests {
             ("producer_byte_rate".to_owned(), Some(1e7)),
             ("consumer_byte_rate".to_owned(), None),
         ];
-        let refused = admin.alter_quotas(&entity, &limits, false).await;
-        let told = refused.unwrap_err().to_string();
-        assert!(told.contains("user \"ann\" with each client"), "{told}");
+        let rejected = admin.alter_quotas(&entity, &limits, false).await;
+        let message = rejected.unwrap_err().to_string();
+        assert!(
+            message.contains("user \"ann\" with each client"),
+            "{message}"
+        );
         let found = admin.describe_quotas(&entity).await.unwrap();
         assert_eq!(found[0].entity, entity);
         assert_eq!(found[0].limits["producer_byte_rate"], 1e7);

@@ -42,19 +42,21 @@ impl Reassignment {
         self.without(&self.removing)
     }
 
-    fn without(&self, some: &[i32]) -> Vec<i32> {
-        let left = self.replicas.iter().filter(|id| !some.contains(id));
+    fn without(&self, excluded: &[i32]) -> Vec<i32> {
+        let left = self.replicas.iter().filter(|id| !excluded.contains(id));
         left.copied().collect()
     }
 }
 
-fn by_topic<T>(places: impl Iterator<Item = (TopicPartition, T)>) -> BTreeMap<String, Vec<T>> {
+fn by_topic<T>(
+    topic_partitions: impl Iterator<Item = (TopicPartition, T)>,
+) -> BTreeMap<String, Vec<T>> {
     let mut topics: BTreeMap<String, Vec<T>> = BTreeMap::new();
-    for (place, asked) in places {
+    for (topic_partition, requested) in topic_partitions {
         topics
-            .entry(place.topic.to_string())
+            .entry(topic_partition.topic.to_string())
             .or_default()
-            .push(asked);
+            .push(requested);
     }
     topics
 }
@@ -74,15 +76,15 @@ impl Admin {
         &self,
         targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
     ) -> Result<BTreeMap<TopicPartition, Result<()>>> {
-        let asked = targets.iter().map(|(place, target)| {
+        let requested = targets.iter().map(|(topic_partition, target)| {
             let brokers = target.as_ref();
             let brokers = brokers.map(|ids| ids.iter().copied().map(BrokerId).collect());
             let partition = ReassignablePartition::default()
-                .with_partition_index(place.partition)
+                .with_partition_index(topic_partition.partition)
                 .with_replicas(brokers);
-            (place.clone(), partition)
+            (topic_partition.clone(), partition)
         });
-        let topics = by_topic(asked).into_iter().map(|(name, partitions)| {
+        let topics = by_topic(requested).into_iter().map(|(name, partitions)| {
             ReassignableTopic::default()
                 .with_name(TopicName(text(&name)))
                 .with_partitions(partitions)
@@ -90,9 +92,13 @@ impl Admin {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(self.broker_timeout_ms())
             .with_topics(topics.collect());
-        let what = "alter the reassignments";
-        self.ask_controller(what, &request, |_, response| {
-            Error::check(what, response.error_code, response.error_message.as_deref())?;
+        let operation = "alter the reassignments";
+        self.call_controller(operation, &request, |_, response| {
+            Error::check(
+                operation,
+                response.error_code,
+                response.error_message.as_deref(),
+            )?;
             Ok(outcomes(response))
         })
         .await
@@ -106,11 +112,13 @@ impl Admin {
     #[boxed]
     pub async fn list_reassignments(
         &self,
-        of: Option<&[TopicPartition]>,
+        filter: Option<&[TopicPartition]>,
     ) -> Result<Vec<Reassignment>> {
-        let topics = of.map(|places| {
-            let asked = places.iter().map(|place| (place.clone(), place.partition));
-            let topics = by_topic(asked).into_iter().map(|(name, partitions)| {
+        let topics = filter.map(|topic_partitions| {
+            let requested = topic_partitions
+                .iter()
+                .map(|topic_partition| (topic_partition.clone(), topic_partition.partition));
+            let topics = by_topic(requested).into_iter().map(|(name, partitions)| {
                 ListPartitionReassignmentsTopics::default()
                     .with_name(TopicName(text(&name)))
                     .with_partition_indexes(partitions)
@@ -120,14 +128,18 @@ impl Admin {
         let request = ListPartitionReassignmentsRequest::default()
             .with_timeout_ms(self.broker_timeout_ms())
             .with_topics(topics);
-        let what = "list the reassignments";
-        let asked = self.ask_controller(what, &request, |_, response| {
-            Error::check(what, response.error_code, response.error_message.as_deref())?;
+        let operation = "list the reassignments";
+        let requested = self.call_controller(operation, &request, |_, response| {
+            Error::check(
+                operation,
+                response.error_code,
+                response.error_message.as_deref(),
+            )?;
             Ok(response)
         });
-        let response = asked.await?;
+        let response = requested.await?;
         let ids = |brokers: Vec<BrokerId>| brokers.into_iter().map(|id| id.0).collect();
-        let moving = response.topics.into_iter().flat_map(|topic| {
+        let reassignments = response.topics.into_iter().flat_map(|topic| {
             let name = topic.name.0;
             topic
                 .partitions
@@ -139,9 +151,9 @@ impl Admin {
                     removing: ids(partition.removing_replicas),
                 })
         });
-        let mut moving: Vec<_> = moving.collect();
-        moving.sort_by(|a, b| a.partition.cmp(&b.partition));
-        Ok(moving)
+        let mut reassignments: Vec<_> = reassignments.collect();
+        reassignments.sort_by(|a, b| a.partition.cmp(&b.partition));
+        Ok(reassignments)
     }
 }
 
@@ -149,11 +161,11 @@ fn outcomes(response: AlterPartitionReassignmentsResponse) -> BTreeMap<TopicPart
     let outcomes = response.responses.into_iter().flat_map(|topic| {
         let name = topic.name.0;
         topic.partitions.into_iter().map(move |partition| {
-            let place = TopicPartition::new(&*name, partition.partition_index);
-            let what = format!("reassign {place}");
+            let topic_partition = TopicPartition::new(&*name, partition.partition_index);
+            let operation = format!("reassign {topic_partition}");
             let message = partition.error_message.as_deref();
-            let outcome = Error::check(what, partition.error_code, message);
-            (place, outcome)
+            let outcome = Error::check(operation, partition.error_code, message);
+            (topic_partition, outcome)
         })
     });
     outcomes.collect()

@@ -5,7 +5,7 @@ use super::Admin;
 use crate::TopicPartition;
 use crate::batch::FetchedBatch;
 use crate::boxed;
-use crate::consumer::fetch::{self, Answer, FetchDone, Target};
+use crate::consumer::fetch::{self, FetchDone, PartitionResponse, Target};
 use crate::consumer::{ConsumerConfig, Isolation};
 use crate::error::{Error, Result};
 use crate::record::ConsumerRecord;
@@ -17,13 +17,13 @@ use tidelog_records::Compression;
 use tokio::time::{Instant, timeout_at};
 
 /// The size limit of a fetch response. Only a single larger batch can exceed it.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// A batch that decompresses to more than this is not read.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// Compressed batches of at least this size are decompressed on a blocking thread.
 const READ_INLINE_BYTES_MAX: usize = 16 << 10;
 /// The number of attempts for a partition whose leader is unknown or has changed.
-const TRIES: u32 = 4;
+const ATTEMPTS_MAX: u32 = 4;
 
 /// A record batch as stored.
 #[derive(Debug, Clone)]
@@ -39,7 +39,7 @@ pub struct StoredBatch {
 
 /// Consecutive batches of a partition.
 #[derive(Debug, Clone)]
-pub struct Excerpt {
+pub struct RecordPage {
     /// The batches; empty at the end of the partition. The first may start before the requested
     /// offset.
     pub batches: Vec<StoredBatch>,
@@ -67,60 +67,64 @@ impl Admin {
         topic: &str,
         from: &[(i32, i64)],
         bytes_max: usize,
-    ) -> Result<Vec<(i32, Result<Excerpt>)>> {
+    ) -> Result<Vec<(i32, Result<RecordPage>)>> {
         self.cluster.topic(topic, false).await?;
         let topic: Arc<str> = topic.into();
         let mut config = ConsumerConfig::default()
             .with_isolation(Isolation::ReadCommitted)
             .with_wait_max(Duration::ZERO)
-            .with_bytes_max(ANSWER_BYTES_MAX);
+            .with_bytes_max(RESPONSE_BYTES_MAX);
         config.partition_bytes_max = bytes_max;
-        let mut open: BTreeMap<i32, i64> = from.iter().copied().collect();
-        let mut read = Vec::with_capacity(open.len());
+        let mut pending: BTreeMap<i32, i64> = from.iter().copied().collect();
+        let mut read = Vec::with_capacity(pending.len());
         let mut pauses = self.cluster.config().retry.pauses();
-        let mut tries = 0;
+        let mut attempts = 0;
         let deadline = Instant::now() + self.cluster.config().call_timeout;
-        while !open.is_empty() {
-            let (targets, mut failed) = self.leaders(&topic, &open);
+        while !pending.is_empty() {
+            let (targets, mut failed) = self.leaders(&topic, &pending);
             let fetches = targets.into_iter().map(|(leader, targets)| {
                 let cluster = self.cluster.clone();
                 let fetch =
-                    fetch::fetch(cluster, config.clone(), leader, ANSWER_BYTES_MAX, targets);
+                    fetch::fetch(cluster, config.clone(), leader, RESPONSE_BYTES_MAX, targets);
                 timeout_at(deadline, fetch)
             });
             let done = join_all(fetches).await.into_iter().flatten();
-            for (partition, from, answer) in done.flat_map(settled) {
-                match answer {
-                    Ok(answer) => {
-                        open.remove(&partition);
+            for (partition, from, response) in done.flat_map(final_results) {
+                match response {
+                    Ok(response) => {
+                        pending.remove(&partition);
                         let place = TopicPartition::new(topic.clone(), partition);
-                        read.push((partition, excerpt(place, from, answer).await));
+                        read.push((partition, page(place, from, response).await));
                     }
                     Err(error) => failed.push((partition, error)),
                 }
             }
             if Instant::now() >= deadline {
-                let late = || Error::Timeout {
+                let timeout_error = || Error::Timeout {
                     what: "read records".to_owned(),
                     waited_ms: self.cluster.config().call_timeout.as_millis() as u64,
                     last: "the leader is not responding or is throttling the client".to_owned(),
                 };
-                failed.extend(open.keys().map(|&partition| (partition, late())));
-                tries = TRIES;
+                failed.extend(
+                    pending
+                        .keys()
+                        .map(|&partition| (partition, timeout_error())),
+                );
+                attempts = ATTEMPTS_MAX;
             }
             if failed.is_empty() {
                 continue;
             }
-            tries += 1;
+            attempts += 1;
             for (partition, error) in failed {
-                let is_over = tries >= TRIES || !error.wants_metadata();
-                if is_over && open.remove(&partition).is_some() {
+                let is_final = attempts >= ATTEMPTS_MAX || !error.needs_metadata_refresh();
+                if is_final && pending.remove(&partition).is_some() {
                     read.push((partition, Err(error)));
                 }
             }
-            if !open.is_empty() {
+            if !pending.is_empty() {
                 tokio::time::sleep(pauses.next().unwrap_or_default()).await;
-                self.look_again().await;
+                self.refresh_metadata().await;
             }
         }
         read.sort_by_key(|(partition, _)| *partition);
@@ -131,11 +135,11 @@ impl Admin {
     fn leaders(
         &self,
         topic: &Arc<str>,
-        open: &BTreeMap<i32, i64>,
+        pending: &BTreeMap<i32, i64>,
     ) -> (HashMap<i32, Vec<Target>>, Vec<Leaderless>) {
         let mut targets: HashMap<i32, Vec<Target>> = HashMap::new();
         let mut failed = Vec::new();
-        for (&partition, &offset) in open {
+        for (&partition, &offset) in pending {
             match self.cluster.leader(topic, partition) {
                 Ok((info, led, leader)) => targets.entry(leader).or_default().push(Target {
                     id: partition as u64,
@@ -154,61 +158,61 @@ impl Admin {
 
 /// Returns the results that are final. A partition whose data did not fit into the response must be
 /// fetched again; the first partition with data always gets at least one batch.
-fn settled(done: FetchDone) -> Vec<(i32, i64, Result<Answer>)> {
-    let has_any = |answer: &Answer| !answer.batches.is_empty();
-    let mut answers = done.answers.iter();
-    let any = answers.any(|(_, _, answer)| answer.as_ref().is_ok_and(has_any));
-    let is_final = |(_, from, answer): &(u64, i64, Result<Answer>)| match answer {
-        Ok(answer) => !any || has_any(answer) || *from >= answer.last_stable_offset,
+fn final_results(done: FetchDone) -> Vec<(i32, i64, Result<PartitionResponse>)> {
+    let has_any = |response: &PartitionResponse| !response.batches.is_empty();
+    let mut responses = done.responses.iter();
+    let any = responses.any(|(_, _, response)| response.as_ref().is_ok_and(has_any));
+    let is_final = |(_, from, response): &(u64, i64, Result<PartitionResponse>)| match response {
+        Ok(response) => !any || has_any(response) || *from >= response.last_stable_offset,
         // The batch was truncated because other partitions filled the response.
         Err(Error::RecordTooLarge { .. }) => !any,
         Err(_) => true,
     };
-    let answers = done.answers.into_iter().filter(is_final);
-    answers
-        .map(|(id, from, answer)| (id as i32, from, answer))
+    let responses = done.responses.into_iter().filter(is_final);
+    responses
+        .map(|(id, from, response)| (id as i32, from, response))
         .collect()
 }
 
-async fn excerpt(place: TopicPartition, from: i64, answer: Answer) -> Result<Excerpt> {
+async fn page(place: TopicPartition, from: i64, response: PartitionResponse) -> Result<RecordPage> {
     let is_large =
         |batch: &FetchedBatch| batch.is_compressed() && batch.len() >= READ_INLINE_BYTES_MAX;
-    if answer.batches.iter().any(is_large) {
-        let reading = tokio::task::spawn_blocking(move || decode(&place, from, &answer));
+    if response.batches.iter().any(is_large) {
+        let reading = tokio::task::spawn_blocking(move || decode(&place, from, &response));
         return reading.await.map_err(|_| Error::Closed)?;
     }
-    decode(&place, from, &answer)
+    decode(&place, from, &response)
 }
 
-fn decode(place: &TopicPartition, from: i64, answer: &Answer) -> Result<Excerpt> {
-    let end_offset = answer.last_stable_offset;
-    let mut excerpt = Excerpt {
-        batches: Vec::with_capacity(answer.batches.len()),
+fn decode(place: &TopicPartition, from: i64, response: &PartitionResponse) -> Result<RecordPage> {
+    let end_offset = response.last_stable_offset;
+    let mut page = RecordPage {
+        batches: Vec::with_capacity(response.batches.len()),
         first_offset: from.max(end_offset),
         next_offset: from.max(end_offset),
         end_offset,
     };
-    for batch in &answer.batches {
+    for batch in &response.batches {
         let mut records = Vec::new();
         let read = batch.read(place, 0, BATCH_BYTES_MAX, &mut records);
-        read.map_err(|damaged| Error::DamagedBatch {
+        read.map_err(|corrupt| Error::DamagedBatch {
             topic: place.topic.to_string(),
             partition: place.partition,
-            offset: damaged.offset,
-            reason: damaged.reason,
+            offset: corrupt.offset,
+            reason: corrupt.reason,
         })?;
-        if excerpt.batches.is_empty() {
+        if page.batches.is_empty() {
             let first = records.first().map(|record| record.offset);
-            excerpt.first_offset = first.map_or(batch.base_offset, |o| o.min(batch.base_offset));
+            page.first_offset = first.map_or(batch.base_offset, |o| o.min(batch.base_offset));
         }
-        excerpt.next_offset = batch.last_offset + 1;
-        excerpt.batches.push(StoredBatch {
+        page.next_offset = batch.last_offset + 1;
+        page.batches.push(StoredBatch {
             compression: batch.compression(),
             has_append_time: batch.has_append_time(),
             records,
         });
     }
-    Ok(excerpt)
+    Ok(page)
 }
 
 #[cfg(test)]
@@ -222,11 +226,11 @@ mod tests {
     /// record.
     fn fetch(request: FetchRequest) -> FetchResponse {
         let topic = &request.topics[0];
-        let asked = topic.partitions.iter().enumerate();
-        let partitions = asked.map(|(place, asked)| {
-            let records = (place == 0 && asked.fetch_offset == 0).then(|| mock::batch("v"));
+        let incoming = topic.partitions.iter().enumerate();
+        let partitions = incoming.map(|(place, incoming)| {
+            let records = (place == 0 && incoming.fetch_offset == 0).then(|| mock::batch("v"));
             PartitionData::default()
-                .with_partition_index(asked.partition)
+                .with_partition_index(incoming.partition)
                 .with_high_watermark(1)
                 .with_last_stable_offset(1)
                 .with_records(Some(records.unwrap_or_default()))
@@ -238,21 +242,21 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_finds_no_room_is_asked_for_again_and_a_lost_partition_named() {
+    async fn partitions_that_do_not_fit_are_refetched_and_leaderless_ones_fail() {
         let leaders = [Some(1), Some(1), None, Some(2)];
-        let client = mock::client(move |asked| {
-            let metadata = asked.with(|_: MetadataRequest| mock::cluster("t", &leaders));
-            metadata.or_else(|| asked.with(fetch))
+        let client = mock::client(move |incoming| {
+            let metadata = incoming.with(|_: MetadataRequest| mock::cluster("t", &leaders));
+            metadata.or_else(|| incoming.with(fetch))
         });
         let admin = Admin::new(client).await.unwrap();
         let from = [(0, 0), (1, 0), (2, 0), (3, 1)];
         let read = admin.read("t", &from, 1_000).await.unwrap();
         let of = |place: usize| read[place].1.as_ref();
         for place in [0, 1] {
-            let excerpt = of(place).unwrap();
-            let record = &excerpt.batches[0].records[0];
+            let page = of(place).unwrap();
+            let record = &page.batches[0].records[0];
             assert_eq!(record.value.as_deref(), Some(&b"v"[..]));
-            assert_eq!((record.partition, excerpt.next_offset), (place as i32, 1));
+            assert_eq!((record.partition, page.next_offset), (place as i32, 1));
         }
         assert!(matches!(of(2), Err(Error::NoLeader { partition: 2, .. })));
         let end = of(3).unwrap();

@@ -1,6 +1,6 @@
 //! Share groups (KIP-932): members, offsets and the delivery state of records.
 
-use super::groups::{GroupDescription, GroupMember, in_order};
+use super::groups::{GroupDescription, GroupMember, sorted_by_id};
 use super::{Admin, text};
 use crate::TopicPartition;
 use crate::boxed;
@@ -104,7 +104,7 @@ impl From<describe::Queue> for QueueStatus {
         let count = |count: i64| count.try_into().unwrap_or(0);
         QueueStatus {
             in_flight: queue.in_flight.try_into().unwrap_or(0),
-            tried: queue.tried.try_into().unwrap_or(0),
+            tried: queue.released.try_into().unwrap_or(0),
             oldest_ms: known(queue.oldest_ms),
             acknowledged: count(queue.acknowledged),
             rejected: count(queue.rejected),
@@ -112,7 +112,7 @@ impl From<describe::Queue> for QueueStatus {
             lost: count(queue.lost),
             dead_letters: count(queue.dead_letters),
             dead: queue.dead.try_into().unwrap_or(0),
-            trouble: queue.trouble.map(|trouble| trouble.to_string()),
+            trouble: queue.dead_letter_error.map(|error| error.to_string()),
             next_offset: known(queue.next_offset),
             records: records.collect(),
         }
@@ -137,7 +137,7 @@ impl Admin {
         group_id: &str,
     ) -> Result<BTreeMap<TopicPartition, Result<ShareGroupProgress>>> {
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Group, group_id);
-        let what = || format!("describe the offsets of share group {group_id:?}");
+        let operation = || format!("describe the offsets of share group {group_id:?}");
         let build = |_: i16| DescribeShareGroupOffsetsRequest {
             groups: vec![describe::RequestGroup {
                 group_id: text(group_id),
@@ -147,7 +147,11 @@ impl Admin {
         let check = |response: &DescribeShareGroupOffsetsResponse| {
             let mut groups = response.groups.iter();
             groups.try_for_each(|group| {
-                Error::check(what(), group.error_code, group.error_message.as_deref())
+                Error::check(
+                    operation(),
+                    group.error_code,
+                    group.error_message.as_deref(),
+                )
             })
         };
         let described = coordinator.call("describe the offsets", i16::MAX, build, check);
@@ -155,11 +159,13 @@ impl Admin {
         let mut found = BTreeMap::new();
         for topic in topics {
             for partition in topic.partitions {
-                let place = TopicPartition::new(&*topic.topic_name, partition.partition_index);
+                let topic_partition =
+                    TopicPartition::new(&*topic.topic_name, partition.partition_index);
                 let message = partition.error_message.as_deref();
-                let what = format!("get the offset of share group {group_id:?} in {place}");
-                let checked = Error::check(what, partition.error_code, message);
-                found.insert(place, checked.map(|()| partition.into()));
+                let operation =
+                    format!("get the offset of share group {group_id:?} in {topic_partition}");
+                let checked = Error::check(operation, partition.error_code, message);
+                found.insert(topic_partition, checked.map(|()| partition.into()));
             }
         }
         Ok(found)
@@ -176,13 +182,13 @@ impl Admin {
         group_id: &str,
         starts: &BTreeMap<TopicPartition, i64>,
     ) -> Result<()> {
-        let partitions = starts.iter().map(|(place, &start_offset)| {
+        let partitions = starts.iter().map(|(topic_partition, &start_offset)| {
             let partition = alter::RequestPartition {
-                partition_index: place.partition,
+                partition_index: topic_partition.partition,
                 start_offset,
                 ..alter::RequestPartition::default()
             };
-            (place, partition)
+            (topic_partition, partition)
         });
         self.alter_share_group(group_id, partitions).await.map(drop)
     }
@@ -198,7 +204,7 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::UNSUPPORTED_VERSION`] if the cluster does not report queue status.
     #[boxed]
-    pub async fn offer_again(
+    pub async fn redeliver(
         &self,
         group_id: &str,
         records: &BTreeMap<TopicPartition, Vec<i64>>,
@@ -206,26 +212,27 @@ impl Admin {
         let progress = self.share_group_progress(group_id).await?;
         let mut known = progress.values().flatten();
         if !known.any(|progress| progress.queue.is_some()) {
-            let what = format!("redeliver records to share group {group_id:?}");
-            return Err(Error::broker(what, ErrorCode::UNSUPPORTED_VERSION));
+            let operation = format!("redeliver records to share group {group_id:?}");
+            return Err(Error::broker(operation, ErrorCode::UNSUPPORTED_VERSION));
         }
-        let partitions = records.iter().map(|(place, offsets)| {
+        let partitions = records.iter().map(|(topic_partition, offsets)| {
             let partition = alter::RequestPartition {
-                partition_index: place.partition,
+                partition_index: topic_partition.partition,
                 start_offset: -1,
-                offer_again: offsets.clone(),
+                redeliver: offsets.clone(),
             };
-            (place, partition)
+            (topic_partition, partition)
         });
         let response = self.alter_share_group(group_id, partitions).await?;
-        let mut gone = BTreeMap::new();
+        let mut missing = BTreeMap::new();
         for topic in response.responses {
             for partition in topic.partitions {
-                let place = TopicPartition::new(&*topic.topic_name, partition.partition_index);
-                gone.insert(place, partition.gone);
+                let topic_partition =
+                    TopicPartition::new(&*topic.topic_name, partition.partition_index);
+                missing.insert(topic_partition, partition.deleted);
             }
         }
-        Ok(gone)
+        Ok(missing)
     }
 
     async fn alter_share_group<'a>(
@@ -234,8 +241,11 @@ impl Admin {
         partitions: impl Iterator<Item = (&'a TopicPartition, alter::RequestPartition)>,
     ) -> Result<AlterShareGroupOffsetsResponse> {
         let mut topics: BTreeMap<&str, Vec<alter::RequestPartition>> = BTreeMap::new();
-        for (place, partition) in partitions {
-            topics.entry(&*place.topic).or_default().push(partition);
+        for (topic_partition, partition) in partitions {
+            topics
+                .entry(&*topic_partition.topic)
+                .or_default()
+                .push(partition);
         }
         let topics = topics
             .into_iter()
@@ -249,15 +259,16 @@ impl Admin {
             topics: topics.clone(),
         };
         let check = |response: &AlterShareGroupOffsetsResponse| {
-            let what = format!("alter the offsets of share group {group_id:?}");
+            let operation = format!("alter the offsets of share group {group_id:?}");
             let message = response.error_message.as_deref();
-            Error::check(what, response.error_code, message)?;
+            Error::check(operation, response.error_code, message)?;
             for topic in &response.responses {
                 for partition in &topic.partitions {
                     let (name, index) = (&topic.topic_name, partition.partition_index);
-                    let what = format!("alter the offset of group {group_id:?} in {name}-{index}");
+                    let operation =
+                        format!("alter the offset of group {group_id:?} in {name}-{index}");
                     let message = partition.error_message.as_deref();
-                    Error::check(what, partition.error_code, message)?;
+                    Error::check(operation, partition.error_code, message)?;
                 }
             }
             Ok(())
@@ -288,13 +299,14 @@ impl Admin {
                 .with_topics(topics.clone())
         };
         let check = |response: &DeleteShareGroupOffsetsResponse| {
-            let what = |of: &str| format!("delete the offsets of share group {group_id:?}{of}");
+            let operation =
+                |suffix: &str| format!("delete the offsets of share group {group_id:?}{of}");
             let message = response.error_message.as_deref();
-            Error::check(what(""), response.error_code, message)?;
+            Error::check(operation(""), response.error_code, message)?;
             response.responses.iter().try_for_each(|topic| {
                 let name: &str = &topic.topic_name.0;
                 let message = topic.error_message.as_deref();
-                Error::check(what(&format!(" in {name}")), topic.error_code, message)
+                Error::check(operation(&format!(" in {name}")), topic.error_code, message)
             })
         };
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Group, group_id);
@@ -309,24 +321,28 @@ pub(super) async fn describe(coordinator: &Coordinator) -> Result<GroupDescripti
     let build = |_: i16| {
         ShareGroupDescribeRequest::default().with_group_ids(vec![GroupId(coordinator.key())])
     };
-    let what = || format!("describe group {:?}", coordinator.name());
+    let operation = || format!("describe group {:?}", coordinator.name());
     let check = |response: &ShareGroupDescribeResponse| {
         let mut groups = response.groups.iter();
         groups.try_for_each(|group| {
-            Error::check(what(), group.error_code, group.error_message.as_deref())
+            Error::check(
+                operation(),
+                group.error_code,
+                group.error_message.as_deref(),
+            )
         })
     };
     let described = coordinator.call("describe the group", i16::MAX, build, check);
     let mut groups = described.await?.groups.into_iter();
     let group = groups
         .next()
-        .ok_or_else(|| Error::broker(what(), ErrorCode::GROUP_ID_NOT_FOUND))?;
+        .ok_or_else(|| Error::broker(operation(), ErrorCode::GROUP_ID_NOT_FOUND))?;
     let members = group.members.into_iter().map(|member| {
         let topics = member.assignment.topic_partitions.iter();
         let partitions = topics.flat_map(|topic| {
             let name: &str = &topic.topic_name.0;
-            let places = topic.partitions.iter();
-            places.map(move |&p| TopicPartition::new(name, p))
+            let indexes = topic.partitions.iter();
+            indexes.map(move |&p| TopicPartition::new(name, p))
         });
         GroupMember {
             partitions: partitions.collect(),
@@ -343,14 +359,14 @@ pub(super) async fn describe(coordinator: &Coordinator) -> Result<GroupDescripti
         state: group.group_state.to_string(),
         kind: SHARE.to_owned(),
         assignor: group.assignor_name.to_string(),
-        members: in_order(members.collect()),
+        members: sorted_by_id(members.collect()),
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mock::{self, Asked};
+    use crate::mock::{self, MockRequest};
     use bytes::BytesMut;
     use kafka_protocol::messages::find_coordinator_response::Coordinator as Found;
     use kafka_protocol::messages::{
@@ -359,10 +375,10 @@ mod tests {
     use parking_lot::Mutex;
     use std::sync::Arc;
 
-    fn found(asked: &Asked) -> Option<BytesMut> {
-        let cluster = asked.with(|_: MetadataRequest| mock::cluster("t", &[Some(0)]));
+    fn found(incoming: &MockRequest) -> Option<BytesMut> {
+        let cluster = incoming.with(|_: MetadataRequest| mock::cluster("t", &[Some(0)]));
         cluster.or_else(|| {
-            asked.with(|request: FindCoordinatorRequest| {
+            incoming.with(|request: FindCoordinatorRequest| {
                 let found = Found::default()
                     .with_key(request.coordinator_keys[0].clone())
                     .with_node_id(BrokerId(0));
@@ -395,16 +411,16 @@ mod tests {
 
     /// Redelivers offsets 3 and 9, of which 3 is no longer in the log. Also returns the offsets
     /// that the broker received.
-    async fn offer(queue: Option<describe::Queue>) -> (Result<Vec<i64>>, Vec<i64>) {
-        let asked_for = Arc::new(Mutex::new(Vec::new()));
-        let noted = asked_for.clone();
-        let client = mock::client(move |asked| {
+    async fn run_redelivery(queue: Option<describe::Queue>) -> (Result<Vec<i64>>, Vec<i64>) {
+        let requested = Arc::new(Mutex::new(Vec::new()));
+        let recorded = requested.clone();
+        let client = mock::client(move |incoming| {
             let describe = |_: DescribeShareGroupOffsetsRequest| described(queue.clone());
             let alter = |request: AlterShareGroupOffsetsRequest| {
                 let partition = &request.topics[0].partitions[0];
-                noted.lock().extend(&partition.offer_again);
+                recorded.lock().extend(&partition.redeliver);
                 let partition = alter::ResponsePartition {
-                    gone: vec![3],
+                    deleted: vec![3],
                     ..alter::ResponsePartition::default()
                 };
                 let topic = alter::ResponseTopic {
@@ -417,24 +433,27 @@ mod tests {
                     ..AlterShareGroupOffsetsResponse::default()
                 }
             };
-            let answer = found(asked).or_else(|| asked.with(describe));
-            answer.or_else(|| asked.with(alter))
+            let response = found(incoming).or_else(|| incoming.with(describe));
+            response.or_else(|| incoming.with(alter))
         });
         let admin = Admin::new(client).await.unwrap();
-        let place = TopicPartition::new("t", 0);
-        let records = BTreeMap::from([(place.clone(), vec![3, 9])]);
-        let gone = admin.offer_again("jobs", &records).await;
-        let altered = asked_for.lock().clone();
-        (gone.map(|gone| gone[&place].clone()), altered)
+        let topic_partition = TopicPartition::new("t", 0);
+        let records = BTreeMap::from([(topic_partition.clone(), vec![3, 9])]);
+        let missing = admin.redeliver("jobs", &records).await;
+        let altered = requested.lock().clone();
+        (
+            missing.map(|missing| missing[&topic_partition].clone()),
+            altered,
+        )
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_brokers_that_know_queues_are_asked_to_offer_records_again() {
-        let (gone, altered) = offer(Some(describe::Queue::default())).await;
-        assert_eq!((gone.unwrap(), altered), (vec![3], vec![3, 9]));
+    async fn redelivery_is_requested_only_from_brokers_that_report_queue_status() {
+        let (missing, altered) = run_redelivery(Some(describe::Queue::default())).await;
+        assert_eq!((missing.unwrap(), altered), (vec![3], vec![3, 9]));
         // Other brokers would reset the whole group's offsets.
-        let (refused, altered) = offer(None).await;
-        let code = refused.unwrap_err().code();
+        let (rejected, altered) = run_redelivery(None).await;
+        let code = rejected.unwrap_err().code();
         assert_eq!(code, Some(ErrorCode::UNSUPPORTED_VERSION));
         assert!(altered.is_empty());
     }

@@ -1,6 +1,6 @@
 //! Streams groups, used by Kafka Streams applications (KIP-1071).
 
-use super::groups::{GroupDescription, GroupMember, in_order};
+use super::groups::{GroupDescription, GroupMember, sorted_by_id};
 use crate::TopicPartition;
 use crate::error::{Error, ErrorCode, Result};
 use crate::group::coordinator::Coordinator;
@@ -57,8 +57,8 @@ fn partitions(assignment: &Assignment, topology: &[Subtopology]) -> Vec<TopicPar
             .map(|topic| &topic.name);
         let topics: Vec<&StrBytes> = part.source_topics.iter().chain(internal).collect();
         for topic in topics {
-            let places = ids.partitions.iter();
-            partitions.extend(places.map(|&p| TopicPartition::new(topic.as_str(), p)));
+            let indexes = ids.partitions.iter();
+            partitions.extend(indexes.map(|&p| TopicPartition::new(topic.as_str(), p)));
         }
     }
     partitions
@@ -71,18 +71,22 @@ pub(super) async fn describe(coordinator: &Coordinator) -> Result<GroupDescripti
         group_ids: vec![coordinator.key()],
         ..StreamsGroupDescribeRequest::default()
     };
-    let what = || format!("describe group {:?}", coordinator.name());
+    let operation = || format!("describe group {:?}", coordinator.name());
     let check = |response: &StreamsGroupDescribeResponse| {
         let mut groups = response.groups.iter();
         groups.try_for_each(|group| {
-            Error::check(what(), group.error_code, group.error_message.as_deref())
+            Error::check(
+                operation(),
+                group.error_code,
+                group.error_message.as_deref(),
+            )
         })
     };
     let described = coordinator.call("describe the group", i16::MAX, build, check);
     let mut groups = described.await?.groups.into_iter();
     let group = groups
         .next()
-        .ok_or_else(|| Error::broker(what(), ErrorCode::GROUP_ID_NOT_FOUND))?;
+        .ok_or_else(|| Error::broker(operation(), ErrorCode::GROUP_ID_NOT_FOUND))?;
     Ok(group.into())
 }
 
@@ -91,11 +95,16 @@ impl From<DescribedGroup> for GroupDescription {
         let topology = group.topology.and_then(|topology| topology.subtopologies);
         let topology = topology.unwrap_or_default();
         let members = group.members.into_iter().map(|member| {
-            let copies = &member.assignment;
+            let assignment = &member.assignment;
             GroupMember {
                 partitions: partitions(&member.assignment, &topology),
                 active_tasks: tasks(&member.assignment.active_tasks),
-                standby_tasks: tasks(copies.standby_tasks.iter().chain(&copies.warmup_tasks)),
+                standby_tasks: tasks(
+                    assignment
+                        .standby_tasks
+                        .iter()
+                        .chain(&assignment.warmup_tasks),
+                ),
                 member_id: member.member_id.to_string(),
                 instance_id: member.instance_id.map(|id| id.to_string()),
                 client_id: member.client_id.to_string(),
@@ -107,7 +116,7 @@ impl From<DescribedGroup> for GroupDescription {
             state: group.group_state.to_string(),
             kind: "streams".to_owned(),
             assignor: group.assignor_name.unwrap_or_default().to_string(),
-            members: in_order(members.collect()),
+            members: sorted_by_id(members.collect()),
         }
     }
 }

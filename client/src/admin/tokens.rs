@@ -100,9 +100,9 @@ impl Admin {
             .with_owner_principal_name(token.owner.as_deref().map(text))
             .with_renewers(renewers.collect())
             .with_max_lifetime_ms(milliseconds(token.max_lifetime));
-        let what = "create a delegation token";
-        let made = self.ask_controller(what, &request, |_, response| {
-            Error::check(what, response.error_code, None)?;
+        let operation = "create a delegation token";
+        let created = self.call_controller(operation, &request, |_, response| {
+            Error::check(operation, response.error_code, None)?;
             Ok(DelegationToken {
                 id: response.token_id.to_string(),
                 hmac: response.hmac.to_vec(),
@@ -118,7 +118,7 @@ impl Admin {
                 ends_ms: response.max_timestamp_ms,
             })
         });
-        made.await
+        created.await
     }
 
     /// Lists the delegation tokens that the client may describe, optionally only those of the given
@@ -140,9 +140,9 @@ impl Admin {
             owners.collect()
         };
         let request = DescribeDelegationTokenRequest::default().with_owners(owners.map(named));
-        let what = "list the delegation tokens";
-        let described = self.ask_controller(what, &request, |_, response| {
-            Error::check(what, response.error_code, None)?;
+        let operation = "list the delegation tokens";
+        let described = self.call_controller(operation, &request, |_, response| {
+            Error::check(operation, response.error_code, None)?;
             let tokens = response.tokens.into_iter().map(|token| {
                 let renewers = token.renewers.iter();
                 DelegationToken {
@@ -178,9 +178,9 @@ impl Admin {
         let request = RenewDelegationTokenRequest::default()
             .with_hmac(Bytes::copy_from_slice(hmac))
             .with_renew_period_ms(milliseconds(period));
-        let what = "renew the delegation token";
-        let renewed = self.ask_controller(what, &request, |_, response| {
-            Error::check(what, response.error_code, None)?;
+        let operation = "renew the delegation token";
+        let renewed = self.call_controller(operation, &request, |_, response| {
+            Error::check(operation, response.error_code, None)?;
             Ok(response.expiry_timestamp_ms)
         });
         renewed.await
@@ -201,12 +201,12 @@ impl Admin {
         let request = ExpireDelegationTokenRequest::default()
             .with_hmac(Bytes::copy_from_slice(hmac))
             .with_expiry_time_period_ms(milliseconds(after));
-        let what = "expire the delegation token";
-        let ended = self.ask_controller(what, &request, |_, response| {
-            Error::check(what, response.error_code, None)?;
+        let operation = "expire the delegation token";
+        let expired = self.call_controller(operation, &request, |_, response| {
+            Error::check(operation, response.error_code, None)?;
             Ok(response.expiry_timestamp_ms)
         });
-        ended.await
+        expired.await
     }
 }
 
@@ -219,9 +219,9 @@ mod tests {
     };
 
     #[tokio::test(start_paused = true)]
-    async fn a_token_is_made_and_ended_and_keeps_its_secret() {
-        let client = mock::client(|asked| {
-            let made = asked.with(|request: CreateDelegationTokenRequest| {
+    async fn a_token_is_created_and_expired_and_debug_output_omits_its_secret() {
+        let client = mock::client(|incoming| {
+            let created = incoming.with(|request: CreateDelegationTokenRequest| {
                 assert_eq!(request.owner_principal_type.as_deref(), Some("User"));
                 assert_eq!(request.owner_principal_name.as_deref(), Some("ann"));
                 assert_eq!(&*request.renewers[0].principal_name, "bob");
@@ -232,15 +232,15 @@ mod tests {
                     .with_hmac(Bytes::from_static(b"secret"))
                     .with_expiry_timestamp_ms(7)
             });
-            let ended = asked.with(|request: ExpireDelegationTokenRequest| {
+            let expired = incoming.with(|request: ExpireDelegationTokenRequest| {
                 assert_eq!(
                     (&*request.hmac, request.expiry_time_period_ms),
                     (&b"secret"[..], -1)
                 );
                 ExpireDelegationTokenResponse::default().with_error_code(63)
             });
-            let metadata = asked.with(|_: MetadataRequest| mock::cluster("t", &[]));
-            made.or(ended).or(metadata)
+            let metadata = incoming.with(|_: MetadataRequest| mock::cluster("t", &[]));
+            created.or(expired).or(metadata)
         });
         let admin = Admin::new(client).await.unwrap();
         let new = NewDelegationToken {
@@ -256,7 +256,7 @@ mod tests {
             "{shown}"
         );
         assert!(!shown.contains("115, 101"), "{shown}");
-        let refused = admin.expire_delegation_token(&token.hmac, None).await;
-        assert_eq!(refused.unwrap_err().code().map(|code| code.0), Some(63));
+        let rejected = admin.expire_delegation_token(&token.hmac, None).await;
+        assert_eq!(rejected.unwrap_err().code().map(|code| code.0), Some(63));
     }
 }

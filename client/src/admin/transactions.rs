@@ -133,7 +133,7 @@ impl Admin {
                     Ok(response) => break response,
                     Err(error) => retry.pause(error).await?,
                 }
-                self.look_again().await;
+                self.refresh_metadata().await;
             };
             for state in response.transaction_states {
                 let listing = TransactionListing {
@@ -154,14 +154,14 @@ impl Admin {
     #[boxed]
     pub async fn describe_transaction(&self, id: &str) -> Result<TransactionDescription> {
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Transaction, id);
-        let what = || format!("describe transactional id {id:?}");
+        let operation = || format!("describe transactional id {id:?}");
         let build = |_: i16| {
             let id = TransactionalId(coordinator.key());
             DescribeTransactionsRequest::default().with_transactional_ids(vec![id])
         };
         let check = |response: &DescribeTransactionsResponse| {
             let mut states = response.transaction_states.iter();
-            states.try_for_each(|state| Error::check(what(), state.error_code, None))
+            states.try_for_each(|state| Error::check(operation(), state.error_code, None))
         };
         let described = coordinator.call("describe the transaction", i16::MAX, build, check);
         let mut states = described.await?.transaction_states.into_iter();
@@ -169,8 +169,8 @@ impl Admin {
         let topics = state.topics.iter();
         let partitions = topics.flat_map(|topic| {
             let name: &str = &topic.topic.0;
-            let places = topic.partitions.iter();
-            places.map(move |&p| TopicPartition::new(name, p))
+            let indexes = topic.partitions.iter();
+            indexes.map(move |&p| TopicPartition::new(name, p))
         });
         Ok(TransactionDescription {
             partitions: partitions.collect(),
@@ -191,18 +191,18 @@ impl Admin {
     #[boxed]
     pub async fn fence_producer(&self, id: &str) -> Result<()> {
         // InitProducerId would create an ID that does not exist.
-        let known = self.describe_transaction(id).await?;
+        let existing = self.describe_transaction(id).await?;
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Transaction, id);
         let build = |_: i16| {
             InitProducerIdRequest::default()
                 .with_transactional_id(Some(TransactionalId(coordinator.key())))
-                .with_transaction_timeout_ms(known.timeout_ms)
+                .with_transaction_timeout_ms(existing.timeout_ms)
                 .with_producer_id(ProducerId(-1))
                 .with_producer_epoch(-1)
         };
         let check = |response: &InitProducerIdResponse| {
-            let what = format!("fence the producer of transactional id {id:?}");
-            Error::check(what, response.error_code, None)
+            let operation = format!("fence the producer of transactional id {id:?}");
+            Error::check(operation, response.error_code, None)
         };
         let fenced = coordinator.call("fence the producer", i16::MAX, build, check);
         fenced.await.map(drop)
@@ -246,9 +246,9 @@ impl Admin {
                 let sent = self.cluster.send(&connection, &request, retry.deadline());
                 let markers = sent.await?.markers.into_iter();
                 let topics = markers.flat_map(|marker| marker.topics);
-                for answer in topics.flat_map(|topic| topic.partitions) {
-                    let what = format!("abort a transaction in {partition}");
-                    Error::check(what, answer.error_code, None)?;
+                for partition_response in topics.flat_map(|topic| topic.partitions) {
+                    let operation = format!("abort a transaction in {partition}");
+                    Error::check(operation, partition_response.error_code, None)?;
                 }
                 Ok(())
             };
@@ -256,7 +256,7 @@ impl Admin {
                 Ok(()) => return Ok(producer.producer_id),
                 Err(error) => retry.pause(error).await?,
             }
-            self.look_again().await;
+            self.refresh_metadata().await;
         }
     }
 }

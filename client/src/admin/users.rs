@@ -82,16 +82,20 @@ impl Admin {
         // should reject a request with null.
         let users = Some(users.collect());
         let request = DescribeUserScramCredentialsRequest::default().with_users(users);
-        let what = "list the users";
-        let described = self.ask_controller(what, &request, |_, response| {
-            Error::check(what, response.error_code, response.error_message.as_deref())?;
+        let operation = "list the users";
+        let described = self.call_controller(operation, &request, |_, response| {
+            Error::check(
+                operation,
+                response.error_code,
+                response.error_message.as_deref(),
+            )?;
             let mut users = Vec::new();
             for user in response.results {
                 if ErrorCode(user.error_code) == ErrorCode::RESOURCE_NOT_FOUND {
                     continue;
                 }
-                let what = format!("look up user {:?}", &*user.user);
-                Error::check(what, user.error_code, user.error_message.as_deref())?;
+                let operation = format!("look up user {:?}", &*user.user);
+                Error::check(operation, user.error_code, user.error_message.as_deref())?;
                 let credentials = user.credential_infos.iter().filter_map(|info| {
                     Some(ScramCredential {
                         hash: hash(info.mechanism)?,
@@ -135,8 +139,8 @@ impl Admin {
             .with_salt(salt_bytes.to_vec().into())
             .with_salted_password(salted.into());
         let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
-        let what = format!("set the password of user {user:?}");
-        self.alter_user(what, &request).await
+        let operation = format!("set the password of user {user:?}");
+        self.alter_user(operation, &request).await
     }
 
     /// Deletes a user's password for one mechanism. A user without any password cannot
@@ -151,20 +155,20 @@ impl Admin {
             .with_name(text(user))
             .with_mechanism(number(hash));
         let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
-        let what = format!("delete the password of user {user:?}");
-        self.alter_user(what, &request).await
+        let operation = format!("delete the password of user {user:?}");
+        self.alter_user(operation, &request).await
     }
 
     pub(super) async fn alter_user(
         &self,
-        what: String,
+        operation: String,
         request: &AlterUserScramCredentialsRequest,
     ) -> Result<()> {
-        let altered = self.ask_controller("alter the user", request, |_, response| {
+        let altered = self.call_controller("alter the user", request, |_, response| {
             let mut results = response.results.iter();
             results.try_for_each(|result| {
                 let message = result.error_message.as_deref();
-                Error::check(what.clone(), result.error_code, message)
+                Error::check(operation.clone(), result.error_code, message)
             })
         });
         altered.await
@@ -184,9 +188,9 @@ mod tests {
     };
 
     #[tokio::test(start_paused = true)]
-    async fn a_cluster_gets_no_password_but_what_it_was_salted_to() {
-        let client = mock::client(|asked| {
-            let altered = asked.with(|request: AlterUserScramCredentialsRequest| {
+    async fn only_the_salted_password_is_sent() {
+        let client = mock::client(|incoming| {
+            let altered = incoming.with(|request: AlterUserScramCredentialsRequest| {
                 let mut result = AlterUserScramCredentialsResult::default();
                 if let Some(set) = request.upsertions.first() {
                     assert_eq!((set.mechanism, set.iterations), (2, 5000));
@@ -198,7 +202,7 @@ mod tests {
                 }
                 AlterUserScramCredentialsResponse::default().with_results(vec![result])
             });
-            let described = asked.with(|request: DescribeUserScramCredentialsRequest| {
+            let described = incoming.with(|request: DescribeUserScramCredentialsRequest| {
                 assert_eq!(request.users.map(|users| users.len()), Some(2));
                 let info = CredentialInfo::default()
                     .with_mechanism(2)
@@ -212,7 +216,7 @@ mod tests {
                 let results = vec![missing, found];
                 DescribeUserScramCredentialsResponse::default().with_results(results)
             });
-            let metadata = asked.with(|_: MetadataRequest| mock::cluster("t", &[]));
+            let metadata = incoming.with(|_: MetadataRequest| mock::cluster("t", &[]));
             altered.or(described).or(metadata)
         });
         // Salting is slow in unoptimized test builds.
@@ -228,8 +232,8 @@ mod tests {
             credentials: vec![credential],
         };
         assert_eq!(found, [ann]);
-        let refused = admin.delete_password("ann", ScramHash::Sha256).await;
-        let code = refused.unwrap_err().code();
+        let rejected = admin.delete_password("ann", ScramHash::Sha256).await;
+        let code = rejected.unwrap_err().code();
         assert_eq!(code, Some(ErrorCode::RESOURCE_NOT_FOUND));
     }
 }

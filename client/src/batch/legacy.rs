@@ -10,7 +10,7 @@
 //! inner offsets are relative to the start of the set as it was written (KIP-31).
 
 use super::{
-    ATTRIBUTE_COMPRESSION, ATTRIBUTE_LOG_APPEND_TIME, DamagedBatch, FetchedBatch,
+    ATTRIBUTE_COMPRESSION, ATTRIBUTE_LOG_APPEND_TIME, CorruptBatch, FetchedBatch,
     LENGTH_PREFIX_BYTES, MAGIC_AT, first_frame,
 };
 use crate::TopicPartition;
@@ -35,30 +35,30 @@ struct Message {
 
 impl Message {
     /// Removes the first message from a set. Returns `None` if it is truncated.
-    fn take(set: &mut Bytes) -> Result<Option<Message>, DamagedBatch> {
+    fn take(set: &mut Bytes) -> Result<Option<Message>, CorruptBatch> {
         let Some((offset, total)) = first_frame(set)? else {
             return Ok(None);
         };
-        let damaged = |reason: &str| DamagedBatch {
+        let corrupt = |reason: &str| CorruptBatch {
             offset,
             reason: reason.to_owned(),
         };
         let magic = set[MAGIC_AT] as i8;
         if !(0..=1).contains(&magic) {
-            return Err(damaged("not a message with magic 0 or 1"));
+            return Err(corrupt("not a message with magic 0 or 1"));
         }
         let mut fields = set.split_to(total).slice(LENGTH_PREFIX_BYTES..);
         let stored = fields.get_u32();
         if stored != checksum(CrcAlgorithm::Crc32IsoHdlc, &fields) as u32 {
-            return Err(damaged("checksum mismatch"));
+            return Err(corrupt("checksum mismatch"));
         }
         fields.advance(1);
         let attributes = i16::from(fields.get_i8());
-        let cut = || damaged("the message is shorter than its fields");
-        let (known, timestamp_ms) = if magic == 0 {
+        let truncated = || corrupt("the message is shorter than its fields");
+        let (attribute_mask, timestamp_ms) = if magic == 0 {
             (ATTRIBUTE_COMPRESSION, NO_TIMESTAMP)
         } else {
-            let timestamp_ms = fields.try_get_i64().map_err(|_| cut())?;
+            let timestamp_ms = fields.try_get_i64().map_err(|_| truncated())?;
             (
                 ATTRIBUTE_COMPRESSION | ATTRIBUTE_LOG_APPEND_TIME,
                 timestamp_ms,
@@ -67,10 +67,10 @@ impl Message {
         Ok(Some(Message {
             offset,
             magic,
-            attributes: attributes & known,
+            attributes: attributes & attribute_mask,
             timestamp_ms,
-            key: get_bytes(&mut fields).ok_or_else(cut)?,
-            value: get_bytes(&mut fields).ok_or_else(cut)?,
+            key: get_bytes(&mut fields).ok_or_else(truncated)?,
+            value: get_bytes(&mut fields).ok_or_else(truncated)?,
         }))
     }
 
@@ -96,7 +96,7 @@ fn get_bytes(fields: &mut Bytes) -> Option<Option<Bytes>> {
 
 /// Removes the first batch from a message set: either one compressed wrapper message, or all
 /// uncompressed messages up to the next wrapper. Returns `None` if the first message is truncated.
-pub(super) fn take_batch(set: &mut Bytes) -> Result<Option<FetchedBatch>, DamagedBatch> {
+pub(super) fn take_batch(set: &mut Bytes) -> Result<Option<FetchedBatch>, CorruptBatch> {
     let whole = set.clone();
     let Some(first) = Message::take(set)? else {
         return Ok(None);
@@ -134,18 +134,18 @@ pub(super) fn take_batch(set: &mut Bytes) -> Result<Option<FetchedBatch>, Damage
 /// Fails if the messages are malformed or decompress to more than `max` bytes.
 pub(super) fn read(
     batch: &FetchedBatch,
-    place: &TopicPartition,
+    topic_partition: &TopicPartition,
     from: i64,
     max: usize,
     out: &mut Vec<ConsumerRecord>,
-) -> Result<(), DamagedBatch> {
-    let damaged = |reason: String| DamagedBatch {
+) -> Result<(), CorruptBatch> {
+    let corrupt = |reason: String| CorruptBatch {
         offset: batch.base_offset,
         reason,
     };
     let compressed = batch.is_compressed();
     let mut set: Bytes = if compressed {
-        let decompressed = decompress(batch, max).map_err(|e| damaged(e.to_string()))?;
+        let decompressed = decompress(batch, max).map_err(|e| corrupt(e.to_string()))?;
         decompressed.into()
     } else {
         batch.records.clone()
@@ -153,20 +153,20 @@ pub(super) fn read(
     let mut messages = Vec::new();
     // Ignore a truncated final message. The broker did not count it as a record either.
     while let Some(message) = Message::take(&mut set)
-        .map_err(|inner| damaged(format!("corrupt inner message: {}", inner.reason)))?
+        .map_err(|inner| corrupt(format!("corrupt inner message: {}", inner.reason)))?
     {
         if compressed && message.is_compressed() {
-            return Err(damaged("an inner message is compressed again".to_owned()));
+            return Err(corrupt("an inner message is compressed again".to_owned()));
         }
         messages.push(message);
     }
     let base_offset = match messages.last() {
         Some(last) if compressed && batch.magic == 1 => batch.last_offset - last.offset,
         Some(_) => 0,
-        None => return Err(damaged("the wrapper contains no messages".to_owned())),
+        None => return Err(corrupt("the wrapper contains no messages".to_owned())),
     };
     if base_offset < 0 {
-        return Err(damaged(
+        return Err(corrupt(
             "the inner messages start before offset 0".to_owned(),
         ));
     }
@@ -177,8 +177,8 @@ pub(super) fn read(
             continue;
         }
         out.push(ConsumerRecord {
-            topic: place.topic.clone(),
-            partition: place.partition,
+            topic: topic_partition.topic.clone(),
+            partition: topic_partition.partition,
             offset,
             timestamp_ms: if appended && message.magic == 1 {
                 batch.max_timestamp_ms
@@ -196,7 +196,7 @@ pub(super) fn read(
 fn decompress(batch: &FetchedBatch, max: usize) -> std::io::Result<Vec<u8>> {
     match Compression::from_id(batch.attributes & ATTRIBUTE_COMPRESSION) {
         Some(Compression::Lz4) if batch.magic == 0 => {
-            Compression::Lz4.decompress(&with_right_checksum(&batch.records), max)
+            Compression::Lz4.decompress(&with_fixed_checksum(&batch.records), max)
         }
         // Zstandard was introduced after magic 2.
         Some(codec) if codec != Compression::Zstd => codec.decompress(&batch.records, max),
@@ -206,7 +206,7 @@ fn decompress(batch: &FetchedBatch, max: usize) -> std::io::Result<Vec<u8>> {
 
 /// Returns an LZ4 frame with its header checksum recomputed. With magic 0, clients wrongly included
 /// the frame's magic number in the checksum, so readers must ignore it (KIP-57).
-fn with_right_checksum(frame: &[u8]) -> Vec<u8> {
+fn with_fixed_checksum(frame: &[u8]) -> Vec<u8> {
     const FLAGS_AT: usize = 4;
     const HAS_CONTENT_SIZE: u8 = 1 << 3;
     let mut frame = frame.to_vec();

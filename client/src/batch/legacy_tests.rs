@@ -1,4 +1,4 @@
-use super::super::{BatchBuilder, ProducerMark, split_batches};
+use super::super::{BatchBuilder, ProducerStamp, split_batches};
 use super::*;
 use crate::record::Record;
 use proptest::collection::vec;
@@ -10,7 +10,7 @@ const APPENDED: u8 = ATTRIBUTE_LOG_APPEND_TIME as u8;
 /// A record with its offset and timestamp.
 type Timed = (i64, i64, Option<Vec<u8>>, Option<Vec<u8>>);
 
-fn read_within(set: Vec<u8>, max: usize) -> Result<Vec<Timed>, DamagedBatch> {
+fn read_within(set: Vec<u8>, max: usize) -> Result<Vec<Timed>, CorruptBatch> {
     let mut records = Vec::new();
     for batch in split_batches(set.into())? {
         batch.read(&TopicPartition::new("t", 0), 0, max, &mut records)?;
@@ -22,7 +22,7 @@ fn read_within(set: Vec<u8>, max: usize) -> Result<Vec<Timed>, DamagedBatch> {
     Ok(records.collect())
 }
 
-fn read_all(set: Vec<u8>) -> Result<Vec<Timed>, DamagedBatch> {
+fn read_all(set: Vec<u8>) -> Result<Vec<Timed>, CorruptBatch> {
     read_within(set, 1 << 20)
 }
 
@@ -75,7 +75,7 @@ fn bytes_of(hex: &str) -> Vec<u8> {
 /// The same three records, both encoded from the specification and as written by Apache Kafka's
 /// Java client 4.4.
 #[test]
-fn sets_that_others_have_written_are_read() {
+fn decodes_message_sets_from_other_encoders() {
     const NONE: i64 = NO_TIMESTAMP;
     let sets = [
         (
@@ -130,7 +130,7 @@ fn sets_that_others_have_written_are_read() {
 }
 
 #[test]
-fn header_checksums_are_those_of_lz4() {
+fn xxh32_matches_known_values() {
     let known = [
         ("", 0x02cc_5d05),
         ("abc", 0x32d1_53ff),
@@ -144,7 +144,7 @@ fn header_checksums_are_those_of_lz4() {
 
 /// Messages that were written together.
 #[derive(Debug, Clone)]
-struct Written {
+struct MessageSet {
     magic: u8,
     codec: Compression,
     appended: bool,
@@ -152,12 +152,12 @@ struct Written {
     records: Vec<(i64, Timed)>,
 }
 
-fn written() -> impl Strategy<Value = Written> {
+fn message_set() -> impl Strategy<Value = MessageSet> {
     let field = || proptest::option::of(vec(any::<u8>(), 0..60));
     let record = (0i64..3, (Just(0i64), 0i64..1 << 42, field(), field()));
     let codec = (0usize..4).prop_map(|id| Compression::ALL[id]);
     (0u8..2, codec, any::<bool>(), vec(record, 1..6)).prop_map(
-        |(magic, codec, appended, records)| Written {
+        |(magic, codec, appended, records)| MessageSet {
             magic,
             codec,
             appended: appended && magic == 1,
@@ -168,7 +168,7 @@ fn written() -> impl Strategy<Value = Written> {
 
 /// Returns the encoded messages and the expected records, each paired with the end position of its
 /// enclosing message.
-fn encode(sets: Vec<Written>, mut next: i64) -> (Vec<u8>, Vec<(usize, Timed)>) {
+fn encode(sets: Vec<MessageSet>, mut next: i64) -> (Vec<u8>, Vec<(usize, Timed)>) {
     let mut bytes = Vec::new();
     let mut expected = Vec::new();
     for set in sets {
@@ -183,8 +183,8 @@ fn encode(sets: Vec<Written>, mut next: i64) -> (Vec<u8>, Vec<(usize, Timed)>) {
                 bytes.extend(message(set.magic, attributes, &record));
             } else {
                 let relative = record.0 - i64::from(set.magic) * base;
-                let told = (relative, record.1, record.2.clone(), record.3.clone());
-                inner.extend(message(set.magic, 0, &told));
+                let inner_record = (relative, record.1, record.2.clone(), record.3.clone());
+                inner.extend(message(set.magic, 0, &inner_record));
             }
             records.push((bytes.len(), record));
         }
@@ -209,8 +209,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn messages_come_back_as_they_were_up_to_a_cut(
-        sets in vec(written(), 1..5),
+    fn messages_round_trip_up_to_a_truncation(
+        sets in vec(message_set(), 1..5),
         first in 0i64..1 << 40,
         cut in any::<Index>(),
     ) {
@@ -224,7 +224,7 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_bit_is_noticed(set in written(), at in any::<Index>(), bit in 0u8..8) {
+    fn a_flipped_bit_is_detected(set in message_set(), at in any::<Index>(), bit in 0u8..8) {
         let mut set = set;
         set.records.truncate(1);
         let (mut bytes, _) = encode(vec![set], 0);
@@ -235,7 +235,7 @@ proptest! {
 
     /// Decoding arbitrary data with a valid checksum does not panic.
     #[test]
-    fn noise_is_an_error_or_some_records(
+    fn random_data_does_not_panic(
         noise in vec(any::<u8>(), 8..200),
         magic in 0u8..2,
         attributes in 0u8..16,
@@ -252,34 +252,34 @@ proptest! {
 }
 
 #[test]
-fn what_no_broker_writes_is_refused() {
+fn invalid_message_sets_are_rejected() {
     let one = (0, 0, None, Some(vec![b'x'; 50_000]));
-    let refused = |set: Vec<u8>| read_within(set, 40_000).unwrap_err().reason;
+    let rejection = |set: Vec<u8>| read_within(set, 40_000).unwrap_err().reason;
     for magic in [0, 1] {
         let plain = message(magic, 0, &one);
         let gzip = |set: &[u8]| wrapped(magic, 0, Compression::Gzip, (0, 0), set);
-        let reason = refused(gzip(&plain));
+        let reason = rejection(gzip(&plain));
         assert!(reason.contains("40000"), "{reason}");
         let small = message(magic, 0, &(0, 0, None, None));
-        let reason = refused(gzip(&gzip(&small)));
+        let reason = rejection(gzip(&gzip(&small)));
         assert!(reason.contains("compressed again"), "{reason}");
-        let reason = refused(gzip(&[]));
+        let reason = rejection(gzip(&[]));
         assert!(reason.contains("no message"), "{reason}");
-        let reason = refused(wrapped(magic, 0, Compression::Zstd, (0, 0), &small));
+        let reason = rejection(wrapped(magic, 0, Compression::Zstd, (0, 0), &small));
         assert!(reason.contains("codec"), "{reason}");
     }
     let late = message(1, 0, &(3, 0, None, None));
-    let reason = refused(wrapped(1, 0, Compression::Gzip, (2, 0), &late));
+    let reason = rejection(wrapped(1, 0, Compression::Gzip, (2, 0), &late));
     assert!(reason.contains("before offset 0"), "{reason}");
 }
 
 /// A partition that contains both legacy messages and record batches.
 #[test]
-fn batches_follow_messages() {
+fn decodes_batches_after_legacy_messages() {
     let old = message(0, 0, &(0, 0, None, Some(b"old".to_vec())));
     let closed =
         BatchBuilder::new(&Record::new("t", "new"), 9, Vec::new()).close(Compression::None);
-    let mut new = closed.unwrap().seal(ProducerMark::NONE).to_vec();
+    let mut new = closed.unwrap().seal(ProducerStamp::NONE).to_vec();
     new[7] = 1;
     let read = read_all([old, new].concat()).unwrap();
     let values: Vec<_> = read.iter().map(|r| (r.0, r.1, r.3.as_deref())).collect();

@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_that_cannot_work_are_refused_by_name() {
+    fn invalid_settings_are_rejected_by_name() {
         let setting = |config: ConsumerConfig| match config.check() {
             Err(Error::Config { setting, .. }) => setting,
             other => panic!("{other:?}"),

@@ -31,7 +31,7 @@ pub(crate) struct Target {
 
 /// The data fetched from one partition, starting at the requested offset.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct PartitionResponse {
     /// The topic ID in the response; nil if the request used topic names.
     pub topic_id: Uuid,
     pub batches: VecDeque<FetchedBatch>,
@@ -46,7 +46,7 @@ pub(crate) struct FetchDone {
     /// The request's maximum response size.
     pub reserved_bytes: usize,
     /// The fetcher's partition ID, the requested offset and the result, per partition.
-    pub answers: Vec<(u64, i64, Result<Answer>)>,
+    pub responses: Vec<(u64, i64, Result<PartitionResponse>)>,
 }
 
 pub(crate) async fn fetch(
@@ -56,8 +56,8 @@ pub(crate) async fn fetch(
     bytes_max: usize,
     targets: Vec<Target>,
 ) -> FetchDone {
-    let answers = match try_fetch(&cluster, &config, broker, bytes_max, &targets).await {
-        Ok(response) => read_answers(&targets, response, &config),
+    let responses = match try_fetch(&cluster, &config, broker, bytes_max, &targets).await {
+        Ok(response) => read_partitions(&targets, response, &config),
         Err(error) => {
             let failed = targets.iter();
             failed
@@ -68,7 +68,7 @@ pub(crate) async fn fetch(
     FetchDone {
         broker,
         reserved_bytes: bytes_max,
-        answers,
+        responses,
     }
 }
 
@@ -88,9 +88,9 @@ async fn try_fetch(
     };
     let version = connection.version::<FetchRequest>(highest)?;
     let mut topics: Vec<FetchTopic> = Vec::new();
-    let mut place: HashMap<&Arc<str>, usize> = HashMap::new();
+    let mut topic_indexes: HashMap<&Arc<str>, usize> = HashMap::new();
     for target in targets {
-        let at = *place.entry(&target.topic).or_insert_with(|| {
+        let at = *topic_indexes.entry(&target.topic).or_insert_with(|| {
             let topic = if version >= FIRST_VERSION_BY_ID {
                 FetchTopic::default().with_topic_id(target.topic_id)
             } else {
@@ -126,11 +126,11 @@ fn to_i32(bytes: usize) -> i32 {
     bytes.try_into().unwrap_or(i32::MAX)
 }
 
-fn read_answers(
+fn read_partitions(
     targets: &[Target],
     response: FetchResponse,
     config: &ConsumerConfig,
-) -> Vec<(u64, i64, Result<Answer>)> {
+) -> Vec<(u64, i64, Result<PartitionResponse>)> {
     let mut by_id = HashMap::new();
     let mut by_name = HashMap::new();
     for topic in response.responses {
@@ -142,7 +142,7 @@ fn read_answers(
             }
         }
     }
-    let mut answers = Vec::with_capacity(targets.len());
+    let mut responses = Vec::with_capacity(targets.len());
     for target in targets {
         let data = by_id.remove(&(target.topic_id, target.partition));
         let data = data.map(|data| (target.topic_id, data)).or_else(|| {
@@ -152,31 +152,31 @@ fn read_answers(
         // A broker omits unchanged partitions only in fetch sessions, which this client does not
         // use.
         if let Some((topic_id, data)) = data {
-            let answer = read_answer(target, topic_id, data, config);
-            answers.push((target.id, target.offset, answer));
+            let result = read_partition(target, topic_id, data, config);
+            responses.push((target.id, target.offset, result));
         }
     }
-    answers
+    responses
 }
 
-fn read_answer(
+fn read_partition(
     target: &Target,
     topic_id: Uuid,
     data: PartitionData,
     config: &ConsumerConfig,
-) -> Result<Answer> {
-    let what = || {
+) -> Result<PartitionResponse> {
+    let operation = || {
         let (topic, partition) = (&target.topic, target.partition);
         format!("fetch {topic}-{partition} from offset {}", target.offset)
     };
-    Error::check(what(), data.error_code, None)?;
+    Error::check(operation(), data.error_code, None)?;
     let records = data.records.unwrap_or_default();
     let bytes = records.len();
-    let mut batches = split_batches(records).map_err(|damaged| Error::DamagedBatch {
+    let mut batches = split_batches(records).map_err(|corrupt| Error::DamagedBatch {
         topic: target.topic.to_string(),
         partition: target.partition,
-        offset: damaged.offset,
-        reason: damaged.reason,
+        offset: corrupt.offset,
+        reason: corrupt.reason,
     })?;
     if batches.is_empty() && bytes > 0 {
         return Err(Error::RecordTooLarge {
@@ -191,12 +191,12 @@ fn read_answer(
         skip_aborted(&mut batches, aborted.collect());
     }
     // The first batch may start before the requested offset or, in a compacted partition, after it.
-    let wanted = batches
+    let in_range = batches
         .into_iter()
         .filter(|b| b.last_offset >= target.offset);
-    Ok(Answer {
+    Ok(PartitionResponse {
         topic_id,
-        batches: wanted.collect(),
+        batches: in_range.collect(),
         high_watermark: data.high_watermark,
         last_stable_offset: data.last_stable_offset,
     })

@@ -7,14 +7,14 @@
 //! A failing partition does not block the others. It is skipped until the next metadata refresh,
 //! and `fetch_errors` decides when to report the failure.
 
-use super::fetch::{self, Answer, FetchDone, Target};
-use super::trouble::{Failing, Trouble};
+use super::fetch::{self, FetchDone, PartitionResponse, Target};
+use super::fetch_errors::{Outage, PartitionFailure};
 use super::{ConsumerConfig, Fetched, Isolation, OffsetReset};
 use crate::TopicPartition;
-use crate::batch::{DamagedBatch, FetchedBatch};
+use crate::batch::{CorruptBatch, FetchedBatch};
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorCode, Result};
-use crate::offsets::{self, Places, StartPosition};
+use crate::offsets::{self, PartitionMap, StartPosition};
 use crate::record::ConsumerRecord;
 use crate::retry::Backoff;
 use futures_util::future::BoxFuture;
@@ -37,7 +37,7 @@ pub(super) struct Fetcher {
     next_id: u64,
     events: FuturesUnordered<BoxFuture<'static, Event>>,
     /// The brokers with a fetch in flight.
-    busy: HashMap<i32, OnItsWay>,
+    in_flight: HashMap<i32, InFlightFetch>,
     ready: VecDeque<Ready>,
     ready_bytes: usize,
     /// The sum of the maximum response sizes of the fetches in flight.
@@ -48,16 +48,16 @@ pub(super) struct Fetcher {
     refresh_at: Option<Instant>,
     refreshing: bool,
     /// Set while no partition can be read.
-    failing: Option<Failing>,
+    failing: Option<Outage>,
     /// The partition ID at which the next round starts. It rotates so that no partition starves.
-    turn: u64,
+    round_start: u64,
 }
 
 #[derive(Debug)]
-struct OnItsWay {
+struct InFlightFetch {
     /// When to check whether the broker still leads the fetched partitions.
     overdue_at: Instant,
-    late: bool,
+    is_overdue: bool,
 }
 
 /// The completion of a background operation.
@@ -70,22 +70,22 @@ enum Event {
 
 #[derive(Debug)]
 pub(super) struct Partition {
-    pub place: TopicPartition,
+    pub topic_partition: TopicPartition,
     /// The next fetch offset; `None` until `start` is resolved.
     fetch_from: Option<i64>,
     start: StartPosition,
     /// The ID of the in-flight lookup of `start`.
-    asked: Option<u64>,
+    lookup_id: Option<u64>,
     /// Set while fetches of this partition fail.
-    trouble: Option<Trouble>,
+    failure: Option<PartitionFailure>,
     pub paused: bool,
-    end_told: bool,
+    end_reported: bool,
     /// The end offset as last reported by the leader.
     pub end: Option<i64>,
     /// The offset of the next record to return; `None` until `start` is resolved.
     pub position: Option<i64>,
     /// The offset after the last processed record, which auto-commit may commit.
-    pub settled: Option<i64>,
+    pub processed: Option<i64>,
     /// The offset last committed by this consumer, or the committed offset found at assignment.
     pub committed: Option<i64>,
 }
@@ -111,7 +111,7 @@ impl Fetcher {
             ids: HashMap::new(),
             next_id: 0,
             events: FuturesUnordered::new(),
-            busy: HashMap::new(),
+            in_flight: HashMap::new(),
             ready: VecDeque::new(),
             ready_bytes: 0,
             reserved_bytes: 0,
@@ -119,34 +119,34 @@ impl Fetcher {
             refresh_at: None,
             refreshing: false,
             failing: None,
-            turn: 0,
+            round_start: 0,
         }
     }
 
     /// Adds a partition, to be read from `start`.
-    pub(super) fn add(&mut self, place: TopicPartition, start: StartPosition) {
-        self.remove(&place);
+    pub(super) fn add(&mut self, topic_partition: TopicPartition, start: StartPosition) {
+        self.remove(&topic_partition);
         let id = self.next_id;
         self.next_id += 1;
-        self.ids.insert(place.clone(), id);
+        self.ids.insert(topic_partition.clone(), id);
         let partition = Partition {
-            place,
+            topic_partition,
             fetch_from: None,
             start,
-            asked: None,
-            trouble: None,
+            lookup_id: None,
+            failure: None,
             paused: false,
-            end_told: false,
+            end_reported: false,
             end: None,
             position: None,
-            settled: None,
+            processed: None,
             committed: None,
         };
         self.partitions.insert(id, partition);
     }
 
-    pub(super) fn remove(&mut self, place: &TopicPartition) {
-        if let Some(id) = self.ids.remove(place) {
+    pub(super) fn remove(&mut self, topic_partition: &TopicPartition) {
+        if let Some(id) = self.ids.remove(topic_partition) {
             self.failing = None;
             self.partitions.remove(&id);
             self.drop_ready(id);
@@ -169,35 +169,35 @@ impl Fetcher {
         self.partitions.get_mut(&id)
     }
 
-    pub(super) fn get(&self, place: &TopicPartition) -> Option<&Partition> {
-        self.partitions.get(self.ids.get(place)?)
+    pub(super) fn get(&self, topic_partition: &TopicPartition) -> Option<&Partition> {
+        self.partitions.get(self.ids.get(topic_partition)?)
     }
 
-    pub(super) fn get_mut(&mut self, place: &TopicPartition) -> Option<&mut Partition> {
-        self.partitions.get_mut(self.ids.get(place)?)
+    pub(super) fn get_mut(&mut self, topic_partition: &TopicPartition) -> Option<&mut Partition> {
+        self.partitions.get_mut(self.ids.get(topic_partition)?)
     }
 
     /// Stops returning the partition's records until it is resumed. Its prefetched data is
     /// discarded to free the buffer, and fetched again later.
-    pub(super) fn pause(&mut self, place: &TopicPartition) {
-        let Some(&id) = self.ids.get(place) else {
+    pub(super) fn pause(&mut self, topic_partition: &TopicPartition) {
+        let Some(&id) = self.ids.get(topic_partition) else {
             return;
         };
-        self.fetch_again(id);
+        self.discard_prefetched(id);
         if let Some(partition) = self.partitions.get_mut(&id) {
             partition.paused = true;
         }
     }
 
     /// Moves the partition to `start`. Returns `false` if it is not assigned.
-    pub(super) fn seek(&mut self, place: &TopicPartition, start: StartPosition) -> bool {
-        let Some(&id) = self.ids.get(place) else {
+    pub(super) fn seek(&mut self, topic_partition: &TopicPartition, start: StartPosition) -> bool {
+        let Some(&id) = self.ids.get(topic_partition) else {
             return false;
         };
         self.drop_ready(id);
         if let Some(partition) = self.partitions.get_mut(&id) {
             partition.start_over(start);
-            partition.end_told = false;
+            partition.end_reported = false;
         }
         true
     }
@@ -205,7 +205,7 @@ impl Fetcher {
     /// Waits for the next records or for the end of a partition. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<(u64, Fetched)> {
         loop {
-            self.look_after_overdue();
+            self.check_overdue();
             self.refresh_if_due();
             self.launch()?;
             if let Some(fetched) = self.read_ready().await? {
@@ -223,24 +223,24 @@ impl Fetcher {
 
     fn handle(&mut self, event: Event) -> Result<()> {
         match event {
-            Event::Fetched(done) => self.take(done),
-            Event::Found(found) => self.take_positions(found),
+            Event::Fetched(done) => self.on_fetch_done(done),
+            Event::Found(found) => self.on_positions(found),
             Event::Refreshed(result) => {
                 self.refreshing = false;
                 match result {
                     Ok(()) => {
                         let partitions = self.partitions.values_mut();
                         partitions
-                            .filter_map(|p| p.trouble.as_mut())
-                            .for_each(|trouble| trouble.waits = false);
+                            .filter_map(|p| p.failure.as_mut())
+                            .for_each(|failure| failure.awaits_refresh = false);
                         Ok(())
                     }
                     Err(error) => {
-                        self.want_refresh();
-                        if !error.wants_metadata() {
+                        self.schedule_refresh();
+                        if !error.needs_metadata_refresh() {
                             return Err(error);
                         }
-                        self.nothing_read(&error)
+                        self.on_no_progress(&error)
                     }
                 }
             }
@@ -248,24 +248,28 @@ impl Fetcher {
     }
 
     fn overdue_at(&self) -> Instant {
-        let patience = self.cluster.config().metadata_timeout / 2;
-        Instant::now() + self.config.wait_max + patience
+        let grace = self.cluster.config().metadata_timeout / 2;
+        Instant::now() + self.config.wait_max + grace
     }
 
     /// Schedules a metadata refresh when a fetch is overdue. A hung leader keeps its connection
     /// open while its partitions may move; once the metadata shows a new leader, they are fetched
     /// from it regardless of the old fetch.
-    fn look_after_overdue(&mut self) {
+    fn check_overdue(&mut self) {
         let now = Instant::now();
         let next = self.overdue_at();
-        for way in self.busy.values_mut().filter(|way| way.overdue_at <= now) {
-            way.overdue_at = next;
-            way.late = true;
+        for in_flight_fetch in self
+            .in_flight
+            .values_mut()
+            .filter(|in_flight_fetch| in_flight_fetch.overdue_at <= now)
+        {
+            in_flight_fetch.overdue_at = next;
+            in_flight_fetch.is_overdue = true;
             self.refresh_at = Some(now);
         }
     }
 
-    fn want_refresh(&mut self) {
+    fn schedule_refresh(&mut self) {
         let at = Instant::now() + self.backoff.next();
         self.refresh_at = Some(self.refresh_at.map_or(at, |other| other.min(at)));
     }
@@ -286,42 +290,51 @@ impl Fetcher {
     ///
     /// # Errors
     /// Fails if the error is not retriable or has lasted long enough to be reported.
-    fn failed(&mut self, id: u64, error: Error) -> Result<()> {
+    fn on_partition_error(&mut self, id: u64, error: Error) -> Result<()> {
         let Some(partition) = self.partitions.get_mut(&id) else {
             return Ok(());
         };
-        if !Trouble::may_pass(&error) {
+        if !PartitionFailure::is_retriable(&error) {
             return Err(error);
         }
-        tracing::debug!("consumer: {}: {error}", partition.place);
-        let trouble = partition.trouble.get_or_insert_with(|| {
+        tracing::debug!("consumer: {}: {error}", partition.topic_partition);
+        let failure = partition.failure.get_or_insert_with(|| {
             // Failures of other partitions may have increased the backoff.
             self.backoff.reset();
-            Trouble::new()
+            PartitionFailure::new()
         });
-        trouble.waits = true;
+        failure.awaits_refresh = true;
         let unread = partition.position.is_none();
-        let told = trouble.tell(&partition.place, unread, &error, self.cluster.config());
-        self.want_refresh();
-        told?;
-        self.nothing_read(&error)
+        let result = failure.report(
+            &partition.topic_partition,
+            unread,
+            &error,
+            self.cluster.config(),
+        );
+        self.schedule_refresh();
+        result?;
+        self.on_no_progress(&error)
     }
 
     /// Records a failure that occurred while no partition was making progress.
     ///
     /// # Errors
     /// Fails once this has lasted for the call timeout.
-    fn nothing_read(&mut self, error: &Error) -> Result<()> {
-        let failing = self.failing.get_or_insert_with(Failing::new);
+    fn on_no_progress(&mut self, error: &Error) -> Result<()> {
+        let failing = self.failing.get_or_insert_with(Outage::new);
         // A fetch in flight may still return data from a healthy leader.
-        if self.busy.values().any(|way| !way.late) {
+        if self
+            .in_flight
+            .values()
+            .any(|in_flight_fetch| !in_flight_fetch.is_overdue)
+        {
             return Ok(());
         }
-        let told = failing.tell(error, self.cluster.config());
-        if told.is_err() {
+        let result = failing.report(error, self.cluster.config());
+        if result.is_err() {
             self.failing = None;
         }
-        told
+        result
     }
 
     /// Starts a fetch from every leader that has none in flight, as far as the prefetch buffer
@@ -335,22 +348,28 @@ impl Fetcher {
         let mut targets: HashMap<i32, Vec<Target>> = HashMap::new();
         let mut unknown: HashMap<i32, Vec<u64>> = HashMap::new();
         let mut failed = Vec::new();
-        let turn = self.turn;
-        let first = self.partitions.range(turn + 1..).next();
-        self.turn = first.map_or(0, |(&id, _)| id);
-        let has_room = self.room_bytes() > 0;
-        let (before, from) = (self.partitions.range(..turn), self.partitions.range(turn..));
+        let round_start = self.round_start;
+        let first = self.partitions.range(round_start + 1..).next();
+        self.round_start = first.map_or(0, |(&id, _)| id);
+        let has_capacity = self.free_bytes() > 0;
+        let (before, from) = (
+            self.partitions.range(..round_start),
+            self.partitions.range(round_start..),
+        );
         for (&id, partition) in from.chain(before) {
-            let wanted = match partition.fetch_from {
-                Some(_) => has_room && !partition.paused,
-                None => partition.asked.is_none(),
+            let is_eligible = match partition.fetch_from {
+                Some(_) => has_capacity && !partition.paused,
+                None => partition.lookup_id.is_none(),
             };
-            if !wanted || partition.trouble.as_ref().is_some_and(|t| t.waits) {
+            if !is_eligible || partition.failure.as_ref().is_some_and(|t| t.awaits_refresh) {
                 continue;
             }
-            let place = &partition.place;
-            let (info, led, leader) = match self.cluster.leader(&place.topic, place.partition) {
-                Ok(led) => led,
+            let topic_partition = &partition.topic_partition;
+            let (info, partition_info, leader) = match self
+                .cluster
+                .leader(&topic_partition.topic, topic_partition.partition)
+            {
+                Ok(partition_info) => partition_info,
                 Err(error) => {
                     failed.push((id, error));
                     continue;
@@ -358,13 +377,13 @@ impl Fetcher {
             };
             match partition.fetch_from {
                 None => unknown.entry(leader).or_default().push(id),
-                Some(offset) if !self.busy.contains_key(&leader) => {
+                Some(offset) if !self.in_flight.contains_key(&leader) => {
                     targets.entry(leader).or_default().push(Target {
                         id,
-                        topic: place.topic.clone(),
+                        topic: topic_partition.topic.clone(),
                         topic_id: info.uuid(),
-                        partition: place.partition,
-                        leader_epoch: led.leader_epoch,
+                        partition: topic_partition.partition,
+                        leader_epoch: partition_info.leader_epoch,
                         offset,
                     });
                 }
@@ -375,26 +394,26 @@ impl Fetcher {
             self.look_up_positions(leader, ids);
         }
         self.fetch(targets);
-        let mut told = Ok(());
+        let mut result = Ok(());
         for (id, error) in failed {
-            told = told.and(self.failed(id, error));
+            result = result.and(self.on_partition_error(id, error));
         }
-        told
+        result
     }
 
     fn fetch(&mut self, targets: HashMap<i32, Vec<Target>>) {
         for (leader, targets) in targets {
-            let bytes_max = self.config.bytes_max.min(self.room_bytes());
+            let bytes_max = self.config.bytes_max.min(self.free_bytes());
             if bytes_max == 0 {
                 return;
             }
             self.reserved_bytes += bytes_max;
             let overdue_at = self.overdue_at();
-            let way = OnItsWay {
+            let in_flight_fetch = InFlightFetch {
                 overdue_at,
-                late: false,
+                is_overdue: false,
             };
-            self.busy.insert(leader, way);
+            self.in_flight.insert(leader, in_flight_fetch);
             let cluster = self.cluster.clone();
             let config = self.config.clone();
             let fetch = fetch::fetch(cluster, config, leader, bytes_max, targets);
@@ -407,66 +426,67 @@ impl Fetcher {
     fn look_up_positions(&mut self, leader: i32, ids: Vec<u64>) {
         let number = self.next_id;
         self.next_id += 1;
-        let mut places = Places::new();
-        let mut asked = Vec::new();
+        let mut lookups = PartitionMap::new();
+        let mut requested = Vec::new();
         for id in ids {
             if let Some(partition) = self.partitions.get_mut(&id) {
-                partition.asked = Some(number);
-                let place = &partition.place;
-                let place = (place.topic.to_string(), place.partition);
-                places.insert(place.clone(), partition.start);
-                asked.push((id, place));
+                partition.lookup_id = Some(number);
+                let topic_partition = &partition.topic_partition;
+                let topic_partition =
+                    (topic_partition.topic.to_string(), topic_partition.partition);
+                lookups.insert(topic_partition.clone(), partition.start);
+                requested.push((id, topic_partition));
             }
         }
         let (cluster, isolation) = (self.cluster.clone(), self.config.isolation);
         self.events.push(Box::pin(async move {
-            let mut found = offsets::ask_leader(&cluster, leader, places, isolation).await;
-            let found = asked.into_iter().filter_map(|(id, place)| {
-                let offset = found.remove(&place)?;
+            let mut found = offsets::find_at_leader(&cluster, leader, lookups, isolation).await;
+            let found = requested.into_iter().filter_map(|(id, topic_partition)| {
+                let offset = found.remove(&topic_partition)?;
                 Some((id, number, offset))
             });
             Event::Found(found.collect())
         }));
     }
 
-    fn take_positions(&mut self, found: Vec<(u64, u64, Result<i64>)>) -> Result<()> {
-        let mut told = Ok(());
+    fn on_positions(&mut self, found: Vec<(u64, u64, Result<i64>)>) -> Result<()> {
+        let mut result = Ok(());
         for (id, number, offset) in found {
             let partition = self.partitions.get_mut(&id);
-            let Some(partition) = partition.filter(|p| p.asked == Some(number)) else {
+            let Some(partition) = partition.filter(|p| p.lookup_id == Some(number)) else {
                 continue;
             };
-            partition.asked = None;
+            partition.lookup_id = None;
             match offset {
                 Ok(offset) => partition.start_at(offset),
-                Err(error) => told = told.and(self.failed(id, error)),
+                Err(error) => result = result.and(self.on_partition_error(id, error)),
             }
         }
-        told
+        result
     }
 
-    fn room_bytes(&self) -> usize {
+    fn free_bytes(&self) -> usize {
         let taken = self.ready_bytes + self.reserved_bytes;
         self.config.prefetch_bytes_max.saturating_sub(taken)
     }
 
     /// Queues the responses of a completed fetch and advances the fetch offsets.
-    fn take(&mut self, done: FetchDone) -> Result<()> {
-        self.busy.remove(&done.broker);
+    fn on_fetch_done(&mut self, done: FetchDone) -> Result<()> {
+        self.in_flight.remove(&done.broker);
         self.reserved_bytes -= done.reserved_bytes;
         let mut first_error = None;
-        for (id, from, answer) in done.answers {
+        for (id, from, response) in done.responses {
             let Some(partition) = self.partitions.get_mut(&id) else {
                 continue;
             };
             if partition.fetch_from != Some(from) || partition.paused {
                 continue;
             }
-            match answer {
-                Ok(answer) => {
+            match response {
+                Ok(response) => {
                     self.failing = None;
-                    partition.trouble = None;
-                    self.take_answer(id, from, answer);
+                    partition.failure = None;
+                    self.buffer_response(id, from, response);
                 }
                 Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
                     match self.config.offset_reset {
@@ -476,7 +496,7 @@ impl Fetcher {
                     }
                 }
                 Err(error) => {
-                    if let Err(error) = self.failed(id, error) {
+                    if let Err(error) = self.on_partition_error(id, error) {
                         first_error = Some(error);
                     }
                 }
@@ -485,28 +505,34 @@ impl Fetcher {
         first_error.map_or(Ok(()), Err)
     }
 
-    fn take_answer(&mut self, id: u64, from: i64, answer: Answer) {
+    fn buffer_response(&mut self, id: u64, from: i64, response: PartitionResponse) {
         let Some(partition) = self.partitions.get_mut(&id) else {
             return;
         };
         let end = match self.config.isolation {
-            Isolation::ReadCommitted if answer.last_stable_offset >= 0 => answer.last_stable_offset,
-            _ => answer.high_watermark,
+            Isolation::ReadCommitted if response.last_stable_offset >= 0 => {
+                response.last_stable_offset
+            }
+            _ => response.high_watermark,
         };
-        let next = answer.batches.back().map_or(from, |b| b.last_offset + 1);
+        let next = response.batches.back().map_or(from, |b| b.last_offset + 1);
         partition.fetch_from = Some(next.max(from));
         partition.end = Some(end);
         let at_end = next >= end;
-        let news = !answer.batches.is_empty() || (at_end && !partition.end_told);
-        partition.end_told = at_end;
-        if news {
-            self.ready_bytes += answer.batches.iter().map(FetchedBatch::len).sum::<usize>();
+        let has_update = !response.batches.is_empty() || (at_end && !partition.end_reported);
+        partition.end_reported = at_end;
+        if has_update {
+            self.ready_bytes += response
+                .batches
+                .iter()
+                .map(FetchedBatch::len)
+                .sum::<usize>();
             self.ready.push_back(Ready {
                 id,
-                topic_id: answer.topic_id,
+                topic_id: response.topic_id,
                 from,
-                batches: answer.batches,
-                high_watermark: answer.high_watermark,
+                batches: response.batches,
+                high_watermark: response.high_watermark,
                 last_stable_offset: end,
             });
         }
@@ -519,7 +545,8 @@ impl Fetcher {
             return Ok(None);
         };
         let id = ready.id;
-        let Some(place) = self.partitions.get(&id).map(|p| p.place.clone()) else {
+        let Some(topic_partition) = self.partitions.get(&id).map(|p| p.topic_partition.clone())
+        else {
             self.drop_ready(id);
             return Ok(None);
         };
@@ -528,22 +555,22 @@ impl Fetcher {
         let sent_bytes: usize = batches.iter().map(FetchedBatch::len).sum();
         let compressed = batches.iter().any(FetchedBatch::is_compressed);
         let read = if compressed && sent_bytes >= READ_INLINE_BYTES_MAX {
-            let place = place.clone();
-            let reading = move || read_some(&batches, &place, from, max);
+            let topic_partition = topic_partition.clone();
+            let reading = move || read_some(&batches, &topic_partition, from, max);
             let reading = tokio::task::spawn_blocking(reading);
             reading.await.map_err(|_| Error::Closed)?
         } else {
-            read_some(&batches, &place, from, max)
+            read_some(&batches, &topic_partition, from, max)
         };
         let (records, count) = match read {
             Ok(read) => read,
-            Err(damaged) => {
-                self.fetch_again(id);
+            Err(corrupt) => {
+                self.discard_prefetched(id);
                 return Err(Error::DamagedBatch {
-                    topic: place.topic.to_string(),
-                    partition: place.partition,
-                    offset: damaged.offset,
-                    reason: damaged.reason,
+                    topic: topic_partition.topic.to_string(),
+                    partition: topic_partition.partition,
+                    offset: corrupt.offset,
+                    reason: corrupt.reason,
                 });
             }
         };
@@ -556,9 +583,9 @@ impl Fetcher {
             next_offset = next_offset.max(batch.last_offset + 1);
         }
         let fetched = Fetched {
-            topic: place.topic,
+            topic: topic_partition.topic,
             topic_id: ready.topic_id.into_bytes(),
-            partition: place.partition,
+            partition: topic_partition.partition,
             records,
             next_offset,
             high_watermark: ready.high_watermark,
@@ -572,10 +599,10 @@ impl Fetcher {
     }
 
     /// Discards a partition's prefetched data so that it is fetched again.
-    fn fetch_again(&mut self, id: u64) {
+    fn discard_prefetched(&mut self, id: u64) {
         if let Some(partition) = self.partitions.get_mut(&id) {
             partition.fetch_from = partition.position;
-            partition.end_told = false;
+            partition.end_reported = false;
         }
         self.drop_ready(id);
     }
@@ -590,7 +617,7 @@ impl Fetcher {
 impl Partition {
     fn start_over(&mut self, start: StartPosition) {
         self.start = start;
-        self.asked = None;
+        self.lookup_id = None;
         self.fetch_from = None;
         self.position = None;
     }
@@ -601,13 +628,13 @@ impl Partition {
     }
 }
 
-type Read = std::result::Result<(Vec<ConsumerRecord>, usize), DamagedBatch>;
+type Read = std::result::Result<(Vec<ConsumerRecord>, usize), CorruptBatch>;
 
 /// Decodes the first batches and returns their records and the batch count. Records before a
 /// corrupt batch are returned first.
 fn read_some(
     batches: &VecDeque<FetchedBatch>,
-    place: &TopicPartition,
+    topic_partition: &TopicPartition,
     from: i64,
     max: usize,
 ) -> Read {
@@ -616,9 +643,9 @@ fn read_some(
     let mut count = 0;
     for batch in batches {
         let first = records.len();
-        if let Err(damaged) = batch.read(place, from, max, &mut records) {
+        if let Err(corrupt) = batch.read(topic_partition, from, max, &mut records) {
             if count == 0 {
-                return Err(damaged);
+                return Err(corrupt);
             }
             records.truncate(first);
             break;

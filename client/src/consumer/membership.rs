@@ -21,8 +21,8 @@ pub(super) struct Member {
     group: Group,
     auto_commit: Option<Duration>,
     /// The auto-commit timer.
-    clock: Option<Clock>,
-    committing: Option<Committing>,
+    timer: Option<CommitTimer>,
+    pending_commit: Option<PendingCommit>,
     /// `None` with manual assignment.
     membership: Option<Membership>,
     /// The assignment change being applied, stored here for cancel safety.
@@ -31,12 +31,12 @@ pub(super) struct Member {
 
 /// An auto-commit in flight.
 #[derive(Debug)]
-struct Committing {
+struct PendingCommit {
     offsets: BTreeMap<TopicPartition, i64>,
     task: JoinHandle<Result<()>>,
 }
 
-impl Drop for Committing {
+impl Drop for PendingCommit {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -48,8 +48,8 @@ impl Member {
         Member {
             group,
             auto_commit,
-            clock: auto_commit.map(Clock::start),
-            committing: None,
+            timer: auto_commit.map(CommitTimer::start),
+            pending_commit: None,
             membership,
             change: None,
         }
@@ -76,39 +76,39 @@ impl Member {
     }
 
     /// Waits until an auto-commit is due.
-    pub(super) async fn commit_due(clock: Option<Clock>) {
-        match clock {
-            Some(clock) => clock.rang.notified().await,
+    pub(super) async fn commit_due(timer: Option<CommitTimer>) {
+        match timer {
+            Some(timer) => timer.fired.notified().await,
             None => std::future::pending().await,
         }
     }
 
-    pub(super) fn clock(&self) -> Option<Clock> {
-        self.clock.clone()
+    pub(super) fn timer(&self) -> Option<CommitTimer> {
+        self.timer.clone()
     }
 
     /// Starts an auto-commit if one is due.
     pub(super) fn commit_if_due(&mut self, fetcher: &mut Fetcher) {
-        let due = self.clock.as_ref().is_some_and(Clock::take);
+        let due = self.timer.as_ref().is_some_and(CommitTimer::take);
         if due {
             self.begin_commit(fetcher);
         }
     }
 
     fn begin_commit(&mut self, fetcher: &mut Fetcher) {
-        if let Some(committing) = &self.committing {
-            if !committing.task.is_finished() {
+        if let Some(pending_commit) = &self.pending_commit {
+            if !pending_commit.task.is_finished() {
                 return;
             }
             // A failed commit is logged by its task; the new commit supersedes it.
-            self.committing = None;
+            self.pending_commit = None;
         }
-        let offsets = uncommitted(fetcher, |partition| partition.settled);
+        let offsets = uncommitted(fetcher, |partition| partition.processed);
         if offsets.is_empty() {
             return;
         }
         // If the commit fails, a later position is committed next time, or on revocation.
-        note_committed(fetcher, &offsets);
+        record_committed(fetcher, &offsets);
         let (group, sent) = (self.group.clone(), offsets.clone());
         let task = tokio::spawn(async move {
             let done = group.commit(&sent).await;
@@ -117,57 +117,57 @@ impl Member {
             }
             done
         });
-        self.committing = Some(Committing { offsets, task });
+        self.pending_commit = Some(PendingCommit { offsets, task });
     }
 
     /// Waits for the auto-commit in flight, if any.
     async fn finish_commit(&mut self, fetcher: &mut Fetcher) {
-        if let Some(committing) = &mut self.committing {
-            let done = (&mut committing.task).await;
+        if let Some(pending_commit) = &mut self.pending_commit {
+            let done = (&mut pending_commit.task).await;
             if !matches!(done, Ok(Ok(()))) {
-                for place in committing.offsets.keys() {
-                    if let Some(partition) = fetcher.get_mut(place) {
+                for topic_partition in pending_commit.offsets.keys() {
+                    if let Some(partition) = fetcher.get_mut(topic_partition) {
                         partition.committed = None;
                     }
                 }
             }
-            self.committing = None;
+            self.pending_commit = None;
         }
     }
 }
 
 /// A periodic timer that is polled by reading a flag. It stops when its last handle is dropped.
 #[derive(Debug, Clone)]
-pub(super) struct Clock {
+pub(super) struct CommitTimer {
     due: Arc<AtomicBool>,
-    rang: Arc<Notify>,
-    _task: Arc<ClockTask>,
+    fired: Arc<Notify>,
+    _task: Arc<TimerTask>,
 }
 
 #[derive(Debug)]
-struct ClockTask(JoinHandle<()>);
+struct TimerTask(JoinHandle<()>);
 
-impl Drop for ClockTask {
+impl Drop for TimerTask {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-impl Clock {
-    fn start(every: Duration) -> Clock {
-        let (due, rang) = (Arc::new(AtomicBool::new(false)), Arc::new(Notify::new()));
-        let (sets, rings) = (due.clone(), rang.clone());
+impl CommitTimer {
+    fn start(every: Duration) -> CommitTimer {
+        let (due, fired) = (Arc::new(AtomicBool::new(false)), Arc::new(Notify::new()));
+        let (due_flag, notifier) = (due.clone(), fired.clone());
         let task = tokio::spawn(async move {
             loop {
                 sleep(every.max(Duration::from_millis(1))).await;
-                sets.store(true, Ordering::Relaxed);
-                rings.notify_one();
+                due_flag.store(true, Ordering::Relaxed);
+                notifier.notify_one();
             }
         });
-        Clock {
+        CommitTimer {
             due,
-            rang,
-            _task: Arc::new(ClockTask(task)),
+            fired,
+            _task: Arc::new(TimerTask(task)),
         }
     }
 
@@ -183,14 +183,14 @@ fn uncommitted(
     let partitions = fetcher.partitions().filter_map(|partition| {
         let offset = upto(partition)?;
         let new = partition.committed != Some(offset);
-        new.then(|| (partition.place.clone(), offset))
+        new.then(|| (partition.topic_partition.clone(), offset))
     });
     partitions.collect()
 }
 
-fn note_committed(fetcher: &mut Fetcher, offsets: &BTreeMap<TopicPartition, i64>) {
-    for (place, offset) in offsets {
-        if let Some(partition) = fetcher.get_mut(place) {
+fn record_committed(fetcher: &mut Fetcher, offsets: &BTreeMap<TopicPartition, i64>) {
+    for (topic_partition, offset) in offsets {
+        if let Some(partition) = fetcher.get_mut(topic_partition) {
             partition.committed = Some(*offset);
         }
     }
@@ -265,10 +265,10 @@ impl Consumer {
         if let Some(member) = &mut self.member {
             member.finish_commit(&mut self.fetcher).await;
         }
-        self.settle();
-        let offsets = uncommitted(&self.fetcher, |partition| partition.settled);
+        self.mark_processed();
+        let offsets = uncommitted(&self.fetcher, |partition| partition.processed);
         group.commit(&offsets).await?;
-        note_committed(&mut self.fetcher, &offsets);
+        record_committed(&mut self.fetcher, &offsets);
         Ok(())
     }
 
@@ -292,16 +292,16 @@ impl Consumer {
     /// As [`Committer::committed`]; [`Error::Config`] without a group.
     #[boxed]
     pub async fn rewind(&mut self) -> Result<()> {
-        let places = self.assignment();
+        let topic_partitions = self.assignment();
         let group = self.member_mut()?.group.clone();
-        let committed = group.committed(Some(&places)).await?;
-        for place in &places {
-            let start = self.start_of(&group, place, committed.get(place))?;
-            self.drop_current(place);
-            self.fetcher.seek(place, start);
-            if let Some(partition) = self.fetcher.get_mut(place) {
-                partition.settled = None;
-                partition.committed = committed.get(place).map(|c| c.offset);
+        let committed = group.committed(Some(&topic_partitions)).await?;
+        for topic_partition in &topic_partitions {
+            let start = self.start_of(&group, topic_partition, committed.get(topic_partition))?;
+            self.drop_current(topic_partition);
+            self.fetcher.seek(topic_partition, start);
+            if let Some(partition) = self.fetcher.get_mut(topic_partition) {
+                partition.processed = None;
+                partition.committed = committed.get(topic_partition).map(|c| c.offset);
             }
         }
         self.last = None;
@@ -311,14 +311,14 @@ impl Consumer {
     fn start_of(
         &self,
         group: &Group,
-        place: &TopicPartition,
+        topic_partition: &TopicPartition,
         committed: Option<&CommittedOffset>,
     ) -> Result<StartPosition> {
         match (committed, self.config.offset_reset) {
             (Some(committed), _) => Ok(StartPosition::Offset(committed.offset)),
             (None, OffsetReset::Earliest) => Ok(StartPosition::Earliest),
             (None, OffsetReset::Latest) => Ok(StartPosition::Latest),
-            (None, OffsetReset::Fail) => Err(no_offset(group, place)),
+            (None, OffsetReset::Fail) => Err(no_offset(group, topic_partition)),
         }
     }
 
@@ -370,12 +370,12 @@ impl Consumer {
             return Ok(());
         };
         match kind.clone() {
-            ChangeKind::Assigned(places) => self.take_on(places).await?,
-            ChangeKind::Revoked(places) => self.give_back(places).await,
-            ChangeKind::Lost(places) => {
-                self.forget(&places);
+            ChangeKind::Assigned(topic_partitions) => self.add_partitions(topic_partitions).await?,
+            ChangeKind::Revoked(topic_partitions) => self.revoke_partitions(topic_partitions).await,
+            ChangeKind::Lost(topic_partitions) => {
+                self.remove_partitions(&topic_partitions);
                 if let Some(hook) = &mut self.hook.0 {
-                    hook.lost(&places.into_iter().collect::<Vec<_>>());
+                    hook.lost(&topic_partitions.into_iter().collect::<Vec<_>>());
                 }
             }
             ChangeKind::Failed(error) => {
@@ -390,34 +390,34 @@ impl Consumer {
         Ok(())
     }
 
-    async fn take_on(&mut self, places: BTreeSet<TopicPartition>) -> Result<()> {
-        let places: Vec<_> = places.into_iter().collect();
+    async fn add_partitions(&mut self, topic_partitions: BTreeSet<TopicPartition>) -> Result<()> {
+        let topic_partitions: Vec<_> = topic_partitions.into_iter().collect();
         let group = self.member_mut()?.group.clone();
-        let committed = group.committed(Some(&places)).await?;
-        for place in &places {
-            let start = self.start_of(&group, place, committed.get(place))?;
+        let committed = group.committed(Some(&topic_partitions)).await?;
+        for topic_partition in &topic_partitions {
+            let start = self.start_of(&group, topic_partition, committed.get(topic_partition))?;
             // The leaders of new topics may not be cached yet.
-            self.cluster.topic(&place.topic, false).await?;
-            self.fetcher.add(place.clone(), start);
-            if let Some(partition) = self.fetcher.get_mut(place) {
-                partition.committed = committed.get(place).map(|c| c.offset);
+            self.cluster.topic(&topic_partition.topic, false).await?;
+            self.fetcher.add(topic_partition.clone(), start);
+            if let Some(partition) = self.fetcher.get_mut(topic_partition) {
+                partition.committed = committed.get(topic_partition).map(|c| c.offset);
             }
         }
         if let Some(hook) = &mut self.hook.0 {
-            hook.assigned(&places);
+            hook.assigned(&topic_partitions);
         }
         Ok(())
     }
 
-    async fn give_back(&mut self, places: BTreeSet<TopicPartition>) {
-        let places: Vec<_> = places.into_iter().collect();
+    async fn revoke_partitions(&mut self, topic_partitions: BTreeSet<TopicPartition>) {
+        let topic_partitions: Vec<_> = topic_partitions.into_iter().collect();
         if let Some(member) = &mut self.member {
             if member.auto_commit.is_some() {
                 member.finish_commit(&mut self.fetcher).await;
-                let mut offsets = uncommitted(&self.fetcher, |partition| partition.settled);
-                offsets.retain(|place, _| places.contains(place));
+                let mut offsets = uncommitted(&self.fetcher, |partition| partition.processed);
+                offsets.retain(|topic_partition, _| topic_partitions.contains(topic_partition));
                 match member.group.commit(&offsets).await {
-                    Ok(()) => note_committed(&mut self.fetcher, &offsets),
+                    Ok(()) => record_committed(&mut self.fetcher, &offsets),
                     Err(error) => {
                         tracing::warn!("commit before partition revocation failed: {error}")
                     }
@@ -425,25 +425,25 @@ impl Consumer {
             }
             if let Some(hook) = &mut self.hook.0 {
                 let group = member.group.clone();
-                hook.revoked(&places, &Committer { group }).await;
+                hook.revoked(&topic_partitions, &Committer { group }).await;
             }
         }
-        self.forget(&places.into_iter().collect());
+        self.remove_partitions(&topic_partitions.into_iter().collect());
     }
 
-    fn forget(&mut self, places: &BTreeSet<TopicPartition>) {
-        for place in places {
-            self.drop_current(place);
-            self.fetcher.remove(place);
+    fn remove_partitions(&mut self, topic_partitions: &BTreeSet<TopicPartition>) {
+        for topic_partition in topic_partitions {
+            self.drop_current(topic_partition);
+            self.fetcher.remove(topic_partition);
         }
     }
 }
 
-fn no_offset(group: &Group, place: &TopicPartition) -> Error {
+fn no_offset(group: &Group, topic_partition: &TopicPartition) -> Error {
     Error::Config {
         setting: "offset_reset",
         reason: format!(
-            "group {:?} has committed no offset for {place}",
+            "group {:?} has committed no offset for {topic_partition}",
             group.coordinator.name()
         ),
     }

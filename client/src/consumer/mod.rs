@@ -8,10 +8,10 @@
 mod committer;
 mod config;
 pub(crate) mod fetch;
+mod fetch_errors;
 mod fetcher;
 mod hook;
 mod membership;
-mod trouble;
 
 pub use committer::Committer;
 pub use config::{ConsumerConfig, GroupConfig, GroupProtocol, Isolation, OffsetReset};
@@ -132,8 +132,8 @@ impl Consumer {
     ) -> Result<()> {
         let assigned = existing(&self.cluster, partitions).await?;
         self.unsubscribe().await?;
-        for (place, start) in assigned {
-            self.fetcher.add(place, start);
+        for (topic_partition, start) in assigned {
+            self.fetcher.add(topic_partition, start);
         }
         Ok(())
     }
@@ -153,17 +153,17 @@ impl Consumer {
                 reason: "cannot be combined with a subscription".to_owned(),
             });
         }
-        for (place, start) in existing(&self.cluster, partitions).await? {
-            self.fetcher.add(place, start);
+        for (topic_partition, start) in existing(&self.cluster, partitions).await? {
+            self.fetcher.add(topic_partition, start);
         }
         Ok(())
     }
 
     /// Removes these partitions from the assignment.
     pub fn unassign<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
-        for place in partitions {
-            self.drop_current(place);
-            self.fetcher.remove(place);
+        for topic_partition in partitions {
+            self.drop_current(topic_partition);
+            self.fetcher.remove(topic_partition);
         }
     }
 
@@ -182,11 +182,11 @@ impl Consumer {
     /// Fails if an offset cannot be found before the call's deadline.
     pub async fn offsets(
         &self,
-        places: impl IntoIterator<Item = (String, i32, StartPosition)>,
+        lookups: impl IntoIterator<Item = (String, i32, StartPosition)>,
     ) -> Result<Vec<(String, i32, i64)>> {
-        let places = places.into_iter().map(|(topic, p, at)| ((topic, p), at));
+        let lookups = lookups.into_iter().map(|(topic, p, at)| ((topic, p), at));
         let isolation = self.config.isolation;
-        let found = offsets::find(&self.cluster, places.collect(), isolation).await?;
+        let found = offsets::find(&self.cluster, lookups.collect(), isolation).await?;
         Ok(found.into_iter().map(|((t, p), o)| (t, p, o)).collect())
     }
 
@@ -202,15 +202,15 @@ impl Consumer {
     /// non-retriable errors: a deleted topic, a corrupt batch, an offset out of range, or a member
     /// fenced by another instance. The next call resumes where this one stopped.
     pub async fn next(&mut self) -> Result<Fetched> {
-        self.settle();
+        self.mark_processed();
         if let Some(current) = self.current.take() {
             let mut fetched = current.fetched;
             fetched.records = current.records.collect();
-            self.hand_out(current.id, fetched.next_offset);
+            self.advance_position(current.id, fetched.next_offset);
             return Ok(fetched);
         }
         let (id, fetched) = self.fetch().await?;
-        self.hand_out(id, fetched.next_offset);
+        self.advance_position(id, fetched.next_offset);
         Ok(fetched)
     }
 
@@ -219,7 +219,7 @@ impl Consumer {
     /// # Errors
     /// As [`Consumer::next`].
     pub async fn next_record(&mut self) -> Result<ConsumerRecord> {
-        self.settle();
+        self.mark_processed();
         loop {
             if let Some(current) = &mut self.current {
                 let id = current.id;
@@ -228,7 +228,7 @@ impl Consumer {
                         0 => current.fetched.next_offset,
                         _ => record.offset + 1,
                     };
-                    self.hand_out(id, next_offset);
+                    self.advance_position(id, next_offset);
                     return Ok(record);
                 }
                 self.current = None;
@@ -237,8 +237,8 @@ impl Consumer {
             let records = std::mem::take(&mut fetched.records).into_iter();
             if records.len() == 0 {
                 // Only control records were fetched, which need no processing.
-                self.hand_out(id, fetched.next_offset);
-                self.settle();
+                self.advance_position(id, fetched.next_offset);
+                self.mark_processed();
             }
             self.current = Some(Current {
                 id,
@@ -276,7 +276,7 @@ impl Consumer {
                 return self.fetcher.next().await;
             };
             member.commit_if_due(&mut self.fetcher);
-            let clock = member.clock();
+            let clock = member.timer();
             tokio::select! {
                 biased;
                 () = member.next_change() => {}
@@ -286,7 +286,7 @@ impl Consumer {
         }
     }
 
-    fn hand_out(&mut self, id: u64, next_offset: i64) {
+    fn advance_position(&mut self, id: u64, next_offset: i64) {
         if let Some(partition) = self.fetcher.by_id(id) {
             partition.position = Some(next_offset);
             self.last = Some(id);
@@ -294,12 +294,12 @@ impl Consumer {
     }
 
     /// Marks the records returned last as processed.
-    fn settle(&mut self) {
+    fn mark_processed(&mut self) {
         if let Some(id) = self.last.take()
             && let Some(partition) = self.fetcher.by_id(id)
         {
             // The position is `None` after a seek; the processed offset then stays unchanged.
-            partition.settled = partition.position.or(partition.settled);
+            partition.processed = partition.position.or(partition.processed);
         }
         if let Some(member) = &mut self.member {
             member.commit_if_due(&mut self.fetcher);
@@ -307,16 +307,21 @@ impl Consumer {
     }
 
     /// Discards the records buffered for `next_record` if they belong to this partition.
-    fn drop_current(&mut self, place: &TopicPartition) {
+    fn drop_current(&mut self, topic_partition: &TopicPartition) {
         let fetched = self.current.as_ref().map(|current| &current.fetched);
-        if fetched.is_some_and(|f| f.topic == place.topic && f.partition == place.partition) {
+        if fetched.is_some_and(|f| {
+            f.topic == topic_partition.topic && f.partition == topic_partition.partition
+        }) {
             self.current = None;
         }
     }
 
     /// Returns the current assignment, whether manual or from the group.
     pub fn assignment(&self) -> Vec<TopicPartition> {
-        self.fetcher.partitions().map(|p| p.place.clone()).collect()
+        self.fetcher
+            .partitions()
+            .map(|p| p.topic_partition.clone())
+            .collect()
     }
 
     /// Returns the offset of a partition's next record, or `None` while the offset is being looked
@@ -329,10 +334,10 @@ impl Consumer {
     /// [`Transaction::send_offsets`](crate::Transaction::send_offsets) after processing all
     /// returned records.
     pub fn positions(&mut self) -> BTreeMap<TopicPartition, i64> {
-        self.settle();
+        self.mark_processed();
         let known = self.fetcher.partitions().filter_map(|partition| {
-            let position = partition.settled?;
-            Some((partition.place.clone(), position))
+            let position = partition.processed?;
+            Some((partition.topic_partition.clone(), position))
         });
         known.collect()
     }
@@ -342,7 +347,7 @@ impl Consumer {
     pub fn lag(&self) -> BTreeMap<TopicPartition, i64> {
         let known = self.fetcher.partitions().filter_map(|partition| {
             let lag = partition.end? - partition.position?;
-            Some((partition.place.clone(), lag.max(0)))
+            Some((partition.topic_partition.clone(), lag.max(0)))
         });
         known.collect()
     }
@@ -366,16 +371,16 @@ impl Consumer {
     /// in its group as long as [`Consumer::next`] is called. Partitions that are not assigned are
     /// ignored.
     pub fn pause<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
-        for place in partitions {
-            self.drop_current(place);
-            self.fetcher.pause(place);
+        for topic_partition in partitions {
+            self.drop_current(topic_partition);
+            self.fetcher.pause(topic_partition);
         }
     }
 
     /// Resumes partitions where [`Consumer::pause`] stopped them.
     pub fn resume<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
-        for place in partitions {
-            if let Some(partition) = self.fetcher.get_mut(place) {
+        for topic_partition in partitions {
+            if let Some(partition) = self.fetcher.get_mut(topic_partition) {
                 partition.paused = false;
             }
         }
@@ -392,7 +397,7 @@ async fn existing<T: Into<Arc<str>>>(
         .map(|(t, p, start)| (t.into(), p, start))
         .collect();
     let topics = partitions.iter().map(|(topic, ..)| &**topic);
-    cluster.learn_topics(topics).await;
+    cluster.prefetch_topics(topics).await;
     let mut existing = Vec::new();
     for (topic, partition, start) in partitions {
         let mut info = cluster.topic(&topic, false).await?;

@@ -1,7 +1,7 @@
 use super::*;
 use crate::ErrorCode;
-use crate::batch::{HEADER_BYTES, ProducerMark, remark};
-use crate::mock::{self, Asked, CALL_TIMEOUT};
+use crate::batch::{HEADER_BYTES, ProducerStamp, restamp};
+use crate::mock::{self, CALL_TIMEOUT, MockRequest};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use kafka_protocol::messages::list_offsets_response::{
@@ -36,19 +36,19 @@ impl Topic {
         }
     }
 
-    fn answer(&self, asked: &Asked) -> Option<BytesMut> {
+    fn respond(&self, incoming: &MockRequest) -> Option<BytesMut> {
         let mut hangs = false;
-        let answer = asked
+        let response = incoming
             .with(|_: MetadataRequest| mock::cluster("t", &self.leaders))
-            .or_else(|| asked.with(|request| self.offsets(request)))
+            .or_else(|| incoming.with(|request| self.offsets(request)))
             .or_else(|| {
-                asked.with(|request: FetchRequest| {
+                incoming.with(|request: FetchRequest| {
                     let mut partitions = request.topics.iter().flat_map(|t| &t.partitions);
                     hangs = partitions.any(|p| self.codes[p.partition as usize] == HANGS);
                     self.fetch(request)
                 })
             });
-        if hangs { Some(mock::never()) } else { answer }
+        if hangs { Some(mock::never()) } else { response }
     }
 
     fn offsets(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {
@@ -95,7 +95,7 @@ impl Topic {
 async fn consumer(topic: Topic, partitions: &[i32]) -> (Consumer, Arc<Mutex<Topic>>) {
     let topic = Arc::new(Mutex::new(topic));
     let shared = topic.clone();
-    let mut client = mock::client(move |asked| shared.lock().answer(asked));
+    let mut client = mock::client(move |incoming| shared.lock().respond(incoming));
     client.metadata_timeout = 2 * CALL_TIMEOUT;
     let config = ConsumerConfig::default().with_wait_max(CALL_TIMEOUT / 10);
     let mut consumer = Consumer::new(client, config).await.unwrap();
@@ -104,14 +104,14 @@ async fn consumer(topic: Topic, partitions: &[i32]) -> (Consumer, Arc<Mutex<Topi
 }
 
 async fn assign(consumer: &mut Consumer, partitions: &[i32]) {
-    let places = partitions
+    let starts = partitions
         .iter()
         .map(|&p| ("t", p, StartPosition::Earliest));
-    consumer.assign(places).await.unwrap();
+    consumer.assign(starts).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_partition_without_a_leader_holds_up_no_other() {
+async fn a_leaderless_partition_does_not_block_others() {
     let topic = Topic::new(&[None, Some(1)], &[0, 0]);
     let (mut consumer, topic) = consumer(topic, &[0, 1]).await;
     let fetched = consumer.next().await.unwrap();
@@ -127,7 +127,7 @@ async fn a_partition_without_a_leader_holds_up_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn when_no_partition_has_a_leader_the_caller_is_told_after_the_call_timeout() {
+async fn next_times_out_when_no_partition_has_a_leader() {
     let topic = Topic::new(&[None, Some(1)], &[0, 0]);
     let (mut consumer, _topic) = consumer(topic, &[0]).await;
     for _ in 0..2 {
@@ -141,7 +141,7 @@ async fn when_no_partition_has_a_leader_the_caller_is_told_after_the_call_timeou
 
 /// Failures of previously assigned partitions do not count against a new assignment.
 #[tokio::test(start_paused = true)]
-async fn the_time_without_any_answer_counts_from_the_assignment() {
+async fn the_timeout_restarts_with_a_new_assignment() {
     let (mut consumer, _topic) = consumer(Topic::new(&[None, None], &[0, 0]), &[0]).await;
     let nothing = timeout(CALL_TIMEOUT / 2, consumer.next()).await;
     assert!(nothing.is_err(), "{nothing:?}");
@@ -153,11 +153,11 @@ async fn the_time_without_any_answer_counts_from_the_assignment() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_hangs_does_not_hide_that_nothing_can_be_read() {
+async fn a_hung_leader_does_not_suppress_the_timeout() {
     let topic = Topic::new(&[Some(1), None], &[HANGS, 0]);
     let (mut consumer, _topic) = consumer(topic, &[0, 1]).await;
-    let told = timeout(20 * CALL_TIMEOUT, consumer.next()).await;
-    let error = told
+    let outcome = timeout(20 * CALL_TIMEOUT, consumer.next()).await;
+    let error = outcome
         .expect("an error before the fetch times out")
         .unwrap_err();
     assert!(error.to_string().contains("t-1 has no leader"), "{error}");
@@ -165,7 +165,7 @@ async fn a_leader_that_hangs_does_not_hide_that_nothing_can_be_read() {
 
 /// Records before a corrupt batch must not be skipped with it.
 #[tokio::test(start_paused = true)]
-async fn records_before_a_damaged_batch_are_handed_out_first() {
+async fn records_before_a_corrupt_batch_are_returned_first() {
     let at = |offset: u8, value: &'static str| {
         let mut batch = mock::batch(value).to_vec();
         batch[7] = offset;
@@ -178,13 +178,13 @@ async fn records_before_a_damaged_batch_are_handed_out_first() {
     };
     // One batch has a wrong record count, another a wrong checksum.
     let (_, miscounted) = changed(at(1, "b"), HEADER_BYTES - 1);
-    let miscounted = remark(&miscounted, ProducerMark::NONE);
-    let damaged = changed(at(3, "d"), HEADER_BYTES);
+    let miscounted = restamp(&miscounted, ProducerStamp::NONE);
+    let corrupt = changed(at(3, "d"), HEADER_BYTES);
     let mut topic = Topic::new(&[Some(1)], &[0]);
-    topic.batches = vec![at(0, "a"), (1, miscounted), at(2, "c"), damaged, at(4, "e")];
+    topic.batches = vec![at(0, "a"), (1, miscounted), at(2, "c"), corrupt, at(4, "e")];
     let (mut consumer, _topic) = consumer(topic, &[0]).await;
-    let place = TopicPartition::new("t", 0);
-    for (value, damaged_offset) in [("a", 1), ("c", 3)] {
+    let topic_partition = TopicPartition::new("t", 0);
+    for (value, corrupt_offset) in [("a", 1), ("c", 3)] {
         let fetched = consumer.next().await.unwrap();
         let values: Vec<_> = fetched
             .records
@@ -194,11 +194,11 @@ async fn records_before_a_damaged_batch_are_handed_out_first() {
         assert_eq!(values, [value.as_bytes()]);
         let error = consumer.next().await.unwrap_err();
         assert!(
-            matches!(error, Error::DamagedBatch { offset, .. } if offset == damaged_offset),
+            matches!(error, Error::DamagedBatch { offset, .. } if offset == corrupt_offset),
             "{error}"
         );
         consumer
-            .seek(&place, StartPosition::Offset(damaged_offset + 1))
+            .seek(&topic_partition, StartPosition::Offset(corrupt_offset + 1))
             .unwrap();
     }
     assert_eq!(consumer.next_record().await.unwrap().offset, 4);
@@ -206,7 +206,7 @@ async fn records_before_a_damaged_batch_are_handed_out_first() {
 
 /// A leader may return this error until an operator repairs the disk.
 #[tokio::test(start_paused = true)]
-async fn a_partition_that_is_refused_for_long_is_told_of_and_the_others_go_on() {
+async fn a_persistent_partition_error_is_reported_while_others_continue() {
     let storage = ErrorCode::KAFKA_STORAGE_ERROR;
     for broken_from_the_start in [true, false] {
         let code = i16::from(broken_from_the_start) * storage.0;
@@ -222,9 +222,9 @@ async fn a_partition_that_is_refused_for_long_is_told_of_and_the_others_go_on() 
         }
         let error = consumer.next().await.unwrap_err();
         assert!(matches!(error, Error::Timeout { .. }), "{error}");
-        let told = error.to_string();
-        assert!(told.contains("fetch t-0"), "{told}");
-        assert!(told.contains(&storage.to_string()), "{told}");
+        let outcome = error.to_string();
+        assert!(outcome.contains("fetch t-0"), "{outcome}");
+        assert!(outcome.contains(&storage.to_string()), "{outcome}");
 
         let healthy = TopicPartition::new("t", 1);
         consumer.seek(&healthy, StartPosition::Offset(0)).unwrap();

@@ -2,7 +2,7 @@
 //! sends heartbeats, and rejoins when the group rebalances.
 
 use super::assign::{Assignor, MemberView};
-use super::membership::{ChangeKind, Teller, Told};
+use super::membership::{ChangeKind, Notifier, NotifyOutcome};
 use super::offsets::Group;
 use super::subscription;
 use crate::TopicPartition;
@@ -22,19 +22,19 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// The LeaveGroup reason when the consumer has stopped polling.
-const IDLE: &str = "no records were asked for";
+const IDLE_REASON: &str = "no records were asked for";
 const PROTOCOL_TYPE: &str = "consumer";
 /// The first JoinGroup version that supports static members.
 const FIRST_JOIN_WITH_INSTANCE: i16 = 5;
 /// How often the group leader checks whether partition counts have changed since the assignment.
-const TOPICS_EVERY: Duration = Duration::from_secs(5);
+const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct ClassicMember {
     group: Group,
     config: GroupConfig,
     assignors: Vec<Assignor>,
     topics: Vec<String>,
-    teller: Teller,
+    notifier: Notifier,
     owned: BTreeSet<TopicPartition>,
     /// The partitions owned before the last eager revocation, and their generation.
     last: (BTreeSet<TopicPartition>, i32),
@@ -46,26 +46,26 @@ pub(super) struct ClassicMember {
 }
 
 /// The reason why the join or heartbeat loop stopped.
-enum Trouble {
+enum Interruption {
     /// Rejoin with the same member ID.
     Rejoin,
     /// The coordinator no longer knows this member, and its partitions are lost.
-    Forgotten,
+    UnknownMember,
     /// The member missed a generation and lost its partitions, but keeps its ID. If it rejoined
     /// with a new ID, the group would wait for the old one's session to expire.
-    LeftBehind,
+    StaleGeneration,
     /// The consumer was dropped.
-    Gone,
+    ConsumerDropped,
     Error(Error),
 }
 
-impl From<Error> for Trouble {
-    fn from(error: Error) -> Trouble {
+impl From<Error> for Interruption {
+    fn from(error: Error) -> Interruption {
         match error.code() {
-            Some(ErrorCode::REBALANCE_IN_PROGRESS) => Trouble::Rejoin,
-            Some(ErrorCode::UNKNOWN_MEMBER_ID) => Trouble::Forgotten,
-            Some(ErrorCode::ILLEGAL_GENERATION) => Trouble::LeftBehind,
-            _ => Trouble::Error(error),
+            Some(ErrorCode::REBALANCE_IN_PROGRESS) => Interruption::Rejoin,
+            Some(ErrorCode::UNKNOWN_MEMBER_ID) => Interruption::UnknownMember,
+            Some(ErrorCode::ILLEGAL_GENERATION) => Interruption::StaleGeneration,
+            _ => Interruption::Error(error),
         }
     }
 }
@@ -76,7 +76,7 @@ impl ClassicMember {
         config: GroupConfig,
         assignors: Vec<Assignor>,
         topics: Vec<String>,
-        teller: Teller,
+        notifier: Notifier,
     ) -> ClassicMember {
         let backoff = Backoff::new(group.coordinator.cluster.config());
         ClassicMember {
@@ -84,7 +84,7 @@ impl ClassicMember {
             config,
             assignors,
             topics,
-            teller,
+            notifier,
             owned: BTreeSet::new(),
             last: (BTreeSet::new(), -1),
             assigned_topics: None,
@@ -99,39 +99,40 @@ impl ClassicMember {
             let ended = match self.rebalance().await {
                 Ok(()) => {
                     self.backoff.reset();
-                    self.stay().await
+                    self.heartbeat_loop().await
                 }
-                Err(trouble) => trouble,
+                Err(interruption) => interruption,
             };
             match ended {
-                Trouble::Rejoin => {}
-                Trouble::Gone => return,
-                Trouble::Forgotten => {
+                Interruption::Rejoin => {}
+                Interruption::ConsumerDropped => return,
+                Interruption::UnknownMember => {
                     self.group.identity.lock().member_id.clear();
                     if self.lose_all().await.is_err() {
                         return;
                     }
                 }
-                Trouble::LeftBehind => {
+                Interruption::StaleGeneration => {
                     if self.lose_all().await.is_err() {
                         return;
                     }
                 }
-                Trouble::Error(error) => {
-                    self.group.coordinator.learn(&error);
-                    let passes = error.is_transient() || matches!(error, Error::Timeout { .. });
-                    if !passes {
+                Interruption::Error(error) => {
+                    self.group.coordinator.on_error(&error);
+                    let is_retriable =
+                        error.is_transient() || matches!(error, Error::Timeout { .. });
+                    if !is_retriable {
                         let error = self.group.as_rebalanced(error);
                         self.group.identity.lock().member_id.clear();
                         // The task ends whether or not the consumer receives the error.
                         let _ = self.lose_all().await;
-                        let _ = self.tell(ChangeKind::Failed(error)).await;
+                        let _ = self.notify(ChangeKind::Failed(error)).await;
                         return;
                     }
                     tracing::debug!("group {}: {error}", self.group.coordinator.name());
                     tokio::select! {
                         () = sleep(self.backoff.after(&error)) => {}
-                        () = self.teller.gone() => return,
+                        () = self.notifier.consumer_dropped() => return,
                     }
                     // If this fails, the next attempt reports the error.
                     let _ = self.group.coordinator.cluster.refresh().await;
@@ -149,7 +150,7 @@ impl ClassicMember {
     }
 
     /// Notifies the consumer, sending heartbeats meanwhile.
-    async fn tell(&self, kind: ChangeKind) -> Result<(), Trouble> {
+    async fn notify(&self, kind: ChangeKind) -> Result<(), Interruption> {
         let every = self.config.heartbeat_interval;
         let beat = || async {
             // This only keeps the session alive; a later heartbeat picks up any error.
@@ -158,13 +159,13 @@ impl ClassicMember {
         };
         let leave = || async {
             // If this fails, the session expires instead.
-            let _ = leave(&self.group, IDLE).await;
+            let _ = leave(&self.group, IDLE_REASON).await;
         };
         let next = Instant::now() + every;
-        match self.teller.tell(kind, next, beat, leave).await {
-            Told::Done => Ok(()),
-            Told::Late => Err(Trouble::Forgotten),
-            Told::Gone => Err(Trouble::Gone),
+        match self.notifier.notify(kind, next, beat, leave).await {
+            NotifyOutcome::Done => Ok(()),
+            NotifyOutcome::Late => Err(Interruption::UnknownMember),
+            NotifyOutcome::ConsumerDropped => Err(Interruption::ConsumerDropped),
         }
     }
 
@@ -174,7 +175,7 @@ impl ClassicMember {
     }
 
     /// Drops all partitions, which the group has reassigned, and notifies the consumer.
-    async fn lose_all(&mut self) -> Result<(), Trouble> {
+    async fn lose_all(&mut self) -> Result<(), Interruption> {
         {
             let mut identity = self.group.identity.lock();
             identity.generation = None;
@@ -185,8 +186,8 @@ impl ClassicMember {
         if lost.is_empty() {
             return Ok(());
         }
-        match self.tell(ChangeKind::Lost(lost)).await {
-            Err(Trouble::Forgotten) => {
+        match self.notify(ChangeKind::Lost(lost)).await {
+            Err(Interruption::UnknownMember) => {
                 // The member left the group meanwhile.
                 self.group.identity.lock().member_id.clear();
                 Ok(())
@@ -197,10 +198,10 @@ impl ClassicMember {
     }
 
     /// Joins the group and applies the new assignment.
-    async fn rebalance(&mut self) -> Result<(), Trouble> {
+    async fn rebalance(&mut self) -> Result<(), Interruption> {
         if !self.is_cooperative() && !self.owned.is_empty() {
             let owned = self.owned.clone();
-            self.tell(ChangeKind::Revoked(owned.clone())).await?;
+            self.notify(ChangeKind::Revoked(owned.clone())).await?;
             self.last = (owned, self.generation());
             self.set_owned(BTreeSet::new());
         }
@@ -209,20 +210,24 @@ impl ClassicMember {
         self.group.identity.lock().generation = Some(joined.generation_id);
         let revoked: BTreeSet<_> = self.owned.difference(&assigned).cloned().collect();
         let added: BTreeSet<_> = assigned.difference(&self.owned).cloned().collect();
-        let again = !revoked.is_empty();
-        if again {
-            self.tell(ChangeKind::Revoked(revoked)).await?;
+        let must_rejoin = !revoked.is_empty();
+        if must_rejoin {
+            self.notify(ChangeKind::Revoked(revoked)).await?;
         }
         self.set_owned(assigned);
         if !added.is_empty() {
-            self.tell(ChangeKind::Assigned(added)).await?;
+            self.notify(ChangeKind::Assigned(added)).await?;
         }
         // Revoked partitions are assigned to other members in a second rebalance.
-        if again { Err(Trouble::Rejoin) } else { Ok(()) }
+        if must_rejoin {
+            Err(Interruption::Rejoin)
+        } else {
+            Ok(())
+        }
     }
 
     /// Sends JoinGroup, which waits for the other members and returns the generation.
-    async fn join(&self) -> Result<JoinGroupResponse, Trouble> {
+    async fn join(&self) -> Result<JoinGroupResponse, Interruption> {
         let config = self.group.coordinator.cluster.config();
         let limit = self.config.max_poll_interval + config.request_timeout;
         loop {
@@ -268,8 +273,8 @@ impl ClassicMember {
                     self.group.identity.lock().member_id = response.member_id.to_string();
                 }
                 Some(code) => {
-                    let what = format!("join group {:?}", coordinator.name());
-                    return Err(Error::broker(what, code).into());
+                    let operation = format!("join group {:?}", coordinator.name());
+                    return Err(Error::broker(operation, code).into());
                 }
             }
         }
@@ -280,9 +285,9 @@ impl ClassicMember {
     async fn sync(
         &mut self,
         joined: &JoinGroupResponse,
-    ) -> Result<BTreeSet<TopicPartition>, Trouble> {
-        let leads = joined.leader == joined.member_id && !joined.skip_assignment;
-        let assignments = if leads {
+    ) -> Result<BTreeSet<TopicPartition>, Interruption> {
+        let is_leader = joined.leader == joined.member_id && !joined.skip_assignment;
+        let assignments = if is_leader {
             self.assign(joined).await?
         } else {
             if joined.leader != joined.member_id {
@@ -309,11 +314,11 @@ impl ClassicMember {
             request.protocol_name = joined.protocol_name.clone();
         }
         let response = connection.send(version, &request, limit).await?;
-        let what = format!("get the assignment in group {:?}", coordinator.name());
-        Error::check(what, response.error_code, None)?;
+        let operation = format!("get the assignment in group {:?}", coordinator.name());
+        Error::check(operation, response.error_code, None)?;
         let assigned = subscription::decode_assignment(response.assignment);
         assigned.ok_or_else(|| {
-            Trouble::Error(Error::Malformed {
+            Interruption::Error(Error::Malformed {
                 address: connection.address().clone(),
                 reason: "cannot decode the assignment".to_owned(),
             })
@@ -323,9 +328,9 @@ impl ClassicMember {
     async fn assign(
         &mut self,
         joined: &JoinGroupResponse,
-    ) -> Result<Vec<SyncGroupRequestAssignment>, Trouble> {
+    ) -> Result<Vec<SyncGroupRequestAssignment>, Interruption> {
         let name = joined.protocol_name.as_deref().unwrap_or_default();
-        let assignor = Assignor::of_name(name).ok_or_else(|| Error::Config {
+        let assignor = Assignor::from_name(name).ok_or_else(|| Error::Config {
             setting: "assignors",
             reason: format!(
                 "the group uses {name:?}, which is not one of the configured assignors"
@@ -348,10 +353,10 @@ impl ClassicMember {
             self.group.coordinator.name()
         );
         self.assigned_topics = Some(topics);
-        let each = assignment.iter().map(|(member_id, places)| {
+        let each = assignment.iter().map(|(member_id, partitions)| {
             SyncGroupRequestAssignment::default()
                 .with_member_id(StrBytes::from_string(member_id.clone()))
-                .with_assignment(subscription::encode_assignment(places))
+                .with_assignment(subscription::encode_assignment(partitions))
         });
         Ok(each.collect())
     }
@@ -368,51 +373,51 @@ impl ClassicMember {
     }
 
     /// Sends heartbeats until the member must rejoin or stop.
-    async fn stay(&mut self) -> Trouble {
-        let mut look_at = Instant::now() + TOPICS_EVERY;
-        let mut beat_at = Instant::now() + self.config.heartbeat_interval;
+    async fn heartbeat_loop(&mut self) -> Interruption {
+        let mut check_at = Instant::now() + PARTITION_CHECK_INTERVAL;
+        let mut heartbeat_at = Instant::now() + self.config.heartbeat_interval;
         let mut failing_since: Option<Instant> = None;
         loop {
             tokio::select! {
-                () = sleep_until(beat_at) => {}
-                () = self.teller.gone() => return Trouble::Gone,
+                () = sleep_until(heartbeat_at) => {}
+                () = self.notifier.consumer_dropped() => return Interruption::ConsumerDropped,
             }
-            if self.teller.is_idle() {
+            if self.notifier.is_idle() {
                 tracing::warn!(
                     "group {}: left the group because the consumer did not poll for {} s \
                      (max_poll_interval)",
                     self.group.coordinator.name(),
                     self.config.max_poll_interval.as_secs_f64()
                 );
-                let _ = leave(&self.group, IDLE).await;
-                return Trouble::Forgotten;
+                let _ = leave(&self.group, IDLE_REASON).await;
+                return Interruption::UnknownMember;
             }
-            beat_at = Instant::now() + self.config.heartbeat_interval;
+            heartbeat_at = Instant::now() + self.config.heartbeat_interval;
             match self.heartbeat().await {
                 Ok(()) => failing_since = None,
                 Err(error) if error.is_transient() => {
-                    self.group.coordinator.learn(&error);
+                    self.group.coordinator.on_error(&error);
                     let since = *failing_since.get_or_insert_with(Instant::now);
                     if since.elapsed() > self.config.session_timeout {
-                        return Trouble::Forgotten;
+                        return Interruption::UnknownMember;
                     }
                     let cluster = &self.group.coordinator.cluster;
                     if matches!(error, Error::Connection { .. }) {
                         let _ = cluster.refresh().await;
                     }
-                    beat_at =
+                    heartbeat_at =
                         Instant::now() + self.backoff.next().min(self.config.heartbeat_interval);
                 }
                 Err(error) => return error.into(),
             }
-            if let (Some(assigned), true) = (&self.assigned_topics, look_at <= Instant::now()) {
-                look_at = Instant::now() + TOPICS_EVERY;
+            if let (Some(assigned), true) = (&self.assigned_topics, check_at <= Instant::now()) {
+                check_at = Instant::now() + PARTITION_CHECK_INTERVAL;
                 if self
                     .partition_counts()
                     .await
                     .is_ok_and(|now| now != *assigned)
                 {
-                    return Trouble::Rejoin;
+                    return Interruption::Rejoin;
                 }
             }
         }
@@ -456,12 +461,12 @@ pub(super) async fn leave(group: &Group, reason: &str) -> Result<()> {
         request.with_members(vec![identity])
     };
     let check = |response: &<LeaveGroupRequest as Request>::Response| {
-        let what = "leave the group";
-        Error::check(what, response.error_code, None)?;
+        let operation = "leave the group";
+        Error::check(operation, response.error_code, None)?;
         let members = response.members.iter();
         members.into_iter().try_for_each(|member| {
             let gone = ErrorCode(member.error_code) == ErrorCode::UNKNOWN_MEMBER_ID;
-            Error::check(what, if gone { 0 } else { member.error_code }, None)
+            Error::check(operation, if gone { 0 } else { member.error_code }, None)
         })
     };
     let left = group

@@ -1,5 +1,5 @@
 use super::*;
-use crate::mock::{self, Asked};
+use crate::mock::{self, MockRequest};
 use crate::{Consumer, ConsumerConfig};
 use bytes::BytesMut;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -14,33 +14,33 @@ use tokio::time::timeout;
 /// A mock coordinator that assigns the member IDs `m1`, `m2` and so on, and responds to each
 /// heartbeat with `code`.
 #[derive(Debug)]
-struct Refusing {
+struct MockCoordinator {
     code: ErrorCode,
     /// The member ID in each JoinGroup request.
     joined: Vec<String>,
 }
 
-impl Refusing {
-    fn answer(&mut self, asked: &Asked) -> Option<BytesMut> {
-        asked
+impl MockCoordinator {
+    fn respond(&mut self, incoming: &MockRequest) -> Option<BytesMut> {
+        incoming
             .with(|_: MetadataRequest| mock::cluster("t", &[Some(1)]))
             .or_else(|| {
-                asked.with(|request: FindCoordinatorRequest| {
+                incoming.with(|request: FindCoordinatorRequest| {
                     let found = Coordinator::default()
                         .with_key(request.coordinator_keys[0].clone())
                         .with_node_id(BrokerId(1));
                     FindCoordinatorResponse::default().with_coordinators(vec![found])
                 })
             })
-            .or_else(|| asked.with(|request| self.join(&request)))
+            .or_else(|| incoming.with(|request| self.join(&request)))
             .or_else(|| {
-                asked.with(|_: SyncGroupRequest| {
+                incoming.with(|_: SyncGroupRequest| {
                     let nothing = subscription::encode_assignment([]);
                     SyncGroupResponse::default().with_assignment(nothing)
                 })
             })
             .or_else(|| {
-                asked.with(|_: HeartbeatRequest| {
+                incoming.with(|_: HeartbeatRequest| {
                     HeartbeatResponse::default().with_error_code(self.code.0)
                 })
             })
@@ -63,14 +63,14 @@ impl Refusing {
 }
 
 /// Returns a consumer whose heartbeats receive `code`, and its mock coordinator.
-async fn member(code: ErrorCode) -> (Consumer, Arc<Mutex<Refusing>>) {
-    let group = Refusing {
+async fn member(code: ErrorCode) -> (Consumer, Arc<Mutex<MockCoordinator>>) {
+    let group = MockCoordinator {
         code,
         joined: Vec::new(),
     };
     let group = Arc::new(Mutex::new(group));
     let shared = group.clone();
-    let client = mock::client(move |asked| shared.lock().answer(asked));
+    let client = mock::client(move |incoming| shared.lock().respond(incoming));
     let mut config = GroupConfig::new("g");
     config.heartbeat_interval = Duration::from_millis(2);
     let mut consumer = Consumer::new(client, ConsumerConfig::group(config))
@@ -94,7 +94,7 @@ async fn ids(code: ErrorCode) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_keeps_its_id_unless_the_group_has_forgotten_it() {
+async fn a_member_keeps_its_id_unless_the_coordinator_does_not_know_it() {
     assert_eq!(
         ids(ErrorCode::ILLEGAL_GENERATION).await,
         ["", "m1", "m1", "m1"]
@@ -106,7 +106,7 @@ async fn a_member_keeps_its_id_unless_the_group_has_forgotten_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_committer_tells_the_generation_of_its_member() {
+async fn a_committer_reports_its_members_generation() {
     let (mut consumer, _group) = member(ErrorCode(0)).await;
     let committer = consumer.committer().unwrap();
     assert_eq!(committer.generation(), None);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// The first FindCoordinator version that takes a list of keys.
-const FIRST_VERSION_OF_MANY: i16 = 4;
+const FIRST_BATCHED_VERSION: i16 = 4;
 
 /// The coordinator key type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(crate) struct Coordinator {
     pub(crate) cluster: Cluster,
     kind: Kind,
     key: Arc<str>,
-    known: Arc<Mutex<Option<i32>>>,
+    cached: Arc<Mutex<Option<i32>>>,
 }
 
 impl Coordinator {
@@ -35,7 +35,7 @@ impl Coordinator {
             cluster,
             kind,
             key: key.into(),
-            known: Arc::default(),
+            cached: Arc::default(),
         }
     }
 
@@ -49,34 +49,34 @@ impl Coordinator {
 
     /// Returns a connection to the coordinator, looking it up first if necessary.
     pub(crate) async fn connection(&self, lane: Lane, deadline: Instant) -> Result<Connection> {
-        let known = *self.known.lock();
-        let id = match known {
+        let cached = *self.cached.lock();
+        let id = match cached {
             Some(id) => id,
             None => {
                 let id = self.find(deadline).await?;
-                *self.known.lock() = Some(id);
+                *self.cached.lock() = Some(id);
                 id
             }
         };
         match self.cluster.broker(id, lane).await {
             Ok(connection) => Ok(connection),
             Err(error) => {
-                self.forget();
+                self.invalidate();
                 Err(error)
             }
         }
     }
 
     /// Clears the cached coordinator, so that the next call looks it up again.
-    pub(crate) fn forget(&self) {
-        *self.known.lock() = None;
+    pub(crate) fn invalidate(&self) {
+        *self.cached.lock() = None;
     }
 
     /// Clears the cached coordinator if the error shows that it is wrong or unreachable.
-    pub(crate) fn learn(&self, error: &Error) {
+    pub(crate) fn on_error(&self, error: &Error) {
         let lost = matches!(error, Error::Connection { .. } | Error::NoBroker { .. });
         if lost || error.code().is_some_and(|code| code.is_wrong_coordinator()) {
-            self.forget();
+            self.invalidate();
         }
     }
 
@@ -84,7 +84,7 @@ impl Coordinator {
         let connection = self.cluster.any().await?;
         let version = connection.version::<FindCoordinatorRequest>(i16::MAX)?;
         let mut request = FindCoordinatorRequest::default();
-        if version >= FIRST_VERSION_OF_MANY {
+        if version >= FIRST_BATCHED_VERSION {
             request.coordinator_keys = vec![self.key()];
         } else {
             request.key = self.key();
@@ -96,7 +96,7 @@ impl Coordinator {
             };
         }
         let response = self.cluster.send(&connection, &request, deadline).await?;
-        let what = format!("find the coordinator of {:?}", self.key);
+        let operation = format!("find the coordinator of {:?}", self.key);
         let (code, message, BrokerId(id)) = match response.coordinators.first() {
             Some(found) => (found.error_code, &found.error_message, found.node_id),
             None => (
@@ -105,7 +105,7 @@ impl Coordinator {
                 response.node_id,
             ),
         };
-        Error::check(what, code, message.as_deref())?;
+        Error::check(operation, code, message.as_deref())?;
         if !self.cluster.metadata().brokers.contains_key(&id) {
             self.cluster.refresh().await?;
         }
@@ -119,12 +119,12 @@ impl Coordinator {
     /// The error from `check`, or [`Error::Timeout`] after the call timeout.
     pub(crate) async fn call<R: Request + 'static>(
         &self,
-        what: &'static str,
+        operation: &'static str,
         version_max: i16,
         build: impl Fn(i16) -> R,
         check: impl Fn(&R::Response) -> Result<()>,
     ) -> Result<R::Response> {
-        let mut retry = self.cluster.retry(what);
+        let mut retry = self.cluster.retry(operation);
         loop {
             match self.attempt(version_max, &build, &check, &retry).await {
                 Ok(response) => return Ok(response),
@@ -135,7 +135,7 @@ impl Coordinator {
 
     /// Handles `error` and backs off before the next attempt.
     pub(crate) async fn pause(&self, error: Error, retry: &mut Retry) -> Result<()> {
-        self.learn(&error);
+        self.on_error(&error);
         let lost = matches!(error, Error::Connection { .. });
         retry.pause(error).await?;
         if lost {

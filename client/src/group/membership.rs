@@ -1,8 +1,8 @@
 //! The consumer's interface to its group membership. A background task keeps the membership alive
 //! and sends assignment changes one at a time, waiting until the consumer has applied each.
 
-use super::broker::BrokerMember;
 use super::classic::ClassicMember;
+use super::consumer::ConsumerGroupMember;
 use super::offsets::Group;
 use crate::TopicPartition;
 use crate::consumer::{GroupConfig, GroupProtocol};
@@ -61,7 +61,7 @@ impl Membership {
     pub(crate) fn join(group: Group, config: GroupConfig, topics: Vec<String>) -> Membership {
         let (sender, changes) = mpsc::channel(1);
         let last_poll = LastPoll::new(Mutex::new(Some(Instant::now())));
-        let teller = Teller {
+        let notifier = Notifier {
             changes: sender,
             last_poll: last_poll.clone(),
             max_poll_interval: config.max_poll_interval,
@@ -70,13 +70,18 @@ impl Membership {
             GroupProtocol::Classic { assignors } => {
                 let assignors = assignors.clone();
                 let member =
-                    ClassicMember::new(group.clone(), config.clone(), assignors, topics, teller);
+                    ClassicMember::new(group.clone(), config.clone(), assignors, topics, notifier);
                 tokio::spawn(member.run())
             }
             GroupProtocol::Consumer { assignor } => {
                 let assignor = assignor.clone();
-                let member =
-                    BrokerMember::new(group.clone(), config.clone(), assignor, topics, teller);
+                let member = ConsumerGroupMember::new(
+                    group.clone(),
+                    config.clone(),
+                    assignor,
+                    topics,
+                    notifier,
+                );
                 tokio::spawn(member.run())
             }
         };
@@ -115,7 +120,7 @@ impl Membership {
         self.task.abort();
         let left = match &self.config.protocol {
             GroupProtocol::Classic { .. } => super::classic::leave(&self.group, "closed").await,
-            GroupProtocol::Consumer { .. } => super::broker::leave(&self.group).await,
+            GroupProtocol::Consumer { .. } => super::consumer::leave(&self.group).await,
         };
         let mut identity = self.group.identity.lock();
         identity.generation = None;
@@ -135,23 +140,23 @@ impl Drop for Polling {
 
 /// The outcome of notifying the consumer of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Told {
+pub(super) enum NotifyOutcome {
     Done,
     /// The consumer applied the change only after the member had left the group.
     Late,
     /// The consumer was dropped.
-    Gone,
+    ConsumerDropped,
 }
 
 /// The membership task's end of the channel to the consumer.
 #[derive(Debug, Clone)]
-pub(super) struct Teller {
+pub(super) struct Notifier {
     changes: mpsc::Sender<Change>,
     last_poll: LastPoll,
     max_poll_interval: Duration,
 }
 
-impl Teller {
+impl Notifier {
     /// Whether the consumer has exceeded the maximum poll interval.
     pub(super) fn is_idle(&self) -> bool {
         let last = *self.last_poll.lock();
@@ -161,24 +166,24 @@ impl Teller {
     /// Sends a change to the consumer and waits until it is applied, calling `beat` periodically.
     /// If the consumer exceeds the maximum poll interval, calls `leave` and keeps waiting without
     /// heartbeats.
-    pub(super) async fn tell<B: Future<Output = Instant>, L: Future<Output = ()>>(
+    pub(super) async fn notify<B: Future<Output = Instant>, L: Future<Output = ()>>(
         &self,
         kind: ChangeKind,
         mut next_beat: Instant,
         mut beat: impl FnMut() -> B,
         leave: impl FnOnce() -> L,
-    ) -> Told {
-        let telling = async {
-            let (done, dealt_with) = oneshot::channel();
+    ) -> NotifyOutcome {
+        let notification = async {
+            let (done, applied) = oneshot::channel();
             let sent = self.changes.send(Change { kind, done }).await;
-            sent.is_ok() && dealt_with.await.is_ok()
+            sent.is_ok() && applied.await.is_ok()
         };
-        let mut telling = pin!(telling);
+        let mut notification = pin!(notification);
         while !self.is_idle() {
             tokio::select! {
-                true = &mut telling => return Told::Done,
+                true = &mut notification => return NotifyOutcome::Done,
                 () = sleep_until(next_beat) => next_beat = beat().await,
-                else => return Told::Gone,
+                else => return NotifyOutcome::ConsumerDropped,
             }
         }
         tracing::warn!(
@@ -186,15 +191,15 @@ impl Teller {
             self.max_poll_interval.as_secs_f64()
         );
         leave().await;
-        if telling.await {
-            Told::Late
+        if notification.await {
+            NotifyOutcome::Late
         } else {
-            Told::Gone
+            NotifyOutcome::ConsumerDropped
         }
     }
 
     /// Waits until the consumer is dropped.
-    pub(super) async fn gone(&self) {
+    pub(super) async fn consumer_dropped(&self) {
         self.changes.closed().await;
     }
 }

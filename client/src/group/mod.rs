@@ -6,8 +6,8 @@
 //! maintain a membership under each protocol, and `membership` is their interface to the consumer.
 
 mod assign;
-mod broker;
 mod classic;
+mod consumer;
 pub(crate) mod coordinator;
 mod membership;
 pub(crate) mod offsets;

@@ -23,7 +23,7 @@ use std::sync::Arc;
 const COMMIT_VERSION_MAX: i16 = 9;
 const FETCH_VERSION_MAX: i16 = 9;
 /// The first OffsetFetch version that takes a list of groups.
-const FIRST_FETCH_OF_MANY: i16 = 8;
+const FIRST_BATCHED_FETCH_VERSION: i16 = 8;
 
 /// A group's committed offset in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,26 +113,30 @@ impl Group {
             let Error::Rebalanced { .. } = &error else {
                 return Err(error);
             };
-            if !self.still_ours(offsets, generation, error.code()) {
+            if !self.still_owns(offsets, generation, error.code()) {
                 return Err(error);
             }
-            let passing = Error::broker("commit the offsets", ErrorCode::COORDINATOR_NOT_AVAILABLE);
-            if retry.pause(passing).await.is_err() {
+            let retriable =
+                Error::broker("commit the offsets", ErrorCode::COORDINATOR_NOT_AVAILABLE);
+            if retry.pause(retriable).await.is_err() {
                 return Err(error);
             }
         }
     }
 
-    fn still_ours(
+    fn still_owns(
         &self,
         offsets: &BTreeMap<TopicPartition, i64>,
         generation: i32,
         code: Option<ErrorCode>,
     ) -> bool {
         let identity = self.identity.lock();
-        let moved_on = identity.generation.is_some_and(|now| now != generation);
-        let moving = code == Some(ErrorCode::REBALANCE_IN_PROGRESS);
-        (moved_on || moving) && offsets.keys().all(|place| identity.owned.contains(place))
+        let generation_changed = identity.generation.is_some_and(|now| now != generation);
+        let is_rebalancing = code == Some(ErrorCode::REBALANCE_IN_PROGRESS);
+        (generation_changed || is_rebalancing)
+            && offsets
+                .keys()
+                .all(|topic_partition| identity.owned.contains(topic_partition))
     }
 
     pub(crate) fn as_rebalanced(&self, error: Error) -> Error {
@@ -162,15 +166,15 @@ impl Group {
     /// Fails if the coordinator cannot be reached before the call's deadline.
     pub(crate) async fn committed(
         &self,
-        places: Option<&[TopicPartition]>,
+        topic_partitions: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, CommittedOffset>> {
         let build = |version: i16| {
             let mut request = OffsetFetchRequest::default();
             if version >= 7 {
                 request.require_stable = true;
             }
-            let topics = places.map(by_topic);
-            if version >= FIRST_FETCH_OF_MANY {
+            let topics = topic_partitions.map(by_topic);
+            if version >= FIRST_BATCHED_FETCH_VERSION {
                 let topics = topics.map(|topics| {
                     let topics = topics.into_iter().map(|(name, partitions)| {
                         OffsetFetchRequestTopics::default()
@@ -207,13 +211,13 @@ impl Group {
     }
 }
 
-fn by_topic(places: &[TopicPartition]) -> Vec<(TopicName, Vec<i32>)> {
+fn by_topic(topic_partitions: &[TopicPartition]) -> Vec<(TopicName, Vec<i32>)> {
     let mut topics: BTreeMap<&Arc<str>, Vec<i32>> = BTreeMap::new();
-    for place in places {
+    for topic_partition in topic_partitions {
         topics
-            .entry(&place.topic)
+            .entry(&topic_partition.topic)
             .or_default()
-            .push(place.partition);
+            .push(topic_partition.partition);
     }
     let topics = topics.into_iter().map(|(name, partitions)| {
         let name = TopicName(StrBytes::from_string(name.to_string()));
@@ -224,16 +228,21 @@ fn by_topic(places: &[TopicPartition]) -> Vec<(TopicName, Vec<i32>)> {
 
 fn commit_topics(offsets: &BTreeMap<TopicPartition, i64>) -> Vec<OffsetCommitRequestTopic> {
     let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
-    for (place, &offset) in offsets {
+    for (topic_partition, &offset) in offsets {
         let partition = OffsetCommitRequestPartition::default()
-            .with_partition_index(place.partition)
+            .with_partition_index(topic_partition.partition)
             .with_committed_offset(offset)
             .with_committed_metadata(Some(StrBytes::from_static_str("")));
-        match topics.last_mut().filter(|t| *t.name.0 == *place.topic) {
+        match topics
+            .last_mut()
+            .filter(|t| *t.name.0 == *topic_partition.topic)
+        {
             Some(topic) => topic.partitions.push(partition),
             None => topics.push(
                 OffsetCommitRequestTopic::default()
-                    .with_name(TopicName(StrBytes::from_string(place.topic.to_string())))
+                    .with_name(TopicName(StrBytes::from_string(
+                        topic_partition.topic.to_string(),
+                    )))
                     .with_partitions(vec![partition]),
             ),
         }
@@ -244,12 +253,12 @@ fn commit_topics(offsets: &BTreeMap<TopicPartition, i64>) -> Vec<OffsetCommitReq
 fn check_commit(response: &OffsetCommitResponse) -> Result<()> {
     for topic in &response.topics {
         for partition in &topic.partitions {
-            let what = format!(
+            let operation = format!(
                 "commit the offset of {}-{}",
                 topic.name.0.as_str(),
                 partition.partition_index
             );
-            Error::check(what, partition.error_code, None)?;
+            Error::check(operation, partition.error_code, None)?;
         }
     }
     Ok(())
@@ -258,25 +267,26 @@ fn check_commit(response: &OffsetCommitResponse) -> Result<()> {
 type Committed = BTreeMap<TopicPartition, CommittedOffset>;
 
 fn read_committed(response: &OffsetFetchResponse) -> Result<Committed> {
-    const WHAT: &str = "fetch the committed offsets";
+    const OPERATION: &str = "fetch the committed offsets";
     let mut found = Committed::new();
-    let mut note = |topic: &TopicName, index, offset, metadata: &Option<StrBytes>, code| {
-        let name: &str = &topic.0;
-        Error::check(format!("{WHAT} of {name}-{index}"), code, None)?;
-        if offset >= 0 {
-            let metadata = metadata.as_deref().filter(|text| !text.is_empty());
-            let committed = CommittedOffset {
-                offset,
-                metadata: metadata.map(str::to_owned),
-            };
-            found.insert(TopicPartition::new(name, index), committed);
-        }
-        Ok::<(), Error>(())
-    };
-    Error::check(WHAT, response.error_code, None)?;
+    let mut record_offset =
+        |topic: &TopicName, index, offset, metadata: &Option<StrBytes>, code| {
+            let name: &str = &topic.0;
+            Error::check(format!("{OPERATION} of {name}-{index}"), code, None)?;
+            if offset >= 0 {
+                let metadata = metadata.as_deref().filter(|text| !text.is_empty());
+                let committed = CommittedOffset {
+                    offset,
+                    metadata: metadata.map(str::to_owned),
+                };
+                found.insert(TopicPartition::new(name, index), committed);
+            }
+            Ok::<(), Error>(())
+        };
+    Error::check(OPERATION, response.error_code, None)?;
     for topic in &response.topics {
         for p in &topic.partitions {
-            note(
+            record_offset(
                 &topic.name,
                 p.partition_index,
                 p.committed_offset,
@@ -286,10 +296,10 @@ fn read_committed(response: &OffsetFetchResponse) -> Result<Committed> {
         }
     }
     for group in &response.groups {
-        Error::check(WHAT, group.error_code, None)?;
+        Error::check(OPERATION, group.error_code, None)?;
         for topic in &group.topics {
             for p in &topic.partitions {
-                note(
+                record_offset(
                     &topic.name,
                     p.partition_index,
                     p.committed_offset,

@@ -18,13 +18,13 @@ const ASSIGNMENT_VERSION: i16 = 0;
 
 type Topics = Vec<(TopicName, Vec<i32>)>;
 
-fn by_topic<'a>(places: impl IntoIterator<Item = &'a TopicPartition>) -> Topics {
+fn by_topic<'a>(topic_partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Topics {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for place in places {
+    for topic_partition in topic_partitions {
         topics
-            .entry(&place.topic)
+            .entry(&topic_partition.topic)
             .or_default()
-            .push(place.partition);
+            .push(topic_partition.partition);
     }
     let named = topics.into_iter().map(|(name, partitions)| {
         let name = TopicName(StrBytes::from_string(name.to_owned()));
@@ -100,15 +100,15 @@ pub(super) fn decode_member(
     let mut owned: BTreeSet<TopicPartition> = BTreeSet::new();
     for topic in &subscription.owned_partitions {
         let name: &str = &topic.topic.0;
-        let places = topic.partitions.iter();
-        owned.extend(places.map(|&p| TopicPartition::new(name, p)));
+        let topic_partitions = topic.partitions.iter();
+        owned.extend(topic_partitions.map(|&p| TopicPartition::new(name, p)));
     }
     let mut generation = (version >= 2).then_some(subscription.generation_id);
     if let Some(data) = subscription.user_data.filter(|data| !data.is_empty())
-        && let Some((places, told)) = read_user_data(assignor, data)
+        && let Some((topic_partitions, user_generation)) = read_user_data(assignor, data)
     {
-        owned.extend(places);
-        generation = generation.filter(|&g| g >= 0).or(told);
+        owned.extend(topic_partitions);
+        generation = generation.filter(|&g| g >= 0).or(user_generation);
     }
     Some(MemberView {
         member_id: member_id.to_owned(),
@@ -127,7 +127,7 @@ fn read_user_data(
     assignor: Assignor,
     mut data: Bytes,
 ) -> Option<(Vec<TopicPartition>, Option<i32>)> {
-    let mut places = Vec::new();
+    let mut topic_partitions = Vec::new();
     if assignor == Assignor::Sticky {
         for _ in 0..data.try_get_i32().ok()? {
             let length = usize::try_from(data.try_get_i16().ok()?).ok()?;
@@ -137,25 +137,29 @@ fn read_user_data(
             let name = data.split_to(length);
             let name = std::str::from_utf8(&name).ok()?;
             for _ in 0..data.try_get_i32().ok()? {
-                places.push(TopicPartition::new(name, data.try_get_i32().ok()?));
+                topic_partitions.push(TopicPartition::new(name, data.try_get_i32().ok()?));
             }
         }
     }
-    let told = match assignor {
+    let user_generation = match assignor {
         Assignor::Range | Assignor::RoundRobin => None,
         // The oldest version of the sticky assignor has no generation.
         Assignor::Sticky | Assignor::CooperativeSticky => data.try_get_i32().ok(),
     };
-    Some((places, told))
+    Some((topic_partitions, user_generation))
 }
 
 /// Encodes one member's assignment for SyncGroup.
-pub(super) fn encode_assignment<'a>(places: impl IntoIterator<Item = &'a TopicPartition>) -> Bytes {
-    let topics = by_topic(places).into_iter().map(|(topic, partitions)| {
-        AssignedTopic::default()
-            .with_topic(topic)
-            .with_partitions(partitions)
-    });
+pub(super) fn encode_assignment<'a>(
+    topic_partitions: impl IntoIterator<Item = &'a TopicPartition>,
+) -> Bytes {
+    let topics = by_topic(topic_partitions)
+        .into_iter()
+        .map(|(topic, partitions)| {
+            AssignedTopic::default()
+                .with_topic(topic)
+                .with_partitions(partitions)
+        });
     let assignment = ConsumerProtocolAssignment::default()
         .with_assigned_partitions(topics.collect())
         .with_user_data(None);
@@ -169,13 +173,13 @@ pub(crate) fn decode_assignment(mut bytes: Bytes) -> Option<BTreeSet<TopicPartit
     }
     let version = bytes.try_get_i16().ok().filter(|&v| v >= 0)?;
     let assignment = ConsumerProtocolAssignment::decode(&mut bytes, version.min(3)).ok()?;
-    let mut places = BTreeSet::new();
+    let mut topic_partitions = BTreeSet::new();
     for topic in assignment.assigned_partitions {
         let name: &str = &topic.topic.0;
         let assigned = topic.partitions.iter();
-        places.extend(assigned.map(|&p| TopicPartition::new(name, p)));
+        topic_partitions.extend(assigned.map(|&p| TopicPartition::new(name, p)));
     }
-    Some(places)
+    Some(topic_partitions)
 }
 
 fn encode<M: Encodable>(message: &M, version: i16) -> Bytes {
@@ -191,18 +195,18 @@ fn encode<M: Encodable>(message: &M, version: i16) -> Bytes {
 mod tests {
     use super::*;
 
-    fn places(text: &str) -> BTreeSet<TopicPartition> {
-        let places = text.split_whitespace().map(|place| {
-            let (topic, partition) = place.split_once('-').unwrap();
+    fn topic_partitions(text: &str) -> BTreeSet<TopicPartition> {
+        let topic_partitions = text.split_whitespace().map(|topic_partition| {
+            let (topic, partition) = topic_partition.split_once('-').unwrap();
             TopicPartition::new(topic, partition.parse().unwrap())
         });
-        places.collect()
+        topic_partitions.collect()
     }
 
     #[test]
-    fn a_subscription_comes_back_as_it_was() {
+    fn a_subscription_round_trips() {
         let topics = ["a".to_owned(), "b".to_owned()];
-        let (owned, last) = (places("a-0 a-3 b-1"), places("a-0 b-1"));
+        let (owned, last) = (topic_partitions("a-0 a-3 b-1"), topic_partitions("a-0 b-1"));
         for assignor in Assignor::ALL {
             let bytes = encode_subscription(assignor, &topics, &owned, &last, 7);
             let member = decode_member("m", Some("i"), assignor, bytes.clone()).unwrap();
@@ -217,24 +221,27 @@ mod tests {
 
     /// The bytes are those written by Kafka's `StickyAssignor` and version 0 of `ConsumerProtocol`.
     #[test]
-    fn what_an_eager_sticky_member_had_is_in_its_user_data() {
+    fn eager_sticky_user_data_carries_the_previous_partitions() {
         let data = b"\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x02\0\0\0\x05";
         let mut metadata = b"\0\0\0\0\0\x01\0\x01t\0\0\0".to_vec();
         metadata.push(data.len() as u8);
         metadata.extend_from_slice(data);
         let member = decode_member("m", None, Assignor::Sticky, metadata.into()).unwrap();
-        assert_eq!((member.owned, member.generation), (places("t-0 t-2"), 5));
-        let ours = user_data(Assignor::Sticky, &places("t-0 t-2"), 5);
+        assert_eq!(
+            (member.owned, member.generation),
+            (topic_partitions("t-0 t-2"), 5)
+        );
+        let ours = user_data(Assignor::Sticky, &topic_partitions("t-0 t-2"), 5);
         assert_eq!(ours.as_deref(), Some(&data[..]));
     }
 
     #[test]
-    fn an_assignment_is_in_the_bytes_that_every_client_reads() {
-        let bytes = encode_assignment(&places("t-1 t-0"));
+    fn an_assignment_is_encoded_in_version_0() {
+        let bytes = encode_assignment(&topic_partitions("t-1 t-0"));
         let expected = b"\0\0\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x01\xff\xff\xff\xff";
         assert_eq!(&bytes[..], &expected[..]);
-        assert_eq!(decode_assignment(bytes), Some(places("t-0 t-1")));
-        assert_eq!(decode_assignment(Bytes::new()), Some(places("")));
+        assert_eq!(decode_assignment(bytes), Some(topic_partitions("t-0 t-1")));
+        assert_eq!(decode_assignment(Bytes::new()), Some(topic_partitions("")));
         assert_eq!(decode_assignment(Bytes::from_static(b"\0\0\0")), None);
     }
 }

@@ -1,8 +1,8 @@
 //! Buffers records in one open batch per partition until the sender takes them.
 
-use super::outcome::{Outcome, Refusal, Teller, Written};
-use super::slot::{Batch, Payload};
-use super::spare::Spare;
+use super::buffer_pool::BufferPool;
+use super::outcome::{BatchError, Notifier, Outcome, Written};
+use super::partition_state::{Batch, Payload};
 use super::{Delivery, ProducerConfig, Progress};
 use crate::batch::BatchBuilder;
 use crate::error::{Error, Result};
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 /// How long a topic's batch size stays reduced after a batch was rejected as too large. The topic's
 /// limit or the compression ratio may have changed by then.
-const KEPT_SMALL: Duration = Duration::from_secs(300);
+const REDUCED_BATCH_SIZE_DURATION: Duration = Duration::from_secs(300);
 
 /// A closed batch that the sender has not taken yet.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub(super) struct FilledBatch {
     pub opened_at: Instant,
     /// The buffer bytes reserved for the batch.
     pub reserved_bytes: usize,
-    pub teller: Teller,
+    pub notifier: Notifier,
 }
 
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub(super) struct Accumulator {
     delivered_records: AtomicU64,
     failed: Mutex<Failed>,
     /// The error of the last send attempt; `None` after a success.
-    trouble: Mutex<Option<Error>>,
+    last_error: Mutex<Option<Error>>,
     batch_bytes: usize,
     buffer_bytes: usize,
     linger: Duration,
@@ -71,28 +71,28 @@ struct State {
     /// The outcomes of all unfinished batches, for [`Accumulator::flush`].
     outcomes: HashMap<u64, Outcome>,
     next_number: u64,
-    spare: Spare,
+    buffer_pool: BufferPool,
 }
 
 #[derive(Debug)]
 struct Topic {
     name: Arc<str>,
     chooser: Chooser,
-    partitions: Vec<Place>,
+    partitions: Vec<PartitionBatching>,
     /// The reduced batch size after a too-large rejection, and its expiry time.
-    small: Option<(usize, Instant)>,
+    reduced_size: Option<(usize, Instant)>,
 }
 
 /// The batching state of one partition.
 #[derive(Debug, Default)]
-struct Place {
-    open: Option<Open>,
+struct PartitionBatching {
+    open: Option<OpenBatch>,
     /// The size of the previous batch. The next batch preallocates as much, so that it rarely
     /// reallocates.
     last_bytes: usize,
 }
 
-impl Place {
+impl PartitionBatching {
     fn close(&mut self) -> Option<FilledBatch> {
         let batch = self.open.take()?.batch;
         self.last_bytes = batch.builder.len();
@@ -113,7 +113,7 @@ impl State {
                         name: name.clone(),
                         chooser: Chooser::new(),
                         partitions: Vec::new(),
-                        small: None,
+                        reduced_size: None,
                     });
                     self.topics.len() - 1
                 }
@@ -122,7 +122,7 @@ impl State {
         self.recent
     }
 
-    fn places(&mut self) -> impl Iterator<Item = &mut Place> {
+    fn all_partitions(&mut self) -> impl Iterator<Item = &mut PartitionBatching> {
         self.topics
             .iter_mut()
             .flat_map(|topic| &mut topic.partitions)
@@ -130,7 +130,7 @@ impl State {
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenBatch {
     batch: FilledBatch,
     shared: Outcome,
 }
@@ -145,7 +145,7 @@ impl Accumulator {
             waiting: AtomicUsize::new(0),
             delivered_records: AtomicU64::new(0),
             failed: Mutex::default(),
-            trouble: Mutex::default(),
+            last_error: Mutex::default(),
             batch_bytes: config.batch_bytes,
             buffer_bytes: config.buffer_bytes,
             linger: config.linger,
@@ -158,14 +158,14 @@ impl Accumulator {
     }
 
     /// Records the error of the last send attempt, or `None` for a success.
-    pub(super) fn set_trouble(&self, error: Option<Error>) {
-        *self.trouble.lock() = error;
+    pub(super) fn set_last_error(&self, error: Option<Error>) {
+        *self.last_error.lock() = error;
     }
 
     /// Explains why the buffer is full.
     pub(super) fn why_full(&self) -> String {
         let full = "the buffer is full of records that the brokers have not accepted";
-        match &*self.trouble.lock() {
+        match &*self.last_error.lock() {
             Some(error) => format!("{full}: {error}"),
             None => full.to_owned(),
         }
@@ -200,26 +200,28 @@ impl Accumulator {
     }
 
     /// Publishes a batch's result and releases its buffer space.
-    pub(super) fn finish(&self, batch: Batch, outcome: Result<Written, Refusal>) {
+    pub(super) fn finish(&self, batch: Batch, outcome: Result<Written, BatchError>) {
         let records = batch.count as u64;
         match &outcome {
             Ok(_) => {
                 self.delivered_records.fetch_add(records, Ordering::Relaxed);
             }
-            Err(refusal) => {
+            Err(batch_error) => {
                 let mut failed = self.failed.lock();
                 failed.records += records;
-                failed.first.get_or_insert_with(|| refusal.error.clone());
+                failed
+                    .first
+                    .get_or_insert_with(|| batch_error.error.clone());
             }
         }
-        let all_told = batch.teller.tell(batch.id.first, outcome);
+        let is_complete = batch.notifier.notify(batch.id.first, outcome);
         {
             let mut state = self.state.lock();
-            if all_told {
+            if is_complete {
                 state.outcomes.remove(&batch.id.number);
             }
             if let Payload::Sealed(bytes) = batch.payload {
-                state.spare.give_back(bytes);
+                state.buffer_pool.recycle(bytes);
             }
         }
         self.release(batch.reserved_bytes);
@@ -242,18 +244,20 @@ impl Accumulator {
 
     /// Reduces the topic's batch size after a batch of this uncompressed size was rejected as too
     /// large. Returns the new size.
-    pub(super) fn keep_small(&self, topic: &Arc<str>, refused_bytes: usize) -> usize {
+    pub(super) fn reduce_batch_size(&self, topic: &Arc<str>, rejected_bytes: usize) -> usize {
         let mut state = self.state.lock();
         let found = state.find(topic);
         let topic = &mut state.topics[found];
-        let bytes = self.batch_bytes(topic).min(refused_bytes / 2);
-        topic.small = Some((bytes, Instant::now() + KEPT_SMALL));
+        let bytes = self.batch_bytes(topic).min(rejected_bytes / 2);
+        topic.reduced_size = Some((bytes, Instant::now() + REDUCED_BATCH_SIZE_DURATION));
         bytes
     }
 
     /// The topic's current maximum uncompressed batch size.
     fn batch_bytes(&self, topic: &Topic) -> usize {
-        topic.small.map_or(self.batch_bytes, |(bytes, _)| bytes)
+        topic
+            .reduced_size
+            .map_or(self.batch_bytes, |(bytes, _)| bytes)
     }
 
     /// Appends a record to the open batch of its partition. `bytes` must already be reserved, and
@@ -286,16 +290,18 @@ impl Accumulator {
             });
         };
         if topic.partitions.len() <= at {
-            topic.partitions.resize_with(at + 1, Place::default);
+            topic
+                .partitions
+                .resize_with(at + 1, PartitionBatching::default);
         }
-        let place = &mut topic.partitions[at];
+        let batching = &mut topic.partitions[at];
         let mut wake = false;
-        let is_full = |o: &Open| o.batch.builder.len() + bytes > batch_bytes;
-        if place.open.as_ref().is_some_and(is_full) {
-            state.filled.extend(place.close());
+        let is_full = |o: &OpenBatch| o.batch.builder.len() + bytes > batch_bytes;
+        if batching.open.as_ref().is_some_and(is_full) {
+            state.filled.extend(batching.close());
             wake = true;
         }
-        let (open, index) = match &mut place.open {
+        let (open, index) = match &mut batching.open {
             Some(open) => {
                 let index = open.batch.builder.count();
                 open.batch.builder.push(record, timestamp_ms);
@@ -306,11 +312,11 @@ impl Accumulator {
                 wake = true;
                 let number = state.next_number;
                 state.next_number += 1;
-                let buffer = state.spare.take(place.last_bytes);
+                let buffer = state.buffer_pool.take(batching.last_bytes);
                 let builder = BatchBuilder::new(record, timestamp_ms, buffer);
-                let open = Open::new(number, &topic.name, partition, builder, bytes);
-                topic.small = topic
-                    .small
+                let open = OpenBatch::new(number, &topic.name, partition, builder, bytes);
+                topic.reduced_size = topic
+                    .reduced_size
                     .filter(|(_, until)| *until > open.batch.opened_at);
                 state.outcomes.insert(number, open.shared.clone());
                 (&*empty.insert(open), 0)
@@ -331,7 +337,10 @@ impl Accumulator {
     pub(super) fn flush(&self) -> Vec<Outcome> {
         let mut state = self.state.lock();
         let state = &mut *state;
-        let mut closed: VecDeque<_> = state.places().filter_map(Place::close).collect();
+        let mut closed: VecDeque<_> = state
+            .all_partitions()
+            .filter_map(PartitionBatching::close)
+            .collect();
         state.filled.append(&mut closed);
         self.wake.notify_one();
         // An outcome that has already been observed is finished, even if it is still listed.
@@ -353,20 +362,23 @@ impl Accumulator {
         // Skip the linger time only if callers are waiting for buffer space and only open batches
         // hold it. Batches in flight free space by themselves, and always closing open batches
         // early would make them ever smaller.
-        let open = state.places().filter(|place| place.open.is_some()).count();
-        let hurry = self.waiting.load(Ordering::Relaxed) > 0 && open == state.outcomes.len();
+        let open = state
+            .all_partitions()
+            .filter(|batching| batching.open.is_some())
+            .count();
+        let skip_linger = self.waiting.load(Ordering::Relaxed) > 0 && open == state.outcomes.len();
         let mut closed = VecDeque::new();
-        for place in state.places() {
-            let Some(open) = &place.open else { continue };
+        for batching in state.all_partitions() {
+            let Some(open) = &batching.open else { continue };
             let due = open.batch.opened_at + self.linger;
-            if hurry {
-                closed.extend(place.close());
+            if skip_linger {
+                closed.extend(batching.close());
             } else if busy(&open.batch.topic, open.batch.partition) {
                 continue;
             } else if due > now {
                 next = Some(next.map_or(due, |next| next.min(due)));
             } else {
-                closed.extend(place.close());
+                closed.extend(batching.close());
             }
         }
         state.filled.append(&mut closed);
@@ -374,16 +386,16 @@ impl Accumulator {
     }
 }
 
-impl Open {
+impl OpenBatch {
     fn new(
         number: u64,
         topic: &Arc<str>,
         partition: i32,
         builder: BatchBuilder,
         reserved_bytes: usize,
-    ) -> Open {
-        let (teller, shared) = Teller::new();
-        Open {
+    ) -> OpenBatch {
+        let (notifier, shared) = Notifier::new();
+        OpenBatch {
             batch: FilledBatch {
                 number,
                 topic: topic.clone(),
@@ -391,7 +403,7 @@ impl Open {
                 builder,
                 opened_at: Instant::now(),
                 reserved_bytes,
-                teller,
+                notifier,
             },
             shared,
         }

@@ -1,7 +1,7 @@
-use super::super::slot::{BatchId, Payload};
+use super::super::partition_state::{BatchId, Payload};
 use super::*;
 use crate::mock::partitions;
-use crate::waits::Causes;
+use crate::waits::FailureHistory;
 use futures_util::FutureExt;
 
 const RECORD_BYTES: usize = 1000;
@@ -38,13 +38,13 @@ fn written(accumulator: &Accumulator, filled: FilledBatch) {
         slot: 0,
         payload: Payload::Packing,
         count: filled.builder.count(),
-        plain_bytes: filled.builder.len(),
-        mark: None,
+        uncompressed_bytes: filled.builder.len(),
+        stamp: None,
         maybe_written: false,
         deadline: filled.opened_at,
         reserved_bytes: filled.reserved_bytes,
-        teller: filled.teller,
-        causes: Causes::default(),
+        notifier: filled.notifier,
+        causes: FailureHistory::default(),
     };
     accumulator.finish(batch, Ok(Written::default()));
 }
@@ -52,7 +52,7 @@ fn written(accumulator: &Accumulator, filled: FilledBatch) {
 /// If open batches were sent whenever a caller waits, each would be only as large as the space that
 /// its predecessor freed.
 #[tokio::test]
-async fn open_batches_are_cut_short_only_when_nothing_else_makes_room() {
+async fn open_batches_close_early_only_if_nothing_else_frees_space() {
     let accumulator = accumulator();
     for partition in [0, 0, 0, 1] {
         put(&accumulator, partition);
@@ -75,34 +75,34 @@ async fn open_batches_are_cut_short_only_when_nothing_else_makes_room() {
 }
 
 #[test]
-fn a_batch_begins_with_the_room_that_the_one_before_it_took() {
+fn a_batch_preallocates_the_size_of_its_predecessor() {
     let accumulator = accumulator();
     for partition in [0, 0, 0, 0] {
         put(&accumulator, partition);
     }
     let state = accumulator.state.lock();
     let open = state.topics[0].partitions[0].open.as_ref();
-    assert!(open.expect("an open batch").batch.builder.room() >= 2 * RECORD_BYTES - 200);
+    assert!(open.expect("an open batch").batch.builder.capacity() >= 2 * RECORD_BYTES - 200);
 }
 
 /// Later batches of the same size would be rejected too.
 #[test]
-fn after_a_batch_that_was_too_large_others_are_smaller_for_a_while() {
+fn a_too_large_batch_temporarily_reduces_the_batch_size() {
     let accumulator = accumulator();
     let name: Arc<str> = "t".into();
     put(&accumulator, 0);
     assert_eq!(
-        accumulator.keep_small(&name, 2 * RECORD_BYTES),
+        accumulator.reduce_batch_size(&name, 2 * RECORD_BYTES),
         RECORD_BYTES
     );
     assert_eq!(
-        accumulator.keep_small(&name, 3 * RECORD_BYTES),
+        accumulator.reduce_batch_size(&name, 3 * RECORD_BYTES),
         RECORD_BYTES
     );
     put(&accumulator, 0);
     let full = due(&accumulator);
     assert_eq!((full.len(), full[0].builder.count()), (1, 1));
-    accumulator.state.lock().topics[0].small = Some((RECORD_BYTES, Instant::now()));
+    accumulator.state.lock().topics[0].reduced_size = Some((RECORD_BYTES, Instant::now()));
     for _ in 0..2 {
         put(&accumulator, 1);
     }

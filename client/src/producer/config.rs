@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_that_exclude_each_other_are_refused_by_name() {
+    fn conflicting_settings_are_rejected_by_name() {
         let setting = |config: ProducerConfig| match config.check() {
             Err(Error::Config { setting, .. }) => setting,
             other => panic!("{other:?}"),
@@ -215,10 +215,10 @@ mod tests {
         let config = ProducerConfig::default;
         config().check().unwrap();
         config().with_acks(Acks::Leader).check().unwrap();
-        let asking = config().with_acks(Acks::None).with_idempotent(true);
-        assert_eq!(setting(asking), "idempotent");
-        let unsure = config().with_transactional_id("t").with_acks(Acks::Leader);
-        assert_eq!(setting(unsure), "transactional_id");
+        let conflicting = config().with_acks(Acks::None).with_idempotent(true);
+        assert_eq!(setting(conflicting), "idempotent");
+        let not_idempotent = config().with_transactional_id("t").with_acks(Acks::Leader);
+        assert_eq!(setting(not_idempotent), "transactional_id");
         assert_eq!(
             setting(config().with_transactional_id("")),
             "transactional_id"

@@ -1,7 +1,7 @@
 //! Tracks the outcome of every record in a long sequence.
 
 use super::Delivery;
-use super::outcome::Fate;
+use super::outcome::BatchResult;
 use crate::error::{Error, Result};
 use futures_util::FutureExt;
 use std::collections::VecDeque;
@@ -28,7 +28,7 @@ use std::collections::VecDeque;
 pub struct Deliveries {
     runs: VecDeque<Run>,
     /// The result of the first run's batch, once it is known.
-    fate: Option<Fate>,
+    result: Option<BatchResult>,
 }
 
 /// Consecutive records of one batch.
@@ -59,21 +59,22 @@ impl Deliveries {
     /// that outcome is unknown, even if later records have completed.
     pub fn next_known(&mut self) -> Option<(u64, Result<()>)> {
         let run = self.runs.front_mut()?;
-        if self.fate.is_none() {
+        if self.result.is_none() {
             let known = (&mut run.first.outcome).now_or_never()?;
             // The sender task ended before completing the batch.
-            self.fate = Some(known.unwrap_or_else(|_| Fate::Whole(Err(Error::Closed.into()))));
+            self.result =
+                Some(known.unwrap_or_else(|_| BatchResult::Whole(Err(Error::Closed.into()))));
         }
-        let (count, outcome) = match self.fate.as_ref()? {
-            Fate::Whole(Ok(_)) => (run.count, Ok(())),
+        let (count, outcome) = match self.result.as_ref()? {
+            BatchResult::Whole(Ok(_)) => (run.count, Ok(())),
             // Each record may have its own error.
-            fate => (1, fate.of_record(run.first.index).map(drop)),
+            result => (1, result.for_record(run.first.index).map(drop)),
         };
         run.first.index += count;
         run.count -= count;
         if run.count == 0 {
             self.runs.pop_front();
-            self.fate = None;
+            self.result = None;
         }
         Some((u64::try_from(count).unwrap_or(0), outcome))
     }
@@ -81,7 +82,7 @@ impl Deliveries {
 
 #[cfg(test)]
 mod tests {
-    use super::super::outcome::{Outcome, Refusal, Teller, Written};
+    use super::super::outcome::{BatchError, Notifier, Outcome, Written};
     use super::*;
     use crate::error::ErrorCode;
     use std::collections::BTreeMap;
@@ -104,9 +105,9 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_share_their_room_and_are_told_in_order() {
-        let (first, of_first) = Teller::new();
-        let (second, of_second) = Teller::new();
+    fn consecutive_records_share_an_entry_and_are_reported_in_order() {
+        let (first, of_first) = Notifier::new();
+        let (second, of_second) = Notifier::new();
         let mut deliveries = Deliveries::default();
         for (outcome, index) in [
             (&of_first, 0),
@@ -118,33 +119,34 @@ mod tests {
             deliveries.push(delivery(outcome, index));
         }
         assert_eq!(deliveries.runs.len(), 3);
-        second.tell(0, Ok(Written::default()));
+        second.notify(0, Ok(Written::default()));
         assert_eq!(known(&mut deliveries), []);
-        first.tell(0, Ok(Written::default()));
+        first.notify(0, Ok(Written::default()));
         assert_eq!(known(&mut deliveries), [(2, None), (1, None), (2, None)]);
         assert!(deliveries.runs.is_empty());
     }
 
     #[test]
-    fn a_record_that_is_to_blame_has_a_cause_of_its_own() {
-        let (teller, outcome) = Teller::new();
+    fn an_invalid_record_has_its_own_error() {
+        let (notifier, outcome) = Notifier::new();
         let mut deliveries = Deliveries::default();
         (0..3).for_each(|index| deliveries.push(delivery(&outcome, index)));
-        let refused = |code| Error::broker("produce", code);
-        let blamed = BTreeMap::from([(1, refused(ErrorCode::INVALID_TIMESTAMP))]);
-        let refusal = Refusal::blaming(refused(ErrorCode::INVALID_RECORD), blamed);
-        teller.tell(0, Err(refusal));
+        let rejected = |code| Error::broker("produce", code);
+        let record_errors = BTreeMap::from([(1, rejected(ErrorCode::INVALID_TIMESTAMP))]);
+        let batch_error =
+            BatchError::with_record_errors(rejected(ErrorCode::INVALID_RECORD), record_errors);
+        notifier.notify(0, Err(batch_error));
         let (other, own) = (ErrorCode::INVALID_RECORD, ErrorCode::INVALID_TIMESTAMP);
         let expected = [(1, Some(other)), (1, Some(own)), (1, Some(other))];
         assert_eq!(known(&mut deliveries), expected);
     }
 
     #[test]
-    fn records_of_a_closed_producer_are_told_of() {
-        let (teller, outcome) = Teller::new();
+    fn records_of_a_closed_producer_fail_as_closed() {
+        let (notifier, outcome) = Notifier::new();
         let mut deliveries = Deliveries::default();
         deliveries.push(delivery(&outcome, 0));
-        drop(teller);
+        drop(notifier);
         assert!(matches!(
             deliveries.next_known(),
             Some((1, Err(Error::Closed)))

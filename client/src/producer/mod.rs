@@ -5,13 +5,13 @@
 //! batch's result, `deliveries` tracks many records, and `transaction` implements transactions.
 
 mod accumulator;
+mod buffer_pool;
 mod config;
 mod deliveries;
 mod outcome;
+mod partition_state;
 mod request;
 mod sender;
-mod slot;
-mod spare;
 mod transaction;
 
 pub use config::{Acks, ProducerConfig};
@@ -64,7 +64,7 @@ impl Future for Delivery {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let (topic_id, offset) = match ready!(Pin::new(&mut self.outcome).poll(context)) {
-            Ok(fate) => fate.of_record(self.index)?,
+            Ok(result) => result.for_record(self.index)?,
             // The sender task ended before completing the batch.
             Err(_) => return Poll::Ready(Err(Error::Closed)),
         };
@@ -113,7 +113,7 @@ impl Producer {
         let transactional = match &config.transactional_id {
             Some(id) => {
                 let timeout = config.transaction_timeout;
-                let begun = Transactional::begin_anew(cluster.clone(), id, timeout);
+                let begun = Transactional::initialize(cluster.clone(), id, timeout);
                 Some(Arc::new(begun.await?))
             }
             None => None,
@@ -217,13 +217,13 @@ impl Inner {
                     .await?
             }
         };
-        self.make_room(bytes).await?;
+        self.reserve_buffer(bytes).await?;
         let timestamp_ms = record.timestamp_ms.unwrap_or_else(now_ms);
         self.accumulator
             .append(&record, timestamp_ms, &topic.partitions, bytes)
     }
 
-    async fn make_room(&self, bytes: usize) -> Result<()> {
+    async fn reserve_buffer(&self, bytes: usize) -> Result<()> {
         if self.accumulator.try_reserve(bytes) {
             return Ok(());
         }
@@ -244,7 +244,7 @@ impl Inner {
         let mut first = Ok(());
         for outcome in self.accumulator.flush() {
             let written = outcome.await.map_err(|_| Error::Closed);
-            first = first.and(written.and_then(|fate| fate.check()));
+            first = first.and(written.and_then(|result| result.check()));
         }
         first
     }

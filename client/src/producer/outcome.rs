@@ -20,43 +20,46 @@ pub(super) struct Written {
 
 /// Why a batch was not written.
 #[derive(Debug, Clone)]
-pub(super) struct Refusal {
+pub(super) struct BatchError {
     pub error: Error,
     /// The errors of individual records by index, if the broker identified them.
-    blamed: Arc<BTreeMap<i32, Error>>,
+    record_errors: Arc<BTreeMap<i32, Error>>,
 }
 
-impl Refusal {
-    pub(super) fn blaming(error: Error, blamed: BTreeMap<i32, Error>) -> Refusal {
-        Refusal {
+impl BatchError {
+    pub(super) fn with_record_errors(
+        error: Error,
+        record_errors: BTreeMap<i32, Error>,
+    ) -> BatchError {
+        BatchError {
             error,
-            blamed: Arc::new(blamed),
+            record_errors: Arc::new(record_errors),
         }
     }
 }
 
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Refusal {
-        Refusal::blaming(error, BTreeMap::new())
+impl From<Error> for BatchError {
+    fn from(error: Error) -> BatchError {
+        BatchError::with_record_errors(error, BTreeMap::new())
     }
 }
 
-type Parts = BTreeMap<i32, Result<Written, Refusal>>;
+type Parts = BTreeMap<i32, Result<Written, BatchError>>;
 
 /// The result for the records of a batch.
 #[derive(Debug, Clone)]
-pub(super) enum Fate {
-    Whole(Result<Written, Refusal>),
+pub(super) enum BatchResult {
+    Whole(Result<Written, BatchError>),
     /// The batch was split: each part's result, keyed by the index of its first record.
     Parts(Arc<Parts>),
 }
 
-impl Fate {
+impl BatchResult {
     /// Returns the topic ID and offset of the record at `index`.
-    pub(super) fn of_record(&self, index: i32) -> Result<(Uuid, Option<i64>)> {
+    pub(super) fn for_record(&self, index: i32) -> Result<(Uuid, Option<i64>)> {
         let (first, part) = match self {
-            Fate::Whole(whole) => (0, whole),
-            Fate::Parts(parts) => match parts.range(..=index).next_back() {
+            BatchResult::Whole(whole) => (0, whole),
+            BatchResult::Parts(parts) => match parts.range(..=index).next_back() {
                 Some((&first, part)) => (first, part),
                 None => return Err(Error::Closed),
             },
@@ -67,9 +70,9 @@ impl Fate {
                 let offset = written.base_offset.map(|base| base + i64::from(index));
                 Ok((written.topic_id, offset))
             }
-            Err(refusal) => {
-                let own = refusal.blamed.get(&index);
-                Err(own.unwrap_or(&refusal.error).clone())
+            Err(batch_error) => {
+                let own = batch_error.record_errors.get(&index);
+                Err(own.unwrap_or(&batch_error.error).clone())
             }
         }
     }
@@ -77,42 +80,42 @@ impl Fate {
     /// # Errors
     /// Returns the first error if any part was not written.
     pub(super) fn check(&self) -> Result<()> {
-        let check = |part: &Result<Written, Refusal>| match part {
+        let check = |part: &Result<Written, BatchError>| match part {
             Ok(_) => Ok(()),
-            Err(refusal) => Err(refusal.error.clone()),
+            Err(batch_error) => Err(batch_error.error.clone()),
         };
         match self {
-            Fate::Whole(whole) => check(whole),
-            Fate::Parts(parts) => parts.values().try_for_each(check),
+            BatchResult::Whole(whole) => check(whole),
+            BatchResult::Parts(parts) => parts.values().try_for_each(check),
         }
     }
 }
 
 /// Resolves when the results of all records of a batch are known.
-pub(super) type Outcome = Shared<oneshot::Receiver<Fate>>;
+pub(super) type Outcome = Shared<oneshot::Receiver<BatchResult>>;
 
 /// Publishes a batch's result to its waiters. The parts of a split batch share one notifier.
 #[derive(Debug, Clone)]
-pub(super) struct Teller(Arc<Mutex<Untold>>);
+pub(super) struct Notifier(Arc<Mutex<NotifierState>>);
 
 #[derive(Debug)]
-struct Untold {
+struct NotifierState {
     /// `None` once the result has been sent.
-    sender: Option<oneshot::Sender<Fate>>,
+    sender: Option<oneshot::Sender<BatchResult>>,
     /// The number of parts without a result.
     open: usize,
-    told: Parts,
+    finished: Parts,
 }
 
-impl Teller {
-    pub(super) fn new() -> (Teller, Outcome) {
+impl Notifier {
+    pub(super) fn new() -> (Notifier, Outcome) {
         let (sender, outcome) = oneshot::channel();
-        let untold = Untold {
+        let state = NotifierState {
             sender: Some(sender),
             open: 1,
-            told: Parts::new(),
+            finished: Parts::new(),
         };
-        (Teller(Arc::new(Mutex::new(untold))), outcome.shared())
+        (Notifier(Arc::new(Mutex::new(state))), outcome.shared())
     }
 
     /// Records that one part has been split into `parts` parts.
@@ -122,21 +125,21 @@ impl Teller {
 
     /// Records the result of the part that starts at record `first`. Returns `true` if it was the
     /// last part.
-    pub(super) fn tell(&self, first: i32, part: Result<Written, Refusal>) -> bool {
-        let mut untold = self.0.lock();
-        untold.open -= 1;
-        let fate = if untold.open == 0 && untold.told.is_empty() {
-            Fate::Whole(part)
+    pub(super) fn notify(&self, first: i32, part: Result<Written, BatchError>) -> bool {
+        let mut state = self.0.lock();
+        state.open -= 1;
+        let result = if state.open == 0 && state.finished.is_empty() {
+            BatchResult::Whole(part)
         } else {
-            untold.told.insert(first, part);
-            if untold.open > 0 {
+            state.finished.insert(first, part);
+            if state.open > 0 {
                 return false;
             }
-            Fate::Parts(Arc::new(std::mem::take(&mut untold.told)))
+            BatchResult::Parts(Arc::new(std::mem::take(&mut state.finished)))
         };
-        if let Some(sender) = untold.sender.take() {
+        if let Some(sender) = state.sender.take() {
             // There may be no waiter.
-            let _ = sender.send(fate);
+            let _ = sender.send(result);
         }
         true
     }
@@ -147,7 +150,7 @@ mod tests {
     use super::*;
     use crate::ErrorCode;
 
-    fn at(base_offset: i64) -> Result<Written, Refusal> {
+    fn at(base_offset: i64) -> Result<Written, BatchError> {
         Ok(Written {
             topic_id: Uuid::nil(),
             base_offset: Some(base_offset),
@@ -155,30 +158,30 @@ mod tests {
     }
 
     #[test]
-    fn each_record_learns_of_the_part_that_it_went_in() {
-        let (teller, outcome) = Teller::new();
+    fn each_record_gets_the_result_of_its_part() {
+        let (notifier, outcome) = Notifier::new();
         // Split into records 0 to 3, record 4, and the rest.
-        teller.split(2);
-        teller.split(2);
-        assert!(!teller.tell(5, at(104)));
-        assert!(!teller.tell(0, at(100)));
+        notifier.split(2);
+        notifier.split(2);
+        assert!(!notifier.notify(5, at(104)));
+        assert!(!notifier.notify(0, at(100)));
         assert!(outcome.peek().is_none() && outcome.clone().now_or_never().is_none());
-        let refused = Error::broker("one", ErrorCode::MESSAGE_TOO_LARGE);
-        assert!(teller.tell(4, Err(refused.into())));
-        let fate = outcome.now_or_never().unwrap().unwrap();
-        let offsets = (0..10).map(|index| fate.of_record(index).map_or(-1, |(_, o)| o.unwrap()));
+        let rejected = Error::broker("one", ErrorCode::MESSAGE_TOO_LARGE);
+        assert!(notifier.notify(4, Err(rejected.into())));
+        let result = outcome.now_or_never().unwrap().unwrap();
+        let offsets = (0..10).map(|index| result.for_record(index).map_or(-1, |(_, o)| o.unwrap()));
         let expected = [100, 101, 102, 103, -1, 104, 105, 106, 107, 108];
         assert!(offsets.eq(expected));
-        let code = fate.check().unwrap_err().code();
+        let code = result.check().unwrap_err().code();
         assert_eq!(code, Some(ErrorCode::MESSAGE_TOO_LARGE));
     }
 
     #[test]
-    fn a_batch_that_is_given_up_with_its_task_is_told_of() {
-        let (teller, outcome) = Teller::new();
-        teller.split(2);
-        teller.tell(0, at(0));
-        drop(teller);
+    fn dropping_the_notifier_fails_the_outcome() {
+        let (notifier, outcome) = Notifier::new();
+        notifier.split(2);
+        notifier.notify(0, at(0));
+        drop(notifier);
         assert!(outcome.now_or_never().unwrap().is_err());
     }
 }

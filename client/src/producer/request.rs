@@ -2,8 +2,8 @@
 //! batch.
 
 use super::ProducerConfig;
-use super::outcome::{Refusal, Written};
-use super::slot::Batch;
+use super::outcome::{BatchError, Written};
+use super::partition_state::Batch;
 use super::transaction::Transactional;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorCode, Result};
@@ -21,9 +21,9 @@ use uuid::Uuid;
 /// The first version that identifies topics by ID.
 const FIRST_VERSION_BY_ID: i16 = 13;
 /// Later versions implicitly add the partition to the transaction (transaction version 2).
-const LAST_VERSION_OF_FIRST: i16 = 11;
+const LAST_TV1_VERSION: i16 = 11;
 /// How long to wait for a response beyond the timeout sent to the broker.
-const ANSWER_GRACE: Duration = Duration::from_secs(5);
+const RESPONSE_GRACE: Duration = Duration::from_secs(5);
 
 /// One batch in a request.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ pub(super) struct Part {
 }
 
 /// Each batch of a request with its result.
-pub(super) type Answered = Vec<(Batch, Result<Written, Refusal>)>;
+pub(super) type Answered = Vec<(Batch, Result<Written, BatchError>)>;
 
 /// Queues the request immediately. The future resolves to the result of each batch.
 pub(super) fn send(
@@ -51,7 +51,7 @@ pub(super) fn send(
     async move {
         match submitted {
             Err(error) => all_failed(parts, &error),
-            Ok(Submitted::Unanswered(written)) => {
+            Ok(Submitted::NoResponse(written)) => {
                 match tokio::time::timeout(limit, written).await {
                     Ok(Ok(())) => parts
                         .into_iter()
@@ -60,17 +60,19 @@ pub(super) fn send(
                     _ => all_failed(parts, &connection.closed()),
                 }
             }
-            Ok(Submitted::Answered(reply)) => match reply.wait(limit + ANSWER_GRACE).await {
-                Ok(response) => assign(parts, response, &connection),
-                Err(error) => all_failed(parts, &error),
-            },
+            Ok(Submitted::AwaitingResponse(reply)) => {
+                match reply.wait(limit + RESPONSE_GRACE).await {
+                    Ok(response) => match_responses(parts, response, &connection),
+                    Err(error) => all_failed(parts, &error),
+                }
+            }
         }
     }
 }
 
 enum Submitted {
-    Unanswered(tokio::sync::oneshot::Receiver<()>),
-    Answered(crate::connection::Reply<ProduceRequest>),
+    NoResponse(tokio::sync::oneshot::Receiver<()>),
+    AwaitingResponse(crate::connection::Reply<ProduceRequest>),
 }
 
 fn submit(
@@ -87,7 +89,7 @@ fn submit(
         FIRST_VERSION_BY_ID - 1
     };
     let highest = match transactional {
-        Some(transactional) if !transactional.is_second() => highest.min(LAST_VERSION_OF_FIRST),
+        Some(transactional) if !transactional.uses_tv2() => highest.min(LAST_TV1_VERSION),
         _ => highest,
     };
     let version = connection.version::<ProduceRequest>(highest)?;
@@ -113,10 +115,12 @@ fn submit(
         .with_timeout_ms(limit.as_millis().try_into().unwrap_or(i32::MAX))
         .with_topic_data(topics.into_values().collect());
     if config.acks == super::Acks::None {
-        let written = connection.submit_unanswered(version, &request)?;
-        return Ok(Submitted::Unanswered(written));
+        let written = connection.submit_without_response(version, &request)?;
+        return Ok(Submitted::NoResponse(written));
     }
-    Ok(Submitted::Answered(connection.submit(version, &request)?))
+    Ok(Submitted::AwaitingResponse(
+        connection.submit(version, &request)?,
+    ))
 }
 
 fn all_failed(parts: Vec<Part>, error: &Error) -> Answered {
@@ -126,78 +130,99 @@ fn all_failed(parts: Vec<Part>, error: &Error) -> Answered {
         .collect()
 }
 
-fn assign(parts: Vec<Part>, response: ProduceResponse, connection: &Connection) -> Answered {
+fn match_responses(
+    parts: Vec<Part>,
+    response: ProduceResponse,
+    connection: &Connection,
+) -> Answered {
     let mut by_id = HashMap::new();
     let mut by_name = HashMap::new();
     for topic in response.responses {
-        for answer in topic.partition_responses {
+        for partition_response in topic.partition_responses {
             if topic.topic_id.is_nil() {
                 let name = topic.name.0.to_string();
-                by_name.insert((name, answer.index), answer);
+                by_name.insert((name, partition_response.index), partition_response);
             } else {
-                by_id.insert((topic.topic_id, answer.index), answer);
+                by_id.insert(
+                    (topic.topic_id, partition_response.index),
+                    partition_response,
+                );
             }
         }
     }
-    let mut answered = Vec::with_capacity(parts.len());
+    let mut results = Vec::with_capacity(parts.len());
     for part in parts {
-        let answer = by_id.remove(&(part.topic_id, part.partition));
-        let answer = answer.map(|answer| (part.topic_id, answer)).or_else(|| {
-            let named = by_name.remove(&(part.topic.to_string(), part.partition));
-            named.map(|answer| (Uuid::nil(), answer))
-        });
-        let result = match answer {
-            Some((topic_id, answer)) => read_answer(&part, topic_id, &answer),
+        let partition_response = by_id.remove(&(part.topic_id, part.partition));
+        let partition_response = partition_response
+            .map(|partition_response| (part.topic_id, partition_response))
+            .or_else(|| {
+                let named = by_name.remove(&(part.topic.to_string(), part.partition));
+                named.map(|partition_response| (Uuid::nil(), partition_response))
+            });
+        let result = match partition_response {
+            Some((topic_id, partition_response)) => {
+                read_response(&part, topic_id, &partition_response)
+            }
             None => Err(Error::Connection {
                 address: connection.address().clone(),
                 reason: format!("no answer for {}-{}", part.topic, part.partition),
             }
             .into()),
         };
-        answered.push((part.batch, result));
+        results.push((part.batch, result));
     }
-    answered
+    results
 }
 
-fn read_answer(
+fn read_response(
     part: &Part,
     topic_id: Uuid,
-    answer: &PartitionProduceResponse,
-) -> Result<Written, Refusal> {
-    match ErrorCode::of(answer.error_code) {
+    partition_response: &PartitionProduceResponse,
+) -> Result<Written, BatchError> {
+    match ErrorCode::of(partition_response.error_code) {
         None => Ok(Written {
             topic_id,
-            base_offset: (answer.base_offset >= 0).then_some(answer.base_offset),
+            base_offset: (partition_response.base_offset >= 0)
+                .then_some(partition_response.base_offset),
         }),
         // An earlier attempt wrote the batch, too long ago for the broker to know its offset.
         Some(ErrorCode::DUPLICATE_SEQUENCE_NUMBER) => Ok(Written {
             topic_id,
             base_offset: None,
         }),
-        Some(code) => Err(read_refusal(part, code, answer)),
+        Some(code) => Err(read_error(part, code, partition_response)),
     }
 }
 
-fn read_refusal(part: &Part, code: ErrorCode, answer: &PartitionProduceResponse) -> Refusal {
-    let what = format!("produce to {}-{}", part.topic, part.partition);
-    let error = |what: String, message: &Option<StrBytes>| Error::Broker {
-        what,
+fn read_error(
+    part: &Part,
+    code: ErrorCode,
+    partition_response: &PartitionProduceResponse,
+) -> BatchError {
+    let operation = format!("produce to {}-{}", part.topic, part.partition);
+    let error = |operation: String, message: &Option<StrBytes>| Error::Broker {
+        what: operation,
         code,
         message: message.as_ref().map(ToString::to_string),
     };
-    let alone = part.batch.count == 1;
+    let is_single_record = part.batch.count == 1;
     let of_batch = match code.size_limit() {
-        Some(limit) if alone => {
+        Some(limit) if is_single_record => {
             record_limit::describe(&part.topic, part.partition, part.bytes.len(), limit)
         }
-        _ if alone || answer.record_errors.is_empty() => what.clone(),
-        _ => record_limit::describe_beside(&part.topic, part.partition),
+        _ if is_single_record || partition_response.record_errors.is_empty() => operation.clone(),
+        _ => record_limit::describe_same_batch(&part.topic, part.partition),
     };
-    let blamed = answer.record_errors.iter().map(|record| {
+    let record_errors = partition_response.record_errors.iter().map(|record| {
         let message = record.batch_index_error_message.as_ref();
-        let message = message.or(answer.error_message.as_ref()).cloned();
-        (record.batch_index, error(what.clone(), &message))
+        let message = message
+            .or(partition_response.error_message.as_ref())
+            .cloned();
+        (record.batch_index, error(operation.clone(), &message))
     });
-    let blamed: BTreeMap<i32, Error> = blamed.collect();
-    Refusal::blaming(error(of_batch, &answer.error_message), blamed)
+    let record_errors: BTreeMap<i32, Error> = record_errors.collect();
+    BatchError::with_record_errors(
+        error(of_batch, &partition_response.error_message),
+        record_errors,
+    )
 }

@@ -1,31 +1,31 @@
 //! The background task that sends batches and handles their failures.
 
-mod hanging;
+mod stalled;
 mod too_large;
 mod transactional;
 mod unreachable;
 
 use super::ProducerConfig;
 use super::accumulator::{Accumulator, FilledBatch};
-use super::outcome::{Refusal, Written};
+use super::outcome::{BatchError, Written};
+use super::partition_state::{Batch, BatchId, PartitionState, Payload};
 use super::request::{self, Answered, Part};
-use super::slot::{Batch, BatchId, Payload, Slot};
 use super::transaction::Transactional;
-use crate::batch::{ClosedBatch, ProducerMark};
+use crate::batch::{ClosedBatch, ProducerStamp};
 use crate::cluster::{Cluster, Lane};
 use crate::connection::Connection;
 use crate::error::{Error, ErrorCode, Result};
 use crate::retry::Backoff;
-use crate::waits::{Causes, Waits};
+use crate::waits::{FailureHistory, WaitReporter};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use hanging::OnTheirWay;
 use kafka_protocol::messages::{InitProducerIdRequest, ProducerId};
+use stalled::InFlightRequests;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use tidelog_records::Compression;
 use tokio::time::{Instant, sleep_until};
-use too_large::Divided;
+use too_large::SplitResult;
 use unreachable::Unreachable;
 
 /// Batches of at least this size are compressed on a blocking thread.
@@ -35,36 +35,36 @@ pub(super) struct Sender {
     cluster: Cluster,
     config: ProducerConfig,
     accumulator: Arc<Accumulator>,
-    slots: Vec<Slot>,
+    slots: Vec<PartitionState>,
     slot_of: HashMap<Arc<str>, HashMap<i32, usize>>,
     events: FuturesUnordered<BoxFuture<'static, Event>>,
     connections: HashMap<i32, Connection>,
     connecting: HashSet<i32>,
     unreachable: Unreachable,
     /// The in-flight requests per broker.
-    in_flight: HashMap<i32, OnTheirWay>,
+    in_flight: HashMap<i32, InFlightRequests>,
     /// The producer ID for partitions that do not have one yet.
-    producer: Option<ProducerMark>,
-    asking_producer: bool,
+    producer: Option<ProducerStamp>,
+    producer_id_in_flight: bool,
     transactional: Option<Arc<Transactional>>,
     /// Whether an AddPartitionsToTxn request is in flight.
     adding: bool,
     refresh_at: Option<Instant>,
     refreshing: bool,
     backoff: Backoff,
-    waits: Waits,
+    waits: WaitReporter,
     /// The index at which the next round over the partitions starts. It rotates so that no
     /// partition starves.
-    turn: usize,
+    round_start: usize,
 }
 
 /// The completion of a background operation.
 enum Event {
     Packed(usize, BatchId, std::io::Result<ClosedBatch>),
-    Divided(usize, BatchId, Divided),
-    Producer(Result<ProducerMark>),
+    Split(usize, BatchId, SplitResult),
+    Producer(Result<ProducerStamp>),
     Connected(i32, Result<Connection>),
-    Answered(i32, Answered),
+    Response(i32, Answered),
     Refreshed(Result<()>),
     /// The result of adding partitions to the transaction with this number.
     Added(u64, Result<()>),
@@ -78,7 +78,7 @@ impl Sender {
         transactional: Option<Arc<Transactional>>,
     ) -> Sender {
         let backoff = Backoff::new(cluster.config());
-        let waits = Waits::new(cluster.config());
+        let waits = WaitReporter::new(cluster.config());
         Sender {
             cluster,
             config,
@@ -91,14 +91,14 @@ impl Sender {
             unreachable: Unreachable::default(),
             in_flight: HashMap::new(),
             producer: None,
-            asking_producer: false,
+            producer_id_in_flight: false,
             transactional,
             adding: false,
             refresh_at: None,
             refreshing: false,
             backoff,
             waits,
-            turn: 0,
+            round_start: 0,
         }
     }
 
@@ -109,11 +109,11 @@ impl Sender {
             let next_due = self.take_batches(now);
             // This must follow `take_batches`: a transaction's batches are appended after its
             // producer stamp is set.
-            self.take_new_mark();
+            self.adopt_new_stamp();
             self.discard();
-            self.give_up_late(now);
+            self.expire_batches(now);
             self.close_gaps();
-            self.look_after_overdue(now);
+            self.check_overdue(now);
             self.refresh_if_due(now);
             self.send_all(now);
             let until = self.next_timer(next_due, now);
@@ -147,7 +147,7 @@ impl Sender {
             builder,
             opened_at,
             reserved_bytes,
-            teller,
+            notifier,
             ..
         } = filled;
         let id = BatchId::whole(number);
@@ -157,13 +157,13 @@ impl Sender {
             slot,
             payload: Payload::Packing,
             count: builder.count(),
-            plain_bytes: builder.len(),
-            mark: None,
+            uncompressed_bytes: builder.len(),
+            stamp: None,
             maybe_written: false,
             deadline: opened_at + self.config.delivery_timeout,
             reserved_bytes,
-            teller,
-            causes: Causes::default(),
+            notifier,
+            causes: FailureHistory::default(),
         };
         if codec == Compression::None || builder.len() < PACK_INLINE_BYTES_MAX {
             match builder.close(codec) {
@@ -179,34 +179,35 @@ impl Sender {
                 Event::Packed(slot, id, packed)
             }));
         }
-        self.slots[slot].put_back(batch);
+        self.slots[slot].requeue(batch);
     }
 
     fn slot(&mut self, topic: &Arc<str>, partition: i32) -> usize {
         let of_topic = self.slot_of.entry(topic.clone()).or_default();
         *of_topic.entry(partition).or_insert_with(|| {
-            self.slots.push(Slot::new(topic.clone(), partition));
+            self.slots
+                .push(PartitionState::new(topic.clone(), partition));
             self.slots.len() - 1
         })
     }
 
     /// Fails queued batches that are past their deadline. In-flight batches are checked when their
     /// request completes.
-    fn give_up_late(&mut self, now: Instant) {
+    fn expire_batches(&mut self, now: Instant) {
         for slot in 0..self.slots.len() {
             while let Some(batch) = self.slots[slot].queue.pop_front_if(|b| b.deadline <= now) {
-                let error = self.late(&batch);
-                self.give_up(batch, error);
+                let error = self.expiry_error(&batch);
+                self.abandon(batch, error);
             }
         }
     }
 
-    fn late(&self, batch: &Batch) -> Error {
+    fn expiry_error(&self, batch: &Batch) -> Error {
         let slot = &self.slots[batch.slot];
         if batch.maybe_written {
             return slot.uncertain(batch);
         }
-        let last = batch.causes.told();
+        let last = batch.causes.summary();
         Error::Timeout {
             what: format!("produce to {}-{}", slot.topic, slot.partition),
             waited_ms: self.config.delivery_timeout.as_millis() as u64,
@@ -214,19 +215,21 @@ impl Sender {
         }
     }
 
-    fn give_up(&mut self, batch: Batch, refusal: impl Into<Refusal>) {
-        let refusal = refusal.into();
+    fn abandon(&mut self, batch: Batch, batch_error: impl Into<BatchError>) {
+        let batch_error = batch_error.into();
         if self.transactional.is_some() {
-            self.fail_transaction(&refusal.error);
+            self.fail_transaction(&batch_error.error);
         } else {
-            let numbered = batch.mark.is_some_and(|mark| mark != ProducerMark::NONE);
+            let numbered = batch
+                .stamp
+                .is_some_and(|stamp| stamp != ProducerStamp::NONE);
             self.slots[batch.slot].gap |= numbered;
         }
-        self.fail(batch, refusal);
+        self.fail(batch, batch_error);
     }
 
-    fn fail(&self, batch: Batch, refusal: impl Into<Refusal>) {
-        self.accumulator.finish(batch, Err(refusal.into()));
+    fn fail(&self, batch: Batch, batch_error: impl Into<BatchError>) {
+        self.accumulator.finish(batch, Err(batch_error.into()));
     }
 
     fn close_gaps(&mut self) {
@@ -255,7 +258,7 @@ impl Sender {
         }));
     }
 
-    fn want_refresh(&mut self) {
+    fn schedule_refresh(&mut self) {
         if !self.refreshing && self.refresh_at.is_none() {
             self.refresh_at = Some(Instant::now() + self.backoff.next());
         }
@@ -268,7 +271,10 @@ impl Sender {
             let retry_at = slot.retry_at.filter(|at| *at > now);
             [deadline, retry_at].into_iter().flatten()
         });
-        let overdue = self.in_flight.values().filter_map(OnTheirWay::overdue_at);
+        let overdue = self
+            .in_flight
+            .values()
+            .filter_map(InFlightRequests::overdue_at);
         let all = of_slots
             .chain(overdue)
             .chain(next_due)
@@ -282,9 +288,9 @@ impl Sender {
     fn send_all(&mut self, now: Instant) {
         let count = self.slots.len();
         let mut requests: HashMap<i32, (Vec<Part>, usize)> = HashMap::new();
-        self.turn = (self.turn + 1) % count.max(1);
+        self.round_start = (self.round_start + 1) % count.max(1);
         for at in 0..count {
-            let slot = (self.turn + at) % count;
+            let slot = (self.round_start + at) % count;
             if self.slots[slot].queue.is_empty() {
                 continue;
             }
@@ -293,8 +299,8 @@ impl Sender {
             let leader = match self.cluster.leader(&topic, partition) {
                 Ok(leader) => leader,
                 Err(error) => {
-                    self.note(slot, &error);
-                    self.want_refresh();
+                    self.record_error(slot, &error);
+                    self.schedule_refresh();
                     continue;
                 }
             };
@@ -345,7 +351,7 @@ impl Sender {
             match self.producer {
                 Some(producer) => self.slots[slot].producer = Some(producer),
                 None => {
-                    self.ask_producer(now);
+                    self.request_producer_id(now);
                     return false;
                 }
             }
@@ -353,8 +359,11 @@ impl Sender {
         if !self.in_transaction(slot) {
             return false;
         }
-        let on_their_way = self.in_flight.get(&leader).map_or(0, OnTheirWay::count);
-        on_their_way < self.config.in_flight_max && self.connected(leader, now)
+        let broker_requests = self
+            .in_flight
+            .get(&leader)
+            .map_or(0, InFlightRequests::count);
+        broker_requests < self.config.in_flight_max && self.connected(leader, now)
     }
 
     fn connected(&mut self, broker: i32, now: Instant) -> bool {
@@ -388,22 +397,23 @@ impl Sender {
         });
         let limit = left.min(self.cluster.config().request_timeout);
         let transactional = self.transactional.as_deref();
-        let answered = request::send(connection, parts, &self.config, transactional, limit);
-        let patience = self.patience();
-        let on_their_way = self.in_flight.entry(leader).or_default();
-        on_their_way.sent(now + patience);
+        let responses = request::send(connection, parts, &self.config, transactional, limit);
+        let overdue_after = self.response_grace();
+        let broker_requests = self.in_flight.entry(leader).or_default();
+        broker_requests.sent(now + overdue_after);
         self.events.push(Box::pin(
-            async move { Event::Answered(leader, answered.await) },
+            async move { Event::Response(leader, responses.await) },
         ));
         true
     }
 
-    fn ask_producer(&mut self, now: Instant) {
-        let may_ask = self.refresh_at.is_none() && self.unreachable.may_try(Unreachable::ANY, now);
-        if self.asking_producer || !may_ask || self.transactional.is_some() {
+    fn request_producer_id(&mut self, now: Instant) {
+        let may_request =
+            self.refresh_at.is_none() && self.unreachable.may_try(Unreachable::ANY, now);
+        if self.producer_id_in_flight || !may_request || self.transactional.is_some() {
             return;
         }
-        self.asking_producer = true;
+        self.producer_id_in_flight = true;
         let cluster = self.cluster.clone();
         self.events.push(Box::pin(async move {
             Event::Producer(init_producer(&cluster).await)
@@ -413,12 +423,12 @@ impl Sender {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Packed(slot, id, packed) => self.packed(slot, id, packed),
-            Event::Divided(slot, id, parts) => self.divided(slot, id, parts),
+            Event::Split(slot, id, parts) => self.on_split(slot, id, parts),
             Event::Producer(result) => {
-                self.asking_producer = false;
+                self.producer_id_in_flight = false;
                 match result {
                     Ok(producer) => self.producer = Some(producer),
-                    Err(error) => self.could_not_reach(Unreachable::ANY, &error),
+                    Err(error) => self.on_unreachable(Unreachable::ANY, &error),
                 }
             }
             Event::Connected(broker, result) => {
@@ -428,25 +438,25 @@ impl Sender {
                         self.unreachable.reached(broker);
                         self.connections.insert(broker, connection);
                     }
-                    Err(error) => self.could_not_reach(broker, &error),
+                    Err(error) => self.on_unreachable(broker, &error),
                 }
             }
             Event::Refreshed(result) => {
                 self.refreshing = false;
                 match result {
-                    Ok(()) => self.leave_deposed(),
-                    Err(error) => self.nothing_can_be_sent(&error),
+                    Ok(()) => self.disconnect_stalled_leaders(),
+                    Err(error) => self.on_send_blocked(&error),
                 }
             }
             Event::Added(number, result) => self.added(number, result),
-            Event::Answered(broker, answered) => {
-                let overdue_at = Instant::now() + self.patience();
+            Event::Response(broker, responses) => {
+                let overdue_at = Instant::now() + self.response_grace();
                 self.in_flight
                     .entry(broker)
                     .or_default()
-                    .answered(overdue_at);
-                for (batch, result) in answered {
-                    self.answered(batch, result);
+                    .on_response(overdue_at);
+                for (batch, result) in responses {
+                    self.on_batch_result(batch, result);
                 }
             }
         }
@@ -468,36 +478,36 @@ impl Sender {
         }
     }
 
-    fn could_not_reach(&mut self, broker: i32, error: &Error) {
-        let pause = self.backoff.clone().next();
-        let until = Instant::now() + pause;
-        self.unreachable.leave_alone(broker, until);
-        self.nothing_can_be_sent(error);
+    fn on_unreachable(&mut self, broker: i32, error: &Error) {
+        let delay = self.backoff.clone().next();
+        let until = Instant::now() + delay;
+        self.unreachable.back_off(broker, until);
+        self.on_send_blocked(error);
     }
 
     /// Records the error on the queued batches and schedules a metadata refresh. Fails the batches
     /// instead if the error is not retriable.
-    fn nothing_can_be_sent(&mut self, error: &Error) {
+    fn on_send_blocked(&mut self, error: &Error) {
         tracing::debug!("producer: {error}");
         if !error.is_transient() {
             for slot in 0..self.slots.len() {
                 for batch in std::mem::take(&mut self.slots[slot].queue) {
-                    self.give_up(batch, error.clone());
+                    self.abandon(batch, error.clone());
                 }
             }
             return;
         }
         for slot in 0..self.slots.len() {
-            self.note(slot, error);
+            self.record_error(slot, error);
         }
-        self.want_refresh();
+        self.schedule_refresh();
     }
 
     /// Records why a partition's first batch is still queued.
-    fn note(&mut self, slot: usize, error: &Error) {
+    fn record_error(&mut self, slot: usize, error: &Error) {
         if let Some(batch) = self.slots[slot].queue.front_mut() {
-            batch.causes.note(error, &self.waits);
-            self.accumulator.set_trouble(Some(error.clone()));
+            batch.causes.record(error, &self.waits);
+            self.accumulator.set_last_error(Some(error.clone()));
         }
     }
 
@@ -509,9 +519,9 @@ impl Sender {
                 what,
                 code,
                 message: None,
-            } if code.wants_replicas() => {
-                let led = self.cluster.leader(&slot.topic, slot.partition);
-                let in_sync = led.map_or(0, |(_, partition, _)| partition.in_sync.len());
+            } if code.is_not_enough_replicas() => {
+                let leader_info = self.cluster.leader(&slot.topic, slot.partition);
+                let in_sync = leader_info.map_or(0, |(_, partition, _)| partition.in_sync.len());
                 let message = format!(
                     "{} has {in_sync} in-sync replicas, fewer than min.insync.replicas",
                     slot.topic
@@ -526,23 +536,23 @@ impl Sender {
         }
     }
 
-    fn answered(&mut self, mut batch: Batch, result: Result<Written, Refusal>) {
+    fn on_batch_result(&mut self, mut batch: Batch, result: Result<Written, BatchError>) {
         let at = batch.slot;
         self.slots[at].in_flight.remove(&batch.id);
-        let refusal = match result {
+        let batch_error = match result {
             Ok(written) => {
                 self.backoff.reset();
-                self.accumulator.set_trouble(None);
-                self.slots[at].known_as = batch.mark.map(|mark| mark.id);
+                self.accumulator.set_last_error(None);
+                self.slots[at].accepted_producer_id = batch.stamp.map(|stamp| stamp.id);
                 return self.accumulator.finish(batch, Ok(written));
             }
-            Err(refusal) => refusal,
+            Err(batch_error) => batch_error,
         };
-        let error = &refusal.error;
+        let error = &batch_error.error;
         if batch.count > 1 && error.code().and_then(ErrorCode::size_limit).is_some() {
-            return self.divide(batch, refusal.error);
+            return self.split_batch(batch, batch_error.error);
         }
-        let lost_count = matches!(
+        let is_sequence_error = matches!(
             error.code(),
             Some(
                 ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
@@ -551,41 +561,41 @@ impl Sender {
             )
         );
         let slot = &mut self.slots[at];
-        let passes = error.is_transient() || error.is_unknown_topic();
+        let is_retriable = error.is_transient() || error.is_unknown_topic();
         if let Some(transactional) = &self.transactional
-            && (!passes || transactional.is_discarding())
-            && !(lost_count && slot.has_earlier(batch.id))
+            && (!is_retriable || transactional.is_discarding())
+            && !(is_sequence_error && slot.has_earlier(batch.id))
         {
-            return self.give_up(batch, refusal);
+            return self.abandon(batch, batch_error);
         }
-        if lost_count && self.config.idempotent {
+        if is_sequence_error && self.config.idempotent {
             // Either an earlier batch has yet to be resent, or the broker has no state for the
             // earlier batches. In the latter case this batch was not written, and is resent under a
             // new producer ID.
             slot.gap |= !slot.has_earlier(batch.id);
-        } else if passes {
+        } else if is_retriable {
             batch.maybe_written |= true;
-            self.want_refresh();
+            self.schedule_refresh();
         } else {
-            return self.give_up(batch, refusal);
+            return self.abandon(batch, batch_error);
         }
-        let pause = self.backoff.clone().next();
-        let error = self.explain(at, refusal.error);
+        let delay = self.backoff.clone().next();
+        let error = self.explain(at, batch_error.error);
         let slot = &mut self.slots[at];
-        slot.retry_at = Some(Instant::now() + pause);
+        slot.retry_at = Some(Instant::now() + delay);
         tracing::debug!(
             "retrying batch {:?} of {}-{}: {error}",
             batch.id,
             slot.topic,
             slot.partition,
         );
-        batch.causes.note(&error, &self.waits);
-        self.accumulator.set_trouble(Some(error));
-        slot.put_back(batch);
+        batch.causes.record(&error, &self.waits);
+        self.accumulator.set_last_error(Some(error));
+        slot.requeue(batch);
     }
 }
 
-async fn init_producer(cluster: &Cluster) -> Result<ProducerMark> {
+async fn init_producer(cluster: &Cluster) -> Result<ProducerStamp> {
     let connection = cluster.any().await?;
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
@@ -594,7 +604,7 @@ async fn init_producer(cluster: &Cluster) -> Result<ProducerMark> {
     let deadline = Instant::now() + cluster.config().request_timeout;
     let response = cluster.send(&connection, &request, deadline).await?;
     Error::check("InitProducerId", response.error_code, None)?;
-    Ok(ProducerMark {
+    Ok(ProducerStamp {
         id: response.producer_id.0,
         epoch: response.producer_epoch,
         sequence: 0,

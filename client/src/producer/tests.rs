@@ -2,8 +2,8 @@ use super::*;
 use crate::ErrorCode;
 use crate::TopicPartition;
 use crate::batch::split_batches;
-use crate::mock::{self, Asked};
-use crate::waits::tests::Heard;
+use crate::mock::{self, MockRequest};
+use crate::waits::tests::RecordingHook;
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::produce_response::{
@@ -29,35 +29,35 @@ const INVALID_RECORD: ErrorCode = ErrorCode(87);
 struct Log {
     producers: i64,
     /// The next expected sequence number per producer ID.
-    next_numbers: HashMap<i64, i32>,
+    next_sequences: HashMap<i64, i32>,
     /// The first four bytes of each written value.
     names: Vec<String>,
     /// The number of batches rejected as too large.
-    refused: usize,
+    rejected: usize,
 }
 
 impl Log {
-    fn answer(&mut self, asked: &Asked) -> Option<BytesMut> {
-        asked
+    fn respond(&mut self, incoming: &MockRequest) -> Option<BytesMut> {
+        incoming
             .with(|_: MetadataRequest| mock::cluster("t", &[Some(1)]))
             .or_else(|| {
-                asked.with(|_: InitProducerIdRequest| {
+                incoming.with(|_: InitProducerIdRequest| {
                     self.producers += 1;
                     let id = ProducerId(self.producers);
                     InitProducerIdResponse::default().with_producer_id(id)
                 })
             })
             .or_else(|| {
-                asked.with(|_: FindCoordinatorRequest| {
+                incoming.with(|_: FindCoordinatorRequest| {
                     let found = Coordinator::default().with_node_id(BrokerId(1));
                     FindCoordinatorResponse::default().with_coordinators(vec![found])
                 })
             })
             .or_else(|| {
-                asked.with(|_: AddPartitionsToTxnRequest| AddPartitionsToTxnResponse::default())
+                incoming.with(|_: AddPartitionsToTxnRequest| AddPartitionsToTxnResponse::default())
             })
-            .or_else(|| asked.with(|_: EndTxnRequest| EndTxnResponse::default()))
-            .or_else(|| asked.with(|request| self.produce(request)))
+            .or_else(|| incoming.with(|_: EndTxnRequest| EndTxnResponse::default()))
+            .or_else(|| incoming.with(|request| self.produce(request)))
     }
 
     fn produce(&mut self, mut request: ProduceRequest) -> ProduceResponse {
@@ -67,8 +67,8 @@ impl Log {
         let response = PartitionProduceResponse::default().with_base_offset(base_offset);
         let response = match self.write(&sent) {
             Ok(()) => response,
-            Err((code, blamed)) => {
-                let named = blamed.into_iter().map(|index| {
+            Err((code, invalid)) => {
+                let named = invalid.into_iter().map(|index| {
                     BatchIndexAndErrorMessage::default()
                         .with_batch_index(index)
                         .with_batch_index_error_message(Some(StrBytes::from_static_str("no key")))
@@ -88,18 +88,18 @@ impl Log {
     /// Appends a batch, or returns an error code and the indexes of the invalid records.
     fn write(&mut self, batch: &Bytes) -> Result<(), (ErrorCode, Vec<i32>)> {
         if batch.len() > BATCH_BYTES_MAX {
-            self.refused += 1;
+            self.rejected += 1;
             return Err((ErrorCode::MESSAGE_TOO_LARGE, Vec::new()));
         }
         let (producer, number) = ((&batch[43..51]).get_i64(), (&batch[53..57]).get_i32());
-        let next = self.next_numbers.get(&producer);
+        let next = self.next_sequences.get(&producer);
         if producer >= 0 && next.is_some_and(|&next| next != number) {
             return Err((ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, Vec::new()));
         }
         let mut records = Vec::new();
         for batch in split_batches(batch.clone()).expect("a batch") {
-            let place = TopicPartition::new("t", 0);
-            let read = batch.read(&place, 0, 1 << 20, &mut records);
+            let topic_partition = TopicPartition::new("t", 0);
+            let read = batch.read(&topic_partition, 0, 1 << 20, &mut records);
             read.expect("records");
         }
         let names = records.iter().filter_map(|r| r.value.as_ref());
@@ -111,7 +111,7 @@ impl Log {
         if !bad.is_empty() {
             return Err((INVALID_RECORD, bad));
         }
-        self.next_numbers
+        self.next_sequences
             .insert(producer, number + names.len() as i32);
         self.names.extend(names);
         Ok(())
@@ -121,7 +121,7 @@ impl Log {
 async fn producer(config: ProducerConfig) -> (Producer, Arc<Mutex<Log>>) {
     let log = Arc::new(Mutex::new(Log::default()));
     let shared = log.clone();
-    let client = mock::client(move |asked| shared.lock().answer(asked))
+    let client = mock::client(move |incoming| shared.lock().respond(incoming))
         .with_call_timeout(Duration::from_secs(20));
     let config = config.with_batch_bytes(6 * BATCH_BYTES_MAX);
     (Producer::new(client, config).await.unwrap(), log)
@@ -143,7 +143,7 @@ fn names(numbers: impl Iterator<Item = usize>) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn batches_that_are_too_large_go_in_parts_and_in_order() {
+async fn too_large_batches_are_split_and_stay_in_order() {
     const TOO_LARGE: usize = 77;
     let config = ProducerConfig::default;
     for config in [
@@ -171,26 +171,26 @@ async fn batches_that_are_too_large_go_in_parts_and_in_order() {
             }
         }
         let progress = producer.progress();
-        let told = (progress.delivered_records, progress.failed_records);
-        assert_eq!((told, progress.buffered_bytes), ((199, 1), 0));
+        let reported = (progress.delivered_records, progress.failed_records);
+        assert_eq!((reported, progress.buffered_bytes), ((199, 1), 0));
         let expected = names((0..200).filter(|&number| number != TOO_LARGE));
         assert_eq!(log.lock().names, expected);
 
         // Later batches fit on the first attempt.
-        let refused = log.lock().refused;
-        assert!(refused > 1);
+        let rejected = log.lock().rejected;
+        assert!(rejected > 1);
         for number in 200..400 {
             let record = Record::new("t", value(number, 1_000));
             producer.send(record).await.unwrap();
         }
         producer.flush().await.unwrap();
         let log = log.lock();
-        assert_eq!((log.names.len(), log.refused), (399, refused));
+        assert_eq!((log.names.len(), log.rejected), (399, rejected));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transaction_fails_only_for_a_record_that_is_too_large_alone() {
+async fn a_transaction_fails_only_if_a_single_record_is_too_large() {
     let config = ProducerConfig::default().with_transactional_id("x");
     let (producer, log) = producer(config).await;
     let transaction = producer.begin().await.unwrap();
@@ -200,7 +200,7 @@ async fn a_transaction_fails_only_for_a_record_that_is_too_large_alone() {
     }
     transaction.commit().await.unwrap();
     assert_eq!(log.lock().names, names(0..100));
-    assert!(log.lock().refused > 0);
+    assert!(log.lock().rejected > 0);
 
     let transaction = producer.begin().await.unwrap();
     for bytes in [10, 30_000, 10] {
@@ -214,7 +214,7 @@ async fn a_transaction_fails_only_for_a_record_that_is_too_large_alone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_that_are_to_blame_are_told_from_others_of_their_batch() {
+async fn invalid_records_get_a_different_error_than_the_rest_of_their_batch() {
     let config = ProducerConfig::default().with_linger(Duration::from_secs(3600));
     let (producer, _log) = producer(config).await;
     let mut deliveries = Vec::new();
@@ -223,39 +223,42 @@ async fn records_that_are_to_blame_are_told_from_others_of_their_batch() {
     }
     let first = producer.flush().await.unwrap_err();
     assert_eq!(first.code(), Some(INVALID_RECORD));
-    for (delivery, blamed) in deliveries.into_iter().zip([false, true, false]) {
+    for (delivery, invalid) in deliveries.into_iter().zip([false, true, false]) {
         let error = delivery.await.unwrap_err();
         assert_eq!(error.code(), Some(INVALID_RECORD));
         let error = error.to_string();
-        assert_eq!(error.contains("no key"), blamed, "{error}");
-        assert_eq!(error.contains("in one batch with"), !blamed, "{error}");
+        assert_eq!(error.contains("no key"), invalid, "{error}");
+        assert_eq!(error.contains("in one batch with"), !invalid, "{error}");
     }
 }
 
 /// Checks both the wait hook's notifications and the final error.
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_lacks_replicas_is_named_while_records_wait_and_when_they_are_given_up() {
+async fn missing_replicas_are_reported_while_waiting_and_on_timeout() {
     let mut log = Log::default();
-    let log = Mutex::new(move |asked: &Asked| {
-        let refused = asked.with(|mut request: ProduceRequest| {
+    let log = Mutex::new(move |incoming: &MockRequest| {
+        let rejected = incoming.with(|mut request: ProduceRequest| {
             let topic = request.topic_data.remove(0);
             let code = ErrorCode::NOT_ENOUGH_REPLICAS.0;
-            let refused = PartitionProduceResponse::default().with_error_code(code);
+            let rejected = PartitionProduceResponse::default().with_error_code(code);
             let topic = TopicProduceResponse::default()
                 .with_topic_id(topic.topic_id)
-                .with_partition_responses(vec![refused]);
+                .with_partition_responses(vec![rejected]);
             ProduceResponse::default().with_responses(vec![topic])
         });
-        refused.or_else(|| log.answer(asked))
+        rejected.or_else(|| log.respond(incoming))
     });
-    let heard = Heard::after(Duration::from_millis(10));
-    let client = mock::client(move |asked| (log.lock())(asked)).with_wait_hook(heard.clone());
+    let hook = RecordingHook::after(Duration::from_millis(10));
+    let client = mock::client(move |incoming| (log.lock())(incoming)).with_wait_hook(hook.clone());
     let config = ProducerConfig::default().with_delivery_timeout(Duration::from_millis(100));
     let producer = Producer::new(client, config).await.unwrap();
     let delivery = producer.send(Record::new("t", "v")).await.unwrap();
     let error = delivery.await.unwrap_err().to_string();
     let cause = "t has 0 in-sync replicas, fewer than min.insync.replicas";
     assert!(error.contains(cause), "{error}");
-    let causes = heard.causes.lock();
-    assert!(causes.iter().any(|told| told.contains(cause)), "{causes:?}");
+    let causes = hook.causes.lock();
+    assert!(
+        causes.iter().any(|reported| reported.contains(cause)),
+        "{causes:?}"
+    );
 }

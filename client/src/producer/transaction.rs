@@ -8,7 +8,7 @@
 
 use super::{Delivery, Inner};
 use crate::TopicPartition;
-use crate::batch::ProducerMark;
+use crate::batch::ProducerStamp;
 use crate::boxed;
 use crate::cluster::{Cluster, Lane};
 use crate::consumer::Committer;
@@ -38,8 +38,8 @@ const FEATURE: &str = "transaction.version";
 /// Later versions are for inter-broker use.
 const ADD_PARTITIONS_VERSION_MAX: i16 = 3;
 /// The last versions in which the client adds partitions and offsets explicitly (TV1).
-const END_FIRST_MAX: i16 = 4;
-const COMMIT_OFFSETS_FIRST_MAX: i16 = 4;
+const END_TXN_TV1_VERSION_MAX: i16 = 4;
+const COMMIT_OFFSETS_TV1_VERSION_MAX: i16 = 4;
 
 /// A transactional ID and its client-side state.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub(super) struct Transactional {
     coordinator: Coordinator,
     timeout: Duration,
     /// Held while a transaction is open, so that there is only one at a time.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    exclusive: Arc<tokio::sync::Mutex<()>>,
     /// Held while partitions are being added. The transaction must not end meanwhile, because a
     /// late AddPartitionsToTxn request would open a new one.
     adding: tokio::sync::Mutex<()>,
@@ -56,11 +56,11 @@ pub(super) struct Transactional {
 
 #[derive(Debug)]
 struct State {
-    mark: ProducerMark,
+    stamp: ProducerStamp,
     /// Whether the sender task has yet to adopt `stamp`.
-    mark_is_new: bool,
+    stamp_is_new: bool,
     /// Whether the cluster uses transaction version 2.
-    second: bool,
+    is_tv2: bool,
     /// Numbers the transactions, so that a late result is not attributed to the next one.
     number: u64,
     /// Whether queued batches are being discarded for an abort.
@@ -73,7 +73,7 @@ struct State {
     failed: Option<String>,
     /// Whether the last transaction's outcome is unknown. If so, the producer reinitializes before
     /// the next one.
-    unsure: bool,
+    outcome_unknown: bool,
     /// The error code with which this producer was fenced.
     fenced: Option<ErrorCode>,
 }
@@ -81,7 +81,7 @@ struct State {
 impl Transactional {
     /// Initializes the transactional ID, which fences any earlier producer and ends its open
     /// transaction.
-    pub(super) async fn begin_anew(
+    pub(super) async fn initialize(
         cluster: Cluster,
         id: &str,
         timeout: Duration,
@@ -89,18 +89,18 @@ impl Transactional {
         let transactional = Transactional {
             coordinator: Coordinator::new(cluster, Kind::Transaction, id),
             timeout,
-            turn: Arc::default(),
+            exclusive: Arc::default(),
             adding: tokio::sync::Mutex::default(),
             state: Mutex::new(State {
-                mark: ProducerMark::NONE,
-                mark_is_new: false,
-                second: false,
+                stamp: ProducerStamp::NONE,
+                stamp_is_new: false,
+                is_tv2: false,
                 number: 0,
                 discarding: false,
                 begun: false,
                 added: BTreeSet::new(),
                 failed: None,
-                unsure: false,
+                outcome_unknown: false,
                 fenced: None,
             }),
         };
@@ -112,8 +112,8 @@ impl Transactional {
         TransactionalId(self.coordinator.key())
     }
 
-    pub(super) fn is_second(&self) -> bool {
-        self.state.lock().second
+    pub(super) fn uses_tv2(&self) -> bool {
+        self.state.lock().is_tv2
     }
 
     pub(super) fn wire_id(&self) -> TransactionalId {
@@ -121,9 +121,9 @@ impl Transactional {
     }
 
     /// Returns the producer ID and epoch if they have changed. Sequence numbers then restart at 0.
-    pub(super) fn take_new_mark(&self) -> Option<ProducerMark> {
+    pub(super) fn take_new_stamp(&self) -> Option<ProducerStamp> {
         let mut state = self.state.lock();
-        std::mem::take(&mut state.mark_is_new).then_some(state.mark)
+        std::mem::take(&mut state.stamp_is_new).then_some(state.stamp)
     }
 
     pub(super) fn is_discarding(&self) -> bool {
@@ -131,7 +131,7 @@ impl Transactional {
     }
 
     /// Records that a request of this transaction has been sent to a broker.
-    pub(super) fn note_begun(&self) {
+    pub(super) fn mark_begun(&self) {
         self.state.lock().begun = true;
     }
 
@@ -142,30 +142,30 @@ impl Transactional {
     }
 
     /// Whether the partition can be written to without adding it to the transaction first.
-    pub(super) fn knows(&self, place: &TopicPartition) -> bool {
+    pub(super) fn has_partition(&self, topic_partition: &TopicPartition) -> bool {
         let state = self.state.lock();
-        state.second || state.added.contains(place)
+        state.is_tv2 || state.added.contains(topic_partition)
     }
 
-    fn set_mark(&self, id: ProducerId, epoch: i16) {
+    fn set_stamp(&self, id: ProducerId, epoch: i16) {
         let mut state = self.state.lock();
-        state.mark = ProducerMark {
+        state.stamp = ProducerStamp {
             id: id.0,
             epoch,
             sequence: 0,
             transactional: true,
         };
-        state.mark_is_new = true;
+        state.stamp_is_new = true;
     }
 
     /// Returns the producer ID and epoch in their wire form.
     fn producer(&self) -> (ProducerId, i16) {
-        let mark = self.state.lock().mark;
-        (ProducerId(mark.id), mark.epoch)
+        let stamp = self.state.lock().stamp;
+        (ProducerId(stamp.id), stamp.epoch)
     }
 
     /// Converts a coordinator's fencing error to [`Error::Fenced`] and remembers it.
-    fn judge(&self, error: Error) -> Error {
+    fn map_fenced(&self, error: Error) -> Error {
         match error.code() {
             Some(code @ (ErrorCode::PRODUCER_FENCED | ErrorCode::INVALID_PRODUCER_EPOCH)) => {
                 self.state.lock().fenced = Some(code);
@@ -199,18 +199,18 @@ impl Transactional {
             request
         };
         let check = |response: &InitProducerIdResponse| {
-            let what = format!("initialize transactional id {:?}", self.coordinator.name());
-            Error::check(what, response.error_code, None)
+            let operation = format!("initialize transactional id {:?}", self.coordinator.name());
+            Error::check(operation, response.error_code, None)
         };
-        let asked = self
+        let call = self
             .coordinator
             .call("get a producer id", i16::MAX, build, check);
-        let response = asked.await.map_err(|error| self.judge(error))?;
-        self.set_mark(response.producer_id, response.producer_epoch);
-        self.look_at_version().await
+        let response = call.await.map_err(|error| self.map_fenced(error))?;
+        self.set_stamp(response.producer_id, response.producer_epoch);
+        self.detect_version().await
     }
 
-    async fn look_at_version(&self) -> Result<()> {
+    async fn detect_version(&self) -> Result<()> {
         let deadline = Instant::now() + self.coordinator.cluster.config().request_timeout;
         let mut retry = self
             .coordinator
@@ -220,7 +220,7 @@ impl Transactional {
             match self.coordinator.connection(Lane::Main, deadline).await {
                 Ok(connection) => {
                     let level = connection.feature(FEATURE).unwrap_or(0);
-                    self.state.lock().second = level >= 2;
+                    self.state.lock().is_tv2 = level >= 2;
                     return Ok(());
                 }
                 Err(error) => self.coordinator.pause(error, &mut retry).await?,
@@ -230,26 +230,26 @@ impl Transactional {
 
     /// Waits for the previous transaction to end, then begins a new one.
     async fn begin(&self) -> Result<OwnedMutexGuard<()>> {
-        let turn = self.turn.clone().lock_owned().await;
-        let (fenced, unsure) = {
+        let guard = self.exclusive.clone().lock_owned().await;
+        let (fenced, outcome_unknown) = {
             let state = self.state.lock();
-            (state.fenced, state.unsure)
+            (state.fenced, state.outcome_unknown)
         };
         if let Some(code) = fenced {
             return Err(self.fenced(code));
         }
-        if unsure {
+        if outcome_unknown {
             self.init().await?;
         }
         let mut state = self.state.lock();
-        state.unsure = false;
+        state.outcome_unknown = false;
         state.number += 1;
         state.discarding = false;
         state.begun = false;
         state.failed = None;
         state.added.clear();
         drop(state);
-        Ok(turn)
+        Ok(guard)
     }
 
     fn check_open(&self) -> Result<()> {
@@ -269,19 +269,19 @@ impl Transactional {
     pub(super) async fn add_partitions(
         &self,
         number: u64,
-        places: Vec<TopicPartition>,
+        topic_partitions: Vec<TopicPartition>,
     ) -> Result<()> {
         let _adding = self.adding.lock().await;
         if self.is_discarding() || self.number() != number {
             return Ok(());
         }
-        self.note_begun();
+        self.mark_begun();
         let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        for place in &places {
+        for topic_partition in &topic_partitions {
             topics
-                .entry(&place.topic)
+                .entry(&topic_partition.topic)
                 .or_default()
-                .push(place.partition);
+                .push(topic_partition.partition);
         }
         let (id, epoch) = self.producer();
         let build = |_: i16| {
@@ -301,14 +301,14 @@ impl Transactional {
             let results = topics.flat_map(|topic| &topic.results_by_partition);
             check_added(results.map(|result| result.partition_error_code))
         };
-        let told = self.coordinator.call(
+        let call = self.coordinator.call(
             "add partitions to the transaction",
             ADD_PARTITIONS_VERSION_MAX,
             build,
             check,
         );
-        told.await.map_err(|error| self.judge(error))?;
-        self.state.lock().added.extend(places);
+        call.await.map_err(|error| self.map_fenced(error))?;
+        self.state.lock().added.extend(topic_partitions);
         Ok(())
     }
 
@@ -317,11 +317,11 @@ impl Transactional {
         committer: &Committer,
         offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<()> {
-        self.note_begun();
+        self.mark_begun();
         let group = &committer.group;
         let (id, epoch) = self.producer();
-        let second = self.is_second();
-        if !second {
+        let is_tv2 = self.uses_tv2();
+        if !is_tv2 {
             let build = |_: i16| {
                 AddOffsetsToTxnRequest::default()
                     .with_transactional_id(self.id())
@@ -332,9 +332,9 @@ impl Transactional {
             let check = |response: &AddOffsetsToTxnResponse| {
                 Error::check("add offsets to the transaction", response.error_code, None)
             };
-            let what = "add offsets to the transaction";
-            let told = self.coordinator.call(what, i16::MAX, build, check);
-            told.await.map_err(|error| self.judge(error))?;
+            let operation = "add offsets to the transaction";
+            let call = self.coordinator.call(operation, i16::MAX, build, check);
+            call.await.map_err(|error| self.map_fenced(error))?;
         }
         let (member_id, generation) = group.member();
         let build = |version: i16| {
@@ -351,10 +351,10 @@ impl Transactional {
             }
             request
         };
-        let version_max = if second {
+        let version_max = if is_tv2 {
             i16::MAX
         } else {
-            COMMIT_OFFSETS_FIRST_MAX
+            COMMIT_OFFSETS_TV1_VERSION_MAX
         };
         let sent = group.coordinator.call(
             "commit offsets in the transaction",
@@ -362,14 +362,14 @@ impl Transactional {
             build,
             check_offsets,
         );
-        let sent = sent.await.map_err(|error| self.judge(error));
+        let sent = sent.await.map_err(|error| self.map_fenced(error));
         sent.map_err(|error| group.as_rebalanced(error))?;
         Ok(())
     }
 
     async fn end(&self, committed: bool) -> Result<()> {
         let (id, epoch) = self.producer();
-        let second = self.is_second();
+        let is_tv2 = self.uses_tv2();
         let build = |_: i16| {
             EndTxnRequest::default()
                 .with_transactional_id(self.id())
@@ -377,7 +377,7 @@ impl Transactional {
                 .with_producer_epoch(epoch)
                 .with_committed(committed)
         };
-        let what = if committed {
+        let operation = if committed {
             "commit the transaction"
         } else {
             "abort the transaction"
@@ -387,13 +387,17 @@ impl Transactional {
             // There is nothing to abort: the transaction never reached the coordinator, or it timed
             // out.
             let code = if done { 0 } else { response.error_code };
-            Error::check(what, code, None)
+            Error::check(operation, code, None)
         };
-        let version_max = if second { i16::MAX } else { END_FIRST_MAX };
-        let ended = self.coordinator.call(what, version_max, build, check);
-        let response = ended.await.map_err(|error| self.judge(error))?;
-        if second && response.producer_id.0 >= 0 {
-            self.set_mark(response.producer_id, response.producer_epoch);
+        let version_max = if is_tv2 {
+            i16::MAX
+        } else {
+            END_TXN_TV1_VERSION_MAX
+        };
+        let ended = self.coordinator.call(operation, version_max, build, check);
+        let response = ended.await.map_err(|error| self.map_fenced(error))?;
+        if is_tv2 && response.producer_id.0 >= 0 {
+            self.set_stamp(response.producer_id, response.producer_epoch);
         } else if !committed {
             // Discarded batches have left gaps in this epoch's sequence numbers.
             self.init().await?;
@@ -408,7 +412,7 @@ impl Transactional {
         self.end(true).await.map_err(|error| match error {
             Error::Fenced { .. } | Error::Broker { .. } => error,
             error => {
-                self.state.lock().unsure = true;
+                self.state.lock().outcome_unknown = true;
                 Error::TransactionUncertain {
                     reason: error.to_string(),
                 }
@@ -423,7 +427,7 @@ impl Transactional {
         }
         let ended = self.end(false).await;
         if ended.is_err() {
-            self.state.lock().unsure = true;
+            self.state.lock().outcome_unknown = true;
         }
         ended
     }
@@ -435,10 +439,10 @@ fn millis(time: Duration) -> i32 {
 
 fn offset_topics(offsets: &BTreeMap<TopicPartition, i64>) -> Vec<TxnOffsetCommitRequestTopic> {
     let mut topics: BTreeMap<&str, Vec<TxnOffsetCommitRequestPartition>> = BTreeMap::new();
-    for (place, &offset) in offsets {
-        topics.entry(&place.topic).or_default().push(
+    for (topic_partition, &offset) in offsets {
+        topics.entry(&topic_partition.topic).or_default().push(
             TxnOffsetCommitRequestPartition::default()
-                .with_partition_index(place.partition)
+                .with_partition_index(topic_partition.partition)
                 .with_committed_offset(offset)
                 .with_committed_metadata(Some(StrBytes::from_static_str(""))),
         );
@@ -469,8 +473,8 @@ fn check_added(codes: impl Iterator<Item = i16>) -> Result<()> {
 fn check_offsets(response: &TxnOffsetCommitResponse) -> Result<()> {
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.try_for_each(|partition| {
-        let what = "commit offsets in the transaction";
-        Error::check(what, partition.error_code, None)
+        let operation = "commit offsets in the transaction";
+        Error::check(operation, partition.error_code, None)
     })
 }
 
@@ -497,19 +501,19 @@ pub struct Transaction {
     transactional: Arc<Transactional>,
     runtime: Handle,
     /// `None` once the transaction has ended.
-    turn: Option<OwnedMutexGuard<()>>,
+    guard: Option<OwnedMutexGuard<()>>,
 }
 
 impl Transaction {
     pub(super) async fn begin(inner: Arc<Inner>) -> Result<Transaction> {
         let transactional = inner.transactional()?.clone();
-        let turn = transactional.begin().await?;
+        let guard = transactional.begin().await?;
         inner.accumulator.wake.notify_one();
         Ok(Transaction {
             inner,
             transactional,
             runtime: Handle::current(),
-            turn: Some(turn),
+            guard: Some(guard),
         })
     }
 
@@ -561,15 +565,15 @@ impl Transaction {
             self.transactional.fail(error);
         }
         if let Err(failed) = self.transactional.check_open() {
-            let turn = self.turn.take();
+            let guard = self.guard.take();
             abort(&self.inner, &self.transactional).await?;
-            drop(turn);
+            drop(guard);
             return Err(failed);
         }
-        let turn = self.turn.take();
+        let guard = self.guard.take();
         let committed = self.transactional.commit().await;
         self.inner.accumulator.wake.notify_one();
-        drop(turn);
+        drop(guard);
         committed
     }
 
@@ -581,9 +585,9 @@ impl Transaction {
     /// before the next one begins, or when it times out.
     #[boxed]
     pub async fn abort(mut self) -> Result<()> {
-        let turn = self.turn.take();
+        let guard = self.guard.take();
         let aborted = abort(&self.inner, &self.transactional).await;
-        drop(turn);
+        drop(guard);
         aborted
     }
 }
@@ -599,7 +603,7 @@ async fn abort(inner: &Arc<Inner>, transactional: &Transactional) -> Result<()> 
 
 impl Drop for Transaction {
     fn drop(&mut self) {
-        let Some(turn) = self.turn.take() else {
+        let Some(guard) = self.guard.take() else {
             return;
         };
         let (inner, transactional) = (self.inner.clone(), self.transactional.clone());
@@ -608,7 +612,7 @@ impl Drop for Transaction {
             if let Err(error) = abort(&inner, &transactional).await {
                 tracing::warn!("cannot abort a dropped transaction: {error}");
             }
-            drop(turn);
+            drop(guard);
         });
     }
 }
@@ -618,18 +622,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_that_was_not_attempted_does_not_hide_why() {
+    fn operation_not_attempted_does_not_mask_the_cause() {
         let of = |codes: &[ErrorCode]| {
             let checked = check_added(codes.iter().map(|code| code.0));
             checked.err().and_then(|error| error.code())
         };
         let skipped = ErrorCode::OPERATION_NOT_ATTEMPTED;
-        let passing = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-        let lasting = ErrorCode::INVALID_TXN_STATE;
+        let retriable = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+        let fatal = ErrorCode::INVALID_TXN_STATE;
         assert_eq!(of(&[ErrorCode(0), ErrorCode(0)]), None);
-        assert_eq!(of(&[skipped, passing]), Some(passing));
-        assert_eq!(of(&[skipped, lasting, skipped]), Some(lasting));
-        assert_eq!(of(&[lasting, passing]), Some(passing));
+        assert_eq!(of(&[skipped, retriable]), Some(retriable));
+        assert_eq!(of(&[skipped, fatal, skipped]), Some(fatal));
+        assert_eq!(of(&[fatal, retriable]), Some(retriable));
         assert_eq!(of(&[ErrorCode(0), skipped]), Some(skipped));
     }
 }

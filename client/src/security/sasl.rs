@@ -142,51 +142,53 @@ pub(crate) async fn authenticate(
     token: Option<String>,
     [first, limit]: [Duration; 2],
 ) -> Result<Option<Duration>> {
-    let talk = Talk { connection, limit };
-    talk.shake_hands(sasl.mechanism(), first).await?;
+    let exchange = Exchange { connection, limit };
+    exchange.handshake(sasl.mechanism(), first).await?;
     match sasl {
         Sasl::Plain { user, password } => {
-            let (_, lifetime) = talk.say(format!("\0{user}\0{password}")).await?;
+            let (_, lifetime) = exchange.send(format!("\0{user}\0{password}")).await?;
             Ok(lifetime)
         }
         Sasl::Scram {
             hash,
             user,
             password,
-        } => talk.scram(*hash, user, password, "").await,
+        } => exchange.scram(*hash, user, password, "").await,
         Sasl::DelegationToken { hash, id, password } => {
-            talk.scram(*hash, id, password, ",tokenauth=true").await
+            exchange.scram(*hash, id, password, ",tokenauth=true").await
         }
         Sasl::OAuthBearer { .. } => {
             let token = token.unwrap_or_default();
             let first = format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}");
-            match talk.say(first).await? {
-                (answer, lifetime) if answer.is_empty() => Ok(lifetime),
+            match exchange.send(first).await? {
+                (response, lifetime) if response.is_empty() => Ok(lifetime),
                 // A non-empty response is the error. The broker waits for this acknowledgement
                 // before failing the exchange.
-                (reason, _) => match talk.say("\u{1}".to_owned()).await {
+                (reason, _) => match exchange.send("\u{1}".to_owned()).await {
                     Err(error) => Err(error),
-                    Ok(_) => Err(talk.refused(String::from_utf8_lossy(&reason).into_owned())),
+                    Ok(_) => {
+                        Err(exchange.auth_error(String::from_utf8_lossy(&reason).into_owned()))
+                    }
                 },
             }
         }
     }
 }
 
-struct Talk<'a> {
+struct Exchange<'a> {
     connection: &'a Connection,
     limit: Duration,
 }
 
-impl Talk<'_> {
-    fn refused(&self, reason: String) -> Error {
+impl Exchange<'_> {
+    fn auth_error(&self, reason: String) -> Error {
         Error::Authentication {
             address: self.connection.address().clone(),
             reason,
         }
     }
 
-    async fn shake_hands(&self, mechanism: &'static str, limit: Duration) -> Result<()> {
+    async fn handshake(&self, mechanism: &'static str, limit: Duration) -> Result<()> {
         let request =
             SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
         let version = self.connection.version::<SaslHandshakeRequest>(i16::MAX)?;
@@ -196,15 +198,15 @@ impl Talk<'_> {
         }
         if ErrorCode(response.error_code) != ErrorCode::UNSUPPORTED_SASL_MECHANISM {
             let reason = ErrorCode(response.error_code).to_string();
-            return Err(self.refused(reason));
+            return Err(self.auth_error(reason));
         }
-        let known: Vec<_> = response.mechanisms.iter().map(|m| m.as_str()).collect();
-        let reason = format!("the broker takes {}, not {mechanism}", known.join(", "));
-        Err(self.refused(reason))
+        let supported: Vec<_> = response.mechanisms.iter().map(|m| m.as_str()).collect();
+        let reason = format!("the broker takes {}, not {mechanism}", supported.join(", "));
+        Err(self.auth_error(reason))
     }
 
     /// Sends one SaslAuthenticate message and returns the response and the session lifetime.
-    async fn say(&self, message: String) -> Result<(Bytes, Option<Duration>)> {
+    async fn send(&self, message: String) -> Result<(Bytes, Option<Duration>)> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
         let version = self
             .connection
@@ -212,7 +214,9 @@ impl Talk<'_> {
         let response = self.connection.send(version, &request, self.limit).await?;
         if response.error_code != 0 {
             let reason = response.error_message.map(|message| message.to_string());
-            return Err(self.refused(reason.unwrap_or_else(|| "authentication failed".to_owned())));
+            return Err(
+                self.auth_error(reason.unwrap_or_else(|| "authentication failed".to_owned()))
+            );
         }
         let lifetime = u64::try_from(response.session_lifetime_ms).unwrap_or(0);
         let lifetime = (lifetime > 0).then(|| Duration::from_millis(lifetime));
@@ -228,21 +232,21 @@ impl Talk<'_> {
     ) -> Result<Option<Duration>> {
         let nonce = uuid::Uuid::new_v4().simple().to_string();
         let (scram, first) = Scram::begin(hash, user, password, &nonce, extensions);
-        let (answer, _) = self.say(first).await?;
+        let (response, _) = self.send(first).await?;
         let text = |bytes: Bytes| {
             let text = String::from_utf8(bytes.into());
             text.map_err(|_| {
-                self.refused("the broker's SCRAM message is not valid UTF-8".to_owned())
+                self.auth_error("the broker's SCRAM message is not valid UTF-8".to_owned())
             })
         };
-        let server_first = text(answer)?;
+        let server_first = text(response)?;
         let proving = tokio::task::spawn_blocking(move || scram.prove(&server_first));
         let proven = proving.await.map_err(|_| Error::Closed)?;
-        let (proven, last) = proven.map_err(|reason| self.refused(reason))?;
-        let (answer, lifetime) = self.say(last).await?;
+        let (proven, last) = proven.map_err(|reason| self.auth_error(reason))?;
+        let (response, lifetime) = self.send(last).await?;
         proven
-            .check(&text(answer)?)
-            .map_err(|reason| self.refused(reason))?;
+            .check(&text(response)?)
+            .map_err(|reason| self.auth_error(reason))?;
         Ok(lifetime)
     }
 }

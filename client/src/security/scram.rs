@@ -165,7 +165,7 @@ mod tests {
 
     /// The example from RFC 7677.
     #[test]
-    fn the_conversation_is_that_of_the_standard() {
+    fn the_exchange_matches_rfc_7677() {
         let (scram, first) = begin();
         assert_eq!(first, "n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
         let (proven, last) = scram.prove(SERVER_FIRST).unwrap();
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_does_not_keep_to_it_is_refused() {
+    fn invalid_server_first_messages_are_rejected() {
         for wrong in [
             "r=other,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096",
             "r=rOprNGfwEbeRWgbNEkqO,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096",
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn names_keep_their_signs() {
+    fn special_characters_in_user_names_are_escaped() {
         let (_, first) = Scram::begin(ScramHash::Sha512, "a=b,c", "p", "n", ",x=y");
         assert_eq!(first, "n,,n=a=3Db=2Cc,r=n,x=y");
     }

@@ -25,7 +25,7 @@ impl fmt::Debug for TlsConfig {
     }
 }
 
-fn bad(reason: impl fmt::Display) -> Error {
+fn config_error(reason: impl fmt::Display) -> Error {
     let mut reason = reason.to_string();
     if reason.contains("UnsupportedCertVersion") {
         reason = "X.509 version 1 certificates are not supported: reissue the certificate with an \
@@ -41,9 +41,9 @@ fn bad(reason: impl fmt::Display) -> Error {
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
     let pem = tidelog_text::normalize_pem(pem);
     let read: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-    let read = read.map_err(|e| bad(format!("cannot read a certificate: {e}")))?;
+    let read = read.map_err(|e| config_error(format!("cannot read a certificate: {e}")))?;
     if read.is_empty() {
-        return Err(bad("the PEM text contains no certificate"));
+        return Err(config_error("the PEM text contains no certificate"));
     }
     Ok(read)
 }
@@ -51,17 +51,17 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
 fn roots(pem: &[u8]) -> Result<TrustStore> {
     let mut roots = TrustStore::default();
     for certificate in certificates(pem)? {
-        roots.add(certificate).map_err(bad)?;
+        roots.add(certificate).map_err(config_error)?;
     }
     Ok(roots)
 }
 
 /// Loads the system's trusted CAs. `SSL_CERT_FILE` and `SSL_CERT_DIR` override them.
-fn roots_of_system() -> Result<TrustStore> {
+fn system_roots() -> Result<TrustStore> {
     let found = rustls_native_certs::load_native_certs();
     let roots = TrustStore::of_parsable(found.certs);
     if roots.is_empty() {
-        return Err(bad(
+        return Err(config_error(
             "the system has no CA certificates; install the ca-certificates package, or \
              specify a file with the CA that signs the brokers' certificates",
         ));
@@ -72,11 +72,12 @@ fn roots_of_system() -> Result<TrustStore> {
 fn read_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>> {
     let pem = &*tidelog_text::normalize_pem(pem);
     if String::from_utf8_lossy(pem).contains("ENCRYPTED") {
-        return Err(bad(
+        return Err(config_error(
             "the key is encrypted; decrypt it with `openssl pkey -in KEY -out PLAIN`",
         ));
     }
-    PrivateKeyDer::from_pem_slice(pem).map_err(|e| bad(format!("cannot read the key: {e}")))
+    PrivateKeyDer::from_pem_slice(pem)
+        .map_err(|e| config_error(format!("cannot read the key: {e}")))
 }
 
 /// Builds a [`TlsConfig`]. Created by [`TlsConfig::builder`].
@@ -129,12 +130,12 @@ impl TlsBuilder {
     pub fn build(self) -> Result<TlsConfig> {
         let roots = match &self.authorities {
             Some(pem) => roots(pem)?,
-            None => roots_of_system()?,
+            None => system_roots()?,
         };
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(bad)?;
+            .map_err(config_error)?;
         let verifier = if self.any_host {
             roots.server_verifier_for_any_host()
         } else {
@@ -145,7 +146,9 @@ impl TlsBuilder {
         let config = match &self.identity {
             Some((chain, key)) => {
                 let (chain, key) = (certificates(chain)?, read_key(key)?);
-                builder.with_client_auth_cert(chain, key).map_err(bad)?
+                builder
+                    .with_client_auth_cert(chain, key)
+                    .map_err(config_error)?
             }
             None => builder.with_no_client_auth(),
         };
@@ -201,15 +204,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_with_a_password_is_told_how_to_lose_it() {
+    fn the_error_for_an_encrypted_key_explains_how_to_decrypt_it() {
         let key =
             "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----";
-        let told = read_key(key.as_bytes()).unwrap_err().to_string();
-        assert!(told.contains("openssl pkey"), "{told}");
+        let message = read_key(key.as_bytes()).unwrap_err().to_string();
+        assert!(message.contains("openssl pkey"), "{message}");
     }
 
     #[test]
-    fn text_without_a_certificate_is_refused() {
+    fn text_without_a_certificate_is_rejected() {
         for pem in ["", "nonsense", "-----BEGIN CERTIFICATE-----\nAAAA\n"] {
             let error = TlsConfig::trusting(pem.as_bytes()).unwrap_err();
             assert!(

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tidelog_http_client::{Authorities, Fetcher};
+use tidelog_http_client::{Fetcher, TrustRoots};
 use tokio::process::Command;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -18,13 +18,13 @@ use tokio::time::{Instant, timeout};
 /// The timeout for a token command or an identity provider.
 const TIME_MAX: Duration = Duration::from_secs(20);
 /// The maximum size of an identity provider's response.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// The fraction of its lifetime for which a token is cached. Connections reauthenticate after 0.85
 /// of their session, and need a new token by then.
-const PART_USED: f64 = 0.8;
+const CACHED_LIFETIME_FRACTION: f64 = 0.8;
 /// How long a failure is cached. Every connection needs a token, and a hung source would otherwise
 /// block each of them in turn.
-const FAILURE_KEPT: Duration = Duration::from_secs(1);
+const FAILURE_CACHE_TIME: Duration = Duration::from_secs(1);
 
 /// A source of bearer tokens. All connections of a client share one token while it is valid.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,38 +88,41 @@ struct Token {
 }
 
 /// The source's last result and when it expires.
-type Kept = Option<(Result<String>, Instant)>;
+type Cached = Option<(Result<String>, Instant)>;
 
 impl Sasl {
     /// Creates a [`Sasl::OAuthBearer`] that gets tokens from `source` and reuses each until shortly
     /// before it expires.
     pub fn tokens(source: TokenSource) -> Sasl {
-        let (source, kept) = (Arc::new(source), Arc::new(Mutex::new(None)));
+        let (source, cached) = (Arc::new(source), Arc::new(Mutex::new(None)));
         Sasl::oauth_bearer(move || {
-            let (source, kept) = (source.clone(), kept.clone());
-            async move { source.token(&kept).await }
+            let (source, cached) = (source.clone(), cached.clone());
+            async move { source.token(&cached).await }
         })
     }
 }
 
 impl TokenSource {
-    async fn token(&self, kept: &Mutex<Kept>) -> Result<String> {
+    async fn token(&self, cached: &Mutex<Cached>) -> Result<String> {
         // Callers that arrive during a fetch wait for it and share its result.
-        let mut kept = kept.lock().await;
-        if let Some((token, until)) = &*kept
+        let mut cached = cached.lock().await;
+        if let Some((token, until)) = &*cached
             && *until > Instant::now()
         {
             return token.clone();
         }
-        let (token, good_for) = match self.get().await {
+        let (token, valid_for) = match self.get().await {
             Ok(Token { text, lifetime }) => {
-                let lifetime = lifetime.or_else(|| left(&text));
-                (Ok(text), lifetime.map(|time| time.mul_f64(PART_USED)))
+                let lifetime = lifetime.or_else(|| remaining_lifetime(&text));
+                (
+                    Ok(text),
+                    lifetime.map(|time| time.mul_f64(CACHED_LIFETIME_FRACTION)),
+                )
             }
-            Err(error) => (Err(error), Some(FAILURE_KEPT)),
+            Err(error) => (Err(error), Some(FAILURE_CACHE_TIME)),
         };
-        let until = good_for.and_then(|time| Instant::now().checked_add(time));
-        *kept = until.map(|until| (token.clone(), until));
+        let until = valid_for.and_then(|time| Instant::now().checked_add(time));
+        *cached = until.map(|until| (token.clone(), until));
         token
     }
 
@@ -129,10 +132,10 @@ impl TokenSource {
                 let shown = path.display();
                 let bytes = tokio::fs::read(path).await;
                 let bytes = bytes.map_err(|e| format!("{shown}: {e}"));
-                bytes.and_then(|bytes| found_in(&bytes, &shown))
+                bytes.and_then(|bytes| parse_token_bytes(&bytes, &shown))
             }
             TokenSource::Command(line) => run(line).await,
-            TokenSource::ClientCredentials(client) => client.ask().await?,
+            TokenSource::ClientCredentials(client) => client.request_token().await?,
         };
         // Report a retriable error: a missing token may be temporary, and must not fail pending
         // sends.
@@ -144,17 +147,17 @@ impl TokenSource {
 }
 
 /// Extracts the token from a file's contents or a command's output.
-fn found_in(bytes: &[u8], place: &dyn fmt::Display) -> Result<Token, String> {
-    let text = tidelog_text::decode(bytes).map_err(|e| format!("{place}: {e}"))?;
-    found(&text, place)
+fn parse_token_bytes(bytes: &[u8], origin: &dyn fmt::Display) -> Result<Token, String> {
+    let text = tidelog_text::decode(bytes).map_err(|e| format!("{origin}: {e}"))?;
+    parse_token(&text, origin)
 }
 
-fn found(text: &str, place: &dyn fmt::Display) -> Result<Token, String> {
+fn parse_token(text: &str, origin: &dyn fmt::Display) -> Result<Token, String> {
     let text = text.trim();
     // Whitespace or control characters would break the SASL message that carries the token.
     if text.is_empty() || text.contains(|c: char| c.is_whitespace() || c.is_control()) {
         return Err(format!(
-            "{place} provides no valid token; expected a single word"
+            "{origin} provides no valid token; expected a single word"
         ));
     }
     Ok(Token {
@@ -173,17 +176,17 @@ async fn run(line: &str) -> Result<Token, String> {
     let ran = ran.map_err(|_| format!("`{line}` took longer than {} s", TIME_MAX.as_secs()))?;
     let output = ran.map_err(|e| format!("`{line}`: {e}"))?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        let said = said.trim().lines().last();
-        let said = said.map_or(String::new(), |said| format!(": {said}"));
-        return Err(format!("`{line}` failed with {}{said}", output.status));
+        let reply = String::from_utf8_lossy(&output.stderr);
+        let reply = reply.trim().lines().last();
+        let reply = reply.map_or(String::new(), |reply| format!(": {reply}"));
+        return Err(format!("`{line}` failed with {}{reply}", output.status));
     }
-    found_in(&output.stdout, &format!("`{line}`"))
+    parse_token_bytes(&output.stdout, &format!("`{line}`"))
 }
 
 /// Returns the remaining lifetime of a JWT (RFC 7519) from its `exp` claim. The broker, not the
 /// client, validates the token.
-fn left(token: &str) -> Option<Duration> {
+fn remaining_lifetime(token: &str) -> Option<Duration> {
     let claims = token.split('.').nth(1)?;
     let claims = URL_SAFE_NO_PAD.decode(claims.trim_end_matches('=')).ok()?;
     let claims: Value = serde_json::from_slice(&claims).ok()?;
@@ -213,11 +216,11 @@ impl ClientCredentials {
     /// # Errors
     /// The outer result fails if the provider rejects the client's credentials, which is not
     /// retriable.
-    async fn ask(&self) -> Result<Result<Token, String>> {
-        let who = format!("{}:{}", encode(&self.client), encode(&self.secret));
-        let who = format!("Basic {}", BASE64.encode(who));
+    async fn request_token(&self) -> Result<Result<Token, String>> {
+        let basic_auth = format!("{}:{}", encode(&self.client), encode(&self.secret));
+        let basic_auth = format!("Basic {}", BASE64.encode(basic_auth));
         let headers = [
-            ("authorization", &*who),
+            ("authorization", &*basic_auth),
             ("content-type", "application/x-www-form-urlencoded"),
         ];
         let mut form = "grant_type=client_credentials".to_owned();
@@ -225,25 +228,25 @@ impl ClientCredentials {
             form.push_str(&format!("&scope={}", encode(scope)));
         }
         let fetcher = Fetcher {
-            authorities: match &self.authorities {
-                Some(file) => Authorities::File(file.clone()),
-                None => Authorities::System,
+            trust_roots: match &self.authorities {
+                Some(file) => TrustRoots::File(file.clone()),
+                None => TrustRoots::System,
             },
-            time_max: TIME_MAX,
-            bytes_max: ANSWER_BYTES_MAX,
+            timeout: TIME_MAX,
+            max_response_bytes: RESPONSE_BYTES_MAX,
         };
-        let answer = fetcher.post(&self.url, &headers, form).await;
-        let answer = match answer {
-            Ok(answer) => answer,
+        let response = fetcher.post(&self.url, &headers, form).await;
+        let response = match response {
+            Ok(response) => response,
             Err(error) => return Ok(Err(error.to_string())),
         };
         // An error response carries its reason in the JSON body (RFC 6749, section 5.2).
-        let said: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        let field = |name: &str| said.get(name).and_then(Value::as_str);
+        let reply: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        let field = |name: &str| reply.get(name).and_then(Value::as_str);
         if let Some(error) = field("error") {
             let more = field("error_description").unwrap_or("no reason given");
             let reason = format!("client {:?} is refused: {error} ({more})", self.client);
-            if matches!(answer.status, 400 | 401) {
+            if matches!(response.status, 400 | 401) {
                 return Err(Error::Authentication {
                     address: self.url.as_str().into(),
                     reason,
@@ -252,18 +255,18 @@ impl ClientCredentials {
             return Ok(Err(format!("{}: {reason}", self.url)));
         }
         let url = &self.url;
-        let refused = answer.clone().document().err();
-        if let Some(reason) = refused {
+        let rejected = response.clone().document().err();
+        if let Some(reason) = rejected {
             return Ok(Err(format!("{url}: {reason}")));
         }
         let token = field("access_token").unwrap_or_default();
-        let lifetime = said.get("expires_in").and_then(|time| {
+        let lifetime = reply.get("expires_in").and_then(|time| {
             let text = time.as_str().and_then(|text| text.parse().ok());
             time.as_f64().or(text)
         });
         let lifetime = lifetime.and_then(|time| Duration::try_from_secs_f64(time).ok());
-        let found = found(token, &format!("{url}, in \"access_token\","));
-        Ok(found.map(|token| Token { lifetime, ..token }))
+        let parse_token = parse_token(token, &format!("{url}, in \"access_token\","));
+        Ok(parse_token.map(|token| Token { lifetime, ..token }))
     }
 }
 
@@ -291,19 +294,22 @@ mod tests {
     }
 
     #[test]
-    fn a_token_says_how_long_it_is_good() {
-        assert_eq!(left(&signed("{\"exp\":1}")), Some(Duration::ZERO));
-        let hour = left(&signed("{\"exp\":99999999999}")).unwrap();
+    fn the_lifetime_is_read_from_the_exp_claim() {
+        assert_eq!(
+            remaining_lifetime(&signed("{\"exp\":1}")),
+            Some(Duration::ZERO)
+        );
+        let hour = remaining_lifetime(&signed("{\"exp\":99999999999}")).unwrap();
         assert!(hour > Duration::from_secs(3_600));
         for silent in ["opaque", "a.b.c", &signed("{}"), &signed("{\"exp\":-1}")] {
-            assert_eq!(left(silent), None, "{silent}");
+            assert_eq!(remaining_lifetime(silent), None, "{silent}");
         }
     }
 
     #[tokio::test]
-    async fn a_command_is_asked_again_when_its_token_is_about_to_end() {
-        let folder = std::env::temp_dir().join(format!("tidelog-{}", uuid::Uuid::new_v4()));
-        let file = folder.display();
+    async fn the_command_reruns_when_its_token_is_about_to_expire() {
+        let path = std::env::temp_dir().join(format!("tidelog-{}", uuid::Uuid::new_v4()));
+        let file = path.display();
         let good = signed("{\"exp\":99999999999}");
         let ended = signed("{\"exp\":1}");
         // This expiry time overflows the clock.
@@ -314,35 +320,35 @@ mod tests {
             for _ in 0..3 {
                 assert_eq!(token(&sasl).await.unwrap(), printed);
             }
-            let ran = std::fs::read_to_string(&folder).unwrap();
+            let ran = std::fs::read_to_string(&path).unwrap();
             assert_eq!(ran.lines().count(), runs);
-            std::fs::remove_file(&folder).unwrap();
+            std::fs::remove_file(&path).unwrap();
         }
         let line = format!("echo x >> {file}; echo no >&2; exit 3");
         let failing = Sasl::tokens(TokenSource::Command(line));
-        let (told, again) = tokio::join!(token(&failing), token(&failing));
+        let (reported, again) = tokio::join!(token(&failing), token(&failing));
         assert_eq!(
-            std::fs::read_to_string(&folder).unwrap(),
+            std::fs::read_to_string(&path).unwrap(),
             "x\n",
             "both callers share one run"
         );
-        std::fs::remove_file(&folder).unwrap();
-        let told = told.unwrap_err();
-        assert_eq!(told.to_string(), again.unwrap_err().to_string());
+        std::fs::remove_file(&path).unwrap();
+        let reported = reported.unwrap_err();
+        assert_eq!(reported.to_string(), again.unwrap_err().to_string());
         assert!(
-            told.is_transient() && told.to_string().contains("exit status: 3: no"),
-            "{told}"
+            reported.is_transient() && reported.to_string().contains("exit status: 3: no"),
+            "{reported}"
         );
-        let missing = Sasl::tokens(TokenSource::File(folder));
+        let missing = Sasl::tokens(TokenSource::File(path));
         token(&missing).await.unwrap_err();
     }
 
     #[tokio::test]
-    async fn an_identity_provider_is_shown_the_secret_and_its_refusal_told() {
+    async fn client_credentials_are_sent_and_a_rejection_is_reported() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/token", listener.local_addr().unwrap());
         let serving = tokio::spawn(async move {
-            let mut asked = Vec::new();
+            let mut requests = Vec::new();
             for (status, body) in [
                 ("200 OK", r#"{"access_token":"abc","expires_in":3600}"#),
                 ("401 Unauthorized", r#"{"error":"invalid_client"}"#),
@@ -353,11 +359,12 @@ mod tests {
                     assert!(stream.read_buf(&mut request).await.unwrap() > 0);
                 }
                 let length = body.len();
-                let answer = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");
-                stream.write_all(answer.as_bytes()).await.unwrap();
-                asked.push(String::from_utf8(request).unwrap());
+                let response =
+                    format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");
+                stream.write_all(response.as_bytes()).await.unwrap();
+                requests.push(String::from_utf8(request).unwrap());
             }
-            asked
+            requests
         });
         let mut client = ClientCredentials::new(url, "app", "s:1");
         client.scope = Some("a b&c".to_owned());
@@ -367,15 +374,15 @@ mod tests {
         assert_eq!(token(&sasl).await.unwrap(), "abc");
         // The cached token is valid for an hour.
         assert_eq!(token(&sasl).await.unwrap(), "abc");
-        let refused = token(&Sasl::tokens(source)).await.unwrap_err();
-        let told = refused.to_string();
-        assert!(!refused.is_transient(), "{told}");
+        let rejected = token(&Sasl::tokens(source)).await.unwrap_err();
+        let reported = rejected.to_string();
+        assert!(!rejected.is_transient(), "{reported}");
         assert!(
-            told.contains("client \"app\" is refused: invalid_client"),
-            "{told}"
+            reported.contains("client \"app\" is refused: invalid_client"),
+            "{reported}"
         );
-        let asked = serving.await.unwrap();
+        let requests = serving.await.unwrap();
         let shown = format!("Basic {}", BASE64.encode("app:s%3A1"));
-        assert!(asked[0].contains(&shown), "{}", asked[0]);
+        assert!(requests[0].contains(&shown), "{}", requests[0]);
     }
 }

@@ -94,7 +94,7 @@ impl ShareConfig {
 pub(super) struct ErrorHook(Arc<dyn Fn(&Error) + Send + Sync>);
 
 impl ErrorHook {
-    pub(super) fn tell(&self, errors: impl IntoIterator<Item = Error>) {
+    pub(super) fn report(&self, errors: impl IntoIterator<Item = Error>) {
         for error in errors {
             (self.0)(&error);
         }
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_that_cannot_work_are_refused_by_name() {
+    fn invalid_settings_are_rejected_by_name() {
         let setting = |config: ShareConfig| match config.check() {
             Err(Error::Config { setting, .. }) => setting,
             other => panic!("{other:?}"),

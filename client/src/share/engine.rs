@@ -4,14 +4,14 @@
 //! The task owns all mutable state and waits only for events. Its decisions are made on the plain
 //! data in `session`, `in_flight` and `prefetch`.
 
-use super::appetite::Appetite;
 use super::config::ShareConfig;
-use super::exchange::{Caller, Done, exchange};
-use super::job::Book;
-use super::ledger::Place;
+use super::in_flight::PartitionKey;
+use super::job::SharedSession;
 use super::member::{Assignment, Member};
+use super::prefetch::Prefetch;
 use super::ready::Ready;
-use super::session::{Session, Wish};
+use super::request::{CompletedRequest, RequestContext, send_request};
+use super::session::{FetchParams, Session};
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::retry::Backoff;
@@ -24,9 +24,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// How often acquisition locks, which last for seconds, are checked.
-const TEND_EVERY: Duration = Duration::from_millis(100);
+const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The check interval while no locks are held.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time limit for closing sessions and leaving the group.
 const CLOSE_LIMIT: Duration = Duration::from_secs(10);
 
@@ -39,31 +39,31 @@ pub(super) struct Engine {
     /// The share sessions, by leader ID.
     sessions: BTreeMap<i32, Session>,
     /// The partitions that are skipped until the next metadata refresh.
-    troubled: BTreeSet<Place>,
+    failed_partitions: BTreeSet<PartitionKey>,
     events: FuturesUnordered<BoxFuture<'static, Event>>,
-    appetite: Appetite,
+    prefetch: Prefetch,
     /// When the next heartbeat is due; `None` while one is in flight.
-    beat_at: Option<Instant>,
-    tend_at: Instant,
+    heartbeat_at: Option<Instant>,
+    lock_check_at: Instant,
     refresh_at: Option<Instant>,
     refreshing: bool,
     /// The backoff between metadata refreshes and between failed heartbeats.
     backoff: Backoff,
     /// When a request last succeeded.
-    well_at: Instant,
+    last_success_at: Instant,
 }
 
 /// The completion of a background operation.
 enum Event {
-    Beaten(Result<ShareGroupHeartbeatResponse>),
+    Heartbeat(Result<ShareGroupHeartbeatResponse>),
     Refreshed(Result<()>),
-    Done(Box<Done>),
+    Done(Box<CompletedRequest>),
 }
 
 /// Notifies waiting callers when the engine ends, however it ends.
-struct Ending(Arc<Ready>);
+struct EndGuard(Arc<Ready>);
 
-impl Drop for Ending {
+impl Drop for EndGuard {
     fn drop(&mut self) {
         self.0.end();
     }
@@ -79,26 +79,26 @@ impl Engine {
         let now = Instant::now();
         Engine {
             member: Member::new(&cluster, &config.group_id, topics),
-            appetite: Appetite::new(config.records_max),
+            prefetch: Prefetch::new(config.records_max),
             backoff: Backoff::new(cluster.config()),
             cluster,
             config: Arc::new(config),
             ready,
             assignment: Assignment::new(),
             sessions: BTreeMap::new(),
-            troubled: BTreeSet::new(),
+            failed_partitions: BTreeSet::new(),
             events: FuturesUnordered::new(),
-            beat_at: Some(now),
-            tend_at: now,
+            heartbeat_at: Some(now),
+            lock_check_at: now,
             refresh_at: None,
             refreshing: false,
-            well_at: now,
+            last_success_at: now,
         }
     }
 
     /// Runs until the consumer is closed, then closes the sessions and leaves the group.
     pub(super) async fn run(mut self) {
-        let _ending = Ending(self.ready.clone());
+        let _end_guard = EndGuard(self.ready.clone());
         while !self.ready.is_closing() {
             self.step().await;
         }
@@ -106,7 +106,7 @@ impl Engine {
         self.ready.clear();
         // The application has seen the remaining records, so their deliveries count.
         for session in self.sessions.values() {
-            session.book.ledger.lock().release_all(Instant::now());
+            session.shared.in_flight.lock().release_all(Instant::now());
         }
         self.assignment.clear();
         self.plan();
@@ -121,7 +121,7 @@ impl Engine {
     }
 
     async fn step(&mut self) {
-        let until = self.look();
+        let until = self.poll_timers();
         if self.ready.is_closing() && self.sessions.is_empty() {
             return;
         }
@@ -133,24 +133,24 @@ impl Engine {
     }
 
     /// Starts all work that is due, and returns the next wake-up time.
-    fn look(&mut self) -> Instant {
+    fn poll_timers(&mut self) -> Instant {
         let now = Instant::now();
-        if self.beat_at.is_some_and(|at| at <= now) && !self.ready.is_closing() {
-            self.beat_at = None;
-            let beat = self.member.beat();
+        if self.heartbeat_at.is_some_and(|at| at <= now) && !self.ready.is_closing() {
+            self.heartbeat_at = None;
+            let beat = self.member.heartbeat();
             self.events
-                .push(Box::pin(async move { Event::Beaten(beat.await) }));
+                .push(Box::pin(async move { Event::Heartbeat(beat.await) }));
         }
-        if self.tend_at <= now {
-            self.tend_at = now + LOOK_EVERY;
+        if self.lock_check_at <= now {
+            self.lock_check_at = now + IDLE_CHECK_INTERVAL;
             for session in self.sessions.values() {
-                let mut ledger = session.book.ledger.lock();
-                ledger.tend(now);
-                if ledger.holds_any() {
-                    self.tend_at = now + TEND_EVERY;
+                let mut in_flight = session.shared.in_flight.lock();
+                in_flight.check_locks(now);
+                if in_flight.has_acquired() {
+                    self.lock_check_at = now + LOCK_CHECK_INTERVAL;
                 }
             }
-            self.look_after_overdue(now);
+            self.check_overdue(now);
         }
         if self.refresh_at.is_some_and(|at| at <= now) && !self.refreshing {
             self.refreshing = true;
@@ -160,48 +160,48 @@ impl Engine {
                 Event::Refreshed(cluster.existing_topics(&topics).await.map(|_| ()))
             }));
         }
-        self.ask(now);
+        self.send_requests(now);
         let refresh_at = self.refresh_at.filter(|_| !self.refreshing);
-        let times = [self.beat_at, refresh_at, Some(self.tend_at)];
+        let times = [self.heartbeat_at, refresh_at, Some(self.lock_check_at)];
         times.into_iter().flatten().min().unwrap_or(now)
     }
 
     /// Schedules a metadata refresh when a request is overdue. A hung leader keeps its connection
     /// open while its partitions may move to another broker.
-    fn look_after_overdue(&mut self, now: Instant) {
-        let patience = self.config.wait_max + self.cluster.config().metadata_timeout / 2;
+    fn check_overdue(&mut self, now: Instant) {
+        let grace = self.config.wait_max + self.cluster.config().metadata_timeout / 2;
         for session in self.sessions.values_mut() {
-            if !session.late && session.busy.is_some_and(|since| now - since > patience) {
-                session.late = true;
+            if !session.is_overdue && session.sent_at.is_some_and(|since| now - since > grace) {
+                session.is_overdue = true;
                 self.refresh_at = Some(now);
             }
         }
     }
 
     /// Sends the next request to every leader that has none in flight.
-    fn ask(&mut self, now: Instant) {
-        let (asking, ready) = self.ready.demand();
-        let wanted = self.appetite.wants(asking, ready, now);
-        let leaders = self.sessions.values().filter(|s| !s.wanted.is_empty());
-        let wish = Wish {
+    fn send_requests(&mut self, now: Instant) {
+        let (demand, ready) = self.ready.demand();
+        let records_needed = self.prefetch.records_to_fetch(demand, ready, now);
+        let leaders = self.sessions.values().filter(|s| !s.desired.is_empty());
+        let params = FetchParams {
             // Round up, because any one of the leaders may be the one with records.
-            records: wanted.div_ceil(leaders.count().max(1)),
-            strict: self.config.strict || !self.appetite.is_full(),
+            records: records_needed.div_ceil(leaders.count().max(1)),
+            strict: self.config.strict || !self.prefetch.is_full(),
             wait: self.config.wait_max,
             closing: self.ready.is_closing(),
         };
         for (&leader, session) in &mut self.sessions {
-            let Some((epoch, ask, lot)) = session.next(wish, now) else {
+            let Some((epoch, request, acks)) = session.next(params, now) else {
                 continue;
             };
-            let caller = Caller {
+            let caller = RequestContext {
                 group: self.member.group(),
                 member: self.member.id.clone(),
                 leader,
                 epoch,
             };
             let (cluster, config) = (self.cluster.clone(), self.config.clone());
-            let exchange = exchange(cluster, config, caller, ask, lot);
+            let exchange = send_request(cluster, config, caller, request, acks);
             self.events.push(Box::pin(
                 async move { Event::Done(Box::new(exchange.await)) },
             ));
@@ -211,77 +211,77 @@ impl Engine {
 
     fn handle(&mut self, event: Event) {
         match event {
-            Event::Beaten(Ok(response)) => {
-                self.well();
-                if let Some(assignment) = self.member.learn(response) {
+            Event::Heartbeat(Ok(response)) => {
+                self.on_success();
+                if let Some(assignment) = self.member.on_response(response) {
                     self.assignment = assignment;
                     self.plan();
                 }
                 let has_partitions = self.assignment.iter().any(|(_, p)| !p.is_empty());
-                self.beat_at = Some(Instant::now() + self.member.pause(has_partitions));
+                self.heartbeat_at = Some(Instant::now() + self.member.next_delay(has_partitions));
             }
-            Event::Beaten(Err(error)) => {
-                let anew = self.member.trouble(&error);
+            Event::Heartbeat(Err(error)) => {
+                let must_rejoin = self.member.on_error(&error);
                 let pause = self.backoff.after(&error);
-                let pause = if anew { Duration::ZERO } else { pause };
-                self.beat_at = Some(Instant::now() + pause);
-                if !anew {
-                    self.want_refresh();
-                    self.failed(error);
+                let pause = if must_rejoin { Duration::ZERO } else { pause };
+                self.heartbeat_at = Some(Instant::now() + pause);
+                if !must_rejoin {
+                    self.schedule_refresh();
+                    self.on_error(error);
                 }
             }
-            Event::Refreshed(told) => {
+            Event::Refreshed(result) => {
                 self.refreshing = false;
-                match told {
+                match result {
                     Ok(()) => {
-                        self.troubled.clear();
+                        self.failed_partitions.clear();
                         self.plan();
                     }
                     Err(error) => {
-                        self.want_refresh();
-                        self.failed(error);
+                        self.schedule_refresh();
+                        self.on_error(error);
                     }
                 }
             }
-            Event::Done(done) => self.done(*done),
+            Event::Done(completed) => self.on_request_done(*completed),
         }
     }
 
-    fn done(&mut self, done: Done) {
-        let leader = done.leader;
+    fn on_request_done(&mut self, completed: CompletedRequest) {
+        let leader = completed.leader;
         let Some(session) = self.sessions.get_mut(&leader) else {
             return;
         };
         let now = Instant::now();
-        let outcome = session.done(done, now);
+        let outcome = session.complete(completed, now);
         if let Some(error) = outcome.failure {
             tracing::debug!("share session with broker {leader}: {error}");
-            self.troubled.extend(session.wanted.keys());
+            self.failed_partitions.extend(session.desired.keys());
             self.plan();
-            self.failed(error);
+            self.on_error(error);
             return;
         }
         if !outcome.jobs.is_empty() {
-            self.appetite.fed(now);
-            self.tend_at = self.tend_at.min(now + TEND_EVERY);
+            self.prefetch.on_records(now);
+            self.lock_check_at = self.lock_check_at.min(now + LOCK_CHECK_INTERVAL);
         }
         self.ready.put(outcome.jobs);
-        for error in outcome.damages {
+        for error in outcome.decode_errors {
             self.ready.fail(error);
         }
-        if outcome.troubles.is_empty() {
-            return self.well();
+        if outcome.partition_errors.is_empty() {
+            return self.on_success();
         }
-        for (place, error) in outcome.troubles {
+        for (key, error) in outcome.partition_errors {
             tracing::debug!("share group {}: {error}", self.config.group_id);
-            self.troubled.insert(place);
-            self.failed(error);
+            self.failed_partitions.insert(key);
+            self.on_error(error);
         }
         self.plan();
     }
 
-    fn well(&mut self) {
-        self.well_at = Instant::now();
+    fn on_success(&mut self) {
+        self.last_success_at = Instant::now();
         // Keep the backoff while a refresh is pending. Otherwise successes at other brokers would
         // cause back-to-back refreshes for an unavailable leader.
         if self.refresh_at.is_none() && !self.refreshing {
@@ -291,14 +291,14 @@ impl Engine {
 
     /// Handles an error. It is reported to waiting callers if it is not retriable, or if no request
     /// has succeeded for the call timeout.
-    fn failed(&mut self, error: Error) {
-        let waited = self.well_at.elapsed();
-        let may_pass = error.wants_metadata() || error.is_unknown_topic();
-        if !may_pass {
+    fn on_error(&mut self, error: Error) {
+        let waited = self.last_success_at.elapsed();
+        let is_retriable = error.needs_metadata_refresh() || error.is_unknown_topic();
+        if !is_retriable {
             return self.ready.fail(error);
         }
         if waited > self.cluster.config().call_timeout {
-            self.well_at = Instant::now();
+            self.last_success_at = Instant::now();
             self.ready.fail(Error::Timeout {
                 what: format!("acquire records of share group {:?}", self.config.group_id),
                 waited_ms: waited.as_millis() as u64,
@@ -307,7 +307,7 @@ impl Engine {
         }
     }
 
-    fn want_refresh(&mut self) {
+    fn schedule_refresh(&mut self) {
         let at = Instant::now() + self.backoff.next();
         self.refresh_at = Some(self.refresh_at.map_or(at, |other| other.min(at)));
     }
@@ -315,7 +315,7 @@ impl Engine {
     /// Distributes the assigned partitions over the sessions of their leaders.
     fn plan(&mut self) {
         for session in self.sessions.values_mut() {
-            session.wanted.clear();
+            session.desired.clear();
         }
         let metadata = self.cluster.metadata();
         let mut incomplete = false;
@@ -331,21 +331,22 @@ impl Engine {
             };
             let name: Arc<str> = topic.name.as_str().into();
             for &partition in partitions {
-                let place = (*topic_id, partition);
+                let key = (*topic_id, partition);
                 let leader = topic.partition(partition).and_then(|p| p.leader);
-                let Some(leader) = leader.filter(|_| !self.troubled.contains(&place)) else {
+                let Some(leader) = leader.filter(|_| !self.failed_partitions.contains(&key)) else {
                     incomplete = true;
                     continue;
                 };
                 let session = self.sessions.entry(leader).or_insert_with(|| {
-                    let book = Book::new(self.ready.wake.clone(), self.config.hook.clone());
-                    Session::new(Arc::new(book))
+                    let shared =
+                        SharedSession::new(self.ready.wake.clone(), self.config.hook.clone());
+                    Session::new(Arc::new(shared))
                 });
-                session.wanted.insert(place, name.clone());
+                session.desired.insert(key, name.clone());
             }
         }
         if incomplete {
-            self.want_refresh();
+            self.schedule_refresh();
         }
     }
 }

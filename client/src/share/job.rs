@@ -1,8 +1,8 @@
 //! A record acquired by this member, and the ways to acknowledge it.
 
+use super::acks::AcknowledgeType;
 use super::config::ErrorHook;
-use super::ledger::{Care, Ledger, Place};
-use super::words::Word;
+use super::in_flight::{InFlightRecords, LockPolicy, PartitionKey};
 use crate::error::{Error, Result};
 use crate::record::ConsumerRecord;
 use parking_lot::Mutex;
@@ -18,22 +18,26 @@ use tokio::time::Instant;
 
 /// The state that the jobs of one share session share with the engine.
 #[derive(Debug)]
-pub(super) struct Book {
-    pub ledger: Mutex<Ledger>,
+pub(super) struct SharedSession {
+    pub in_flight: Mutex<InFlightRecords>,
     /// Wakes the engine when there is something to send.
     pub wake: Arc<Notify>,
     pub hook: ErrorHook,
 }
 
-impl Book {
-    pub(super) fn new(wake: Arc<Notify>, hook: ErrorHook) -> Book {
-        let ledger = Mutex::new(Ledger::new());
-        Book { ledger, wake, hook }
+impl SharedSession {
+    pub(super) fn new(wake: Arc<Notify>, hook: ErrorHook) -> SharedSession {
+        let in_flight = Mutex::new(InFlightRecords::new());
+        SharedSession {
+            in_flight,
+            wake,
+            hook,
+        }
     }
 
     /// Creates empty state for the next session.
-    pub(super) fn renewed(&self) -> Book {
-        Book::new(self.wake.clone(), self.hook.clone())
+    pub(super) fn for_next_session(&self) -> SharedSession {
+        SharedSession::new(self.wake.clone(), self.hook.clone())
     }
 }
 
@@ -47,10 +51,10 @@ impl Book {
 pub struct Job {
     record: ConsumerRecord,
     deliveries: u16,
-    book: Arc<Book>,
+    session: Arc<SharedSession>,
     /// The record's key in the session's in-flight records.
-    entry: (Place, i64, u64),
-    said: AtomicBool,
+    entry: (PartitionKey, i64, u64),
+    acknowledged: AtomicBool,
 }
 
 impl Deref for Job {
@@ -65,15 +69,15 @@ impl Job {
     pub(super) fn new(
         record: ConsumerRecord,
         deliveries: u16,
-        book: Arc<Book>,
-        entry: (Place, i64, u64),
+        session: Arc<SharedSession>,
+        entry: (PartitionKey, i64, u64),
     ) -> Job {
         Job {
             record,
             deliveries,
-            book,
+            session,
             entry,
-            said: AtomicBool::new(false),
+            acknowledged: AtomicBool::new(false),
         }
     }
 
@@ -90,21 +94,21 @@ impl Job {
     /// Returns the time until the acquisition lock expires. It is zero once the lock is lost, for
     /// example after a leader change; acknowledging then fails.
     pub fn time_left(&self) -> Duration {
-        let (place, offset, ticket) = self.entry;
-        let mut ledger = self.book.ledger.lock();
-        ledger.time_left(place, offset, ticket, Instant::now())
+        let (key, offset, delivery_id) = self.entry;
+        let mut in_flight = self.session.in_flight.lock();
+        in_flight.time_left(key, offset, delivery_id, Instant::now())
     }
 
     /// Accepts the record, so that it is never redelivered.
     pub fn ack(self) -> Acknowledgement {
-        self.say(Word::Accept)
+        self.acknowledge(AcknowledgeType::Accept)
     }
 
     /// Releases the record for redelivery to any member, immediately or after the group's
     /// `share.retry.backoff.ms` (not available in Apache Kafka). A record that has reached the
     /// group's delivery limit is archived, as by [`Job::reject`].
     pub fn retry(self) -> Acknowledgement {
-        self.say(Word::Release)
+        self.acknowledge(AcknowledgeType::Release)
     }
 
     /// Releases the record after `pause`. The protocol has no delayed release, so this consumer
@@ -114,66 +118,66 @@ impl Job {
     /// cannot be renewed (Apache Kafka before 4.2, `share.renew.acknowledge.enable`), it is
     /// released shortly before its lock would expire.
     pub fn retry_after(self, pause: Duration) {
-        self.keep_for(pause);
+        self.release_after(pause);
     }
 
-    pub(super) fn keep_for(&self, pause: Duration) {
+    pub(super) fn release_after(&self, pause: Duration) {
         let until = Instant::now() + pause;
-        if self.entrust(Care::Until(until)) {
-            self.said.store(true, Ordering::Relaxed);
-            self.book.wake.notify_one();
+        if self.set_lock_policy(LockPolicy::ReleaseAt(until)) {
+            self.acknowledged.store(true, Ordering::Relaxed);
+            self.session.wake.notify_one();
         }
     }
 
     /// Rejects the record, so that it is never redelivered. It is written to the group's
     /// dead-letter topic, if there is one.
     pub fn reject(self) -> Acknowledgement {
-        self.say(Word::Reject)
+        self.acknowledge(AcknowledgeType::Reject)
     }
 
     /// Renews the acquisition lock for its full duration. Fails, leaving the lock unchanged, if the
     /// broker (Apache Kafka before 4.2) or the group (`share.renew.acknowledge.enable`) does not
     /// allow renewals.
     pub fn extend(&self) -> Acknowledgement {
-        self.say(Word::Renew)
+        self.acknowledge(AcknowledgeType::Renew)
     }
 
     /// Leaves a prefetched job to be released with the session. Unlike an explicit release, that
     /// does not count as a failed delivery.
     pub(super) fn leave_to_session(self) {
-        self.said.store(true, Ordering::Relaxed);
-        self.book.ledger.lock().forget(self.entry);
+        self.acknowledged.store(true, Ordering::Relaxed);
+        self.session.in_flight.lock().untrack(self.entry);
     }
 
     /// Sets how the lock is managed. Returns `false` if the lock is already lost.
-    pub(super) fn entrust(&self, care: Care) -> bool {
-        let mut ledger = self.book.ledger.lock();
-        ledger.entrust(self.entry, care, Instant::now())
+    pub(super) fn set_lock_policy(&self, policy: LockPolicy) -> bool {
+        let mut in_flight = self.session.in_flight.lock();
+        in_flight.set_lock_policy(self.entry, policy, Instant::now())
     }
 
-    pub(super) fn say(&self, word: Word) -> Acknowledgement {
-        if word != Word::Renew {
-            self.said.store(true, Ordering::Relaxed);
+    pub(super) fn acknowledge(&self, ack_type: AcknowledgeType) -> Acknowledgement {
+        if ack_type != AcknowledgeType::Renew {
+            self.acknowledged.store(true, Ordering::Relaxed);
         }
-        let (answer, outcome) = oneshot::channel();
-        let mut ledger = self.book.ledger.lock();
-        ledger.say(self.entry, word, Instant::now(), Some(answer));
-        drop(ledger);
-        self.book.wake.notify_one();
+        let (reply, outcome) = oneshot::channel();
+        let mut in_flight = self.session.in_flight.lock();
+        in_flight.acknowledge(self.entry, ack_type, Instant::now(), Some(reply));
+        drop(in_flight);
+        self.session.wake.notify_one();
         Acknowledgement {
             outcome,
-            hook: self.book.hook.clone(),
+            hook: self.session.hook.clone(),
         }
     }
 }
 
 impl Drop for Job {
     fn drop(&mut self) {
-        if !*self.said.get_mut() {
-            let mut ledger = self.book.ledger.lock();
-            ledger.say(self.entry, Word::Release, Instant::now(), None);
-            drop(ledger);
-            self.book.wake.notify_one();
+        if !*self.acknowledged.get_mut() {
+            let mut in_flight = self.session.in_flight.lock();
+            in_flight.acknowledge(self.entry, AcknowledgeType::Release, Instant::now(), None);
+            drop(in_flight);
+            self.session.wake.notify_one();
         }
     }
 }
@@ -195,14 +199,14 @@ impl Future for Acknowledgement {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
         let outcome = Pin::new(&mut self.outcome).poll(context);
-        outcome.map(|told| told.unwrap_or(Err(Error::Closed)))
+        outcome.map(|result| result.unwrap_or(Err(Error::Closed)))
     }
 }
 
 impl Drop for Acknowledgement {
     fn drop(&mut self) {
         if let Ok(Err(error)) = self.outcome.try_recv() {
-            self.hook.tell([error]);
+            self.hook.report([error]);
         }
     }
 }

@@ -28,11 +28,11 @@ pub(super) struct Member {
     interval: Duration,
     /// The shorter interval while nothing is assigned. The group initializes partitions when a
     /// member joins, and assigns them in a later heartbeat.
-    early: Duration,
+    unassigned_interval: Duration,
 }
 
 /// The initial value of the shorter interval, which doubles each time.
-const EARLY: Duration = Duration::from_millis(100);
+const UNASSIGNED_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Member {
     pub(super) fn new(cluster: &Cluster, group: &str, topics: Vec<String>) -> Member {
@@ -42,7 +42,7 @@ impl Member {
             topics,
             epoch: JOIN,
             interval: Duration::from_secs(5),
-            early: EARLY,
+            unassigned_interval: UNASSIGNED_INTERVAL,
         }
     }
 
@@ -55,7 +55,7 @@ impl Member {
     }
 
     /// Sends the next heartbeat.
-    pub(super) fn beat(
+    pub(super) fn heartbeat(
         &self,
     ) -> impl Future<Output = Result<ShareGroupHeartbeatResponse>> + Send + 'static {
         let names = self.topics.iter().cloned().map(StrBytes::from_string);
@@ -81,18 +81,21 @@ impl Member {
     }
 
     /// Returns the delay before the next heartbeat.
-    pub(super) fn pause(&mut self, has_partitions: bool) -> Duration {
+    pub(super) fn next_delay(&mut self, has_partitions: bool) -> Duration {
         if has_partitions {
-            self.early = EARLY;
+            self.unassigned_interval = UNASSIGNED_INTERVAL;
             return self.interval;
         }
-        let pause = self.early.min(self.interval);
-        self.early = 2 * pause;
-        pause
+        let next_delay = self.unassigned_interval.min(self.interval);
+        self.unassigned_interval = 2 * next_delay;
+        next_delay
     }
 
     /// Applies a heartbeat response and returns the new assignment, if it changed.
-    pub(super) fn learn(&mut self, response: ShareGroupHeartbeatResponse) -> Option<Assignment> {
+    pub(super) fn on_response(
+        &mut self,
+        response: ShareGroupHeartbeatResponse,
+    ) -> Option<Assignment> {
         self.epoch = response.member_epoch;
         let interval = u64::try_from(response.heartbeat_interval_ms).unwrap_or(0);
         if interval > 0 {
@@ -103,16 +106,16 @@ impl Member {
     }
 
     /// Handles a heartbeat error. Returns `true` if the member should rejoin immediately.
-    pub(super) fn trouble(&mut self, error: &Error) -> bool {
-        self.coordinator.learn(error);
-        let forgotten = matches!(
+    pub(super) fn on_error(&mut self, error: &Error) -> bool {
+        self.coordinator.on_error(error);
+        let must_rejoin = matches!(
             error.code(),
             Some(ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH)
         );
-        if forgotten {
+        if must_rejoin {
             self.epoch = JOIN;
         }
-        forgotten
+        must_rejoin
     }
 }
 
@@ -125,7 +128,11 @@ async fn send(
     let connection = coordinator.connection(Lane::Group, deadline).await?;
     let version = connection.version::<ShareGroupHeartbeatRequest>(i16::MAX)?;
     let response = connection.send(version, &request, limit).await?;
-    let what = format!("heartbeat to share group {:?}", coordinator.name());
-    Error::check(what, response.error_code, response.error_message.as_deref())?;
+    let operation = format!("heartbeat to share group {:?}", coordinator.name());
+    Error::check(
+        operation,
+        response.error_code,
+        response.error_message.as_deref(),
+    )?;
     Ok(response)
 }

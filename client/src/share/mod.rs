@@ -7,19 +7,19 @@
 //! `member` maintains the membership, `request` sends one request, `records` decodes the response,
 //! and `ready` queues jobs for callers.
 
-mod appetite;
+mod acks;
 mod config;
 mod engine;
-mod exchange;
+mod in_flight;
 mod job;
-mod ledger;
 mod member;
+mod prefetch;
 mod ready;
 mod records;
+mod request;
 mod session;
 #[cfg(test)]
 mod tests;
-mod words;
 mod worker;
 
 pub use config::ShareConfig;
@@ -116,7 +116,7 @@ impl ShareConsumer {
     }
 
     /// Like [`ShareConsumer::next`], for a caller with capacity for `count` jobs.
-    async fn next_of(&self, count: usize) -> Result<Job> {
+    async fn next_with_capacity(&self, count: usize) -> Result<Job> {
         self.ready.next(count).await
     }
 

@@ -1,7 +1,7 @@
 //! The queue of fetched jobs, and the callers that wait for them.
 
+use super::in_flight::LockPolicy;
 use super::job::Job;
-use super::ledger::Care;
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 pub(super) struct Ready {
     state: Mutex<State>,
     /// Notified when a job or an error is available.
-    came: Notify,
+    available: Notify,
     /// Wakes the engine.
     pub wake: Arc<Notify>,
     closing: AtomicBool,
@@ -26,27 +26,27 @@ struct State {
     /// The number of jobs that callers are waiting for. It is decremented atomically with taking a
     /// job; otherwise an extra record could be fetched and released unused, wasting a delivery
     /// attempt.
-    asking: usize,
+    demand: usize,
     /// The error to report to the next caller.
     failure: Option<Error>,
-    over: bool,
+    ended: bool,
 }
 
 /// Registers a caller's demand for this many jobs until it is dropped.
 #[derive(Debug)]
-struct Asking<'a>(&'a Ready, usize);
+struct Demand<'a>(&'a Ready, usize);
 
-impl Asking<'_> {
+impl Demand<'_> {
     /// Withdraws the demand while the state is already locked.
     fn end(mut self, state: &mut State) {
-        state.asking -= std::mem::take(&mut self.1);
+        state.demand -= std::mem::take(&mut self.1);
     }
 }
 
-impl Drop for Asking<'_> {
+impl Drop for Demand<'_> {
     fn drop(&mut self) {
         if self.1 > 0 {
-            self.0.state.lock().asking -= self.1;
+            self.0.state.lock().demand -= self.1;
         }
     }
 }
@@ -54,25 +54,25 @@ impl Drop for Asking<'_> {
 impl Ready {
     /// Waits for the next job, for a caller with capacity for `count` jobs. Cancel safe.
     pub(super) async fn next(&self, count: usize) -> Result<Job> {
-        let mut asking = None;
+        let mut demand = None;
         loop {
-            let came = self.came.notified();
-            if let Some(next) = self.take(&mut asking) {
+            let available = self.available.notified();
+            if let Some(next) = self.take(&mut demand) {
                 return next;
             }
-            if asking.is_none() {
-                self.state.lock().asking += count;
-                asking = Some(Asking(self, count));
+            if demand.is_none() {
+                self.state.lock().demand += count;
+                demand = Some(Demand(self, count));
                 self.wake.notify_one();
             }
-            came.await;
+            available.await;
         }
     }
 
-    fn take(&self, asking: &mut Option<Asking<'_>>) -> Option<Result<Job>> {
+    fn take(&self, demand: &mut Option<Demand<'_>>) -> Option<Result<Job>> {
         let mut state = self.state.lock();
         loop {
-            if state.over || self.is_closing() {
+            if state.ended || self.is_closing() {
                 return Some(Err(Error::Closed));
             }
             if let Some(failure) = state.failure.take() {
@@ -81,13 +81,13 @@ impl Ready {
             let job = state.jobs.pop_front()?;
             let left = state.jobs.len();
             // Skip a job whose lock has been lost; its record is redelivered.
-            if job.entrust(Care::Holder) {
-                if let Some(asking) = asking.take() {
-                    asking.end(&mut state);
+            if job.set_lock_policy(LockPolicy::Manual) {
+                if let Some(demand) = demand.take() {
+                    demand.end(&mut state);
                 }
                 drop(state);
                 if left > 0 {
-                    self.came.notify_one();
+                    self.available.notify_one();
                 }
                 // It may be time to fetch more.
                 self.wake.notify_one();
@@ -102,25 +102,25 @@ impl Ready {
             state.failure = None;
             state.jobs.extend(jobs);
             drop(state);
-            self.came.notify_one();
+            self.available.notify_one();
         }
     }
 
     /// Reports an error to the next caller.
     pub(super) fn fail(&self, error: Error) {
         self.state.lock().failure = Some(error);
-        self.came.notify_one();
+        self.available.notify_one();
     }
 
     /// Returns the number of jobs that callers are waiting for, and the number queued.
     pub(super) fn demand(&self) -> (usize, usize) {
         let state = self.state.lock();
-        (state.asking, state.jobs.len())
+        (state.demand, state.jobs.len())
     }
 
     pub(super) fn close(&self) {
         self.closing.store(true, Ordering::Relaxed);
-        self.came.notify_waiters();
+        self.available.notify_waiters();
         self.wake.notify_one();
     }
 
@@ -136,8 +136,8 @@ impl Ready {
 
     /// Marks the queue as finished.
     pub(super) fn end(&self) {
-        self.state.lock().over = true;
-        self.came.notify_waiters();
+        self.state.lock().ended = true;
+        self.available.notify_waiters();
     }
 }
 
@@ -146,18 +146,18 @@ mod tests {
     use super::*;
     use crate::record::ConsumerRecord;
     use crate::share::ShareConfig;
-    use crate::share::job::Book;
+    use crate::share::job::SharedSession;
     use tokio::time::Instant;
     use uuid::Uuid;
 
     fn job() -> Job {
         let hook = ShareConfig::new("g").hook;
-        let book = Arc::new(Book::new(Arc::default(), hook));
-        let place = (Uuid::from_u128(7), 0);
-        let ticket = book
-            .ledger
+        let session = Arc::new(SharedSession::new(Arc::default(), hook));
+        let key = (Uuid::from_u128(7), 0);
+        let delivery_id = session
+            .in_flight
             .lock()
-            .acquire(&"t".into(), place, 0, Instant::now());
+            .acquire(&"t".into(), key, 0, Instant::now());
         let record = ConsumerRecord {
             topic: "t".into(),
             partition: 0,
@@ -167,21 +167,21 @@ mod tests {
             value: None,
             headers: Vec::new(),
         };
-        Job::new(record, 1, book, (place, 0, ticket))
+        Job::new(record, 1, session, (key, 0, delivery_id))
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_gets_a_job_asks_for_no_other() {
+    async fn taking_a_job_withdraws_the_demand() {
         let ready = Ready::default();
-        ready.state.lock().asking = 3;
-        let mut asking = Some(Asking(&ready, 3));
-        assert!(ready.take(&mut asking).is_none());
+        ready.state.lock().demand = 3;
+        let mut demand = Some(Demand(&ready, 3));
+        assert!(ready.take(&mut demand).is_none());
         assert_eq!(ready.demand(), (3, 0));
         ready.put(vec![job()]);
         assert_eq!(ready.demand(), (3, 1));
-        let taken = ready.take(&mut asking);
+        let taken = ready.take(&mut demand);
         // The engine may read the demand at this point, before the caller resumes.
         assert_eq!(ready.demand(), (0, 0));
-        assert!(taken.is_some_and(|job| job.is_ok()) && asking.is_none());
+        assert!(taken.is_some_and(|job| job.is_ok()) && demand.is_none());
     }
 }

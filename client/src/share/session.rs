@@ -3,9 +3,9 @@
 //! A session is a sequence of requests numbered by epoch, sent one at a time. The member's locks at
 //! that leader are lost when the session ends.
 
-use super::exchange::{Ask, CLOSE, Done, Fetch, Told};
-use super::job::{Book, Job};
-use super::ledger::{Lot, Place};
+use super::in_flight::{AcksByPartition, PartitionKey};
+use super::job::{Job, SharedSession};
+use super::request::{CLOSE, CompletedRequest, Fetch, RequestKind, ShareResponse};
 use crate::error::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,26 +14,26 @@ use tokio::time::Instant;
 
 /// The maximum fetch wait while records are acquired. A leader responds in order, so
 /// acknowledgements would otherwise queue behind an empty long poll.
-const WAIT_WITH_RECORDS_IN_HAND: Duration = Duration::from_millis(100);
+const WAIT_MAX_WHILE_ACQUIRED: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) struct Session {
-    pub book: Arc<Book>,
+    pub shared: Arc<SharedSession>,
     /// The partitions to read from this leader, with their topic names.
-    pub wanted: BTreeMap<Place, Arc<str>>,
+    pub desired: BTreeMap<PartitionKey, Arc<str>>,
     /// The partitions that the leader has in the session.
-    known: BTreeSet<Place>,
+    in_session: BTreeSet<PartitionKey>,
     /// The epoch of the next request; 0 opens a session.
     epoch: i32,
     /// When the in-flight request was sent, if there is one.
-    pub busy: Option<Instant>,
+    pub sent_at: Option<Instant>,
     /// Whether the in-flight request is overdue.
-    pub late: bool,
+    pub is_overdue: bool,
 }
 
 /// The parameters of the next fetch.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wish {
+pub(super) struct FetchParams {
     pub records: usize,
     pub strict: bool,
     pub wait: Duration,
@@ -46,101 +46,106 @@ pub(super) struct Wish {
 pub(super) struct Outcome {
     pub jobs: Vec<Job>,
     /// The partitions that failed at this leader.
-    pub troubles: Vec<(Place, Error)>,
+    pub partition_errors: Vec<(PartitionKey, Error)>,
     /// The errors of undecodable records.
-    pub damages: Vec<Error>,
+    pub decode_errors: Vec<Error>,
     /// The error of the request as a whole.
     pub failure: Option<Error>,
 }
 
 impl Session {
-    pub(super) fn new(book: Arc<Book>) -> Session {
+    pub(super) fn new(shared: Arc<SharedSession>) -> Session {
         Session {
-            book,
-            wanted: BTreeMap::new(),
-            known: BTreeSet::new(),
+            shared,
+            desired: BTreeMap::new(),
+            in_session: BTreeSet::new(),
             epoch: 0,
-            busy: None,
-            late: false,
+            sent_at: None,
+            is_overdue: false,
         }
     }
 
     /// Whether the session is closed and no longer needed.
     pub(super) fn is_over(&self) -> bool {
-        self.busy.is_none() && self.epoch == 0 && self.wanted.is_empty()
+        self.sent_at.is_none() && self.epoch == 0 && self.desired.is_empty()
     }
 
     /// Returns the next request and its epoch, if there is anything to fetch or acknowledge.
-    pub(super) fn next(&mut self, wish: Wish, now: Instant) -> Option<(i32, Ask, Lot)> {
-        if self.busy.is_some() {
+    pub(super) fn next(
+        &mut self,
+        params: FetchParams,
+        now: Instant,
+    ) -> Option<(i32, RequestKind, AcksByPartition)> {
+        if self.sent_at.is_some() {
             return None;
         }
-        let next = self.choose(wish)?;
-        self.busy = Some(now);
-        self.late = false;
+        let next = self.choose(params)?;
+        self.sent_at = Some(now);
+        self.is_overdue = false;
         Some(next)
     }
 
-    fn choose(&mut self, wish: Wish) -> Option<(i32, Ask, Lot)> {
-        let mut ledger = self.book.ledger.lock();
-        let fetches = wish.records > 0 && !self.wanted.is_empty();
+    fn choose(&mut self, params: FetchParams) -> Option<(i32, RequestKind, AcksByPartition)> {
+        let mut in_flight = self.shared.in_flight.lock();
+        let fetches = params.records > 0 && !self.desired.is_empty();
         let is_open = self.epoch > 0;
         if is_open {
-            let renewals = ledger.take(true);
+            let renewals = in_flight.take(true);
             if !renewals.is_empty() {
-                return Some((self.epoch, Ask::Renew, renewals));
+                return Some((self.epoch, RequestKind::Renew, renewals));
             }
             // In a fetch, such an acknowledgement would add its partition to the session.
-            let alone = ledger.has_words_beside(|place| self.wanted.contains_key(place));
-            if alone || (!fetches && ledger.has_words()) {
-                let lot = ledger.take(false);
-                if !lot.is_empty() {
-                    return Some((self.epoch, Ask::Acknowledge, lot));
+            let needs_own_request =
+                in_flight.has_acks_outside(|key| self.desired.contains_key(key));
+            if needs_own_request || (!fetches && in_flight.has_acks()) {
+                let acks = in_flight.take(false);
+                if !acks.is_empty() {
+                    return Some((self.epoch, RequestKind::Acknowledge, acks));
                 }
             }
-            if self.wanted.is_empty() && (wish.closing || !ledger.holds_any()) {
-                return Some((CLOSE, Ask::Close, Lot::new()));
+            if self.desired.is_empty() && (params.closing || !in_flight.has_acquired()) {
+                return Some((CLOSE, RequestKind::Close, AcksByPartition::new()));
             }
         }
         if !fetches {
             return None;
         }
-        let wanted: BTreeSet<Place> = self.wanted.keys().copied().collect();
+        let desired: BTreeSet<PartitionKey> = self.desired.keys().copied().collect();
         let fetch = Fetch {
-            added: wanted.difference(&self.known).copied().collect(),
-            forgotten: self.known.difference(&wanted).copied().collect(),
-            places: self.wanted.clone(),
-            records: wish.records,
-            strict: wish.strict,
-            wait: if ledger.holds_any() {
-                wish.wait.min(WAIT_WITH_RECORDS_IN_HAND)
+            added: desired.difference(&self.in_session).copied().collect(),
+            forgotten: self.in_session.difference(&desired).copied().collect(),
+            partitions: self.desired.clone(),
+            records: params.records,
+            strict: params.strict,
+            wait: if in_flight.has_acquired() {
+                params.wait.min(WAIT_MAX_WHILE_ACQUIRED)
             } else {
-                wish.wait
+                params.wait
             },
         };
-        let lot = if is_open {
-            ledger.take(false)
+        let acks = if is_open {
+            in_flight.take(false)
         } else {
-            Lot::new()
+            AcksByPartition::new()
         };
-        Some((self.epoch, Ask::Fetch(fetch), lot))
+        Some((self.epoch, RequestKind::Fetch(fetch), acks))
     }
 
     /// Applies the response to the in-flight request.
-    pub(super) fn done(&mut self, done: Done, now: Instant) -> Outcome {
-        self.busy = None;
-        let is_close = matches!(done.ask, Ask::Close);
-        match done.told {
+    pub(super) fn complete(&mut self, completed: CompletedRequest, now: Instant) -> Outcome {
+        self.sent_at = None;
+        let is_close = matches!(completed.kind, RequestKind::Close);
+        match completed.response {
             // The request was not sent, because the broker is too old for it.
             Err(error @ (Error::Config { .. } | Error::Unsupported { .. })) => {
-                self.refuse(done.lot, &error, now);
+                self.reject_acks(completed.acks, &error, now);
                 Outcome {
-                    failure: (!matches!(done.ask, Ask::Renew)).then_some(error),
+                    failure: (!matches!(completed.kind, RequestKind::Renew)).then_some(error),
                     ..Outcome::default()
                 }
             }
             Err(error) => {
-                self.end(done.lot, &error.to_string());
+                self.end(completed.acks, &error.to_string());
                 Outcome {
                     // An error does not matter when the session is being closed anyway.
                     failure: (!is_close).then_some(error),
@@ -148,80 +153,86 @@ impl Session {
                 }
             }
             Ok(_) if is_close => {
-                self.end(done.lot, "the session was closed");
+                self.end(completed.acks, "the session was closed");
                 Outcome::default()
             }
-            Ok(told) => {
+            Ok(response) => {
                 self.epoch = self.epoch.checked_add(1).unwrap_or(1);
-                if let Ask::Fetch(fetch) = &done.ask {
-                    self.known = fetch.places.keys().copied().collect();
+                if let RequestKind::Fetch(fetch) = &completed.kind {
+                    self.in_session = fetch.partitions.keys().copied().collect();
                 }
-                self.take(told, done.lot, &done.ask, now)
+                self.apply_response(response, completed.acks, &completed.kind, now)
             }
         }
     }
 
-    fn refuse(&mut self, lot: Lot, error: &Error, now: Instant) {
-        let mut ledger = self.book.ledger.lock();
-        ledger.stop_renewing(error);
-        let mut unheard = Vec::new();
-        for (place, said) in lot {
-            unheard.extend(ledger.settle(place, said, Err(error.clone()), now));
+    fn reject_acks(&mut self, acks: AcksByPartition, error: &Error, now: Instant) {
+        let mut in_flight = self.shared.in_flight.lock();
+        in_flight.stop_renewing(error);
+        let mut unreported = Vec::new();
+        for (key, pending) in acks {
+            unreported.extend(in_flight.complete(key, pending, Err(error.clone()), now));
         }
-        drop(ledger);
-        self.book.hook.tell(unheard);
+        drop(in_flight);
+        self.shared.hook.report(unreported);
     }
 
     /// Ends the session and drops its locks. The next request opens a new one.
-    fn end(&mut self, lot: Lot, reason: &str) {
-        let mut ledger = self.book.ledger.lock();
-        let mut unheard = ledger.settle_lost(lot, reason);
-        unheard.extend(ledger.end(reason));
-        drop(ledger);
-        self.book.hook.tell(unheard);
-        self.book = Arc::new(self.book.renewed());
+    fn end(&mut self, acks: AcksByPartition, reason: &str) {
+        let mut in_flight = self.shared.in_flight.lock();
+        let mut unreported = in_flight.fail_acks(acks, reason);
+        unreported.extend(in_flight.end(reason));
+        drop(in_flight);
+        self.shared.hook.report(unreported);
+        self.shared = Arc::new(self.shared.for_next_session());
         self.epoch = 0;
-        self.known.clear();
+        self.in_session.clear();
     }
 
-    fn take(&mut self, mut told: Told, lot: Lot, ask: &Ask, now: Instant) -> Outcome {
+    fn apply_response(
+        &mut self,
+        mut response: ShareResponse,
+        acks: AcksByPartition,
+        kind: &RequestKind,
+        now: Instant,
+    ) -> Outcome {
         let mut outcome = Outcome::default();
-        let mut unheard = Vec::new();
-        let mut ledger = self.book.ledger.lock();
-        ledger.set_lock(told.lock);
-        for (place, said) in lot {
-            let result = told.refused.remove(&place).map_or(Ok(()), Err);
-            unheard.extend(ledger.settle(place, said, result, now));
+        let mut unreported = Vec::new();
+        let mut in_flight = self.shared.in_flight.lock();
+        in_flight.set_lock(response.lock);
+        for (key, pending) in acks {
+            let result = response.ack_errors.remove(&key).map_or(Ok(()), Err);
+            unreported.extend(in_flight.complete(key, pending, result, now));
         }
-        let names = match ask {
-            Ask::Fetch(fetch) => Some(&fetch.places),
-            Ask::Acknowledge | Ask::Renew | Ask::Close => None,
+        let names = match kind {
+            RequestKind::Fetch(fetch) => Some(&fetch.partitions),
+            RequestKind::Acknowledge | RequestKind::Renew | RequestKind::Close => None,
         };
-        for (place, handed) in told.handed {
-            let handed: Result<_> = handed;
-            let (handed, name) = match (handed, names.and_then(|names| names.get(&place))) {
-                (Ok(handed), Some(name)) => (handed, name),
+        for (key, acquired) in response.acquired {
+            let acquired: Result<_> = acquired;
+            let (acquired, name) = match (acquired, names.and_then(|names| names.get(&key))) {
+                (Ok(acquired), Some(name)) => (acquired, name),
                 (Ok(_), None) => continue,
                 (Err(error), _) => {
-                    unheard.extend(ledger.lose(place, &error.to_string()));
-                    outcome.troubles.push((place, error));
+                    unreported.extend(in_flight.lose(key, &error.to_string()));
+                    outcome.partition_errors.push((key, error));
                     continue;
                 }
             };
-            outcome.damages.extend(handed.error);
-            for (range, word) in handed.others {
-                ledger.say_unasked(place, range, word);
+            outcome.decode_errors.extend(acquired.error);
+            for (range, ack_type) in acquired.others {
+                in_flight.acknowledge_range(key, range, ack_type);
             }
-            for (record, deliveries) in handed.records {
+            for (record, deliveries) in acquired.records {
                 let offset = record.offset;
-                let ticket = ledger.acquire(name, place, offset, now);
-                let entry = (place, offset, ticket);
-                let job = Job::new(record, deliveries, self.book.clone(), entry);
+                let delivery_id = in_flight.acquire(name, key, offset, now);
+                let entry = (key, offset, delivery_id);
+                let job = Job::new(record, deliveries, self.shared.clone(), entry);
                 outcome.jobs.push(job);
             }
         }
-        drop(ledger);
-        self.book.hook.tell(unheard);
+        drop(in_flight);
+        self.shared.hook.report(unreported);
         outcome
     }
 }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::ErrorCode;
-use crate::mock::{self, Asked, CALL_TIMEOUT};
+use crate::mock::{self, CALL_TIMEOUT, MockRequest};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -35,7 +35,7 @@ enum State {
 
 /// A mock share group with one member and one partition.
 #[derive(Debug)]
-struct Queue {
+struct MockShareGroup {
     /// Each record's state and delivery count.
     records: Vec<(State, i16)>,
     leader: i32,
@@ -45,20 +45,20 @@ struct Queue {
     /// The offsets that were released explicitly.
     released: Vec<i64>,
     /// The error to return for the next request.
-    refuses: Option<ErrorCode>,
+    next_error: Option<ErrorCode>,
     has_left: bool,
 }
 
-impl Queue {
-    fn new(records: usize) -> Queue {
-        Queue {
+impl MockShareGroup {
+    fn new(records: usize) -> MockShareGroup {
+        MockShareGroup {
             records: vec![(State::Free, 0); records],
             leader: 1,
             epoch: 0,
             lock: Duration::from_secs(30),
             renewals: 0,
             released: Vec::new(),
-            refuses: None,
+            next_error: None,
             has_left: false,
         }
     }
@@ -67,11 +67,11 @@ impl Queue {
         self.records.iter().filter(|(s, _)| *s == state).count()
     }
 
-    fn answer(&mut self, asked: &Asked) -> Option<BytesMut> {
-        asked
+    fn respond(&mut self, incoming: &MockRequest) -> Option<BytesMut> {
+        incoming
             .with(|_: MetadataRequest| mock::cluster("t", &[Some(self.leader)]))
             .or_else(|| {
-                asked.with(|request: FindCoordinatorRequest| {
+                incoming.with(|request: FindCoordinatorRequest| {
                     let key = request.coordinator_keys[0].clone();
                     let found = Coordinator::default()
                         .with_key(key)
@@ -79,9 +79,9 @@ impl Queue {
                     FindCoordinatorResponse::default().with_coordinators(vec![found])
                 })
             })
-            .or_else(|| asked.with(|request| self.beat(&request)))
-            .or_else(|| asked.with(|request| self.fetch(&request)))
-            .or_else(|| asked.with(|request| self.acknowledge(&request)))
+            .or_else(|| incoming.with(|request| self.beat(&request)))
+            .or_else(|| incoming.with(|request| self.fetch(&request)))
+            .or_else(|| incoming.with(|request| self.acknowledge(&request)))
     }
 
     fn beat(&mut self, request: &ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
@@ -99,12 +99,12 @@ impl Queue {
 
     /// Validates a request's session epoch and injects the configured error, if any.
     fn open(&mut self, epoch: i32) -> i16 {
-        if epoch <= 0 || self.refuses.is_some() {
+        if epoch <= 0 || self.next_error.is_some() {
             let locked = self.records.iter_mut().filter(|(s, _)| *s == State::Locked);
             locked.for_each(|(state, _)| *state = State::Free);
             self.epoch = 0;
         }
-        if let Some(code) = self.refuses.take() {
+        if let Some(code) = self.next_error.take() {
             return code.0;
         }
         if epoch > 0 && epoch != self.epoch {
@@ -148,11 +148,11 @@ impl Queue {
                 ..ShareFetchResponse::default()
             };
         }
-        let asked = request.topics.iter().flat_map(|topic| &topic.partitions);
-        let said: Vec<_> = asked
+        let incoming = request.topics.iter().flat_map(|topic| &topic.partitions);
+        let acks: Vec<_> = incoming
             .flat_map(|p| p.acknowledgement_batches.clone())
             .collect();
-        let acknowledge_error_code = self.take(&said);
+        let acknowledge_error_code = self.take(&acks);
         let free = self.records.iter_mut().zip(0u8..);
         let free = free.filter(|((state, _), _)| *state == State::Free);
         let (mut bytes, mut acquired_records) = (Vec::new(), Vec::new());
@@ -185,10 +185,10 @@ impl Queue {
 
     fn acknowledge(&mut self, request: &ShareAcknowledgeRequest) -> ShareAcknowledgeResponse {
         let acquisition_lock_timeout_ms = self.lock.as_millis() as i32;
-        let mut said = request.topics.iter().flat_map(|topic| &topic.partitions);
-        let said = said.next().map(|p| p.acknowledgement_batches.clone());
+        let mut acks = request.topics.iter().flat_map(|topic| &topic.partitions);
+        let acks = acks.next().map(|p| p.acknowledgement_batches.clone());
         let closes = request.share_session_epoch < 0;
-        let taken = said.map(|said| self.take(&said));
+        let taken = acks.map(|acks| self.take(&acks));
         let error_code = self.open(request.share_session_epoch);
         if closes {
             self.epoch = 0;
@@ -210,19 +210,22 @@ impl Queue {
 
 type Errors = Arc<Mutex<Vec<Error>>>;
 
-async fn consumer_named(name: &str, queue: Queue) -> (ShareConsumer, Arc<Mutex<Queue>>, Errors) {
+async fn consumer_named(
+    name: &str,
+    queue: MockShareGroup,
+) -> (ShareConsumer, Arc<Mutex<MockShareGroup>>, Errors) {
     let queue = Arc::new(Mutex::new(queue));
     let (shared, errors) = (queue.clone(), Errors::default());
-    let client = mock::client(move |asked| shared.lock().answer(asked)).with_client_id(name);
-    let heard = errors.clone();
+    let client = mock::client(move |incoming| shared.lock().respond(incoming)).with_client_id(name);
+    let reported = errors.clone();
     let config = ShareConfig::new("g")
         .with_wait_max(Duration::from_millis(10))
-        .with_error_hook(move |error| heard.lock().push(error.clone()));
+        .with_error_hook(move |error| reported.lock().push(error.clone()));
     let consumer = ShareConsumer::new(client, config, ["t"]).await.unwrap();
     (consumer, queue, errors)
 }
 
-async fn consumer(queue: Queue) -> (ShareConsumer, Arc<Mutex<Queue>>, Errors) {
+async fn consumer(queue: MockShareGroup) -> (ShareConsumer, Arc<Mutex<MockShareGroup>>, Errors) {
     consumer_named("new", queue).await
 }
 
@@ -233,7 +236,7 @@ async fn next(consumer: &ShareConsumer) -> Job {
 
 #[tokio::test(start_paused = true)]
 async fn closing_releases_only_the_jobs_that_the_application_took() {
-    let (consumer, queue, _) = consumer(Queue::new(200)).await;
+    let (consumer, queue, _) = consumer(MockShareGroup::new(200)).await;
     // A fast consumer prefetches.
     for _ in 0..40 {
         drop(next(&consumer).await.ack());
@@ -247,8 +250,8 @@ async fn closing_releases_only_the_jobs_that_the_application_took() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_word_on_a_job_arrives() {
-    let (consumer, queue, errors) = consumer(Queue::new(4)).await;
+async fn every_acknowledgement_type_reaches_the_broker() {
+    let (consumer, queue, errors) = consumer(MockShareGroup::new(4)).await;
     let job = next(&consumer).await;
     assert_eq!((job.offset, job.deliveries()), (0, 1));
     assert!(job.time_left() > Duration::from_secs(20));
@@ -282,8 +285,8 @@ async fn each_word_on_a_job_arrives() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_waits_here_until_it_should_be_tried_again() {
-    let mut queue = Queue::new(1);
+async fn retry_after_holds_the_lock_until_the_delay_ends() {
+    let mut queue = MockShareGroup::new(1);
     queue.lock = Duration::from_millis(400);
     let (consumer, queue, _) = consumer(queue).await;
     let pause = Duration::from_secs(1);
@@ -295,10 +298,10 @@ async fn a_job_waits_here_until_it_should_be_tried_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn when_the_leader_forgets_the_session_the_jobs_in_hand_are_lost_and_come_again() {
-    let (consumer, queue, errors) = consumer(Queue::new(2)).await;
+async fn acquired_jobs_are_lost_and_redelivered_when_the_session_is_evicted() {
+    let (consumer, queue, errors) = consumer(MockShareGroup::new(2)).await;
     let (first, second) = (next(&consumer).await, next(&consumer).await);
-    queue.lock().refuses = Some(ErrorCode::SHARE_SESSION_NOT_FOUND);
+    queue.lock().next_error = Some(ErrorCode::SHARE_SESSION_NOT_FOUND);
     let error = first.ack().await.unwrap_err();
     assert!(
         matches!(error, Error::LockLost { offset: 0, .. }),
@@ -320,8 +323,8 @@ async fn when_the_leader_forgets_the_session_the_jobs_in_hand_are_lost_and_come_
 }
 
 #[tokio::test(start_paused = true)]
-async fn brokers_without_renewals_say_so_and_do_the_rest() {
-    let (consumer, queue, _) = consumer_named(mock::BEFORE_RENEWALS, Queue::new(1)).await;
+async fn only_extend_fails_on_brokers_without_renewals() {
+    let (consumer, queue, _) = consumer_named(mock::BEFORE_RENEWALS, MockShareGroup::new(1)).await;
     let job = next(&consumer).await;
     let error = job.extend().await.unwrap_err();
     assert!(
@@ -342,7 +345,7 @@ async fn brokers_without_renewals_say_so_and_do_the_rest() {
 async fn a_worker_handles_every_job_whatever_its_handlers_do() {
     const JOBS: usize = 60;
     const AT_ONCE: usize = 8;
-    let (consumer, queue, errors) = consumer(Queue::new(JOBS)).await;
+    let (consumer, queue, errors) = consumer(MockShareGroup::new(JOBS)).await;
     let running = Arc::new(Mutex::new((0, 0)));
     let worker = Worker::new(consumer, AT_ONCE, move |job: Arc<Job>| {
         let running = running.clone();
@@ -381,8 +384,8 @@ async fn a_worker_handles_every_job_whatever_its_handlers_do() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_that_stops_gives_back_what_is_not_done_in_time() {
-    let mut queue = Queue::new(3);
+async fn a_stopping_worker_releases_jobs_after_the_grace_period() {
+    let mut queue = MockShareGroup::new(3);
     queue.lock = Duration::from_millis(400);
     let (consumer, queue, _) = consumer(queue).await;
     let began = Arc::new(Notify::new());
@@ -412,10 +415,10 @@ async fn a_worker_that_stops_gives_back_what_is_not_done_in_time() {
 
 /// A non-retriable error stops the worker and is returned to the caller.
 #[tokio::test(start_paused = true)]
-async fn a_group_that_is_closed_to_the_client_is_an_error() {
+async fn a_group_authorization_failure_stops_the_worker() {
     for _ in 0..2 {
-        let mut queue = Queue::new(1);
-        queue.refuses = Some(ErrorCode::GROUP_AUTHORIZATION_FAILED);
+        let mut queue = MockShareGroup::new(1);
+        queue.next_error = Some(ErrorCode::GROUP_AUTHORIZATION_FAILED);
         let (consumer, _, _) = consumer(queue).await;
         let worker = Worker::new(consumer, 1, |_| async {});
         let running = worker.run_until(std::future::pending::<()>());
@@ -426,13 +429,13 @@ async fn a_group_that_is_closed_to_the_client_is_an_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn brokers_that_do_not_answer_are_told_of_after_the_call_timeout() {
+async fn unresponsive_brokers_are_reported_after_the_call_timeout() {
     let silent = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let is_silent = silent.clone();
-    let queue = Mutex::new(Queue::new(1));
-    let client = mock::client(move |asked| {
+    let queue = Mutex::new(MockShareGroup::new(1));
+    let client = mock::client(move |incoming| {
         let is_silent = is_silent.load(std::sync::atomic::Ordering::Relaxed);
-        (!is_silent).then(|| queue.lock().answer(asked))?
+        (!is_silent).then(|| queue.lock().respond(incoming))?
     });
     let config = ShareConfig::new("g").with_wait_max(Duration::from_millis(10));
     let consumer = ShareConsumer::new(client, config, ["t"]).await.unwrap();
@@ -449,7 +452,7 @@ async fn brokers_that_do_not_answer_are_told_of_after_the_call_timeout() {
 }
 
 #[test]
-fn what_a_handler_returns_becomes_a_verdict() {
+fn handler_results_convert_to_verdicts() {
     let verdict = |handled: Result<Verdict, &str>| Verdict::from(handled);
     assert_eq!(verdict(Ok(Verdict::Reject)), Verdict::Reject);
     assert_eq!(verdict(Err("no")), Verdict::Retry);

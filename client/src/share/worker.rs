@@ -1,8 +1,8 @@
 //! Runs handlers concurrently, renewing each job's lock until its handler finishes.
 
+use super::acks::AcknowledgeType;
+use super::in_flight::LockPolicy;
 use super::job::Job;
-use super::ledger::Care;
-use super::words::Word;
 use super::{ShareConsumer, config::ErrorHook};
 use crate::error::{Error, Result};
 use std::fmt::Display;
@@ -64,7 +64,7 @@ impl<T: Into<Verdict>, E: Display> From<Result<T, E>> for Verdict {
 #[derive(Debug)]
 pub struct Worker<H> {
     consumer: ShareConsumer,
-    at_once: usize,
+    concurrency: usize,
     handler: H,
     grace: Duration,
 }
@@ -75,10 +75,10 @@ where
     F: Future<Output: Into<Verdict>> + Send + 'static,
 {
     /// Creates a worker that handles up to `concurrency` jobs at a time, at least 1.
-    pub fn new(consumer: ShareConsumer, at_once: usize, handler: H) -> Worker<H> {
+    pub fn new(consumer: ShareConsumer, concurrency: usize, handler: H) -> Worker<H> {
         Worker {
             consumer,
-            at_once: at_once.max(1),
+            concurrency: concurrency.max(1),
             handler,
             grace: Duration::from_secs(30),
         }
@@ -107,7 +107,7 @@ where
         };
         let deadline = Instant::now() + self.grace;
         while let Ok(Some(joined)) = timeout_at(deadline, running.join_next()).await {
-            tell(joined);
+            log_join_error(joined);
         }
         // Cancelling a handler releases its job.
         running.shutdown().await;
@@ -118,33 +118,33 @@ where
     async fn take_jobs(&self, running: &mut JoinSet<()>) -> Result<()> {
         loop {
             while let Some(joined) = running.try_join_next() {
-                tell(joined);
+                log_join_error(joined);
             }
-            let free = self.at_once - running.len();
+            let free = self.concurrency - running.len();
             if free == 0 {
                 if let Some(joined) = running.join_next().await {
-                    tell(joined);
+                    log_join_error(joined);
                 }
                 continue;
             }
-            match self.consumer.next_of(free).await {
+            match self.consumer.next_with_capacity(free).await {
                 Ok(job) => self.start(job, running),
-                Err(error) if passes(&error) => self.hook().tell([error]),
+                Err(error) if is_recoverable(&error) => self.hook().report([error]),
                 Err(error) => return Err(error),
             }
         }
     }
 
     fn start(&self, job: Job, running: &mut JoinSet<()>) {
-        job.entrust(Care::Ledger);
+        job.set_lock_policy(LockPolicy::AutoRenew);
         let job = Arc::new(job);
         let handling = (self.handler)(job.clone());
         running.spawn(async move {
             match handling.await.into() {
-                Verdict::Done => drop(job.say(Word::Accept)),
-                Verdict::Retry => drop(job.say(Word::Release)),
-                Verdict::RetryAfter(pause) => job.keep_for(pause),
-                Verdict::Reject => drop(job.say(Word::Reject)),
+                Verdict::Done => drop(job.acknowledge(AcknowledgeType::Accept)),
+                Verdict::Retry => drop(job.acknowledge(AcknowledgeType::Release)),
+                Verdict::RetryAfter(pause) => job.release_after(pause),
+                Verdict::Reject => drop(job.acknowledge(AcknowledgeType::Reject)),
             }
         });
     }
@@ -155,11 +155,11 @@ where
 }
 
 /// Whether the worker continues after this error.
-fn passes(error: &Error) -> bool {
+fn is_recoverable(error: &Error) -> bool {
     error.is_transient() || matches!(error, Error::Timeout { .. } | Error::DamagedBatch { .. })
 }
 
-fn tell(joined: Result<(), JoinError>) {
+fn log_join_error(joined: Result<(), JoinError>) {
     if let Err(error) = joined {
         tracing::warn!("a handler panicked or was cancelled; its job is released: {error}");
     }

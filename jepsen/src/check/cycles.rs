@@ -76,8 +76,8 @@ impl Cycles {
         let nodes = nodes(history, log);
         let mut writer: HashMap<(&Key, Value), usize> = HashMap::new();
         for (n, node) in nodes.iter().enumerate() {
-            let places = node.keys.iter().zip(node.values.iter().copied());
-            writer.extend(places.map(|place| (place, n)));
+            let written = node.keys.iter().zip(node.values.iter().copied());
+            writer.extend(written.map(|entry| (entry, n)));
         }
         let mut reads: Graph = vec![Vec::new(); nodes.len()];
         let mut last_of: HashMap<ProcessId, usize> = HashMap::new();
@@ -102,20 +102,20 @@ impl Cycles {
                 writes[pair[0]].push(pair[1]);
             }
         }
-        let name = |circle: &Vec<usize>| {
-            circle
+        let name = |cycle: &Vec<usize>| {
+            cycle
                 .iter()
                 .filter_map(|n| nodes[*n].values.first().copied())
                 .collect()
         };
-        let g1c = circles(&reads);
-        let g0 = circles(&writes).len();
+        let g1c = components(&reads);
+        let g0 = components(&writes).len();
         let both: Graph = reads
             .iter()
             .zip(&writes)
             .map(|(r, w)| r.iter().chain(w).copied().collect())
             .collect();
-        let all = circles(&both).len();
+        let all = components(&both).len();
         Self {
             g1c_by_write_order: all.saturating_sub(g0 + g1c.len()),
             g1c: g1c.iter().map(name).collect(),
@@ -125,7 +125,7 @@ impl Cycles {
 }
 
 /// The strongly connected components with more than one node (iterative Tarjan).
-fn circles(graph: &Graph) -> Vec<Vec<usize>> {
+fn components(graph: &Graph) -> Vec<Vec<usize>> {
     const NEW: usize = usize::MAX;
     let count = graph.len();
     let (mut index, mut low) = (vec![NEW; count], vec![0; count]);
@@ -138,17 +138,17 @@ fn circles(graph: &Graph) -> Vec<Vec<usize>> {
         }
         // A node, and how many of its successors have been visited.
         let mut path = vec![(root, 0)];
-        while let Some((node, looked_at)) = path.last_mut() {
+        while let Some((node, visited)) = path.last_mut() {
             let node = *node;
-            if *looked_at == 0 {
+            if *visited == 0 {
                 index[node] = next;
                 low[node] = next;
                 next += 1;
                 stack.push(node);
                 on_stack[node] = true;
             }
-            if let Some(to) = graph[node].get(*looked_at).copied() {
-                *looked_at += 1;
+            if let Some(to) = graph[node].get(*visited).copied() {
+                *visited += 1;
                 if index[to] == NEW {
                     path.push((to, 0));
                 } else if on_stack[to] {
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_what_came_before_is_no_circle() {
+    fn reading_earlier_transactions_is_not_a_cycle() {
         let found = cycles(|h| {
             txn(h, 0, 1, &[]);
             txn(h, 1, 2, &[1]);
@@ -228,12 +228,12 @@ mod tests {
         // 3 read 4, which follows 1 in its process, and 1 read 3.
         txn(&mut history, 2, 3, &[4]);
         let found = check::all(&history).anomalies;
-        let circle = |a: &Anomaly| matches!(a, Anomaly::G1c { values } if values.len() == 3);
-        assert!(found.iter().any(circle), "{found:?}");
+        let cycle = |a: &Anomaly| matches!(a, Anomaly::G1c { values } if values.len() == 3);
+        assert!(found.iter().any(cycle), "{found:?}");
     }
 
     #[test]
-    fn interleaved_writes_are_counted_not_judged() {
+    fn interleaved_writes_are_counted_but_allowed() {
         let write = |h: &mut History, value: Value, at: [i64; 2]| {
             let op = Op::Txn {
                 keys: vec!["a".into(), "b".into()],
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn circles_agree_with_reachability() {
+    fn components_agree_with_reachability() {
         use proptest::prelude::*;
         proptest!(|(edges in prop::collection::vec((0_usize..9, 0_usize..9), 0..25))| {
             let mut graph: Graph = vec![Vec::new(); 9];
@@ -276,7 +276,7 @@ mod tests {
                     }
                 }
             }
-            let found = circles(&graph);
+            let found = components(&graph);
             for (one, reached) in reach.iter().enumerate() {
                 for other in (0..9).filter(|other| *other != one) {
                     let together = found.iter().any(|c| c.contains(&one) && c.contains(&other));

@@ -62,7 +62,7 @@ pub fn committed_offset_went_back(history: &History) -> Vec<Anomaly> {
 pub fn undelivered(history: &History, log: &Log) -> Vec<Anomaly> {
     let mut floors = Floors::new();
     let mut group_of: HashMap<ProcessId, &str> = HashMap::new();
-    let mut given: HashMap<&str, HashSet<(&Key, Value)>> = HashMap::new();
+    let mut delivered: HashMap<&str, HashSet<(&Key, Value)>> = HashMap::new();
     for event in history.events.iter().filter(|event| event.kind == Kind::Ok) {
         match &event.op {
             Op::Join { group } => {
@@ -72,9 +72,9 @@ pub fn undelivered(history: &History, log: &Log) -> Vec<Anomaly> {
                 let Some(group) = group_of.get(&event.process) else {
                     continue;
                 };
-                let given = given.entry(group).or_default();
+                let delivered = delivered.entry(group).or_default();
                 for (key, list) in records {
-                    given.extend(list.iter().map(|(_, value)| (key, *value)));
+                    delivered.extend(list.iter().map(|(_, value)| (key, *value)));
                 }
             }
             Op::Commit { group, offsets } | Op::Committed { group, offsets } => {
@@ -88,14 +88,14 @@ pub fn undelivered(history: &History, log: &Log) -> Vec<Anomaly> {
         let Some(known) = log.keys.get(key) else {
             continue;
         };
-        let nobody = HashSet::new();
-        let given = given.get(group.as_str()).unwrap_or(&nobody);
+        let empty = HashSet::new();
+        let delivered = delivered.get(group.as_str()).unwrap_or(&empty);
         for value in known.acknowledged.keys() {
             let offsets = known.offsets_of.get(value);
             let passed = offsets
                 .and_then(|all| all.first())
                 .is_some_and(|o| o < committed);
-            if passed && !given.contains(&(key, *value)) {
+            if passed && !delivered.contains(&(key, *value)) {
                 found.push(Anomaly::Undelivered {
                     group: group.clone(),
                     key: key.clone(),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_below_a_commit_made_before_it_was_asked_went_back() {
+    fn an_offset_below_an_earlier_commit_went_back() {
         let back = history(|h| {
             commit(h, 7);
             committed(h, Kind::Invoke, None);
@@ -147,16 +147,16 @@ mod tests {
             to: Some(5),
         };
         assert_eq!(committed_offset_went_back(&back), [expected]);
-        let gone = history(|h| {
+        let missing = history(|h| {
             commit(h, 7);
             committed(h, Kind::Invoke, None);
             committed(h, Kind::Ok, None);
         });
-        assert_eq!(committed_offset_went_back(&gone).len(), 1);
+        assert_eq!(committed_offset_went_back(&missing).len(), 1);
     }
 
     #[test]
-    fn an_answer_below_an_earlier_answer_went_back() {
+    fn an_offset_below_an_earlier_response_went_back() {
         let back = history(|h| {
             committed(h, Kind::Invoke, None);
             committed(h, Kind::Ok, Some(5));
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_while_the_coordinator_was_asked_may_be_seen_or_not() {
+    fn a_concurrent_commit_may_or_may_not_be_visible() {
         for seen in [5, 7] {
             let open = history(|h| {
                 commit(h, 5);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_below_a_commit_was_given_to_some_member() {
+    fn records_below_a_commit_must_have_been_delivered() {
         let sent = |h: &mut History| {
             h.join(1, "g");
             h.join(2, "g");

@@ -20,7 +20,7 @@ pub(super) struct KeyLog {
     /// Each client's values in the order of their first send, for clients that record invocations.
     pub sent: BTreeMap<ProcessId, Vec<Value>>,
     /// How often such a client resent each value.
-    pub repeated: BTreeMap<Value, usize>,
+    pub resent: BTreeMap<Value, usize>,
 }
 
 /// The logs of all keys.
@@ -34,7 +34,7 @@ impl Log {
     #[must_use]
     pub fn of(history: &History) -> Self {
         let mut log = Self::default();
-        log.gather_sent(history);
+        log.collect_sends(history);
         for event in history.events.iter().filter(|event| event.kind == Kind::Ok) {
             match &event.op {
                 Op::Send {
@@ -62,7 +62,7 @@ impl Log {
                         .flat_map(|(key, list)| list.iter().map(move |record| (key, *record)))
                     {
                         let known = log.key(key);
-                        known.note(offset, value);
+                        known.insert(offset, value);
                         known.read.insert(offset);
                         known.read_values.insert(value);
                     }
@@ -71,7 +71,7 @@ impl Log {
                     for (key, taken) in records {
                         let known = log.key(key);
                         for record in taken {
-                            known.note(record.offset, record.value);
+                            known.insert(record.offset, record.value);
                         }
                     }
                 }
@@ -81,7 +81,7 @@ impl Log {
         log
     }
 
-    fn gather_sent(&mut self, history: &History) {
+    fn collect_sends(&mut self, history: &History) {
         let mut known: HashSet<(&Key, Value)> = HashSet::new();
         for event in &history.events {
             if let (Kind::Invoke, Op::Send { key, values, .. }) = (event.kind, &event.op) {
@@ -90,7 +90,7 @@ impl Log {
                     if known.insert((key, *value)) {
                         log.sent.entry(event.process).or_default().push(*value);
                     } else {
-                        *log.repeated.entry(*value).or_default() += 1;
+                        *log.resent.entry(*value).or_default() += 1;
                     }
                 }
             }
@@ -105,7 +105,7 @@ impl Log {
         let known = self.key(key);
         known.acknowledged.insert(value, offset);
         if let Some(offset) = offset {
-            known.note(offset, value);
+            known.insert(offset, value);
         }
     }
 
@@ -119,7 +119,7 @@ impl Log {
 }
 
 impl KeyLog {
-    fn note(&mut self, offset: i64, value: Value) {
+    fn insert(&mut self, offset: i64, value: Value) {
         self.values_at.entry(offset).or_default().insert(value);
         self.offsets_of.entry(value).or_default().insert(offset);
     }

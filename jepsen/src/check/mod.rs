@@ -3,9 +3,9 @@
 //! They share a [`Log`], which records for each key the values seen at each offset, from both
 //! acknowledgements and polls.
 
+mod acquisitions;
 mod cycles;
 mod groups;
-mod handouts;
 mod log;
 mod order;
 mod overtaken;
@@ -19,7 +19,7 @@ mod transfers;
 #[cfg(test)]
 mod model;
 #[cfg(test)]
-mod queue_story;
+mod queue_scenario;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,9 +28,9 @@ use serde::Serialize;
 
 use crate::history::{History, Key, Kind, Op, ProcessId, Value};
 
+pub use acquisitions::acquisitions;
 pub use cycles::Cycles;
 pub use groups::{committed_offset_went_back, undelivered};
-pub use handouts::hand_outs;
 pub use log::Log;
 pub use order::{
     int_nonmonotonic_send, int_send_skip, nonmonotonic_poll, nonmonotonic_send, poll_skip,
@@ -39,7 +39,7 @@ pub use order::{
 pub use overtaken::overtaken;
 pub use owners::two_owners;
 pub use presence::{duplicate, inconsistent_offsets, lost_write, unseen};
-pub use queues::{repeated_letters, unfinished};
+pub use queues::{duplicate_dead_letters, unfinished};
 pub use topics::topics;
 pub use transactions::{aborted_read, fractured_read, precommitted_read};
 pub use transfers::transfers;
@@ -294,7 +294,7 @@ impl fmt::Display for Report {
     }
 }
 
-fn done(history: &History, of: impl Fn(&Op) -> bool) -> usize {
+fn count_ok(history: &History, of: impl Fn(&Op) -> bool) -> usize {
     let events = history.events.iter();
     events.filter(|e| e.kind == Kind::Ok && of(&e.op)).count()
 }
@@ -319,7 +319,7 @@ pub fn all(history: &History) -> Report {
     anomalies.extend(undelivered(history, &log));
     anomalies.extend(two_owners(history));
     anomalies.extend(transfers(history));
-    anomalies.extend(hand_outs(history));
+    anomalies.extend(acquisitions(history));
     anomalies.extend(unfinished(history, &log));
     anomalies.extend(topics(history));
     let cycles = Cycles::of(history, &log);
@@ -330,15 +330,18 @@ pub fn all(history: &History) -> Report {
         ("nonmonotonic-poll across an assignment", back),
         ("int-send-skip", int_send_skip(history, &log)),
         ("overtaken after a repetition", overtaken(&log, true).len()),
-        ("dead letters written again", repeated_letters(history)),
+        (
+            "dead letters written again",
+            duplicate_dead_letters(history),
+        ),
         ("G0", cycles.g0),
         ("G1c by write order", cycles.g1c_by_write_order),
     ]);
     Report {
         anomalies,
         acknowledged_count: log.acknowledged_count()
-            + done(history, |op| matches!(op, Op::Transfer { .. })),
-        read_count: log.read_count() + done(history, |op| matches!(op, Op::Snapshot { .. })),
+            + count_ok(history, |op| matches!(op, Op::Transfer { .. })),
+        read_count: log.read_count() + count_ok(history, |op| matches!(op, Op::Snapshot { .. })),
         allowed,
     }
 }

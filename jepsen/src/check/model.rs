@@ -10,16 +10,16 @@ use crate::history::{History, Kind, Op, Value};
 
 /// A client action.
 #[derive(Clone, Debug)]
-enum Act {
+enum Action {
     /// Appends to a key. The response is lost unless `acknowledged`.
-    Send { key: usize, answered: bool },
+    Send { key: usize, acknowledged: bool },
     /// Writes one value to each of two keys, with this outcome.
     Txn { kind: Kind },
     /// A reader polls up to `max_records` records of a key.
     Poll {
         reader: usize,
         key: usize,
-        most: usize,
+        max_records: usize,
     },
     /// A reader seeks to the beginning.
     Rewind { reader: usize },
@@ -28,14 +28,14 @@ enum Act {
 const KEYS: usize = 2;
 const READERS: usize = 3;
 
-fn act() -> impl Strategy<Value = Act> {
+fn act() -> impl Strategy<Value = Action> {
     let kind = prop::sample::select(vec![Kind::Ok, Kind::Fail, Kind::Info]);
     prop_oneof![
-        4 => (0..KEYS, any::<bool>()).prop_map(|(key, answered)| Act::Send { key, answered }),
-        2 => kind.prop_map(|kind| Act::Txn { kind }),
+        4 => (0..KEYS, any::<bool>()).prop_map(|(key, acknowledged)| Action::Send { key, acknowledged }),
+        2 => kind.prop_map(|kind| Action::Txn { kind }),
         6 => (0..READERS, 0..KEYS, 1_usize..4)
-            .prop_map(|(reader, key, most)| Act::Poll { reader, key, most }),
-        1 => (0..READERS).prop_map(|reader| Act::Rewind { reader }),
+            .prop_map(|(reader, key, max_records)| Action::Poll { reader, key, max_records }),
+        1 => (0..READERS).prop_map(|reader| Action::Rewind { reader }),
     ]
 }
 
@@ -49,7 +49,7 @@ struct Model {
     /// Committed values and their offsets. Aborted values leave gaps.
     logs: [Vec<(i64, Value)>; KEYS],
     ends: [i64; KEYS],
-    places: BTreeMap<(usize, usize), usize>,
+    positions: BTreeMap<(usize, usize), usize>,
     next: Value,
 }
 
@@ -64,11 +64,11 @@ impl Model {
         (self.next, at)
     }
 
-    fn poll(&mut self, reader: usize, key: usize, most: usize) {
-        let place = self.places.entry((reader, key)).or_default();
-        let records = self.logs[key].iter().skip(*place).take(most);
+    fn poll(&mut self, reader: usize, key: usize, max_records: usize) {
+        let position = self.positions.entry((reader, key)).or_default();
+        let records = self.logs[key].iter().skip(*position).take(max_records);
         let records: Vec<(i64, Value)> = records.copied().collect();
-        *place += records.len();
+        *position += records.len();
         if !records.is_empty() {
             self.history
                 .poll_ok(10 + reader as u32, &name(key), records);
@@ -76,42 +76,47 @@ impl Model {
     }
 
     fn rewind(&mut self, reader: usize) {
-        self.places.retain(|(of, _), _| *of != reader);
+        self.positions.retain(|(of, _), _| *of != reader);
         let keys: Vec<String> = (0..KEYS).map(name).collect();
         let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
         self.history.assign(10 + reader as u32, &keys);
     }
 
-    fn act(&mut self, act: &Act) {
+    fn act(&mut self, act: &Action) {
         match *act {
-            Act::Send { key, answered } => {
+            Action::Send { key, acknowledged } => {
                 let (value, at) = self.append(key, true);
-                match answered {
+                match acknowledged {
                     true => self.history.send_ok(0, &name(key), value, at),
                     false => self.history.send_ended(0, Kind::Info, &name(key), value),
                 }
             }
-            Act::Txn { kind } => {
+            Action::Txn { kind } => {
                 let kept = kind != Kind::Fail;
-                let places: Vec<(Value, i64)> = (0..KEYS).map(|k| self.append(k, kept)).collect();
+                let positions: Vec<(Value, i64)> =
+                    (0..KEYS).map(|k| self.append(k, kept)).collect();
                 let txn = |offsets| Op::Txn {
                     keys: (0..KEYS).map(name).collect(),
-                    values: places.iter().map(|(value, _)| *value).collect(),
+                    values: positions.iter().map(|(value, _)| *value).collect(),
                     offsets,
                     reads: BTreeMap::new(),
                 };
                 self.history.push(1, Kind::Invoke, txn(Vec::new()));
-                let offsets = places.iter().map(|(_, at)| Some(*at)).collect();
+                let offsets = positions.iter().map(|(_, at)| Some(*at)).collect();
                 self.history.push(1, kind, txn(offsets));
             }
-            Act::Poll { reader, key, most } => self.poll(reader, key, most),
-            Act::Rewind { reader } => self.rewind(reader),
+            Action::Poll {
+                reader,
+                key,
+                max_records,
+            } => self.poll(reader, key, max_records),
+            Action::Rewind { reader } => self.rewind(reader),
         }
     }
 }
 
 /// A clean history that ends with a reader reading both keys completely.
-fn clean(acts: &[Act]) -> History {
+fn clean(acts: &[Action]) -> History {
     let mut model = Model::default();
     for act in acts {
         model.act(act);
@@ -119,9 +124,9 @@ fn clean(acts: &[Act]) -> History {
     // Ensure that there are records to corrupt.
     for key in 0..KEYS {
         for _ in 0..3 {
-            model.act(&Act::Send {
+            model.act(&Action::Send {
                 key,
-                answered: true,
+                acknowledged: true,
             });
         }
     }
@@ -157,13 +162,13 @@ fn last_poll<'a>(history: &'a mut History, key: &str) -> &'a mut Vec<(i64, Value
 
 proptest! {
     #[test]
-    fn what_a_right_log_does_is_clean(acts in prop::collection::vec(act(), 0..60)) {
+    fn a_correct_log_has_no_anomalies(acts in prop::collection::vec(act(), 0..60)) {
         let report = check::all(&clean(&acts));
         prop_assert!(report.is_valid(), "{report}");
     }
 
     #[test]
-    fn whatever_spoils_it_is_found(
+    fn every_corruption_is_detected(
         acts in prop::collection::vec(act(), 0..60),
         key in 0..KEYS,
         which in any::<prop::sample::Index>(),

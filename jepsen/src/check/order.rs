@@ -26,8 +26,8 @@ impl PollStep<'_> {
             return Vec::new();
         }
         let between = (Bound::Excluded(self.from), Bound::Excluded(self.to));
-        let held = &log.keys[self.key].values_at;
-        held.range(between).map(|(offset, _)| *offset).collect()
+        let occupied = &log.keys[self.key].values_at;
+        occupied.range(between).map(|(offset, _)| *offset).collect()
     }
 }
 
@@ -36,15 +36,15 @@ fn poll_steps(history: &History) -> Vec<PollStep<'_>> {
     // The number of assignments of each process.
     let mut assigned: HashMap<ProcessId, u64> = HashMap::new();
     // The last offset per process and key, and the assignment in which it was polled.
-    let mut places: HashMap<(ProcessId, &Key), (Option<i64>, u64)> = HashMap::new();
+    let mut positions: HashMap<(ProcessId, &Key), (Option<i64>, u64)> = HashMap::new();
     for event in history.events.iter().filter(|event| event.kind == Kind::Ok) {
         let process = event.process;
         match &event.op {
             Op::Poll { records } => {
                 let assignment = assigned.get(&process).copied().unwrap_or(0);
                 for (key, list) in records {
-                    let place = places.entry((process, key));
-                    let (last, since) = place.or_insert((None, assignment));
+                    let position = positions.entry((process, key));
+                    let (last, since) = position.or_insert((None, assignment));
                     let again = std::mem::replace(since, assignment) != assignment;
                     for (n, (offset, _)) in list.iter().enumerate() {
                         if let Some(from) = last.replace(*offset) {
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn within_one_poll_it_has_a_name_of_its_own() {
+    fn anomalies_within_one_poll_have_the_int_prefix() {
         let jump = history(|h| {
             h.send_ok(0, "t-0", 2, 1);
             h.poll_ok(1, "t-0", vec![(0, 1), (2, 3)]);

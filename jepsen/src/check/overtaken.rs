@@ -20,7 +20,7 @@ pub fn overtaken(log: &Log, repeated: bool) -> Vec<Anomaly> {
                 };
                 match lowest {
                     Some((offset, by)) if offset < at => {
-                        if known.repeated.contains_key(value) == repeated {
+                        if known.resent.contains_key(value) == repeated {
                             found.push(Anomaly::Overtaken {
                                 process: *process,
                                 key: key.clone(),
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_behind_a_later_one_was_overtaken() {
+    fn a_value_stored_after_a_later_one_was_overtaken() {
         let expected = Anomaly::Overtaken {
             process: 0,
             key: "t-0".into(),
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_was_sent_again_may_be_overtaken_and_there_twice() {
+    fn a_resent_value_may_be_overtaken_or_duplicated() {
         let twice = history(&[1, 2, 1], &[1, 2, 1]);
         assert_eq!(check::all(&twice).anomalies, []);
         assert_eq!(overtaken(&Log::of(&twice), true), []);
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_there_no_more_often_than_it_was_sent() {
+    fn a_value_appears_at_most_as_often_as_it_was_sent() {
         for read in [[1, 2, 2], [1, 1, 1]] {
             let found = check::all(&history(&[1, 2, 1], &read)).anomalies;
             assert!(found.iter().any(|a| a.name() == "duplicate"), "{found:?}");

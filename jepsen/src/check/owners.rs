@@ -14,7 +14,7 @@ pub fn two_owners(history: &History) -> Vec<Anomaly> {
     let mut found = Vec::new();
     let mut group_of: HashMap<ProcessId, &str> = HashMap::new();
     // The last generation in which each member owned each partition.
-    let mut had: HashMap<(ProcessId, &Key), i32> = HashMap::new();
+    let mut last_owned: HashMap<(ProcessId, &Key), i32> = HashMap::new();
     let mut owners: BTreeMap<(&str, i32, &Key), ProcessId> = BTreeMap::new();
     for event in history.events.iter().filter(|event| event.kind == Kind::Ok) {
         let process = event.process;
@@ -29,7 +29,7 @@ pub fn two_owners(history: &History) -> Vec<Anomaly> {
             } => {
                 let group = group_of.get(&process).copied().unwrap_or_default();
                 for key in keys {
-                    let before = had.insert((process, key), *generation);
+                    let before = last_owned.insert((process, key), *generation);
                     let missed_none = before.is_some_and(|before| before + 1 >= *generation);
                     if !gained && !missed_none {
                         continue;
@@ -74,9 +74,9 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_changes_hands_between_generations_has_one_owner() {
-        let handed_on = [(1, 1, true), (1, 2, false), (2, 3, true), (1, 4, true)];
-        assert_eq!(found(&handed_on), []);
+    fn a_partition_reassigned_between_generations_has_one_owner() {
+        let transferred = [(1, 1, true), (1, 2, false), (2, 3, true), (1, 4, true)];
+        assert_eq!(found(&transferred), []);
         // Generations are per group.
         assert_eq!(found(&[(1, 1, true), (3, 1, true)]), []);
     }
@@ -93,13 +93,13 @@ mod tests {
     }
 
     #[test]
-    fn one_given_away_before_its_owner_gave_it_back_has_two_owners() {
+    fn a_partition_reassigned_before_its_revocation_has_two_owners() {
         assert_eq!(found(&[(1, 4, true), (2, 5, true), (1, 5, false)]).len(), 1);
         assert_eq!(found(&[(1, 4, true), (1, 5, false), (2, 5, true)]).len(), 1);
     }
 
     #[test]
-    fn a_member_that_missed_a_generation_may_hear_late_that_it_has_lost_something() {
+    fn a_member_that_missed_a_generation_may_revoke_late() {
         assert_eq!(found(&[(1, 4, true), (2, 6, true), (1, 6, false)]), []);
     }
 }

@@ -51,7 +51,7 @@ pub fn duplicate(log: &Log) -> Vec<Anomaly> {
     let mut found = Vec::new();
     for (key, known) in &log.keys {
         for (value, offsets) in &known.offsets_of {
-            let repeated = known.repeated.get(value).copied().unwrap_or_default();
+            let repeated = known.resent.get(value).copied().unwrap_or_default();
             if offsets.len() <= 1 + repeated {
                 continue;
             }
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_in_anothers_place_is_lost_and_inconsistent() {
+    fn an_overwritten_value_is_lost_and_inconsistent() {
         let log = log(|h| {
             h.send_ok(0, "t-0", 10, 0);
             h.poll_ok(1, "t-0", vec![(0, 99)]);

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::Anomaly;
 use super::log::Log;
-use crate::history::{History, Key, Kind, Letter, Op, Settled};
+use crate::history::{AckType, DeadLetter, History, Key, Kind, Op};
 
 /// The acknowledgements that members sent for a record.
 #[derive(Clone, Copy, Default)]
-struct Said {
+struct Acks {
     /// The number of accepts that may have taken effect.
     accepted: i32,
     rejected: i32,
@@ -18,28 +18,28 @@ struct Said {
 
 /// The dead letters of each record. A broker writes a duplicate if it does not know whether an
 /// append succeeded.
-type Letters<'a> = BTreeMap<(&'a Key, i64), Vec<&'a Letter>>;
+type DeadLettersByRecord<'a> = BTreeMap<(&'a Key, i64), Vec<&'a DeadLetter>>;
 
 #[derive(Default)]
 struct Queue<'a> {
-    said: HashMap<(&'a Key, i64), Said>,
+    acks: HashMap<(&'a Key, i64), Acks>,
     drained: BTreeSet<&'a Key>,
     /// `None` until the dead letters have been read.
-    letters: Option<Letters<'a>>,
+    dead_letters: Option<DeadLettersByRecord<'a>>,
     /// The delivery count limit.
     limit: i64,
 }
 
 impl<'a> Queue<'a> {
-    fn settle(&mut self, kind: Kind, records: &'a BTreeMap<Key, Vec<(i64, Settled)>>) {
+    fn record_acks(&mut self, kind: Kind, records: &'a BTreeMap<Key, Vec<(i64, AckType)>>) {
         let each = records.iter();
         let each = each.flat_map(|(key, list)| list.iter().map(move |record| (key, record)));
-        for (key, (offset, what)) in each {
-            let said = self.said.entry((key, *offset)).or_default();
-            let (maybe, surely) = match what {
-                Settled::Accept => (&mut said.accepted, &mut said.surely_accepted),
-                Settled::Reject => (&mut said.rejected, &mut said.surely_rejected),
-                Settled::Release | Settled::Renew => continue,
+        for (key, (offset, ack_type)) in each {
+            let acks = self.acks.entry((key, *offset)).or_default();
+            let (maybe, surely) = match ack_type {
+                AckType::Accept => (&mut acks.accepted, &mut acks.surely_accepted),
+                AckType::Reject => (&mut acks.rejected, &mut acks.surely_rejected),
+                AckType::Release | AckType::Renew => continue,
             };
             match kind {
                 Kind::Invoke => *maybe += 1,
@@ -57,7 +57,7 @@ fn queues(history: &History) -> BTreeMap<&str, Queue<'_>> {
         match &event.op {
             Op::Settle { group, records, .. } => {
                 let queue = queues.entry(group).or_default();
-                queue.settle(event.kind, records);
+                queue.record_acks(event.kind, records);
             }
             Op::Drained { group, key } => {
                 queues.entry(group).or_default().drained.insert(key);
@@ -65,17 +65,17 @@ fn queues(history: &History) -> BTreeMap<&str, Queue<'_>> {
             Op::Buried {
                 group,
                 limit,
-                letters,
+                letters: dead_letters,
             } => {
                 let queue = queues.entry(group).or_default();
                 queue.limit = *limit;
                 // Each event lists all dead letters, so it replaces the previous one.
-                let mut by_record = Letters::new();
-                for letter in letters {
-                    let record = (&letter.key, letter.offset);
-                    by_record.entry(record).or_default().push(letter);
+                let mut by_record = DeadLettersByRecord::new();
+                for dead_letter in dead_letters {
+                    let record = (&dead_letter.key, dead_letter.offset);
+                    by_record.entry(record).or_default().push(dead_letter);
                 }
-                queue.letters = Some(by_record);
+                queue.dead_letters = Some(by_record);
             }
             _ => {}
         }
@@ -89,34 +89,42 @@ fn queues(history: &History) -> BTreeMap<&str, Queue<'_>> {
 pub fn unfinished(history: &History, log: &Log) -> Vec<Anomaly> {
     let mut found = Vec::new();
     for (group, queue) in queues(history) {
-        if let Some(letters) = &queue.letters {
-            queue.judge_letters(group, letters, &mut found);
-            queue.find_unhandled(group, letters, log, &mut found);
+        if let Some(dead_letters) = &queue.dead_letters {
+            queue.check_dead_letters(group, dead_letters, &mut found);
+            queue.find_unhandled(group, dead_letters, log, &mut found);
         }
     }
     found
 }
 
 impl Queue<'_> {
-    fn judge_letters(&self, group: &str, letters: &Letters<'_>, found: &mut Vec<Anomaly>) {
-        let place = |key: &Key, offset: i64| (group.to_owned(), key.clone(), offset);
-        for ((key, offset), said) in &self.said {
-            if said.surely_rejected && !letters.contains_key(&(*key, *offset)) {
-                let (group, key, offset) = place(key, *offset);
+    fn check_dead_letters(
+        &self,
+        group: &str,
+        dead_letters: &DeadLettersByRecord<'_>,
+        found: &mut Vec<Anomaly>,
+    ) {
+        let identify = |key: &Key, offset: i64| (group.to_owned(), key.clone(), offset);
+        for ((key, offset), acks) in &self.acks {
+            if acks.surely_rejected && !dead_letters.contains_key(&(*key, *offset)) {
+                let (group, key, offset) = identify(key, *offset);
                 found.push(Anomaly::DeadLetterMissing { group, key, offset });
             }
         }
-        for ((key, offset), copies) in letters {
-            let said = self.said.get(&(*key, *offset)).copied();
-            let said = said.unwrap_or_default();
-            let (group, key, offset) = place(key, *offset);
-            if said.surely_accepted {
+        for ((key, offset), copies) in dead_letters {
+            let acks = self.acks.get(&(*key, *offset)).copied();
+            let acks = acks.unwrap_or_default();
+            let (group, key, offset) = identify(key, *offset);
+            if acks.surely_accepted {
                 found.push(Anomaly::BuriedAlive { group, key, offset });
                 continue;
             }
-            let deliveries = copies.iter().filter_map(|letter| letter.deliveries).max();
+            let deliveries = copies
+                .iter()
+                .filter_map(|dead_letter| dead_letter.deliveries)
+                .max();
             let too_few = deliveries.filter(|deliveries| *deliveries < self.limit);
-            if let (Some(deliveries), 0) = (too_few, said.rejected) {
+            if let (Some(deliveries), 0) = (too_few, acks.rejected) {
                 found.push(Anomaly::GivenUpEarly {
                     group,
                     key,
@@ -130,7 +138,7 @@ impl Queue<'_> {
     fn find_unhandled(
         &self,
         group: &str,
-        letters: &Letters<'_>,
+        dead_letters: &DeadLettersByRecord<'_>,
         log: &Log,
         found: &mut Vec<Anomaly>,
     ) {
@@ -140,15 +148,15 @@ impl Queue<'_> {
             };
             for value in known.acknowledged.keys() {
                 let offset = known.offsets_of.get(value).and_then(|all| all.first());
-                let is_over = offset.is_some_and(|offset| {
-                    let said = self.said.get(&(*key, *offset)).copied();
-                    let said = said.unwrap_or_default();
+                let is_finished = offset.is_some_and(|offset| {
+                    let acks = self.acks.get(&(*key, *offset)).copied();
+                    let acks = acks.unwrap_or_default();
                     // A rejected record without a dead letter is reported as a missing dead letter
                     // instead.
-                    let has_end = said.accepted > 0 || said.surely_rejected;
-                    has_end || letters.contains_key(&(*key, *offset))
+                    let has_end = acks.accepted > 0 || acks.surely_rejected;
+                    has_end || dead_letters.contains_key(&(*key, *offset))
                 });
-                if !is_over {
+                if !is_finished {
                     found.push(Anomaly::Unhandled {
                         group: group.to_owned(),
                         key: (*key).clone(),
@@ -162,86 +170,104 @@ impl Queue<'_> {
 
 /// Counts duplicate dead letters.
 #[must_use]
-pub fn repeated_letters(history: &History) -> usize {
+pub fn duplicate_dead_letters(history: &History) -> usize {
     let queues = queues(history);
-    let letters = queues.values().filter_map(|queue| queue.letters.as_ref());
-    let copies = letters.flat_map(BTreeMap::values).map(Vec::len);
+    let dead_letters = queues
+        .values()
+        .filter_map(|queue| queue.dead_letters.as_ref());
+    let copies = dead_letters.flat_map(BTreeMap::values).map(Vec::len);
     copies.map(|copies| copies - 1).sum()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::queue_story::{KEY, Story};
+    use super::super::queue_scenario::{KEY, Scenario};
     use super::*;
     use crate::check;
 
     /// The anomalies in a scenario with one record.
-    fn found(live: impl FnOnce(&mut Story)) -> Vec<String> {
-        let mut story = Story::default();
-        story.sent(7);
+    fn found(build: impl FnOnce(&mut Scenario)) -> Vec<String> {
+        let mut scenario = Scenario::default();
+        scenario.sent(7);
         // Another reader has seen the record.
-        story.history.poll_ok(5, KEY, vec![(7, 107)]);
-        live(&mut story);
-        let report = check::all(&story.history);
+        scenario.history.poll_ok(5, KEY, vec![(7, 107)]);
+        build(&mut scenario);
+        let report = check::all(&scenario.history);
         report.anomalies.iter().map(Anomaly::name).collect()
     }
 
     #[test]
     fn a_record_of_an_empty_queue_was_accepted_or_is_a_dead_letter() {
-        let settled = |kind, what| {
-            found(|story| {
-                story.take(1, 100, 150, &[(7, 1)]);
-                story.settle(1, kind, 7, what, 200, 250);
-                story.end(&[]);
+        let settled = |kind, ack_type| {
+            found(|scenario| {
+                scenario.fetch(1, 100, 150, &[(7, 1)]);
+                scenario.acknowledge(1, kind, 7, ack_type, 200, 250);
+                scenario.end(&[]);
             })
         };
-        assert_eq!(settled(Kind::Ok, Settled::Accept), Vec::<String>::new());
-        assert_eq!(settled(Kind::Info, Settled::Accept), Vec::<String>::new());
-        assert_eq!(settled(Kind::Fail, Settled::Accept), ["unhandled"]);
-        assert_eq!(settled(Kind::Ok, Settled::Release), ["unhandled"]);
-        assert_eq!(settled(Kind::Ok, Settled::Reject), ["dead-letter-missing"]);
-        assert_eq!(found(|story| story.end(&[])), ["unhandled"]);
-        assert_eq!(found(|story| story.end(&[(7, 5)])), Vec::<String>::new());
+        assert_eq!(settled(Kind::Ok, AckType::Accept), Vec::<String>::new());
+        assert_eq!(settled(Kind::Info, AckType::Accept), Vec::<String>::new());
+        assert_eq!(settled(Kind::Fail, AckType::Accept), ["unhandled"]);
+        assert_eq!(settled(Kind::Ok, AckType::Release), ["unhandled"]);
+        assert_eq!(settled(Kind::Ok, AckType::Reject), ["dead-letter-missing"]);
+        assert_eq!(found(|scenario| scenario.end(&[])), ["unhandled"]);
+        assert_eq!(
+            found(|scenario| scenario.end(&[(7, 5)])),
+            Vec::<String>::new()
+        );
     }
 
     #[test]
-    fn only_what_failed_is_a_dead_letter() {
-        let buried = |kind, what, deliveries| {
-            found(|story| {
-                story.take(1, 100, 150, &[(7, 1)]);
-                story.settle(1, kind, 7, what, 200, 250);
-                story.end(&[(7, deliveries)]);
+    fn only_failed_records_become_dead_letters() {
+        let dead_lettered = |kind, ack_type, deliveries| {
+            found(|scenario| {
+                scenario.fetch(1, 100, 150, &[(7, 1)]);
+                scenario.acknowledge(1, kind, 7, ack_type, 200, 250);
+                scenario.end(&[(7, deliveries)]);
             })
         };
-        assert_eq!(buried(Kind::Ok, Settled::Accept, 5), ["buried-alive"]);
-        assert_eq!(buried(Kind::Ok, Settled::Release, 4), ["given-up-early"]);
-        assert_eq!(buried(Kind::Fail, Settled::Reject, 4), ["given-up-early"]);
-        for (kind, what, deliveries) in [
-            (Kind::Ok, Settled::Release, 5),
-            (Kind::Ok, Settled::Reject, 1),
-            (Kind::Info, Settled::Reject, 1),
-            (Kind::Info, Settled::Accept, 5),
+        assert_eq!(
+            dead_lettered(Kind::Ok, AckType::Accept, 5),
+            ["buried-alive"]
+        );
+        assert_eq!(
+            dead_lettered(Kind::Ok, AckType::Release, 4),
+            ["given-up-early"]
+        );
+        assert_eq!(
+            dead_lettered(Kind::Fail, AckType::Reject, 4),
+            ["given-up-early"]
+        );
+        for (kind, ack_type, deliveries) in [
+            (Kind::Ok, AckType::Release, 5),
+            (Kind::Ok, AckType::Reject, 1),
+            (Kind::Info, AckType::Reject, 1),
+            (Kind::Info, AckType::Accept, 5),
         ] {
             let nothing = Vec::<String>::new();
-            assert_eq!(buried(kind, what, deliveries), nothing, "{kind:?} {what:?}");
+            assert_eq!(
+                dead_lettered(kind, ack_type, deliveries),
+                nothing,
+                "{kind:?} {ack_type:?}"
+            );
         }
     }
 
     #[test]
-    fn letters_that_are_there_twice_are_counted() {
-        let mut story = Story::default();
-        story.end(&[(7, 5), (8, 5), (7, 5)]);
-        assert_eq!(repeated_letters(&story.history), 1);
+    fn duplicate_dead_letters_are_counted() {
+        let mut scenario = Scenario::default();
+        scenario.end(&[(7, 5), (8, 5), (7, 5)]);
+        assert_eq!(duplicate_dead_letters(&scenario.history), 1);
     }
 
     #[test]
     fn another_value_at_the_offset_of_a_record_is_found() {
-        let found = found(|story| {
-            story.sent(8);
-            story.take(1, 100, 150, &[(8, 1)]);
+        let found = found(|scenario| {
+            scenario.sent(8);
+            scenario.fetch(1, 100, 150, &[(8, 1)]);
             // Another reader finds a different value at that offset.
-            story.history.poll_ok(6, KEY, vec![(7, 107), (8, 999)]);
-            story.settle(1, Kind::Ok, 8, Settled::Accept, 200, 250);
+            scenario.history.poll_ok(6, KEY, vec![(7, 107), (8, 999)]);
+            scenario.acknowledge(1, Kind::Ok, 8, AckType::Accept, 200, 250);
         });
         assert!(
             found.contains(&"inconsistent-offsets".to_owned()),

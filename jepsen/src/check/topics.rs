@@ -11,7 +11,7 @@ pub fn topics(history: &History) -> Vec<Anomaly> {
     let mut found = Vec::new();
     // The name for each assigned id, and the ids whose deletion was requested.
     let mut created: BTreeMap<&String, &String> = BTreeMap::new();
-    let mut asked: BTreeSet<&String> = BTreeSet::new();
+    let mut delete_requested: BTreeSet<&String> = BTreeSet::new();
     // Topics that were created and whose deletion was never requested.
     let mut expected: BTreeMap<&String, &String> = BTreeMap::new();
     let mut deleted: BTreeSet<&String> = BTreeSet::new();
@@ -19,7 +19,7 @@ pub fn topics(history: &History) -> Vec<Anomaly> {
         match (&event.op, event.kind) {
             (Op::Create { topic, id }, Kind::Ok) => {
                 let before = created.insert(id, topic);
-                if !asked.contains(id) {
+                if !delete_requested.contains(id) {
                     expected.insert(id, topic);
                 }
                 found.extend(before.map(|_| Anomaly::TopicIdReused {
@@ -28,7 +28,7 @@ pub fn topics(history: &History) -> Vec<Anomaly> {
                 }));
             }
             (Op::Delete { id, .. }, kind) => {
-                asked.insert(id);
+                delete_requested.insert(id);
                 expected.remove(id);
                 if kind == Kind::Ok {
                     deleted.insert(id);
@@ -41,8 +41,8 @@ pub fn topics(history: &History) -> Vec<Anomaly> {
                         id: id.clone(),
                     });
                 }
-                let there: BTreeSet<&String> = topics.values().collect();
-                let missing = expected.iter().filter(|(id, _)| !there.contains(*id));
+                let listed_ids: BTreeSet<&String> = topics.values().collect();
+                let missing = expected.iter().filter(|(id, _)| !listed_ids.contains(*id));
                 for (id, topic) in missing {
                     found.push(Anomaly::CreatedTopicMissing {
                         topic: (*topic).clone(),
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn names_may_come_back_with_other_ids() {
+    fn names_may_be_reused_with_new_ids() {
         let clean = found(|h| {
             create(h, "t", "A");
             delete(h, Kind::Ok, "t", "A");
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_given_twice_is_told() {
+    fn a_reused_id_is_reported() {
         let twice = found(|h| {
             create(h, "t", "A");
             delete(h, Kind::Ok, "t", "A");
@@ -109,18 +109,18 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_topic_that_is_listed_is_told() {
-        let there = found(|h| {
+    fn a_deleted_topic_that_is_listed_is_reported() {
+        let listed_ids = found(|h| {
             create(h, "t", "A");
             delete(h, Kind::Ok, "t", "A");
             listed(h, &[("t", "A")]);
         });
         let (topic, id) = ("t".into(), "A".into());
-        assert_eq!(there, [Anomaly::DeletedTopicThere { topic, id }]);
+        assert_eq!(listed_ids, [Anomaly::DeletedTopicThere { topic, id }]);
     }
 
     #[test]
-    fn a_created_topic_that_is_not_listed_is_told() {
+    fn a_created_topic_that_is_not_listed_is_reported() {
         let missing = found(|h| {
             create(h, "t", "A");
             listed(h, &[("t", "B")]);

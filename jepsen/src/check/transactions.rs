@@ -52,16 +52,19 @@ pub fn aborted_read(history: &History) -> Vec<Anomaly> {
 /// Finds values that were read before the commit of their transaction was requested.
 #[must_use]
 pub fn precommitted_read(history: &History) -> Vec<Anomaly> {
-    let mut asked: HashMap<(&Key, Value), usize> = HashMap::new();
+    let mut commit_requested: HashMap<(&Key, Value), usize> = HashMap::new();
     for (at, event) in history.events.iter().enumerate() {
         if let (Kind::Invoke, Op::Txn { keys, values, .. }) = (event.kind, &event.op) {
-            for place in keys.iter().zip(values.iter().copied()) {
-                asked.entry(place).or_insert(at);
+            for write in keys.iter().zip(values.iter().copied()) {
+                commit_requested.entry(write).or_insert(at);
             }
         }
     }
-    let early = reads(history)
-        .filter(|(at, _, key, value)| asked.get(&(*key, *value)).is_some_and(|asked| at < asked));
+    let early = reads(history).filter(|(at, _, key, value)| {
+        commit_requested
+            .get(&(*key, *value))
+            .is_some_and(|commit_requested| at < commit_requested)
+    });
     let found = early.map(|(_, process, key, value)| Anomaly::PrecommittedRead {
         process,
         key: key.clone(),
@@ -88,9 +91,9 @@ pub fn fractured_read(history: &History, log: &Log) -> Vec<Anomaly> {
             let known = log.keys.get(key);
             known.is_some_and(|known| known.read_values.contains(value))
         };
-        let places = || keys.iter().zip(values);
-        let seen = places().find(|(key, value)| is_read(key, value));
-        let missing = places().find(|(key, value)| !is_read(key, value));
+        let writes = || keys.iter().zip(values);
+        let seen = writes().find(|(key, value)| is_read(key, value));
+        let missing = writes().find(|(key, value)| !is_read(key, value));
         if let (Some((_, seen)), Some((_, missing))) = (seen, missing) {
             found.push(Anomaly::FracturedRead {
                 seen: *seen,
@@ -183,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_transaction_of_unknown_end_is_fractured() {
+    fn half_a_transaction_with_an_unknown_outcome_is_fractured() {
         let half = history(|h| {
             txn(h, Kind::Info, &[2, 3]);
             read(h, &[3]);

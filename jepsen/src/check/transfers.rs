@@ -45,7 +45,7 @@ fn banks(history: &History) -> BTreeMap<&String, Bank<'_>> {
 }
 
 /// Checks the accounts of one bank in a snapshot that covers all of them.
-fn judge(name: &str, bank: &Bank<'_>, process: ProcessId, seen: &Balances) -> Option<Anomaly> {
+fn check_bank(name: &str, bank: &Bank<'_>, process: ProcessId, seen: &Balances) -> Option<Anomaly> {
     let opening = bank.transfers.values().next()?;
     let mut total = 0;
     let mut shown = Vec::new();
@@ -117,7 +117,7 @@ pub fn transfers(history: &History) -> Vec<Anomaly> {
         }
         for (name, bank) in &banks {
             if key.is_none() || (bank.home.is_some() && bank.home == key.as_ref()) {
-                found.extend(judge(name, bank, process, balances));
+                found.extend(check_bank(name, bank, process, balances));
             }
         }
         if key.is_none() {
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn transfers_alone_are_something_to_judge() {
+    fn transfers_alone_make_a_valid_history() {
         let mut h = History::default();
         assert!(!crate::check::all(&h).is_valid(), "the history is empty");
         transfer(&mut h, Kind::Ok, 1, &[("a", 100)]);
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn an_account_that_vanished_is_told_and_another_partition_tells_nothing() {
+    fn a_missing_account_is_reported_and_other_partitions_are_ignored() {
         let found = history(|h| snapshot(h, Some("t-0"), &[("a", 2, 90), ("b", 2, 110)]));
         assert!(matches!(
             found[..],
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn an_account_that_goes_back_is_told() {
+    fn an_account_that_goes_back_is_reported() {
         let found = history(|h| {
             snapshot(
                 h,
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledged_transfer_is_there_at_the_end() {
+    fn an_acknowledged_transfer_must_be_in_the_final_snapshot() {
         let found = history(|h| {
             snapshot(h, None, &[("a", 2, 90), ("b", 2, 110), ("c", 1, 100)]);
         });

@@ -59,10 +59,10 @@ mod tests {
     use std::thread::sleep;
     use std::time::{Duration, Instant};
 
-    fn until<T>(what: &str, look: impl Fn() -> Option<T>) -> T {
+    fn until<T>(what: &str, probe: impl Fn() -> Option<T>) -> T {
         let deadline = Instant::now() + Duration::from_secs(20);
         loop {
-            if let Some(found) = look() {
+            if let Some(found) = probe() {
                 return found;
             }
             assert!(Instant::now() < deadline, "{what}");
@@ -81,7 +81,7 @@ mod tests {
     }
 
     /// Whether the process has exited. It may still be a zombie that another process must reap.
-    fn is_gone(process: u32) -> bool {
+    fn has_exited(process: u32) -> bool {
         let stat = fs::read_to_string(Path::new("/proc").join(process.to_string()).join("stat"));
         stat.map_or(true, |stat| stat.contains(") Z ") || stat.contains(") X "))
     }
@@ -95,12 +95,12 @@ mod tests {
         // A `timeout` that is killed while starting its loop does not wait for it, so the loop dies
         // slightly later.
         until("a loop is still running", || {
-            loops.iter().all(|one| is_gone(*one)).then_some(())
+            loops.iter().all(|one| has_exited(*one)).then_some(())
         });
     }
 
     #[test]
-    fn a_loop_ends_with_who_started_it() {
+    fn a_loop_exits_with_its_parent() {
         let loops = command();
         let mut starter = Command::new("sh");
         starter.args(["-c", "\"$@\" & wait", "sh"]);
@@ -111,7 +111,7 @@ mod tests {
         starter.kill().expect("killed");
         starter.wait().expect("ended");
         until("the loop is still running", || {
-            (is_gone(timeout) && is_gone(running)).then_some(())
+            (has_exited(timeout) && has_exited(running)).then_some(())
         });
     }
 }

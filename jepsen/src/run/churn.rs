@@ -17,14 +17,14 @@ const STALE_LIMIT: Duration = Duration::from_secs(40);
 /// Values appended to each partition of a topic.
 const VALUES: usize = 8;
 
-/// Partitions per topic created by [`leave_deleted`].
+/// Partitions per topic created by [`create_and_delete`].
 const DELETED_AT_ONCE: i32 = 1_000;
 
 /// Creates and deletes topics, so that the metadata records this many deleted partitions.
 ///
 /// # Errors
 /// Fails if a topic cannot be created or deleted. No faults are active yet.
-pub async fn leave_deleted(run: &Run, partitions: i32) -> anyhow::Result<()> {
+pub async fn create_and_delete(run: &Run, partitions: i32) -> anyhow::Result<()> {
     let admin = Admin::new(run.client()).await?;
     let mut left = partitions;
     while left > 0 {
@@ -87,7 +87,7 @@ impl Churner {
     /// Runs until stopped. The last topic may remain.
     pub async fn churn(self) {
         let mut known = BTreeSet::new();
-        while self.0.goes_on() {
+        while self.0.is_running() {
             let Some(id) = self.create(&mut known).await else {
                 return;
             };
@@ -102,7 +102,7 @@ impl Churner {
     }
 
     async fn admin(&self) -> Option<Admin> {
-        while self.0.goes_on() {
+        while self.0.is_running() {
             match Admin::new(self.0.config()).await {
                 Ok(admin) => return Some(admin),
                 Err(error) => self.0.recorder.error(&error),
@@ -121,7 +121,7 @@ impl Churner {
             replication_factor: Some(BROKERS as i16),
             ..NewTopic::default()
         };
-        while self.0.goes_on() {
+        while self.0.is_running() {
             let admin = self.admin().await?;
             match admin.create_topic(&new, false).await {
                 Ok(()) => break,
@@ -132,7 +132,7 @@ impl Churner {
             sleep(Duration::from_millis(200)).await;
         }
         let deadline = Instant::now() + STALE_LIMIT;
-        while self.0.goes_on() {
+        while self.0.is_running() {
             let admin = self.admin().await?;
             match admin.describe_topic(&self.0.topic).await {
                 Ok(topic) => {
@@ -207,7 +207,7 @@ impl Churner {
 
     /// Reads the topic back. Returns false if stopped before that succeeded.
     async fn read(&self, id: &str) -> bool {
-        while self.0.goes_on() {
+        while self.0.is_running() {
             match Reader(self.0.clone()).read_all(Some(id)).await {
                 Ok(()) => return true,
                 Err(error) => self.0.recorder.error(&error),
@@ -224,7 +224,7 @@ impl Churner {
             id: id.to_owned(),
         };
         self.0.event(Kind::Invoke, deletion());
-        while self.0.goes_on() {
+        while self.0.is_running() {
             let Some(admin) = self.admin().await else {
                 break;
             };

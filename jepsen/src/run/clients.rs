@@ -14,7 +14,7 @@ use super::churn::Churner;
 use super::plain::PlainWriter;
 use super::queue::{self, DEAD_LETTERS, Member, QUEUE};
 use super::readers::Reader;
-use super::recorder::{Recorder, Timed};
+use super::recorder::{Recorder, TimedOp};
 use super::retention::{self, RETENTION};
 use super::transfers::{self, Bank};
 use super::writers::Writer;
@@ -22,7 +22,7 @@ use super::{APPENDED, MANY, Options, PLAIN, Run, TRANSACTED, TRANSFERRED, topics
 use crate::history::{Kind, Op, ProcessId};
 
 /// How long a client may wait for a response after the final healing.
-const ANSWER_LIMIT: Duration = Duration::from_secs(40);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The number of writers for the `many` workload.
 const MANY_WRITERS: i32 = 4;
@@ -42,7 +42,7 @@ pub struct Client {
 }
 
 impl Client {
-    pub(super) fn goes_on(&self) -> bool {
+    pub(super) fn is_running(&self) -> bool {
         !self.stop.load(Ordering::Relaxed)
     }
 
@@ -55,7 +55,7 @@ impl Client {
     }
 
     pub(super) fn timed(&self, f: &'static str, began_ms: u64, kind: Kind, records: usize) {
-        self.recorder.timed(Timed {
+        self.recorder.timed(TimedOp {
             process: self.process,
             f,
             kind,
@@ -68,7 +68,7 @@ impl Client {
 
     /// Creates a producer, retrying until a broker responds. Returns `None` if stopped.
     pub(super) async fn producer(&self, config: ProducerConfig) -> Option<Producer> {
-        while self.goes_on() {
+        while self.is_running() {
             match Producer::new(self.config(), config.clone()).await {
                 Ok(producer) => return Some(producer),
                 Err(error) => self.recorder.error(&error),
@@ -235,12 +235,12 @@ impl Clients {
             }
             panicked
         };
-        let ended = timeout(ANSWER_LIMIT, all).await;
+        let ended = timeout(RESPONSE_TIMEOUT, all).await;
         if let Ok(panicked) = ended {
             failures.extend(panicked);
         } else {
             failures.push(format!(
-                "{} writers got no response within {ANSWER_LIMIT:?} of the final healing",
+                "{} writers got no response within {RESPONSE_TIMEOUT:?} of the final healing",
                 self.writers.len()
             ));
             self.writers.shutdown().await;
@@ -248,28 +248,30 @@ impl Clients {
         // Let the readers catch up.
         sleep(Duration::from_secs(2)).await;
         self.stop_readers.store(true, Ordering::Relaxed);
-        let ended = timeout(ANSWER_LIMIT, async {
-            let mut told = BTreeMap::new();
+        let ended = timeout(RESPONSE_TIMEOUT, async {
+            let mut errors = BTreeMap::new();
             while let Some(ended) = self.readers.join_next().await {
                 match ended {
                     Ok(Ok(())) => {}
                     Ok(Err(error)) => {
-                        *told
+                        *errors
                             .entry(format!("a reader failed: {error:#}"))
                             .or_insert(0) += 1
                     }
                     Err(error) => {
-                        *told
+                        *errors
                             .entry(format!("a reader panicked: {error}"))
                             .or_insert(0) += 1
                     }
                 }
             }
-            told.into_keys().collect::<Vec<_>>()
+            errors.into_keys().collect::<Vec<_>>()
         });
         match ended.await {
-            Ok(told) => failures.extend(told),
-            Err(_) => failures.push(format!("the readers did not stop within {ANSWER_LIMIT:?}")),
+            Ok(errors) => failures.extend(errors),
+            Err(_) => failures.push(format!(
+                "the readers did not stop within {RESPONSE_TIMEOUT:?}"
+            )),
         }
         failures
     }

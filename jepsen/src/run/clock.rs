@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 
 /// Where Debian and other distributions install the multi-threaded variant of the library.
-const FOLDERS: [&str; 4] = [
+const LIBRARY_DIRS: [&str; 4] = [
     "/usr/lib/x86_64-linux-gnu/faketime",
     "/usr/lib/aarch64-linux-gnu/faketime",
     "/usr/lib64/faketime",
@@ -30,8 +30,8 @@ impl Clock {
     /// # Errors
     /// Fails if it is not installed.
     pub fn library() -> Result<PathBuf> {
-        let mut places = FOLDERS.iter().map(|folder| Path::new(folder).join(LIBRARY));
-        match places.find(|path| path.exists()) {
+        let mut candidates = LIBRARY_DIRS.iter().map(|dir| Path::new(dir).join(LIBRARY));
+        match candidates.find(|path| path.exists()) {
             Some(library) => Ok(library),
             None => bail!("libfaketime is not installed (Debian: apt install libfaketime)"),
         }
@@ -91,13 +91,13 @@ mod tests {
     /// The output of `date +%s` in the given environment.
     fn seconds(environment: &[OsString]) -> i64 {
         let mut date = Command::new("env");
-        let said = date.args(environment).args(["date", "+%s"]).output();
-        let said = String::from_utf8(said.expect("date").stdout).expect("text");
-        said.trim().parse().expect("seconds")
+        let output = date.args(environment).args(["date", "+%s"]).output();
+        let output = String::from_utf8(output.expect("date").stdout).expect("text");
+        output.trim().parse().expect("seconds")
     }
 
     #[test]
-    fn a_program_lives_by_the_clock_it_is_given() {
+    fn a_program_sees_the_shifted_clock() {
         if let Err(error) = Clock::library() {
             eprintln!("skipped: {error}");
             return;

@@ -9,7 +9,7 @@
 //! - *Stall*: the file system is frozen (`fsfreeze`), so writes and syncs block.
 //!
 //! The mounts are in this process's own mount namespace, so they disappear when it exits. See
-//! [`in_own_mounts`].
+//! [`enter_mount_namespace`].
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
@@ -21,21 +21,21 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::fs::FallocateFlags;
 use rustix::ioctl::{Setter, ioctl};
 
-const BYTES_MIN: u64 = 512 << 20;
+const MIN_BYTES: u64 = 512 << 20;
 /// Disk space per second of the run, because appended data is never deleted.
 const BYTES_PER_SECOND: u64 = 300 << 10;
 /// `FS_IOC_SHUTDOWN`: `_IOR('X', 125, __u32)`.
 const SHUTDOWN: u32 = 0x8004_587d;
 /// `FS_SHUTDOWN_FLAGS_NOLOGFLUSH`: not even the file system's journal is flushed.
 const WITHOUT_FLUSH: u32 = 2;
-const UMOUNT_LIMIT: Duration = Duration::from_secs(10);
+const UMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An environment variable that is set once the process has its own mount namespace.
 const MARK: &str = "TIDELOG_JEPSEN_OWN_MOUNTS";
 
 /// Re-executes this program in a new mount namespace, unless it is in one already. Does not return
 /// on success. On failure it prints a message and returns, and disks cannot be created.
-pub fn in_own_mounts() {
+pub fn enter_mount_namespace() {
     if std::env::var_os(MARK).is_some() {
         return;
     }
@@ -88,7 +88,7 @@ impl Disk {
             frozen: false,
         };
         fs::create_dir_all(&disk.dir)?;
-        let bytes = BYTES_MIN + BYTES_PER_SECOND * duration.as_secs();
+        let bytes = MIN_BYTES + BYTES_PER_SECOND * duration.as_secs();
         File::create(&disk.image)?.set_len(bytes)?;
         run(
             "mkfs.ext4",
@@ -111,7 +111,7 @@ impl Disk {
 
     fn unmount(&mut self) -> Result<()> {
         self.thaw();
-        let deadline = Instant::now() + UMOUNT_LIMIT;
+        let deadline = Instant::now() + UMOUNT_TIMEOUT;
         loop {
             match run("umount", &[], &[&self.dir]) {
                 Ok(()) => return Ok(()),
@@ -208,8 +208,8 @@ fn run(program: &str, options: &[&str], paths: &[&Path]) -> Result<()> {
     let done = Command::new(program).args(options).args(paths).output();
     let done = done.with_context(|| format!("run {program}: install util-linux and e2fsprogs"))?;
     if !done.status.success() {
-        let told = String::from_utf8_lossy(&done.stderr);
-        bail!("{program}: {}", told.trim());
+        let stderr = String::from_utf8_lossy(&done.stderr);
+        bail!("{program}: {}", stderr.trim());
     }
     Ok(())
 }
@@ -222,12 +222,12 @@ mod tests {
     /// Needs root and its own mount namespace (`unshare -m`). Otherwise it is skipped with a
     /// message.
     #[test]
-    fn what_was_not_synced_is_lost_with_the_power() {
+    fn unsynced_data_is_lost_on_power_loss() {
         let dir = std::env::temp_dir().join(format!("jepsen-disk-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
-        let made = Disk::create(&dir, "disk", Duration::ZERO);
-        let Ok(mut disk) = made else {
-            eprintln!("SKIPPED: {:#}", made.err().unwrap());
+        let created = Disk::create(&dir, "disk", Duration::ZERO);
+        let Ok(mut disk) = created else {
+            eprintln!("SKIPPED: {:#}", created.err().unwrap());
             let _ = fs::remove_dir_all(&dir);
             return;
         };

@@ -3,18 +3,18 @@
 
 use std::fmt::Write as _;
 
-use super::recorder::Timed;
+use super::recorder::TimedOp;
 use super::verdict::Verdict;
 use crate::history::Kind;
 
 const WIDTH: f64 = 1_200.0;
 const HEIGHT: f64 = 260.0;
 /// More dots than this add no information.
-const DOTS_MAX: usize = 6_000;
+const MAX_DOTS: usize = 6_000;
 
 /// The complete page.
 #[must_use]
-pub fn page(verdict: &Verdict, timed: &[Timed]) -> String {
+pub fn page(verdict: &Verdict, timed: &[TimedOp]) -> String {
     let colour = if verdict.is_valid() {
         "#187a2f"
     } else {
@@ -84,9 +84,9 @@ fn frame(verdict: &Verdict, inside: &str) -> String {
     svg + inside + "</svg>"
 }
 
-fn latency(verdict: &Verdict, timed: &[Timed]) -> String {
+fn latency(verdict: &Verdict, timed: &[TimedOp]) -> String {
     let mut dots = String::new();
-    let every = timed.len() / DOTS_MAX + 1;
+    let every = timed.len() / MAX_DOTS + 1;
     // Failed and unknown operations are always drawn.
     let shown = timed
         .iter()
@@ -111,7 +111,7 @@ fn latency(verdict: &Verdict, timed: &[Timed]) -> String {
     frame(verdict, &dots)
 }
 
-fn throughput(verdict: &Verdict, timed: &[Timed]) -> String {
+fn throughput(verdict: &Verdict, timed: &[TimedOp]) -> String {
     let seconds = (verdict.millis / 1_000 + 1) as usize;
     let mut lines = String::new();
     for (names, colour) in [(["send", "txn"], "#1f5fbf"), (["poll", "poll"], "#999")] {

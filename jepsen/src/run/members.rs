@@ -15,13 +15,13 @@ use super::Run;
 use super::random::Random;
 
 /// The timeout of one admin request.
-const ASK_LIMIT: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// All reassignments must finish within this time after the final healing.
-const SETTLE_LIMIT: Duration = Duration::from_secs(90);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 const DRAIN: &str = "broker.decommission";
 const MAINTENANCE: &str = "broker.maintenance";
-const REPLICAS_MIN: u64 = 2;
-const REPLICAS_MAX: u64 = 4;
+const MIN_REPLICAS: u64 = 2;
+const MAX_REPLICAS: u64 = 4;
 
 /// Tracks the broker settings that must be reverted.
 pub struct Members {
@@ -45,23 +45,23 @@ impl Members {
 
     /// Reassigns about a third of the partitions to random brokers among `present`, and cancels
     /// some other reassignments.
-    pub async fn move_some(&self, run: &Run, seed: u64, here: &[i32]) {
+    pub async fn move_some(&self, run: &Run, seed: u64, present: &[i32]) {
         let mut random = Random::new(seed);
         let mut targets = BTreeMap::new();
         for partition in &self.partitions {
             let target = match random.between(0, 6) {
-                0 | 1 => Some(target(&mut random, here)),
+                0 | 1 => Some(target(&mut random, present)),
                 2 => None,
                 _ => continue,
             };
             targets.insert(partition.clone(), target);
         }
-        let ask = async {
+        let request = async {
             let admin = Admin::new(run.client()).await?;
             admin.alter_reassignments(&targets).await
         };
         // Errors are expected: the broker may be down, or there may be no reassignment to cancel.
-        let _ = timeout(ASK_LIMIT, ask).await;
+        let _ = timeout(REQUEST_TIMEOUT, request).await;
     }
 
     pub async fn drain(&mut self, run: &Run, broker: i32) {
@@ -76,14 +76,14 @@ impl Members {
         // The setting may be applied even if no response arrives.
         self.set.insert((broker, setting));
         let change = ConfigChange::Set(setting.to_owned(), "true".to_owned());
-        let _ = timeout(ASK_LIMIT, alter(run, broker, change)).await;
+        let _ = timeout(REQUEST_TIMEOUT, alter(run, broker, change)).await;
     }
 
     /// Reverts the settings. Those that fail are kept for the next call.
     pub async fn undo(&mut self, run: &Run) {
         for (broker, setting) in std::mem::take(&mut self.set) {
             let change = ConfigChange::Delete(setting.to_owned());
-            let undone = timeout(ASK_LIMIT, alter(run, broker, change)).await;
+            let undone = timeout(REQUEST_TIMEOUT, alter(run, broker, change)).await;
             if !matches!(undone, Ok(Ok(()))) {
                 self.set.insert((broker, setting));
             }
@@ -95,7 +95,7 @@ impl Members {
     /// # Errors
     /// Fails on timeout.
     pub async fn settle(&mut self, run: &Run) -> Result<()> {
-        let deadline = Instant::now() + SETTLE_LIMIT;
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
         let mut quiet = 0;
         while quiet < 3 {
             self.undo(run).await;
@@ -103,7 +103,7 @@ impl Members {
                 let admin = Admin::new(run.client()).await?;
                 anyhow::Ok(admin.list_reassignments(None).await?)
             };
-            let moving = timeout(ASK_LIMIT, moving).await;
+            let moving = timeout(REQUEST_TIMEOUT, moving).await;
             let left = match &moving {
                 Ok(Ok(moving)) => format!("{moving:?}"),
                 Ok(Err(error)) => format!("{error:#}"),
@@ -119,12 +119,12 @@ impl Members {
     }
 }
 
-fn target(random: &mut Random, here: &[i32]) -> Vec<i32> {
-    let most = REPLICAS_MAX.min(here.len() as u64);
-    let count = random.between(REPLICAS_MIN, most + 1) as usize;
+fn target(random: &mut Random, present: &[i32]) -> Vec<i32> {
+    let most = MAX_REPLICAS.min(present.len() as u64);
+    let count = random.between(MIN_REPLICAS, most + 1) as usize;
     let mut target: Vec<i32> = Vec::new();
     while target.len() < count {
-        let broker = random.pick(here);
+        let broker = random.pick(present);
         if !target.contains(&broker) {
             target.push(broker);
         }

@@ -2,28 +2,27 @@
 //! then heals the cluster, reads everything back and checks it.
 //!
 //! - Environment: [`network`] gives each broker a host and partitions them, [`disk`] a disk with
-//!   faults, and [`clock`] a clock. [`damage`] corrupts files, [`process`] runs a broker, [`peer`]
+//!   faults, and [`clock`] a clock. [`corruption`] corrupts files, [`process`] runs a broker, [`peer`]
 //!   selects Tidelog or Apache Kafka, and [`busy`] creates CPU contention.
 //! - Faults: [`schedule`] derives them from the seed, [`nemesis`] injects them, and [`members`]
 //!   implements those that move replicas.
 //! - Workloads: [`clients`] starts [`writers`], [`plain`], [`readers`], [`transfers`], [`churn`],
 //!   [`queue`] and [`retention`]. [`recorder`] records their results and timing. [`wire`] sends raw
-//!   requests, [`share_session`] those of share group members, and [`letters`] reads the dead
+//!   requests, [`share_session`] those of share group members, and [`dead_letters`] reads the dead
 //!   letters.
-//! - Checks: [`calm`] checks stability under CPU contention alone, [`ending`] does the final reads,
+//! - Checks: [`calm`] checks stability under CPU contention alone, [`final_reads`] does the final reads,
 //!   [`replicas`] compares the brokers' stored data, [`verdict`] computes the result, and [`html`]
 //!   renders it.
 
 pub mod busy;
-pub mod calm;
 pub mod churn;
 pub mod clients;
 pub mod clock;
-pub mod damage;
+pub mod corruption;
+pub mod dead_letters;
 pub mod disk;
-pub mod ending;
+pub mod final_reads;
 pub mod html;
-pub mod letters;
 pub mod members;
 pub mod nemesis;
 pub mod network;
@@ -38,6 +37,7 @@ pub mod replicas;
 pub mod retention;
 pub mod schedule;
 pub mod share_session;
+pub mod stability;
 pub mod transfers;
 pub mod verdict;
 pub mod wire;
@@ -52,7 +52,6 @@ use anyhow::{Context, Result};
 use tidelog_client::{Admin, ClientConfig, Connector, NewTopic};
 use tokio::time::{Instant, sleep};
 
-use calm::Calm;
 use clients::Clients;
 use members::Members;
 use nemesis::Nemesis;
@@ -62,13 +61,14 @@ use process::Process;
 use queue::{DEAD_LETTERS, QUEUE};
 use recorder::Recorder;
 use retention::RETENTION;
+use stability::Baseline;
 use verdict::Verdict;
 
 /// The number of brokers, and the replication factor of the topics.
 pub const BROKERS: i32 = 3;
 /// The number of brokers in a run that moves replicas. The fourth joins at the start, and the fifth
 /// later.
-const BROKERS_OF_MOVES: i32 = 5;
+const BROKERS_WITH_MOVES: i32 = 5;
 
 /// The wait between the final healing and the final reads.
 const SETTLE: Duration = Duration::from_secs(8);
@@ -125,7 +125,7 @@ impl Options {
     #[must_use]
     pub fn brokers(&self) -> i32 {
         match self.moves() {
-            true => BROKERS_OF_MOVES,
+            true => BROKERS_WITH_MOVES,
             false => BROKERS,
         }
     }
@@ -222,12 +222,12 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
     nemesis.start_all()?;
     let topics = topics(&options);
     create_topics(&nemesis.run, &topics).await?;
-    churn::leave_deleted(&nemesis.run, options.deleted_partitions).await?;
+    churn::create_and_delete(&nemesis.run, options.deleted_partitions).await?;
     let recorder = Arc::new(Recorder::default());
     nemesis.recorder = Arc::clone(&recorder);
     let clients = Clients::start(&options, &nemesis.run, &recorder);
-    let calm = match options.is_only_busy() {
-        true => Some(Calm::begin(&nemesis).await?),
+    let baseline = match options.is_only_busy() {
+        true => Some(Baseline::begin(&nemesis).await?),
         false => None,
     };
     let millis = options.duration.as_millis() as u64;
@@ -245,8 +245,8 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
     nemesis.heal().await?;
     nemesis.settle().await;
     sleep(SETTLE).await;
-    let disturbances = match &calm {
-        Some(calm) => calm.disturbances(&nemesis).await,
+    let disturbances = match &baseline {
+        Some(baseline) => baseline.disturbances(&nemesis).await,
         None => Vec::new(),
     };
     failures.append(&mut nemesis.failures);
@@ -260,8 +260,8 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
         disturbances,
         ..Verdict::default()
     };
-    ending::read_everything(&options, &nemesis, &mut verdict).await;
-    verdict.judge(&recorder, &nemesis, &options);
+    final_reads::read_everything(&options, &nemesis, &mut verdict).await;
+    verdict.evaluate(&recorder, &nemesis, &options);
     verdict.write(&recorder.observed(), &options.dir)?;
     Ok(verdict)
 }
@@ -284,7 +284,7 @@ fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemes
                 disk.transpose()?,
                 clock.transpose()?,
             )?;
-            broker.away = id == BROKERS_OF_MOVES;
+            broker.not_joined = id == BROKERS_WITH_MOVES;
             Ok(broker)
         })
         .collect();

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Run;
 use super::busy::Busy;
-use super::damage;
+use super::corruption;
 use super::disk::Disk;
 use super::members::Members;
 use super::network::Network;
@@ -21,17 +21,17 @@ use super::peer::Peer;
 use super::process::Process;
 use super::random::Random;
 use super::recorder::{Recorder, Span};
-use super::schedule::{Fault, Step, Who};
+use super::schedule::{Fault, Step, Target};
 
 /// A broker whose disk fails must exit within this time.
-const END_LIMIT: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A joining broker is usually a voter of the metadata Raft group after this time.
 const JOIN_TIME: Duration = Duration::from_secs(2);
 const CRASHES_DURING_MOVES: usize = 3;
 
 /// A slow link that carries a few of the writers' requests per second.
-const NARROW: &str = "tbf rate 400kbit burst 16kb latency 400ms";
+const SLOW_LINK: &str = "tbf rate 400kbit burst 16kb latency 400ms";
 
 /// The brokers and the network between them.
 pub struct Nemesis {
@@ -72,21 +72,24 @@ impl Nemesis {
     }
 
     async fn leader(&self) -> Option<i32> {
-        let ask = async {
+        let request = async {
             let admin = Admin::new(self.run.client()).await.ok()?;
             let topic = admin.describe_topic(&self.topic).await.ok()?;
             topic.partition(0)?.leader
         };
-        timeout(Duration::from_secs(2), ask).await.ok().flatten()
+        timeout(Duration::from_secs(2), request)
+            .await
+            .ok()
+            .flatten()
     }
 
-    async fn resolve(&self, who: Who) -> Vec<i32> {
+    async fn resolve(&self, target: Target) -> Vec<i32> {
         let all = 1..=self.brokers.len() as i32;
-        match who {
-            Who::One(id) => vec![id],
-            Who::Leader => vec![self.leader().await.unwrap_or(1)],
-            Who::AllBut(spared) => all.filter(|id| *id != spared).collect(),
-            Who::All => all.collect(),
+        match target {
+            Target::One(id) => vec![id],
+            Target::Leader => vec![self.leader().await.unwrap_or(1)],
+            Target::AllBut(spared) => all.filter(|id| *id != spared).collect(),
+            Target::All => all.collect(),
         }
     }
 
@@ -98,7 +101,7 @@ impl Nemesis {
         sleep(Duration::from_millis(step.quiet_ms)).await;
         for broker in &mut self.brokers {
             ensure!(
-                broker.away || broker.is_running(),
+                broker.not_joined || broker.is_running(),
                 "broker {} exited unexpectedly; see its log",
                 broker.id
             );
@@ -107,27 +110,27 @@ impl Nemesis {
         let mut slow = Vec::new();
         for fault in &step.faults {
             let began_ms = self.recorder.now_ms();
-            let struck = self.strike(*fault).await?;
+            let affected = self.inject(*fault).await?;
             println!(
-                "{:>8.1} s  {fault}: brokers {struck:?}",
+                "{:>8.1} s  {fault}: brokers {affected:?}",
                 began_ms as f64 / 1e3
             );
             if matches!(fault, Fault::DiskSlow(_)) {
-                slow.clone_from(&struck);
+                slow.clone_from(&affected);
             }
             spans.push(Span {
-                fault: format!("{fault} {struck:?}"),
+                fault: format!("{fault} {affected:?}"),
                 began_ms,
                 ended_ms: 0,
             });
         }
         let deadline = Instant::now() + Duration::from_millis(step.lasting_ms);
         while !slow.is_empty() && Instant::now() < deadline {
-            self.hesitate(&slow).await?;
+            self.stutter_disks(&slow).await?;
         }
         sleep_until(deadline).await;
         if let [Fault::DiskError(_)] = step.faults[..] {
-            self.expect_end().await;
+            self.expect_exit().await;
         }
         self.heal().await?;
         let ended_ms = self.recorder.now_ms();
@@ -136,11 +139,11 @@ impl Nemesis {
             span.ended_ms = ended_ms;
             self.recorder.observed().spans.push(span);
         }
-        self.until_they_listen().await;
+        self.await_listeners().await;
         Ok(())
     }
 
-    async fn until_they_listen(&self) {
+    async fn await_listeners(&self) {
         let deadline = Instant::now() + self.peer.start_limit();
         for address in self.addresses() {
             while Instant::now() < deadline && TcpStream::connect(&address).await.is_err() {
@@ -149,13 +152,13 @@ impl Nemesis {
         }
     }
 
-    async fn strike(&mut self, fault: Fault) -> Result<Vec<i32>> {
-        let who = match fault {
+    async fn inject(&mut self, fault: Fault) -> Result<Vec<i32>> {
+        let target = match fault {
             Fault::Cut(cut) => return self.cut(cut).await,
-            Fault::Kill(who) | Fault::Pause(who) | Fault::Restart(who) => who,
-            Fault::Slow(who) | Fault::Lossy(who) | Fault::PowerLoss(who) => who,
-            Fault::DiskError(who) | Fault::DiskFull(who) | Fault::DiskStall(who) => who,
-            Fault::DiskSlow(who) | Fault::Damage(who) | Fault::Clock(who, _) => who,
+            Fault::Kill(target) | Fault::Pause(target) | Fault::Restart(target) => target,
+            Fault::Slow(target) | Fault::Lossy(target) | Fault::PowerLoss(target) => target,
+            Fault::DiskError(target) | Fault::DiskFull(target) | Fault::DiskStall(target) => target,
+            Fault::DiskSlow(target) | Fault::Damage(target) | Fault::Clock(target, _) => target,
             Fault::Join => {
                 self.join()?;
                 return Ok(vec![self.brokers.len() as i32]);
@@ -163,12 +166,12 @@ impl Nemesis {
             Fault::JoinDamage(id) => {
                 self.join()?;
                 sleep(JOIN_TIME).await;
-                self.damage(id, damage::damage_journal)?;
+                self.damage(id, corruption::corrupt_journal)?;
                 return Ok(vec![id]);
             }
             Fault::Busy => {
                 self.busy = Some(Busy::start(self.busy_loops)?);
-                return Ok(self.resolve(Who::All).await);
+                return Ok(self.resolve(Target::All).await);
             }
             Fault::Move(seed) => {
                 self.members
@@ -178,7 +181,7 @@ impl Nemesis {
             }
             Fault::MoveCrash(seed) => return self.crash_during_moves(seed).await,
             // A broker that has not joined yet cannot be configured.
-            Fault::Drain(id) | Fault::Maintenance(id) if self.broker(id).away => {
+            Fault::Drain(id) | Fault::Maintenance(id) if self.broker(id).not_joined => {
                 return Ok(Vec::new());
             }
             Fault::Drain(id) => {
@@ -190,29 +193,29 @@ impl Nemesis {
                 return Ok(vec![id]);
             }
         };
-        let struck = self.resolve(who).await;
+        let affected = self.resolve(target).await;
         // All disks lose power at the same moment.
         if let Fault::PowerLoss(_) | Fault::DiskError(_) = fault {
-            for id in &struck {
+            for id in &affected {
                 self.broker(*id).disk_off()?;
                 self.off.insert(*id);
             }
         }
-        for id in &struck {
+        for id in &affected {
             match fault {
                 Fault::Kill(_) | Fault::PowerLoss(_) => self.broker(*id).kill(),
                 Fault::Pause(_) => self.broker(*id).signal(Signal::STOP),
-                Fault::Slow(_) => self.network.shape(*id, NARROW)?,
+                Fault::Slow(_) => self.network.shape(*id, SLOW_LINK)?,
                 Fault::Lossy(_) => self.network.make_lossy(*id)?,
                 Fault::Restart(_) => self.restart(*id).await?,
                 Fault::DiskFull(_) if !self.off.contains(id) => self.disk(*id)?.fill()?,
                 Fault::DiskStall(_) if !self.off.contains(id) => self.disk(*id)?.freeze()?,
-                Fault::Damage(_) => self.damage(*id, damage::damage)?,
+                Fault::Damage(_) => self.damage(*id, corruption::corrupt_files)?,
                 Fault::Clock(_, seconds) => self.broker(*id).set_clock(seconds)?,
                 _ => {}
             }
         }
-        Ok(struck)
+        Ok(affected)
     }
 
     fn broker(&mut self, id: i32) -> &mut Process {
@@ -250,14 +253,14 @@ impl Nemesis {
 
     /// The brokers that have joined the cluster.
     fn present(&self) -> Vec<i32> {
-        let present = self.brokers.iter().filter(|broker| !broker.away);
+        let present = self.brokers.iter().filter(|broker| !broker.not_joined);
         present.map(|broker| broker.id).collect()
     }
 
     /// Starts the brokers that have not joined yet.
     fn join(&mut self) -> Result<()> {
         for broker in &mut self.brokers {
-            if std::mem::take(&mut broker.away) && !self.off.contains(&broker.id) {
+            if std::mem::take(&mut broker.not_joined) && !self.off.contains(&broker.id) {
                 broker.start(&self.peer)?;
             }
         }
@@ -286,7 +289,7 @@ impl Nemesis {
         damage: fn(&Path, &mut Random) -> Result<Vec<String>>,
     ) -> Result<()> {
         // A broker that has not joined yet has no data.
-        if self.off.contains(&id) || self.broker(id).away {
+        if self.off.contains(&id) || self.broker(id).not_joined {
             return Ok(());
         }
         let seed = self.recorder.now_ms();
@@ -315,7 +318,7 @@ impl Nemesis {
     }
 
     /// Freezes the disks of these brokers briefly, then thaws them for a shorter time.
-    async fn hesitate(&mut self, slow: &[i32]) -> Result<()> {
+    async fn stutter_disks(&mut self, slow: &[i32]) -> Result<()> {
         let on: Vec<i32> = slow
             .iter()
             .copied()
@@ -333,8 +336,8 @@ impl Nemesis {
     }
 
     /// Checks that brokers whose disk failed have exited.
-    async fn expect_end(&mut self) {
-        let deadline = Instant::now() + END_LIMIT;
+    async fn expect_exit(&mut self) {
+        let deadline = Instant::now() + EXIT_TIMEOUT;
         for id in self.off.clone() {
             // A broker that is also paused could not exit.
             self.broker(id).signal(Signal::CONT);
@@ -351,11 +354,11 @@ impl Nemesis {
 
     async fn cut(&mut self, cut: super::schedule::Cut) -> Result<Vec<i32>> {
         let leader = vec![self.leader().await.unwrap_or(1)];
-        let chosen = |who| match who {
-            Who::One(id) => vec![id],
+        let chosen = |target| match target {
+            Target::One(id) => vec![id],
             _ => leader.clone(),
         };
-        for (from, to) in cut.ways(self.brokers.len() as i32, chosen) {
+        for (from, to) in cut.links(self.brokers.len() as i32, chosen) {
             self.network.cut(from, to)?;
         }
         Ok(leader)

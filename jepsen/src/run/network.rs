@@ -11,18 +11,18 @@ use std::process::{self, Command};
 use anyhow::{Context, Result, bail, ensure};
 
 /// A MAC address that no host has.
-const NOBODY: &str = "02:00:00:00:00:fe";
+const UNUSED_MAC: &str = "02:00:00:00:00:fe";
 /// The lossy link's queueing discipline, if the kernel has `netem`.
 const NETEM: &str = "netem delay 40ms 30ms loss 5% duplicate 3% reorder 20%";
 /// The fractions of frames that the fallback lossy link drops, duplicates, and reorders through a
 /// slow queue.
 const LOST: f64 = 0.05;
-const TWICE: f64 = 0.03;
-const LATE: f64 = 0.10;
+const DUPLICATED: f64 = 0.03;
+const REORDERED: f64 = 0.10;
 /// The rate of that slow queue, which holds eight frames.
-const LATE_RATE: &str = "1mbit";
+const REORDER_RATE: &str = "1mbit";
 /// A rate that is effectively unlimited.
-const WHOLE_RATE: &str = "10gbit quantum 60000";
+const FULL_RATE: &str = "10gbit quantum 60000";
 
 /// One end of a cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -120,7 +120,7 @@ impl Network {
         let (at, device) = self.at(from);
         let address = self.address(to);
         ip(&format!(
-            "{at}neigh replace {address} lladdr {NOBODY} nud permanent dev {device}"
+            "{at}neigh replace {address} lladdr {UNUSED_MAC} nud permanent dev {device}"
         ))
     }
 
@@ -147,11 +147,11 @@ impl Network {
     ///
     /// # Errors
     /// Fails if the kernel lacks that discipline.
-    pub fn shape(&self, id: i32, how: &str) -> Result<()> {
+    pub fn shape(&self, id: i32, qdisc: &str) -> Result<()> {
         let name = self.namespace(id);
         run(
             "tc",
-            &format!("-n {name} qdisc replace dev eth0 root {how}"),
+            &format!("-n {name} qdisc replace dev eth0 root {qdisc}"),
         )
     }
 
@@ -189,22 +189,26 @@ impl Network {
                 "class add dev eth0 parent 1: classid 1:{class} htb rate {rate}"
             ))
         };
-        class("10", WHOLE_RATE)?;
-        class("20", LATE_RATE)?;
-        class("30", WHOLE_RATE)?;
+        class("10", FULL_RATE)?;
+        class("20", REORDER_RATE)?;
+        class("30", FULL_RATE)?;
         tc("qdisc add dev eth0 parent 1:20 pfifo limit 8")?;
         tc("qdisc add dev eth0 parent 1:30 blackhole")?;
         let filter = |priority: u32, share: f64, to: &str| {
-            let chance = by_chance(share);
+            let chance = random_filter(share);
             let mut command = Command::new("tc");
             command.args(["-n", &name]);
             command.args("filter add dev eth0 parent 1: protocol all prio".split(' '));
             command.args([&priority.to_string(), "bpf", "bytecode", &chance]);
-            done(command.args(to.split(' ')))
+            run_command(command.args(to.split(' ')))
         };
         filter(1, LOST, "flowid 1:30")?;
-        filter(2, TWICE, "flowid 1:10 action mirred egress mirror dev eth1")?;
-        filter(3, LATE, "flowid 1:20")
+        filter(
+            2,
+            DUPLICATED,
+            "flowid 1:10 action mirred egress mirror dev eth1",
+        )?;
+        filter(3, REORDERED, "flowid 1:20")
     }
 
     /// Checks that links can be made lossy.
@@ -212,14 +216,14 @@ impl Network {
     /// # Errors
     /// Names the kernel feature that is missing.
     pub fn check_lossy(&self) -> Result<()> {
-        let made = self.make_lossy(1);
+        let result = self.make_lossy(1);
         self.heal();
-        made
+        result
     }
 }
 
 /// A classic BPF program in `tc` syntax that matches a random fraction of all frames.
-fn by_chance(share: f64) -> String {
+fn random_filter(share: f64) -> String {
     /// The offset that yields a random number (`SKF_AD_OFF + SKF_AD_RANDOM`).
     const RANDOM: u32 = -0x1000_i32 as u32 + 56;
     const LOAD: u32 = 0x20;
@@ -277,18 +281,18 @@ fn ip(arguments: &str) -> Result<()> {
 }
 
 fn run(program: &str, arguments: &str) -> Result<()> {
-    done(Command::new(program).args(arguments.split(' ')))
+    run_command(Command::new(program).args(arguments.split(' ')))
 }
 
-fn done(command: &mut Command) -> Result<()> {
+fn run_command(command: &mut Command) -> Result<()> {
     let ended = command.output().with_context(|| {
         let program = command.get_program().to_string_lossy();
         format!("run {program}: install iproute2")
     })?;
     if !ended.status.success() {
-        let mut told = String::from_utf8_lossy(&ended.stderr).trim().to_owned();
-        let _ = write!(told, " ({command:?})");
-        bail!(told);
+        let mut message = String::from_utf8_lossy(&ended.stderr).trim().to_owned();
+        let _ = write!(message, " ({command:?})");
+        bail!(message);
     }
     Ok(())
 }
@@ -326,11 +330,11 @@ mod tests {
                 std::thread::sleep(Duration::from_millis(1));
             }
         });
-        let mut come = Vec::new();
+        let mut received = Vec::new();
         let mut datagram = [0; 1_000];
         loop {
             match here.recv(&mut datagram) {
-                Ok(_) => come.push(u32::from_be_bytes([
+                Ok(_) => received.push(u32::from_be_bytes([
                     datagram[0],
                     datagram[1],
                     datagram[2],
@@ -342,11 +346,11 @@ mod tests {
             }
         }
         sender.join().expect("all sent");
-        come
+        received
     }
 
     #[test]
-    fn a_lossy_link_loses_doubles_and_reorders_and_can_be_healed() {
+    fn a_lossy_link_drops_duplicates_and_reorders_until_healed() {
         if !rustix::process::geteuid().is_root() {
             eprintln!("skipped: network namespaces need root");
             return;
@@ -370,13 +374,16 @@ mod tests {
         for _ in 0..2 {
             network.make_lossy(1).expect("lossy");
         }
-        let come = datagrams(&network, SENT);
-        let different: BTreeSet<u32> = come.iter().copied().collect();
+        let received = datagrams(&network, SENT);
+        let different: BTreeSet<u32> = received.iter().copied().collect();
         let lost = SENT - different.len() as u32;
         assert!((30..600).contains(&lost), "{lost} lost");
-        assert!(come.len() > different.len(), "no datagram was duplicated");
         assert!(
-            come.windows(2).any(|two| two[0] > two[1]),
+            received.len() > different.len(),
+            "no datagram was duplicated"
+        );
+        assert!(
+            received.windows(2).any(|two| two[0] > two[1]),
             "no datagram was reordered"
         );
         network.heal();

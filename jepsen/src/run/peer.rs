@@ -13,7 +13,7 @@ const KAFKA_PORT: u16 = 9092;
 const PEER_PORT: u16 = 9192;
 
 /// The address and paths of one broker.
-pub struct Place<'a> {
+pub struct BrokerLocation<'a> {
     pub id: i32,
     pub host: &'a str,
     /// The addresses of the hosts that form the cluster, starting with broker 1.
@@ -22,14 +22,14 @@ pub struct Place<'a> {
     pub config_path: &'a Path,
 }
 
-impl Place<'_> {
+impl BrokerLocation<'_> {
     /// The address of the Kafka listener.
     #[must_use]
     pub fn address(&self) -> String {
         format!("{}:{KAFKA_PORT}", self.host)
     }
 
-    fn everybody(&self) -> String {
+    fn seed_list(&self) -> String {
         let each = self.seeds.iter().enumerate();
         let each = each.map(|(n, host)| format!("{}@{host}:{PEER_PORT}", n + 1));
         each.collect::<Vec<_>>().join(",")
@@ -100,16 +100,16 @@ impl Peer {
     ///
     /// # Errors
     /// Fails if the file cannot be written.
-    pub fn configure(&self, place: &Place<'_>) -> Result<()> {
-        let brokers = place.seeds.len().min(3);
-        let (host, data_dir) = (place.host, place.data_dir.display());
-        let (address, id) = (place.address(), place.id);
-        let everybody = place.everybody();
+    pub fn configure(&self, location: &BrokerLocation<'_>) -> Result<()> {
+        let brokers = location.seeds.len().min(3);
+        let (host, data_dir) = (location.host, location.data_dir.display());
+        let (address, id) = (location.address(), location.id);
+        let seed_list = location.seed_list();
         let text = match self {
-            Peer::Tidelog { .. } => deployed(place),
+            Peer::Tidelog { .. } => deployed(location),
             // Kafka's defaults, plus the settings that make three brokers as safe as possible.
             Peer::Kafka { .. } => format!(
-                "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={everybody}\n\
+                "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={seed_list}\n\
                  listeners=PLAINTEXT://{address},CONTROLLER://{host}:{PEER_PORT}\n\
                  advertised.listeners=PLAINTEXT://{address}\ncontroller.listener.names=CONTROLLER\n\
                  listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
@@ -120,7 +120,7 @@ impl Peer {
                  log.cleaner.backoff.ms=1000\nauto.create.topics.enable=false\n"
             ),
         };
-        fs::write(place.config_path, text).context("write a broker's configuration")
+        fs::write(location.config_path, text).context("write a broker's configuration")
     }
 
     /// The command that starts the broker. Formats Kafka's storage before its first start.
@@ -166,17 +166,17 @@ const HOSTS: [&str; 3] = [
 
 /// A host's deployed configuration with the test's overrides. Further brokers reuse the first three
 /// files.
-fn deployed(place: &Place<'_>) -> String {
-    let file = HOSTS[(place.id - 1).rem_euclid(3) as usize];
+fn deployed(location: &BrokerLocation<'_>) -> String {
+    let file = HOSTS[(location.id - 1).rem_euclid(3) as usize];
     let text = |value: String| format!("\"{value}\"");
     let changes = [
-        ("broker.id", place.id.to_string()),
-        ("data.dir", text(place.data_dir.display().to_string())),
-        ("advertised.listeners", text(place.address())),
-        ("seed.brokers", text(place.everybody())),
+        ("broker.id", location.id.to_string()),
+        ("data.dir", text(location.data_dir.display().to_string())),
+        ("advertised.listeners", text(location.address())),
+        ("seed.brokers", text(location.seed_list())),
         (
             "default.replication.factor",
-            place.seeds.len().min(3).to_string(),
+            location.seeds.len().min(3).to_string(),
         ),
         // Shorter than in production, so that a run has time for many rebalances and lock expiries.
         ("group.initial.rebalance.delay.ms", "500".to_owned()),
@@ -185,7 +185,7 @@ fn deployed(place: &Place<'_>) -> String {
         // All brokers but one write every batch only to its segment.
         (
             "journal.reference.bytes",
-            if place.id == 2 { "262144" } else { "1" }.to_owned(),
+            if location.id == 2 { "262144" } else { "1" }.to_owned(),
         ),
         ("log.cleaner.backoff.ms", "1000".to_owned()),
         ("broker.dead.timeout.ms", "6000".to_owned()),
@@ -221,10 +221,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn brokers_have_the_files_of_deploy_but_for_what_is_different_here() {
+    fn brokers_use_the_deployed_files_with_overrides() {
         let seeds = ["10.1.2.1", "10.1.2.2", "10.1.2.3"].map(str::to_owned);
         for id in [1, 3, 4] {
-            let written = deployed(&Place {
+            let written = deployed(&BrokerLocation {
                 id,
                 host: &format!("10.1.2.{id}"),
                 seeds: &seeds,

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::clients::Client;
 use super::key_of;
 use super::random::Random;
-use super::recorder::Timed;
+use super::recorder::TimedOp;
 use super::wire;
 use super::writers::next_value;
 use crate::history::{Kind, Op, Value};
@@ -33,11 +33,11 @@ use crate::history::{Kind, Op, Value};
 /// The last version that identifies topics by name.
 const VERSION: i16 = 12;
 /// The default number of in-flight requests of Kafka's producers.
-const UNDER_WAY_MAX: usize = 5;
+const MAX_IN_FLIGHT: usize = 5;
 /// A connection without a response for this long is dropped.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The backoff before resending a rejected batch.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// Pauses between batches in milliseconds. Most batches follow immediately.
 const PAUSES_MS: [u64; 4] = [0, 0, 0, 60];
 
@@ -59,58 +59,58 @@ impl PlainWriter {
     pub async fn append(self, partition: i32) {
         let mut random = Random::new(u64::from(self.0.process));
         let mut unsent = Batches::new();
-        while self.0.goes_on() || !unsent.is_empty() {
-            let mut under_way = Batches::new();
-            let ended = self.converse(partition, &mut unsent, &mut under_way, &mut random);
+        while self.0.is_running() || !unsent.is_empty() {
+            let mut in_flight = Batches::new();
+            let ended = self.run_connection(partition, &mut unsent, &mut in_flight, &mut random);
             if let Err(error) = ended.await {
                 self.0.recorder.error(&format!("{error:#}"));
             }
-            unsent.append(&mut under_way);
+            unsent.append(&mut in_flight);
             let in_order = unsent.make_contiguous();
             in_order.sort_by_key(|batch| batch.values.first().copied());
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_BACKOFF).await;
         }
     }
 
     /// Appends over one connection until there is nothing left to send, or the broker has rejected
     /// a batch and responded to the rest.
-    async fn converse(
+    async fn run_connection(
         &self,
         partition: i32,
         unsent: &mut Batches,
-        under_way: &mut Batches,
+        in_flight: &mut Batches,
         random: &mut Random,
     ) -> Result<()> {
-        let stream = timeout(ANSWER_LIMIT, self.connect(partition)).await;
+        let stream = timeout(RESPONSE_TIMEOUT, self.connect(partition)).await;
         let (reader, mut writer) = stream.context("timed out connecting")??.into_split();
         // A stream keeps a partially read response across `select!` iterations.
-        let answers = stream::unfold((reader, 0), |(mut reader, id)| async move {
-            let answer = wire::answer::<ProduceRequest>(&mut reader, VERSION, id).await;
-            Some((answer, (reader, id + 1)))
+        let responses = stream::unfold((reader, 0), |(mut reader, id)| async move {
+            let response = wire::read_response::<ProduceRequest>(&mut reader, VERSION, id).await;
+            Some((response, (reader, id + 1)))
         });
-        let mut answers = pin!(answers);
+        let mut responses = pin!(responses);
         let (mut next_id, mut next_at) = (0, Instant::now());
-        let mut refused = false;
+        let mut rejected = false;
         loop {
-            let goes_on = !refused && (self.0.goes_on() || !unsent.is_empty());
-            if !goes_on && under_way.is_empty() {
+            let keeps_sending = !rejected && (self.0.is_running() || !unsent.is_empty());
+            if !keeps_sending && in_flight.is_empty() {
                 return Ok(());
             }
             tokio::select! {
-                answer = next_answer(&mut answers), if !under_way.is_empty() => {
-                    let answer = answer?;
-                    let Some(batch) = under_way.pop_front() else { continue };
-                    if !self.is_acknowledged(partition, &batch, answer)? {
-                        refused = true;
+                response = next_response(&mut responses), if !in_flight.is_empty() => {
+                    let response = response?;
+                    let Some(batch) = in_flight.pop_front() else { continue };
+                    if !self.is_acknowledged(partition, &batch, response)? {
+                        rejected = true;
                         unsent.push_back(batch);
                     }
                 }
-                () = sleep_until(next_at), if goes_on && under_way.len() < UNDER_WAY_MAX => {
+                () = sleep_until(next_at), if keeps_sending && in_flight.len() < MAX_IN_FLIGHT => {
                     let batch = match unsent.pop_front() {
                         Some(batch) => batch,
                         None => new_batch(random)?,
                     };
-                    self.send(&mut writer, partition, next_id, batch, under_way).await?;
+                    self.send(&mut writer, partition, next_id, batch, in_flight).await?;
                     next_id += 1;
                     next_at = Instant::now() + Duration::from_millis(random.pick(&PAUSES_MS));
                 }
@@ -139,7 +139,7 @@ impl PlainWriter {
         partition: i32,
         id: i32,
         mut batch: Batch,
-        under_way: &mut Batches,
+        in_flight: &mut Batches,
     ) -> Result<()> {
         let data = PartitionProduceData::default()
             .with_index(partition)
@@ -149,13 +149,13 @@ impl PlainWriter {
             .with_partition_data(vec![data]);
         let request = ProduceRequest::default()
             .with_acks(-1)
-            .with_timeout_ms(ANSWER_LIMIT.as_millis() as i32)
+            .with_timeout_ms(RESPONSE_TIMEOUT.as_millis() as i32)
             .with_topic_data(vec![topic]);
         let frame = wire::frame(&request, VERSION, id)?;
         batch.sent_ms = self.0.recorder.now_ms();
         self.event(Kind::Invoke, partition, &batch, Vec::new());
         // Record the batch before writing it, because it may arrive even if the write fails.
-        under_way.push_back(batch);
+        in_flight.push_back(batch);
         Ok(writer.write_all(&frame).await?)
     }
 
@@ -164,24 +164,24 @@ impl PlainWriter {
         &self,
         partition: i32,
         batch: &Batch,
-        mut answer: ProduceResponse,
+        mut response: ProduceResponse,
     ) -> Result<bool> {
-        let mut topic = answer
+        let mut topic = response
             .responses
             .pop()
             .context("the response has no topic")?;
-        let told = topic.partition_responses.pop();
-        let told = told.context("the response has no partition")?;
-        if told.error_code != 0 {
-            let code = ErrorCode(told.error_code);
+        let result = topic.partition_responses.pop();
+        let result = result.context("the response has no partition")?;
+        if result.error_code != 0 {
+            let code = ErrorCode(result.error_code);
             let error = format!("without idempotence: {code}");
             self.0.recorder.error(&error);
             return Ok(false);
         }
         let count = batch.values.len();
-        let offsets = (told.base_offset..).take(count).map(Some).collect();
+        let offsets = (result.base_offset..).take(count).map(Some).collect();
         self.event(Kind::Ok, partition, batch, offsets);
-        self.0.recorder.timed(Timed {
+        self.0.recorder.timed(TimedOp {
             process: self.0.process,
             f: "send",
             kind: Kind::Ok,
@@ -203,11 +203,11 @@ impl PlainWriter {
     }
 }
 
-async fn next_answer(
-    answers: &mut (impl Stream<Item = Result<ProduceResponse>> + Unpin),
+async fn next_response(
+    responses: &mut (impl Stream<Item = Result<ProduceResponse>> + Unpin),
 ) -> Result<ProduceResponse> {
-    let answer = timeout(ANSWER_LIMIT, answers.next()).await;
-    answer
+    let response = timeout(RESPONSE_TIMEOUT, responses.next()).await;
+    response
         .context("timed out waiting for a response")?
         .context("no response")?
 }

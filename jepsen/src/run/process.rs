@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::clock::Clock;
 use super::disk::Disk;
 use super::network::{Host, Network};
-use super::peer::{Peer, Place};
+use super::peer::{BrokerLocation, Peer};
 
 /// A broker's paths and address, and its process while it runs.
 pub struct Process {
@@ -25,9 +25,9 @@ pub struct Process {
     /// Its adjustable clock, if any.
     pub clock: Option<Clock>,
     /// The broker has not joined yet, so starting it does nothing.
-    pub away: bool,
+    pub not_joined: bool,
     /// Byte ranges of its log that were written while its disk was failing.
-    pub log_off: Vec<Range<usize>>,
+    pub disk_failure_log_ranges: Vec<Range<usize>>,
     namespace: String,
     config_path: PathBuf,
     child: Option<Child>,
@@ -57,23 +57,23 @@ impl Process {
             None => dir.join(format!("data-{id}")),
         };
         let config_path = dir.join(format!("broker-{id}.conf"));
-        let place = Place {
+        let location = BrokerLocation {
             id,
             host: &host,
             seeds: &hosts,
             data_dir: &data_dir,
             config_path: &config_path,
         };
-        peer.configure(&place)?;
+        peer.configure(&location)?;
         Ok(Self {
             id,
-            address: place.address(),
+            address: location.address(),
             log_path: dir.join(format!("broker-{id}.log")),
             data_dir,
             disk,
             clock,
-            away: false,
-            log_off: Vec::new(),
+            not_joined: false,
+            disk_failure_log_ranges: Vec::new(),
             namespace: network.namespace(id),
             config_path,
             child: None,
@@ -85,7 +85,7 @@ impl Process {
     /// # Errors
     /// Fails if it cannot be started.
     pub fn start(&mut self, peer: &Peer) -> Result<()> {
-        if self.away || self.is_running() {
+        if self.not_joined || self.is_running() {
             return Ok(());
         }
         let log = File::options()
@@ -157,7 +157,7 @@ impl Process {
     /// Fails if the broker has no dedicated disk or the file system rejects the shutdown.
     pub fn disk_off(&mut self) -> Result<()> {
         let from = self.log_bytes();
-        self.log_off.push(from..usize::MAX);
+        self.disk_failure_log_ranges.push(from..usize::MAX);
         let disk = self.disk.as_mut();
         disk.context("the broker has no dedicated disk")?
             .power_off()
@@ -170,7 +170,7 @@ impl Process {
     pub fn disk_on(&mut self) -> Result<()> {
         self.kill();
         let until = self.log_bytes();
-        if let Some(off) = self.log_off.last_mut() {
+        if let Some(off) = self.disk_failure_log_ranges.last_mut() {
             off.end = off.end.min(until);
         }
         let disk = self.disk.as_mut();

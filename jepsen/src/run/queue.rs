@@ -12,9 +12,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::clients::Client;
 use super::random::Random;
-use super::share_session::{Answer, Appetite, Opening, Said, ShareSession};
+use super::share_session::{
+    Acknowledgements, FetchLimits, SessionParams, ShareResponse, ShareSession,
+};
 use super::{Run, key_of};
-use crate::history::{Key, Kind, Op, Settled, Taken, Value};
+use crate::history::{AckType, AcquiredRecord, Key, Kind, Op, Value};
 
 /// The topic whose records are jobs.
 pub(super) const QUEUE: &str = "queue";
@@ -30,21 +32,21 @@ pub(super) const DELIVERY_LIMIT: i64 = 5;
 /// The lock duration, comparable to that of many faults.
 const LOCK: Duration = Duration::from_secs(3);
 /// The maximum redelivery backoff.
-const BACKOFF_MAX: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// A member that receives nothing for this long knows that the queue is drained. It exceeds the
 /// lock, the backoff, and the four seconds by which the fifth broker delays a final delivery.
 const QUIET: Duration = Duration::from_millis(8_500);
 /// The queue must be drained this long after the last write.
-const DRAIN_LIMIT: Duration = Duration::from_secs(36);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(36);
 /// A connection without a response for this long is dropped.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Multiples of the first value are always released, and multiples of the second always rejected.
-const HOPELESS: Value = 53;
-const REFUSED: Value = 59;
+const ALWAYS_RELEASED: Value = 53;
+const ALWAYS_REJECTED: Value = 59;
 
 /// Kafka's INVALID_RECORD_STATE: the member has not acquired the record, and nothing was changed.
-const NOT_ITS: ErrorCode = ErrorCode(121);
+const INVALID_RECORD_STATE: ErrorCode = ErrorCode(121);
 
 /// Session numbers are unique across all members.
 static NEXT_SESSION: AtomicU64 = AtomicU64::new(1);
@@ -64,7 +66,7 @@ pub(super) async fn configure(run: &Run) -> Result<()> {
         ("share.retry.backoff.ms", "20".to_owned()),
         (
             "share.retry.backoff.max.ms",
-            BACKOFF_MAX.as_millis().to_string(),
+            MAX_BACKOFF.as_millis().to_string(),
         ),
         ("errors.deadletterqueue.topic.name", DEAD_LETTERS.to_owned()),
     ];
@@ -80,27 +82,27 @@ pub(super) async fn configure(run: &Run) -> Result<()> {
 
 /// What a member does with an acquired record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    Say(Settled),
+enum Action {
+    Acknowledge(AckType),
     /// Renews the lock, as if processing took longer than the lock lasts.
     Renew,
     /// Does nothing, so that the lock expires.
-    Forget,
+    Abandon,
 }
 
-fn fate(value: Value, is_last: bool, random: &mut Random) -> Fate {
-    if value.is_multiple_of(HOPELESS) {
-        return Fate::Say(Settled::Release);
+fn action_for(value: Value, is_draining: bool, random: &mut Random) -> Action {
+    if value.is_multiple_of(ALWAYS_RELEASED) {
+        return Action::Acknowledge(AckType::Release);
     }
-    if value.is_multiple_of(REFUSED) {
-        return Fate::Say(Settled::Reject);
+    if value.is_multiple_of(ALWAYS_REJECTED) {
+        return Action::Acknowledge(AckType::Reject);
     }
     match random.between(0, 100) {
-        _ if is_last => Fate::Say(Settled::Accept),
-        0..8 => Fate::Say(Settled::Release),
-        8..12 => Fate::Forget,
-        12..16 => Fate::Renew,
-        _ => Fate::Say(Settled::Accept),
+        _ if is_draining => Action::Acknowledge(AckType::Accept),
+        0..8 => Action::Acknowledge(AckType::Release),
+        8..12 => Action::Abandon,
+        12..16 => Action::Renew,
+        _ => Action::Acknowledge(AckType::Accept),
     }
 }
 
@@ -119,15 +121,15 @@ pub struct Member {
 /// What a member does after a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
-    Ask,
+    Fetch,
     /// Acknowledges in a separate request.
-    Say,
+    Acknowledge,
     /// Acknowledges and closes the session.
     Leave,
     /// Drops the connection.
-    Break,
+    Disconnect,
     /// Opens a new session while the old connection stays open.
-    Forsake,
+    Replace,
 }
 
 impl Member {
@@ -149,10 +151,10 @@ impl Member {
     pub async fn work(mut self) -> Result<()> {
         loop {
             self.check_deadline()?;
-            let opened = timeout(ANSWER_LIMIT, self.open()).await;
+            let opened = timeout(RESPONSE_TIMEOUT, self.open()).await;
             match opened.context("timed out connecting").flatten() {
                 Ok(session) => {
-                    if self.converse(session).await? {
+                    if self.run_session(session).await? {
                         return Ok(());
                     }
                 }
@@ -163,13 +165,13 @@ impl Member {
     }
 
     fn check_deadline(&mut self) -> Result<()> {
-        if self.client.goes_on() {
+        if self.client.is_running() {
             return Ok(());
         }
         let now = Instant::now();
-        if now > *self.deadline.get_or_insert(now + DRAIN_LIMIT) {
+        if now > *self.deadline.get_or_insert(now + DRAIN_TIMEOUT) {
             bail!(
-                "{} was not drained within {DRAIN_LIMIT:?}",
+                "{} was not drained within {DRAIN_TIMEOUT:?}",
                 self.key(self.home)
             );
         }
@@ -200,7 +202,7 @@ impl Member {
             }
         };
         let led = topic.partitions.iter().filter(|p| p.leader == Some(leader));
-        Ok(ShareSession::new(Opening {
+        Ok(ShareSession::new(SessionParams {
             stream,
             group: GROUP.to_owned(),
             member: format!("member-{}", self.client.process),
@@ -211,60 +213,62 @@ impl Member {
 
     /// Runs one session. Returns true if the queue is drained, and false if a new session is
     /// needed.
-    async fn converse(&mut self, mut session: ShareSession) -> Result<bool> {
+    async fn run_session(&mut self, mut session: ShareSession) -> Result<bool> {
         let number = NEXT_SESSION.fetch_add(1, Ordering::Relaxed);
-        let is_last = !self.client.goes_on();
+        let is_draining = !self.client.is_running();
         let mut quiet_since = Instant::now();
-        let mut say = Said::new();
+        let mut acks = Acknowledgements::new();
         let mut leaves: Option<Instant> = None;
         loop {
             self.check_deadline()?;
-            let Some((answer, taken)) = self.ask(&mut session, number, &say).await? else {
+            let Some((response, taken)) = self.fetch(&mut session, number, &acks).await? else {
                 return Ok(false);
             };
-            say.clear();
-            if let Some((_, code)) = answer.refused.first_key_value() {
+            acks.clear();
+            if let Some((_, code)) = response.fetch_errors.first_key_value() {
                 // Usually leadership has moved, and the new leader must know which records this
                 // member still holds.
                 self.client.recorder.error(&format!("share fetch: {code}"));
                 let stays = self.random.pick(&[Duration::ZERO, LOCK]);
                 leaves.get_or_insert_with(|| Instant::now() + stays);
             }
-            if leaves.is_some_and(|leaves| is_last || Instant::now() >= leaves) {
+            if leaves.is_some_and(|leaves| is_draining || Instant::now() >= leaves) {
                 return Ok(false);
             }
             if taken.contains_key(&self.home) {
                 quiet_since = Instant::now();
             }
-            let renewed = self.decide(&taken, is_last, &mut say);
+            let renewed = self.decide(&taken, is_draining, &mut acks);
             if !renewed.is_empty() {
-                if !self.settle(&mut session, number, &renewed).await {
+                if !self.acknowledge(&mut session, number, &renewed).await {
                     return Ok(false);
                 }
-                for (partition, said) in renewed {
-                    let accepted = said.into_keys().map(|offset| (offset, Settled::Accept));
-                    say.entry(partition).or_default().extend(accepted);
+                for (partition, partition_acks) in renewed {
+                    let accepted = partition_acks
+                        .into_keys()
+                        .map(|offset| (offset, AckType::Accept));
+                    acks.entry(partition).or_default().extend(accepted);
                 }
             }
-            let is_done = is_last && quiet_since.elapsed() > QUIET;
-            match self.next(is_last, is_done) {
-                Next::Ask => {}
-                Next::Say => {
-                    if !self.settle(&mut session, number, &say).await {
+            let is_done = is_draining && quiet_since.elapsed() > QUIET;
+            match self.next(is_draining, is_done) {
+                Next::Fetch => {}
+                Next::Acknowledge => {
+                    if !self.acknowledge(&mut session, number, &acks).await {
                         return Ok(false);
                     }
-                    say.clear();
+                    acks.clear();
                 }
                 Next::Leave => {
-                    let is_over = self.leave(session, number, &say).await && is_done;
-                    if is_over {
+                    let is_drained = self.leave(session, number, &acks).await && is_done;
+                    if is_drained {
                         let (group, key) = (GROUP.to_owned(), self.key(self.home));
                         self.client.event(Kind::Ok, Op::Drained { group, key });
                     }
-                    return Ok(is_over);
+                    return Ok(is_drained);
                 }
-                Next::Break => return Ok(false),
-                Next::Forsake => {
+                Next::Disconnect => return Ok(false),
+                Next::Replace => {
                     self.former = Some(session);
                     return Ok(false);
                 }
@@ -273,32 +277,38 @@ impl Member {
         }
     }
 
-    fn next(&mut self, is_last: bool, is_done: bool) -> Next {
-        if is_last {
-            return if is_done { Next::Leave } else { Next::Ask };
+    fn next(&mut self, is_draining: bool, is_done: bool) -> Next {
+        if is_draining {
+            return if is_done { Next::Leave } else { Next::Fetch };
         }
         match self.random.between(0, 150) {
-            _ if !self.client.goes_on() => Next::Leave,
+            _ if !self.client.is_running() => Next::Leave,
             0 => Next::Leave,
-            1 => Next::Break,
-            2 => Next::Forsake,
-            3..50 => Next::Say,
-            _ => Next::Ask,
+            1 => Next::Disconnect,
+            2 => Next::Replace,
+            3..50 => Next::Acknowledge,
+            _ => Next::Fetch,
         }
     }
 
     /// Adds the acknowledgements for `taken` to `acks`, and returns the renewals.
-    fn decide(&mut self, taken: &BTreeMap<i32, Vec<Taken>>, is_last: bool, say: &mut Said) -> Said {
-        let mut renewed = Said::new();
+    fn decide(
+        &mut self,
+        taken: &BTreeMap<i32, Vec<AcquiredRecord>>,
+        is_draining: bool,
+        acks: &mut Acknowledgements,
+    ) -> Acknowledgements {
+        let mut renewed = Acknowledgements::new();
         for (partition, records) in taken {
             for record in records {
-                let (list, what) = match fate(record.value, is_last, &mut self.random) {
-                    Fate::Say(what) => (&mut *say, what),
-                    Fate::Renew => (&mut renewed, Settled::Renew),
-                    Fate::Forget => continue,
+                let (list, ack_type) = match action_for(record.value, is_draining, &mut self.random)
+                {
+                    Action::Acknowledge(ack_type) => (&mut *acks, ack_type),
+                    Action::Renew => (&mut renewed, AckType::Renew),
+                    Action::Abandon => continue,
                 };
                 let list = list.entry(*partition).or_default();
-                list.insert(record.offset, what);
+                list.insert(record.offset, ack_type);
             }
         }
         renewed
@@ -306,89 +316,103 @@ impl Member {
 
     /// Fetches records and sends the pending acknowledgements. Returns `None` if the session has
     /// failed.
-    async fn ask(
+    async fn fetch(
         &mut self,
         session: &mut ShareSession,
         number: u64,
-        say: &Said,
-    ) -> Result<Option<(Answer, BTreeMap<i32, Vec<Taken>>)>> {
-        let appetite = Appetite {
+        acks: &Acknowledgements,
+    ) -> Result<Option<(ShareResponse, BTreeMap<i32, Vec<AcquiredRecord>>)>> {
+        let limits = FetchLimits {
             records: self.random.between(1, 60) as i32,
-            strictly: self.random.between(0, 2) == 0,
+            is_strict: self.random.between(0, 2) == 0,
             wait_ms: self.random.between(50, 400) as i32,
         };
         let began_ms = self.client.recorder.now_ms();
-        self.settled(number, Kind::Invoke, say, 0);
-        self.took(number, Kind::Invoke, 0, &BTreeMap::new());
-        let answer = timeout(ANSWER_LIMIT, session.fetch(appetite, say)).await;
-        let answer = match answer.context("timed out fetching").flatten() {
-            Ok(answer) => answer,
+        self.record_acks(number, Kind::Invoke, acks, 0);
+        self.record_fetch(number, Kind::Invoke, 0, &BTreeMap::new());
+        let response = timeout(RESPONSE_TIMEOUT, session.fetch(limits, acks)).await;
+        let response = match response.context("timed out fetching").flatten() {
+            Ok(response) => response,
             Err(error) => {
                 self.client.recorder.error(&format!("{error:#}"));
-                self.settled(number, Kind::Info, say, 0);
-                self.took(number, Kind::Info, 0, &BTreeMap::new());
+                self.record_acks(number, Kind::Info, acks, 0);
+                self.record_fetch(number, Kind::Info, 0, &BTreeMap::new());
                 return Ok(None);
             }
         };
         // The new session has replaced the old one on the broker.
         self.former = None;
-        self.told(number, say, &answer);
-        let taken = answer.taken()?;
-        self.took(number, Kind::Ok, answer.lock_ms, &taken);
+        self.record_response(number, acks, &response);
+        let taken = response.acquired_records()?;
+        self.record_fetch(number, Kind::Ok, response.lock_ms, &taken);
         let count = taken.values().map(Vec::len).sum();
         if count > 0 {
             self.client.timed("take", began_ms, Kind::Ok, count);
         }
-        Ok(Some((answer, taken)))
+        Ok(Some((response, taken)))
     }
 
     /// Sends acknowledgements. Returns whether the session is still usable.
-    async fn settle(&mut self, session: &mut ShareSession, number: u64, say: &Said) -> bool {
-        if say.is_empty() {
+    async fn acknowledge(
+        &mut self,
+        session: &mut ShareSession,
+        number: u64,
+        acks: &Acknowledgements,
+    ) -> bool {
+        if acks.is_empty() {
             return true;
         }
-        self.settled(number, Kind::Invoke, say, 0);
-        let answer = timeout(ANSWER_LIMIT, session.acknowledge(say)).await;
-        self.is_answered(
+        self.record_acks(number, Kind::Invoke, acks, 0);
+        let response = timeout(RESPONSE_TIMEOUT, session.acknowledge(acks)).await;
+        self.record_result(
             number,
-            say,
-            answer.context("timed out waiting for a response").flatten(),
+            acks,
+            response
+                .context("timed out waiting for a response")
+                .flatten(),
         )
     }
 
     /// Closes the session. Returns whether the broker responded.
-    async fn leave(&mut self, session: ShareSession, number: u64, say: &Said) -> bool {
-        self.settled(number, Kind::Invoke, say, 0);
+    async fn leave(&mut self, session: ShareSession, number: u64, acks: &Acknowledgements) -> bool {
+        self.record_acks(number, Kind::Invoke, acks, 0);
         let close = Op::CloseSession { session: number };
         self.client.event(Kind::Info, close);
-        let answer = timeout(ANSWER_LIMIT, session.close(say)).await;
-        self.is_answered(
+        let response = timeout(RESPONSE_TIMEOUT, session.close(acks)).await;
+        self.record_result(
             number,
-            say,
-            answer.context("timed out waiting for a response").flatten(),
+            acks,
+            response
+                .context("timed out waiting for a response")
+                .flatten(),
         )
     }
 
-    fn is_answered(&self, number: u64, say: &Said, answer: Result<Answer>) -> bool {
-        match answer {
-            Ok(answer) => {
-                self.told(number, say, &answer);
+    fn record_result(
+        &self,
+        number: u64,
+        acks: &Acknowledgements,
+        response: Result<ShareResponse>,
+    ) -> bool {
+        match response {
+            Ok(response) => {
+                self.record_response(number, acks, &response);
                 true
             }
             Err(error) => {
                 self.client.recorder.error(&format!("{error:#}"));
-                self.settled(number, Kind::Info, say, 0);
+                self.record_acks(number, Kind::Info, acks, 0);
                 false
             }
         }
     }
 
     /// Records the result of the acknowledgements for each partition.
-    fn told(&self, number: u64, say: &Said, answer: &Answer) {
-        for (partition, said) in say {
-            let kind = match answer.told.get(partition).copied() {
+    fn record_response(&self, number: u64, acks: &Acknowledgements, response: &ShareResponse) {
+        for (partition, partition_acks) in acks {
+            let kind = match response.ack_results.get(partition).copied() {
                 Some(ErrorCode(0)) => Kind::Ok,
-                Some(NOT_ITS) => Kind::Fail,
+                Some(INVALID_RECORD_STATE) => Kind::Fail,
                 code => {
                     let code = code.map_or("no response".to_owned(), |code| code.to_string());
                     let error = format!("share acknowledge: {code}");
@@ -396,18 +420,20 @@ impl Member {
                     Kind::Info
                 }
             };
-            let said = Said::from([(*partition, said.clone())]);
-            self.settled(number, kind, &said, answer.lock_ms);
+            let partition_acks = Acknowledgements::from([(*partition, partition_acks.clone())]);
+            self.record_acks(number, kind, &partition_acks, response.lock_ms);
         }
     }
 
-    fn settled(&self, session: u64, kind: Kind, say: &Said, lock_ms: u64) {
-        if say.is_empty() {
+    fn record_acks(&self, session: u64, kind: Kind, acks: &Acknowledgements, lock_ms: u64) {
+        if acks.is_empty() {
             return;
         }
-        let records = say.iter().map(|(partition, said)| {
-            let said = said.iter().map(|(offset, what)| (*offset, *what));
-            (self.key(*partition), said.collect())
+        let records = acks.iter().map(|(partition, partition_acks)| {
+            let partition_acks = partition_acks
+                .iter()
+                .map(|(offset, ack_type)| (*offset, *ack_type));
+            (self.key(*partition), partition_acks.collect())
         });
         let op = Op::Settle {
             group: GROUP.to_owned(),
@@ -419,7 +445,13 @@ impl Member {
         self.client.event(kind, op);
     }
 
-    fn took(&self, session: u64, kind: Kind, lock_ms: u64, taken: &BTreeMap<i32, Vec<Taken>>) {
+    fn record_fetch(
+        &self,
+        session: u64,
+        kind: Kind,
+        lock_ms: u64,
+        taken: &BTreeMap<i32, Vec<AcquiredRecord>>,
+    ) {
         let records = taken.iter();
         let records = records.map(|(partition, taken)| (self.key(*partition), taken.clone()));
         let op = Op::Take {
@@ -438,17 +470,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_do_everything_that_one_can_do_with_a_record() {
+    fn members_use_every_action() {
         let mut random = Random::new(1);
-        let fates: Vec<Fate> = (1..1_000).map(|v| fate(v, false, &mut random)).collect();
-        for what in [Settled::Accept, Settled::Release, Settled::Reject] {
-            assert!(fates.contains(&Fate::Say(what)), "{what:?}");
+        let actions: Vec<Action> = (1..1_000)
+            .map(|v| action_for(v, false, &mut random))
+            .collect();
+        for ack_type in [AckType::Accept, AckType::Release, AckType::Reject] {
+            assert!(
+                actions.contains(&Action::Acknowledge(ack_type)),
+                "{ack_type:?}"
+            );
         }
-        assert!(fates.contains(&Fate::Renew) && fates.contains(&Fate::Forget));
+        assert!(actions.contains(&Action::Renew) && actions.contains(&Action::Abandon));
         // While draining, every record that can be processed is accepted.
-        let all = (1..1_000).map(|v| (v, fate(v, true, &mut random)));
-        for (value, fate) in all.filter(|(_, fate)| *fate != Fate::Say(Settled::Accept)) {
-            assert!(value % HOPELESS == 0 || value % REFUSED == 0, "{fate:?}");
+        let all = (1..1_000).map(|v| (v, action_for(v, true, &mut random)));
+        for (value, action_for) in
+            all.filter(|(_, action_for)| *action_for != Action::Acknowledge(AckType::Accept))
+        {
+            assert!(
+                value % ALWAYS_RELEASED == 0 || value % ALWAYS_REJECTED == 0,
+                "{action_for:?}"
+            );
         }
     }
 }

@@ -17,9 +17,9 @@ use super::key_of;
 use crate::history::{Kind, Op};
 
 /// The timeout for reading a whole topic after healing.
-const READ_LIMIT: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a group's members commit.
-const COMMIT_EVERY: Duration = Duration::from_millis(500);
+const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One consumer.
 pub struct Reader(pub Client);
@@ -33,7 +33,7 @@ impl RebalanceHook for Assignments {
     fn assigned(&mut self, partitions: &[TopicPartition]) {
         let keys = partitions.iter().map(ToString::to_string).collect();
         self.client.event(Kind::Ok, Op::Assign { keys });
-        owns(&self.client, self.committer.generation(), true, partitions);
+        record_ownership(&self.client, self.committer.generation(), true, partitions);
     }
 
     fn revoked<'a>(
@@ -41,13 +41,18 @@ impl RebalanceHook for Assignments {
         partitions: &'a [TopicPartition],
         _: &'a Committer,
     ) -> BoxFuture<'a, ()> {
-        owns(&self.client, self.committer.generation(), false, partitions);
+        record_ownership(&self.client, self.committer.generation(), false, partitions);
         Box::pin(async {})
     }
 }
 
 /// Records the partitions that a member owns in a generation. Does nothing outside a generation.
-fn owns(client: &Client, generation: Option<i32>, gained: bool, partitions: &[TopicPartition]) {
+fn record_ownership(
+    client: &Client,
+    generation: Option<i32>,
+    gained: bool,
+    partitions: &[TopicPartition],
+) {
     if let Some(generation) = generation {
         let op = Op::Own {
             generation,
@@ -80,7 +85,7 @@ impl Reader {
     }
 
     /// Records one poll.
-    fn polled(&self, began_ms: u64, id: Option<&str>, fetched: &Fetched) -> Result<()> {
+    fn record_poll(&self, began_ms: u64, id: Option<&str>, fetched: &Fetched) -> Result<()> {
         if fetched.records.is_empty() {
             return Ok(());
         }
@@ -101,18 +106,18 @@ impl Reader {
 
     /// Whether these records come from a deleted topic of the same name, served by a broker with
     /// stale metadata. Kafka's protocol allows that, but the response includes the topic id.
-    fn is_of_another(id: Option<&str>, fetched: &Fetched) -> bool {
+    fn is_from_other_topic(id: Option<&str>, fetched: &Fetched) -> bool {
         id.is_some_and(|id| id != id_of(fetched.topic_id))
     }
 
     async fn poll_while_running(&self, consumer: &mut Consumer, commits: bool) -> Result<()> {
-        let mut next_commit = Instant::now() + COMMIT_EVERY;
+        let mut next_commit = Instant::now() + COMMIT_INTERVAL;
         let mut generation = None;
-        while self.0.goes_on() {
+        while self.0.is_running() {
             let began_ms = self.0.recorder.now_ms();
             match timeout(Duration::from_millis(500), consumer.next()).await {
                 Err(_) => {}
-                Ok(Ok(fetched)) => self.polled(began_ms, None, &fetched)?,
+                Ok(Ok(fetched)) => self.record_poll(began_ms, None, &fetched)?,
                 Ok(Err(error)) => {
                     self.0.recorder.error(&error);
                     sleep(Duration::from_millis(100)).await;
@@ -122,12 +127,12 @@ impl Reader {
                 let now = consumer.committer()?.generation();
                 if now != generation {
                     generation = now;
-                    owns(&self.0, generation, false, &consumer.assignment());
+                    record_ownership(&self.0, generation, false, &consumer.assignment());
                 }
             }
             if commits && Instant::now() > next_commit {
                 self.commit(consumer).await?;
-                next_commit = Instant::now() + COMMIT_EVERY;
+                next_commit = Instant::now() + COMMIT_INTERVAL;
             }
         }
         Ok(())
@@ -163,10 +168,10 @@ impl Reader {
 
     async fn assign_all(&self, consumer: &mut Consumer, id: Option<&str>) -> Result<()> {
         let all = 0..self.0.partitions;
-        let places = all
+        let positions = all
             .clone()
             .map(|p| (&*self.0.topic, p, StartPosition::Earliest));
-        consumer.assign(places).await?;
+        consumer.assign(positions).await?;
         let keys = all.map(|p| self.key(id, p)).collect();
         self.0.event(Kind::Ok, Op::Assign { keys });
         Ok(())
@@ -181,7 +186,7 @@ impl Reader {
         let group_id = group.to_owned();
         let mut group = GroupConfig::new(group)
             .with_session_timeout(Duration::from_secs(6))
-            .with_auto_commit(automatic.then_some(COMMIT_EVERY));
+            .with_auto_commit(automatic.then_some(COMMIT_INTERVAL));
         if by_broker {
             group = group.assigned_by_broker();
         }
@@ -211,7 +216,7 @@ impl Reader {
     /// # Errors
     /// Fails if the final fetch fails.
     pub async fn observe(self, group: &str) -> Result<()> {
-        let ask = async || {
+        let fetch_offsets = async || {
             let op = |offsets| Op::Committed {
                 group: group.to_owned(),
                 offsets,
@@ -219,17 +224,21 @@ impl Reader {
             self.0.event(Kind::Invoke, op(BTreeMap::new()));
             let admin = Admin::new(self.0.config()).await?;
             let committed = admin.group_offsets(group).await?;
-            let offsets = committed.into_iter().map(|(place, c)| (place, c.offset));
+            let offsets = committed
+                .into_iter()
+                .map(|(topic_partition, c)| (topic_partition, c.offset));
             self.0.event(Kind::Ok, op(by_key(offsets)));
             Ok::<(), tidelog_client::Error>(())
         };
-        while self.0.goes_on() {
-            if let Err(error) = ask().await {
+        while self.0.is_running() {
+            if let Err(error) = fetch_offsets().await {
                 self.0.recorder.error(&error);
             }
-            sleep(COMMIT_EVERY).await;
+            sleep(COMMIT_INTERVAL).await;
         }
-        ask().await.with_context(|| format!("group {group}"))
+        fetch_offsets()
+            .await
+            .with_context(|| format!("group {group}"))
     }
 
     /// Reads all partitions up to their current end offsets. `id` is set for a topic whose name is
@@ -249,13 +258,13 @@ impl Reader {
                 left.insert(partition, end);
             }
         }
-        let deadline = Instant::now() + READ_LIMIT;
+        let deadline = Instant::now() + READ_TIMEOUT;
         while !left.is_empty() {
             let began_ms = self.0.recorder.now_ms();
             let remaining = deadline.saturating_duration_since(Instant::now());
             let Ok(fetched) = timeout(remaining, consumer.next()).await else {
                 bail!(
-                    "cannot read {} up to offsets {left:?} within {READ_LIMIT:?}",
+                    "cannot read {} up to offsets {left:?} within {READ_TIMEOUT:?}",
                     self.0.topic
                 );
             };
@@ -266,11 +275,11 @@ impl Reader {
                     continue;
                 }
             };
-            if Self::is_of_another(id, &fetched) {
+            if Self::is_from_other_topic(id, &fetched) {
                 let of = id_of(fetched.topic_id);
                 bail!("{} was read with the deleted topic's id {of}", self.0.topic);
             }
-            self.polled(began_ms, id, &fetched)?;
+            self.record_poll(began_ms, id, &fetched)?;
             if left
                 .get(&fetched.partition)
                 .is_some_and(|end| fetched.next_offset >= *end)
@@ -285,6 +294,6 @@ impl Reader {
 fn by_key(offsets: impl IntoIterator<Item = (TopicPartition, i64)>) -> BTreeMap<String, i64> {
     let named = offsets
         .into_iter()
-        .map(|(place, offset)| (place.to_string(), offset));
+        .map(|(topic_partition, offset)| (topic_partition.to_string(), offset));
     named.collect()
 }

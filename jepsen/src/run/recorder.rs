@@ -9,7 +9,7 @@ use crate::history::{Event, History, Kind, Op, ProcessId};
 
 /// One completed operation, for the timeline.
 #[derive(Clone, Debug, Serialize)]
-pub struct Timed {
+pub struct TimedOp {
     pub process: ProcessId,
     /// `send`, `txn` or `poll`.
     pub f: &'static str,
@@ -33,7 +33,7 @@ pub struct Span {
 #[derive(Default)]
 pub struct Observed {
     pub history: History,
-    pub timed: Vec<Timed>,
+    pub timed: Vec<TimedOp>,
     pub spans: Vec<Span>,
     /// Client errors, counted by message.
     pub errors: std::collections::BTreeMap<String, u64>,
@@ -73,7 +73,7 @@ impl Recorder {
     }
 
     /// Adds an operation to the timeline.
-    pub fn timed(&self, mut timed: Timed) {
+    pub fn timed(&self, mut timed: TimedOp) {
         timed.ended_ms = self.now_ms();
         self.observed().timed.push(timed);
     }

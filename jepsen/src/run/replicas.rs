@@ -20,7 +20,7 @@ use super::wire;
 const FETCH_VERSION: i16 = 12;
 
 /// A replica must catch up within this time.
-const READ_LIMIT: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The position of the last offset delta in a record batch, and the length of the batch header.
 const LAST_OFFSET_DELTA: usize = 23;
@@ -50,13 +50,13 @@ impl Stored {
     /// difference.
     #[must_use]
     pub fn contradicts(&self, other: &Stored) -> bool {
-        let (Ok(ours), Ok(theirs)) = (self.records(), other.records()) else {
+        let (Ok(ours), Ok(other_records)) = (self.records(), other.records()) else {
             return true;
         };
         let mut common = ours
             .iter()
-            .filter_map(|(offset, record)| Some((record, theirs.get(offset)?)));
-        common.any(|(ours, theirs)| ours != theirs)
+            .filter_map(|(offset, record)| Some((record, other_records.get(offset)?)));
+        common.any(|(ours, other_records)| ours != other_records)
     }
 }
 
@@ -70,17 +70,17 @@ pub async fn read(
     partition: i32,
     offsets: Range<i64>,
 ) -> Result<Stored> {
-    let deadline = Instant::now() + READ_LIMIT;
+    let deadline = Instant::now() + READ_TIMEOUT;
     let mut stored = Vec::new();
     let (mut next, end) = (offsets.start, offsets.end);
     let mut last = anyhow::anyhow!("no data was received");
     while next < end {
         if Instant::now() > deadline {
-            let place = format!("{topic}-{partition} on {address} stops at {next}, below {end}");
-            return Err(last.context(place));
+            let message = format!("{topic}-{partition} on {address} stops at {next}, below {end}");
+            return Err(last.context(message));
         }
-        let answer = fetch(address, topic, partition, next);
-        let batches = match timeout(Duration::from_secs(5), answer).await {
+        let fetching = fetch(address, topic, partition, next);
+        let batches = match timeout(Duration::from_secs(5), fetching).await {
             Ok(Ok(batches)) if !batches.is_empty() => batches,
             Ok(Ok(_)) => {
                 sleep(Duration::from_millis(100)).await;
@@ -124,7 +124,7 @@ fn take_batches(mut bytes: &[u8], mut next: i64, stored: &mut Vec<u8>) -> Result
 }
 
 async fn fetch(address: &str, topic: &str, partition: i32, offset: i64) -> Result<Bytes> {
-    let asked = FetchPartition::default()
+    let fetch_partition = FetchPartition::default()
         .with_partition(partition)
         .with_current_leader_epoch(-1)
         .with_fetch_offset(offset)
@@ -139,12 +139,12 @@ async fn fetch(address: &str, topic: &str, partition: i32, offset: i64) -> Resul
         .with_topics(vec![
             FetchTopic::default()
                 .with_topic(topic)
-                .with_partitions(vec![asked]),
+                .with_partitions(vec![fetch_partition]),
         ]);
     let mut stream = TcpStream::connect(address).await?;
     let frame = wire::frame(&request, FETCH_VERSION, 1)?;
     stream.write_all(&frame).await?;
-    let mut response = wire::answer::<FetchRequest>(&mut stream, FETCH_VERSION, 1).await?;
+    let mut response = wire::read_response::<FetchRequest>(&mut stream, FETCH_VERSION, 1).await?;
     let mut topic = response
         .responses
         .pop()

@@ -24,7 +24,7 @@ const RECORD_BYTES: usize = 2048;
 const PAUSE: Duration = Duration::from_millis(20);
 /// DeleteRecords keeps this many. It moves the log start much more often than retention does.
 const RECORDS_KEPT: i64 = 50;
-const DELETE_LIMIT: Duration = Duration::from_secs(1);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Appends and deletes until the client is stopped, then reads what remains.
 ///
@@ -37,14 +37,14 @@ pub async fn append_and_delete(client: Client) -> Result<()> {
     };
     let admin = Admin::new(client.config()).await?;
     let mut acknowledged = BTreeMap::new();
-    for value in (0..).take_while(|_| client.goes_on()) {
+    for value in (0..).take_while(|_| client.is_running()) {
         match append(&producer, value).await {
             Ok(offset) => {
                 acknowledged.insert(offset, value);
                 let start = Some((offset - RECORDS_KEPT).max(0));
                 let before = BTreeMap::from([(TopicPartition::new(RETENTION, 0), start)]);
                 // If a deletion fails, the next one covers it.
-                let _ = timeout(DELETE_LIMIT, admin.delete_records(&before)).await;
+                let _ = timeout(DELETE_TIMEOUT, admin.delete_records(&before)).await;
             }
             Err(error) => client.recorder.error(&error),
         }

@@ -8,7 +8,7 @@ use super::random::Random;
 
 /// The brokers that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum Target {
     One(i32),
     /// The leader of partition 0 at the time of the fault.
     Leader,
@@ -21,19 +21,19 @@ pub enum Who {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
     /// Cuts this broker off from the other brokers.
-    Isolate(Who),
+    Isolate(Target),
     /// Cuts this broker off from the other brokers and from clients.
-    Alone(Who),
+    Alone(Target),
     /// Cuts the other brokers off from each other, leaving this one connected to all.
     Bridge(i32),
     /// Drops traffic from the first broker to the second.
     OneWay(i32, i32),
     /// Drops traffic from all other brokers to this one.
-    Deaf(Who),
+    Deaf(Target),
     /// Drops traffic from this broker to all others.
-    Mute(Who),
+    Mute(Target),
     /// Cuts clients off from this broker.
-    Clients(Who),
+    Clients(Target),
     /// Cuts every broker off from every other.
     Shattered,
 }
@@ -41,29 +41,29 @@ pub enum Cut {
 /// A fault, which lasts until it is healed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    Kill(Who),
-    Pause(Who),
+    Kill(Target),
+    Pause(Target),
     /// A graceful shutdown followed by an immediate start.
-    Restart(Who),
+    Restart(Target),
     Cut(Cut),
     /// Limits the broker's outgoing bandwidth.
-    Slow(Who),
+    Slow(Target),
     /// Delays, drops, duplicates and reorders frames.
-    Lossy(Who),
+    Lossy(Target),
     /// SIGKILL, with the loss of all unsynced data.
-    PowerLoss(Who),
+    PowerLoss(Target),
     /// Writes and syncs fail.
-    DiskError(Who),
+    DiskError(Target),
     /// The disk has no free space.
-    DiskFull(Who),
+    DiskFull(Target),
     /// Writes and syncs block.
-    DiskStall(Who),
+    DiskStall(Target),
     /// Writes and syncs block briefly and repeatedly.
-    DiskSlow(Who),
+    DiskSlow(Target),
     /// SIGKILL, then closed files are corrupted before the restart.
-    Damage(Who),
+    Damage(Target),
     /// The wall clock is shifted by this many seconds.
-    Clock(Who, i64),
+    Clock(Target, i64),
     /// Reassigns partitions, with more or fewer replicas, and cancels some reassignments. The
     /// number seeds the choice.
     Move(u64),
@@ -152,12 +152,12 @@ pub fn plan(seed: u64, millis: u64, brokers: i32, kinds: &BTreeSet<String>) -> V
     let mut random = Random::new(seed);
     let mut steps = Vec::new();
     let mut at_ms = 0;
-    let damaged = 1 + (seed % brokers as u64) as i32;
+    let corrupted = 1 + (seed % brokers as u64) as i32;
     while !kinds.is_empty() {
         let count = if random.between(0, 4) == 0 { 2 } else { 1 };
         let faults = (0..count).map(|_| {
             let kind = random.pick(&kinds);
-            fault(&mut random, kind, brokers, damaged)
+            fault(&mut random, kind, brokers, corrupted)
         });
         let step = Step {
             faults: faults.collect(),
@@ -173,11 +173,16 @@ pub fn plan(seed: u64, millis: u64, brokers: i32, kinds: &BTreeSet<String>) -> V
     steps
 }
 
-fn fault(random: &mut Random, kind: &str, brokers: i32, damaged: i32) -> Fault {
+fn fault(random: &mut Random, kind: &str, brokers: i32, corrupted: i32) -> Fault {
     let mut broker = || random.between(1, brokers as u64 + 1) as i32;
     let (one, other) = (broker(), broker());
-    let few = random.pick(&[Who::One(one), Who::Leader]);
-    let any = random.pick(&[Who::One(one), Who::Leader, Who::AllBut(one), Who::All]);
+    let few = random.pick(&[Target::One(one), Target::Leader]);
+    let any = random.pick(&[
+        Target::One(one),
+        Target::Leader,
+        Target::AllBut(one),
+        Target::All,
+    ]);
     match kind {
         "kill" => Fault::Kill(any),
         "pause" => Fault::Pause(any),
@@ -190,14 +195,14 @@ fn fault(random: &mut Random, kind: &str, brokers: i32, damaged: i32) -> Fault {
         "disk-stall" => Fault::DiskStall(few),
         "disk-slow" => Fault::DiskSlow(any),
         // Always the same broker in a run, so that the others can restore its data.
-        "damage" => Fault::Damage(Who::One(damaged)),
+        "damage" => Fault::Damage(Target::One(corrupted)),
         "clock" => Fault::Clock(any, random.pick(&CLOCKS)),
         "move" => Fault::Move(random.number()),
         "drain" => Fault::Drain(one),
         "maintenance" => Fault::Maintenance(one),
         "join" => Fault::Join,
         "move-crash" => Fault::MoveCrash(random.number()),
-        "join-damage" => Fault::JoinDamage(damaged),
+        "join-damage" => Fault::JoinDamage(corrupted),
         BUSY => Fault::Busy,
         _ => Fault::Cut(random.pick(&[
             Cut::Isolate(few),
@@ -222,13 +227,13 @@ fn fault(random: &mut Random, kind: &str, brokers: i32, damaged: i32) -> Fault {
 
 impl Cut {
     /// The one-way cuts that make up this partition. `chosen` resolves a target to broker ids.
-    pub fn ways(self, brokers: i32, chosen: impl Fn(Who) -> Vec<i32>) -> Vec<(Host, Host)> {
+    pub fn links(self, brokers: i32, chosen: impl Fn(Target) -> Vec<i32>) -> Vec<(Host, Host)> {
         let others = |id: i32| (1..=brokers).filter(move |other| *other != id);
-        let mut ways = Vec::new();
-        let mut add = |from: Host, to: Host| ways.push((from, to));
+        let mut links = Vec::new();
+        let mut add = |from: Host, to: Host| links.push((from, to));
         match self {
-            Cut::Isolate(who) | Cut::Alone(who) | Cut::Deaf(who) | Cut::Mute(who) => {
-                for id in chosen(who) {
+            Cut::Isolate(target) | Cut::Alone(target) | Cut::Deaf(target) | Cut::Mute(target) => {
+                for id in chosen(target) {
                     for other in others(id) {
                         if !matches!(self, Cut::Deaf(_)) {
                             add(Host::Broker(id), Host::Broker(other));
@@ -251,8 +256,8 @@ impl Cut {
                 }
             }
             Cut::OneWay(from, to) => add(Host::Broker(from), Host::Broker(to)),
-            Cut::Clients(who) => {
-                for id in chosen(who) {
+            Cut::Clients(target) => {
+                for id in chosen(target) {
                     add(Host::Broker(id), Host::Clients);
                     add(Host::Clients, Host::Broker(id));
                 }
@@ -265,7 +270,7 @@ impl Cut {
                 }
             }
         }
-        ways
+        links
     }
 }
 
@@ -278,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_gives_one_schedule_and_another_seed_another() {
+    fn the_seed_determines_the_schedule() {
         let one = plan(7, 120_000, 3, &all());
         assert_eq!(one, plan(7, 120_000, 3, &all()));
         assert_ne!(one, plan(8, 120_000, 3, &all()));
@@ -286,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_kinds_asked_for() {
+    fn only_selected_kinds_are_planned() {
         let kinds = BTreeSet::from(["kill".to_owned()]);
         let faults = plan(1, 600_000, 3, &kinds)
             .into_iter()
@@ -299,27 +304,31 @@ mod tests {
     }
 
     #[test]
-    fn one_broker_alone_is_damaged() {
+    fn only_one_broker_is_corrupted() {
         let kinds = BTreeSet::from(["damage".to_owned()]);
         let faults = plan(5, 600_000, 3, &kinds)
             .into_iter()
             .flat_map(|s| s.faults);
-        let damaged: Vec<Fault> = faults.collect();
-        assert!(damaged.len() > 10);
-        assert!(damaged.iter().all(|f| *f == Fault::Damage(Who::One(3))));
+        let corrupted: Vec<Fault> = faults.collect();
+        assert!(corrupted.len() > 10);
+        assert!(
+            corrupted
+                .iter()
+                .all(|f| *f == Fault::Damage(Target::One(3)))
+        );
     }
 
     #[test]
     fn a_bridge_cuts_the_other_two_both_ways() {
-        let ways = Cut::Bridge(2).ways(3, |_| Vec::new());
+        let links = Cut::Bridge(2).links(3, |_| Vec::new());
         let b = Host::Broker;
-        assert_eq!(ways, [(b(1), b(3)), (b(3), b(1))]);
+        assert_eq!(links, [(b(1), b(3)), (b(3), b(1))]);
     }
 
     #[test]
     fn deaf_is_one_way() {
-        let ways = Cut::Deaf(Who::Leader).ways(3, |_| vec![1]);
+        let links = Cut::Deaf(Target::Leader).links(3, |_| vec![1]);
         let b = Host::Broker;
-        assert_eq!(ways, [(b(2), b(1)), (b(3), b(1))]);
+        assert_eq!(links, [(b(2), b(1)), (b(3), b(1))]);
     }
 }

@@ -18,40 +18,40 @@ use uuid::Uuid;
 
 use super::readers::number;
 use super::wire;
-use crate::history::{Settled, Taken};
+use crate::history::{AckType, AcquiredRecord};
 
 /// The first version with lock renewal and strict record limits.
 const VERSION: i16 = 2;
 /// The epoch that closes a session.
-const LAST: i32 = -1;
+const FINAL_EPOCH: i32 = -1;
 const FETCH_BYTES: i32 = 1 << 20;
 
 /// Acknowledgements by partition and offset.
-pub type Said = BTreeMap<i32, BTreeMap<i64, Settled>>;
+pub type Acknowledgements = BTreeMap<i32, BTreeMap<i64, AckType>>;
 
 /// The limits of a fetch.
 #[derive(Clone, Copy, Debug)]
-pub struct Appetite {
+pub struct FetchLimits {
     pub records: i32,
     /// Never exceed `records`, even if that splits a batch.
-    pub strictly: bool,
+    pub is_strict: bool,
     pub wait_ms: i32,
 }
 
 /// The broker's response to a fetch or an acknowledgement.
 #[derive(Debug, Default)]
-pub struct Answer {
+pub struct ShareResponse {
     pub lock_ms: u64,
     /// The acknowledgement result for each acknowledged partition.
-    pub told: BTreeMap<i32, ErrorCode>,
+    pub ack_results: BTreeMap<i32, ErrorCode>,
     /// The partitions whose fetch failed.
-    pub refused: BTreeMap<i32, ErrorCode>,
+    pub fetch_errors: BTreeMap<i32, ErrorCode>,
     /// The batches of each partition, and the acquired ranges in them.
     records: BTreeMap<i32, (Bytes, Vec<AcquiredRecords>)>,
 }
 
 /// The connection and parameters of a session.
-pub struct Opening {
+pub struct SessionParams {
     pub stream: Box<dyn ByteStream>,
     pub group: String,
     pub member: String,
@@ -61,7 +61,7 @@ pub struct Opening {
 
 /// A share session.
 pub struct ShareSession {
-    of: Opening,
+    params: SessionParams,
     epoch: i32,
     next_id: i32,
 }
@@ -69,9 +69,9 @@ pub struct ShareSession {
 impl ShareSession {
     /// The session is opened by its first request.
     #[must_use]
-    pub fn new(of: Opening) -> Self {
+    pub fn new(params: SessionParams) -> Self {
         Self {
-            of,
+            params,
             epoch: 0,
             next_id: 0,
         }
@@ -80,78 +80,84 @@ impl ShareSession {
     /// The session's partitions.
     #[must_use]
     pub fn partitions(&self) -> &[i32] {
-        &self.of.partitions
+        &self.params.partitions
     }
 
     /// Sends acknowledgements and fetches more records.
     ///
     /// # Errors
     /// Fails on a connection error or a top-level error code.
-    pub async fn fetch(&mut self, appetite: Appetite, said: &Said) -> Result<Answer> {
+    pub async fn fetch(
+        &mut self,
+        limits: FetchLimits,
+        acks: &Acknowledgements,
+    ) -> Result<ShareResponse> {
         let opens = self.epoch == 0;
-        let partitions = self.of.partitions.iter();
-        let partitions = partitions.filter(|partition| opens || said.contains_key(partition));
+        let partitions = self.params.partitions.iter();
+        let partitions = partitions.filter(|partition| opens || acks.contains_key(partition));
         let partitions = partitions.map(|partition| FetchPartition {
             partition_index: *partition,
-            acknowledgement_batches: said.get(partition).map(batches).unwrap_or_default(),
+            acknowledgement_batches: acks.get(partition).map(batches).unwrap_or_default(),
         });
         let topic = FetchTopic {
-            topic_id: Uuid::from_bytes(self.of.topic),
+            topic_id: Uuid::from_bytes(self.params.topic),
             partitions: partitions.collect(),
         };
         let request = ShareFetchRequest {
             group_id: Some(self.group()),
             member_id: Some(self.member()),
             share_session_epoch: self.epoch,
-            max_wait_ms: appetite.wait_ms,
+            max_wait_ms: limits.wait_ms,
             min_bytes: 1,
             max_bytes: FETCH_BYTES,
-            max_records: appetite.records,
-            batch_size: appetite.records,
-            share_acquire_mode: i8::from(appetite.strictly),
+            max_records: limits.records,
+            batch_size: limits.records,
+            share_acquire_mode: i8::from(limits.is_strict),
             topics: Some(topic)
                 .filter(|topic| !topic.partitions.is_empty())
                 .into_iter()
                 .collect(),
             ..ShareFetchRequest::default()
         };
-        let answer = self.ask(&request).await?;
-        check(answer.error_code)?;
-        let mut told = Answer {
-            lock_ms: u64::try_from(answer.acquisition_lock_timeout_ms)?,
-            ..Answer::default()
+        let response = self.send(&request).await?;
+        check(response.error_code)?;
+        let mut result = ShareResponse {
+            lock_ms: u64::try_from(response.acquisition_lock_timeout_ms)?,
+            ..ShareResponse::default()
         };
-        for part in answer.responses.into_iter().flat_map(|t| t.partitions) {
+        for part in response.responses.into_iter().flat_map(|t| t.partitions) {
             let partition = part.partition_index;
-            if said.contains_key(&partition) {
+            if acks.contains_key(&partition) {
                 let code = ErrorCode(part.acknowledge_error_code);
-                told.told.insert(partition, code);
+                result.ack_results.insert(partition, code);
             }
             if part.error_code != 0 {
-                told.refused.insert(partition, ErrorCode(part.error_code));
+                result
+                    .fetch_errors
+                    .insert(partition, ErrorCode(part.error_code));
             }
             let records = part.records.unwrap_or_default();
             let acquired = part.acquired_records;
-            told.records.insert(partition, (records, acquired));
+            result.records.insert(partition, (records, acquired));
         }
-        Ok(told)
+        Ok(result)
     }
 
     /// Sends acknowledgements without fetching.
     ///
     /// # Errors
     /// Fails on a connection error or a top-level error code.
-    pub async fn acknowledge(&mut self, said: &Said) -> Result<Answer> {
-        let renews = said
+    pub async fn acknowledge(&mut self, acks: &Acknowledgements) -> Result<ShareResponse> {
+        let renews = acks
             .values()
             .flat_map(BTreeMap::values)
-            .any(|what| *what == Settled::Renew);
-        let partitions = said.iter().map(|(partition, said)| AcknowledgePartition {
+            .any(|ack_type| *ack_type == AckType::Renew);
+        let partitions = acks.iter().map(|(partition, acks)| AcknowledgePartition {
             partition_index: *partition,
-            acknowledgement_batches: batches(said),
+            acknowledgement_batches: batches(acks),
         });
         let topic = AcknowledgeTopic {
-            topic_id: Uuid::from_bytes(self.of.topic),
+            topic_id: Uuid::from_bytes(self.params.topic),
             partitions: partitions.collect(),
         };
         let request = ShareAcknowledgeRequest {
@@ -164,14 +170,14 @@ impl ShareSession {
                 .into_iter()
                 .collect(),
         };
-        let answer = self.ask(&request).await?;
-        check(answer.error_code)?;
-        let parts = answer.responses.iter().flat_map(|t| &t.partitions);
-        let told = parts.map(|part| (part.partition_index, ErrorCode(part.error_code)));
-        Ok(Answer {
-            lock_ms: u64::try_from(answer.acquisition_lock_timeout_ms)?,
-            told: told.collect(),
-            ..Answer::default()
+        let response = self.send(&request).await?;
+        check(response.error_code)?;
+        let parts = response.responses.iter().flat_map(|t| &t.partitions);
+        let result = parts.map(|part| (part.partition_index, ErrorCode(part.error_code)));
+        Ok(ShareResponse {
+            lock_ms: u64::try_from(response.acquisition_lock_timeout_ms)?,
+            ack_results: result.collect(),
+            ..ShareResponse::default()
         })
     }
 
@@ -180,27 +186,27 @@ impl ShareSession {
     ///
     /// # Errors
     /// Fails on a connection error or a top-level error code.
-    pub async fn close(mut self, said: &Said) -> Result<Answer> {
-        self.epoch = LAST;
-        self.acknowledge(said).await
+    pub async fn close(mut self, acks: &Acknowledgements) -> Result<ShareResponse> {
+        self.epoch = FINAL_EPOCH;
+        self.acknowledge(acks).await
     }
 
     fn group(&self) -> StrBytes {
-        StrBytes::from_string(self.of.group.clone())
+        StrBytes::from_string(self.params.group.clone())
     }
 
     fn member(&self) -> StrBytes {
-        StrBytes::from_string(self.of.member.clone())
+        StrBytes::from_string(self.params.member.clone())
     }
 
-    async fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response> {
+    async fn send<R: Request>(&mut self, request: &R) -> Result<R::Response> {
         let id = self.next_id;
         let frame = wire::frame(request, VERSION, id)?;
-        self.of.stream.write_all(&frame).await?;
-        let answer = wire::answer::<R>(&mut self.of.stream, VERSION, id).await?;
+        self.params.stream.write_all(&frame).await?;
+        let response = wire::read_response::<R>(&mut self.params.stream, VERSION, id).await?;
         self.next_id += 1;
         self.epoch += 1;
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -209,12 +215,12 @@ fn check(code: i16) -> Result<()> {
     Ok(())
 }
 
-impl Answer {
+impl ShareResponse {
     /// The acquired records, by partition.
     ///
     /// # Errors
     /// Fails if an acquired offset has no record in the response.
-    pub fn taken(&self) -> Result<BTreeMap<i32, Vec<Taken>>> {
+    pub fn acquired_records(&self) -> Result<BTreeMap<i32, Vec<AcquiredRecord>>> {
         let mut all = BTreeMap::new();
         for (partition, (bytes, acquired)) in &self.records {
             let mut bytes = bytes.clone();
@@ -234,7 +240,7 @@ impl Answer {
                              record"
                         )
                     });
-                    taken.push(Taken {
+                    taken.push(AcquiredRecord {
                         offset,
                         value: *value?,
                         deliveries: range.delivery_count.into(),
@@ -249,28 +255,28 @@ impl Answer {
     }
 }
 
-fn number_of(what: Settled) -> i8 {
-    match what {
-        Settled::Accept => 1,
-        Settled::Release => 2,
-        Settled::Reject => 3,
-        Settled::Renew => 4,
+fn type_code(ack_type: AckType) -> i8 {
+    match ack_type {
+        AckType::Accept => 1,
+        AckType::Release => 2,
+        AckType::Reject => 3,
+        AckType::Renew => 4,
     }
 }
 
 /// One batch per run of consecutive offsets, with a single type if all are equal.
-fn batches(said: &BTreeMap<i64, Settled>) -> Vec<AcknowledgementBatch> {
+fn batches(acks: &BTreeMap<i64, AckType>) -> Vec<AcknowledgementBatch> {
     let mut batches: Vec<AcknowledgementBatch> = Vec::new();
-    for (offset, what) in said {
+    for (offset, ack_type) in acks {
         match batches.last_mut() {
             Some(last) if last.last_offset + 1 == *offset => {
                 last.last_offset = *offset;
-                last.acknowledge_types.push(number_of(*what));
+                last.acknowledge_types.push(type_code(*ack_type));
             }
             _ => batches.push(AcknowledgementBatch {
                 first_offset: *offset,
                 last_offset: *offset,
-                acknowledge_types: vec![number_of(*what)],
+                acknowledge_types: vec![type_code(*ack_type)],
             }),
         }
     }
@@ -288,16 +294,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_are_one_batch_and_have_one_type_if_it_is_the_same() {
-        use Settled::{Accept, Reject, Release};
-        let said = [
+    fn consecutive_offsets_share_a_batch_and_equal_types_collapse() {
+        use AckType::{Accept, Reject, Release};
+        let acks = [
             (3, Accept),
             (4, Accept),
             (6, Accept),
             (7, Release),
             (9, Reject),
         ];
-        let batches = batches(&BTreeMap::from(said));
+        let batches = batches(&BTreeMap::from(acks));
         let found: Vec<_> = batches
             .iter()
             .map(|b| (b.first_offset, b.last_offset, &*b.acknowledge_types))

@@ -22,9 +22,9 @@ use super::writers::next_value;
 use crate::history::{Kind, Op, Value};
 
 const ACCOUNTS: i32 = 4;
-const OPENING: i64 = 100;
+const OPENING_BALANCE: i64 = 100;
 /// The timeout for reading every partition to its end.
-const READ_LIMIT: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A set of accounts that money moves between.
 pub struct Bank {
@@ -70,7 +70,7 @@ struct View {
 
 impl View {
     /// Applies one poll. Returns whether it reached the end of its partition.
-    fn take(&mut self, fetched: &Fetched) -> Result<bool> {
+    fn apply(&mut self, fetched: &Fetched) -> Result<bool> {
         let accounts = self.by_partition.entry(fetched.partition).or_default();
         for record in &fetched.records {
             let account = record.key.as_deref().context("a record without a key")?;
@@ -106,8 +106,8 @@ impl View {
 async fn reader(client: &Client) -> Result<Consumer> {
     let config = ConsumerConfig::default().with_isolation(Isolation::ReadCommitted);
     let mut consumer = Consumer::new(client.config(), config).await?;
-    let places = (0..client.partitions).map(|p| (&*client.topic, p, StartPosition::Earliest));
-    consumer.assign(places).await?;
+    let positions = (0..client.partitions).map(|p| (&*client.topic, p, StartPosition::Earliest));
+    consumer.assign(positions).await?;
     Ok(consumer)
 }
 
@@ -115,7 +115,7 @@ async fn reader(client: &Client) -> Result<Consumer> {
 async fn read_until(client: &Client, ended: impl Fn(&View, i32) -> bool) -> Result<Balances> {
     let mut consumer = reader(client).await?;
     let mut view = View::default();
-    let deadline = Instant::now() + READ_LIMIT;
+    let deadline = Instant::now() + READ_TIMEOUT;
     while !(0..client.partitions).all(|partition| ended(&view, partition)) {
         let left = deadline.saturating_duration_since(Instant::now());
         let fetched = timeout(left, consumer.next())
@@ -123,7 +123,7 @@ async fn read_until(client: &Client, ended: impl Fn(&View, i32) -> bool) -> Resu
             .with_context(|| format!("timed out reading {} to its end", client.topic))?;
         match fetched {
             Ok(fetched) => {
-                view.take(&fetched)?;
+                view.apply(&fetched)?;
             }
             Err(error) => client.recorder.error(&error),
         }
@@ -139,12 +139,12 @@ async fn read_until(client: &Client, ended: impl Fn(&View, i32) -> bool) -> Resu
 pub async fn follow(client: Client) -> Result<()> {
     let mut consumer = reader(&client).await?;
     let mut view = View::default();
-    while client.goes_on() {
+    while client.is_running() {
         let began_ms = client.recorder.now_ms();
         match timeout(Duration::from_millis(500), consumer.next()).await {
             Err(_) => {}
             Ok(Ok(fetched)) => {
-                let at_end = view.take(&fetched)?;
+                let at_end = view.apply(&fetched)?;
                 if at_end && !fetched.records.is_empty() {
                     let balances = view.by_partition[&fetched.partition].clone();
                     let key = Some(key_of(&client.topic, fetched.partition));
@@ -187,7 +187,7 @@ pub async fn transfer(client: Client, bank: Bank) {
         .with_transactional_id(format!("bank-{}", bank.name));
     let mut random = Random::new(u64::from(client.process));
     let mut known: Option<(Producer, Balances)> = None;
-    while client.goes_on() {
+    while client.is_running() {
         // Occasionally a new producer takes over the bank.
         if random.between(0, 50) == 0 {
             known = None;
@@ -242,7 +242,9 @@ fn plan(bank: &Bank, known: &Balances, random: &mut Random) -> BTreeMap<i32, i64
             .map(|(_, balance)| *balance)
     };
     if (0..ACCOUNTS).any(|number| balance(number).is_none()) {
-        return (0..ACCOUNTS).map(|number| (number, OPENING)).collect();
+        return (0..ACCOUNTS)
+            .map(|number| (number, OPENING_BALANCE))
+            .collect();
     }
     let from = random.between(0, ACCOUNTS as u64) as i32;
     let to = (from + random.between(1, ACCOUNTS as u64) as i32) % ACCOUNTS;

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::nemesis::Nemesis;
 use super::peer::Peer;
-use super::recorder::{Observed, Recorder, Span, Timed};
+use super::recorder::{Observed, Recorder, Span, TimedOp};
 use super::schedule::Step;
 use super::{Options, html};
 use crate::check::{self, Report};
@@ -68,7 +68,7 @@ impl Verdict {
             && self.slow_recoveries.is_empty()
     }
 
-    pub(super) fn judge(&mut self, recorder: &Recorder, nemesis: &Nemesis, options: &Options) {
+    pub(super) fn evaluate(&mut self, recorder: &Recorder, nemesis: &Nemesis, options: &Options) {
         let observed = recorder.observed();
         self.millis = recorder.now_ms();
         self.report = check::all(&observed.history);
@@ -92,11 +92,14 @@ impl Verdict {
         self.slow_recoveries = slow.cloned().collect();
         for broker in &nemesis.brokers {
             let log = fs::read(&broker.log_path).unwrap_or_default();
-            for (at, line) in surprises(&String::from_utf8_lossy(&log)) {
-                let failing = broker.log_off.iter().any(|part| part.contains(&at));
+            for (at, line) in error_lines(&String::from_utf8_lossy(&log)) {
+                let failing = broker
+                    .disk_failure_log_ranges
+                    .iter()
+                    .any(|part| part.contains(&at));
                 // Kafka's error lines are listed but do not fail the run.
                 let foreign = matches!(options.peer, Peer::Kafka { .. });
-                let explained = failing && !is_panic(&line) || is_of(&line, &options.faults);
+                let explained = failing && !is_panic(&line) || is_explained(&line, &options.faults);
                 match foreign || explained {
                     true => *self.log_expected.entry(without_digits(&line)).or_default() += 1,
                     false => self
@@ -126,7 +129,7 @@ fn recoveries(observed: &Observed, partitions: i32, end_ms: u64) -> Vec<Recovery
     let mut found = Vec::new();
     let mut healed: Vec<u64> = observed.spans.iter().map(|span| span.ended_ms).collect();
     healed.dedup();
-    let is_append = |timed: &&Timed| timed.f == "send" && timed.kind == Kind::Ok;
+    let is_append = |timed: &&TimedOp| timed.f == "send" && timed.kind == Kind::Ok;
     for healed_ms in healed {
         let next = observed
             .spans
@@ -166,7 +169,7 @@ fn recoveries(observed: &Observed, partitions: i32, end_ms: u64) -> Vec<Recovery
 }
 
 /// The panic and error lines of a log, with their byte offsets.
-fn surprises(log: &str) -> Vec<(usize, String)> {
+fn error_lines(log: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut at = 0;
     for line in log.split_inclusive('\n') {
@@ -184,14 +187,14 @@ fn is_panic(line: &str) -> bool {
 
 /// Whether a selected fault explains an error line, such as a full disk or detected corruption. A
 /// panic is never explained.
-fn is_of(line: &str, faults: &BTreeSet<String>) -> bool {
-    let told = |words: &[&str]| words.iter().any(|word| line.contains(word));
+fn is_explained(line: &str, faults: &BTreeSet<String>) -> bool {
+    let contains_any = |words: &[&str]| words.iter().any(|word| line.contains(word));
     let any = |kinds: &[&str]| kinds.iter().any(|kind| faults.contains(*kind));
     if is_panic(line) {
         return false;
     }
-    (any(&["disk-full"]) && told(&["No space left", "no space left", "disk is full"]))
-        || (any(&["damage", "join-damage"]) && told(&["damaged", "corrupt"]))
+    (any(&["disk-full"]) && contains_any(&["No space left", "no space left", "disk is full"]))
+        || (any(&["damage", "join-damage"]) && contains_any(&["damaged", "corrupt"]))
 }
 
 fn without_digits(line: &str) -> String {
@@ -265,8 +268,8 @@ impl fmt::Display for Verdict {
 mod tests {
     use super::*;
 
-    fn append(partition: i32, ended_ms: u64) -> Timed {
-        Timed {
+    fn append(partition: i32, ended_ms: u64) -> TimedOp {
+        TimedOp {
             process: 1,
             f: "send",
             kind: Kind::Ok,
@@ -311,14 +314,17 @@ mod tests {
     }
 
     #[test]
-    fn panics_and_errors_in_logs_are_surprises() {
+    fn panics_and_errors_in_logs_are_reported() {
         let log = "a INFO x\nthread 'main' panicked at y\nb ERROR z\n";
-        let places: Vec<usize> = surprises(log).iter().map(|(at, _)| *at).collect();
-        assert_eq!(places, [9, 37]);
+        let offsets: Vec<usize> = error_lines(log).iter().map(|(at, _)| *at).collect();
+        assert_eq!(offsets, [9, 37]);
         let line = "t ERROR the journal is damaged (FILE at byte 4096)";
         let faults = |kind: &str| BTreeSet::from([kind.to_owned()]);
-        assert!(is_of(line, &faults("damage")));
-        assert!(!is_of(line, &faults("kill")));
-        assert!(!is_of(&format!("panicked at {line}"), &faults("damage")));
+        assert!(is_explained(line, &faults("damage")));
+        assert!(!is_explained(line, &faults("kill")));
+        assert!(!is_explained(
+            &format!("panicked at {line}"),
+            &faults("damage")
+        ));
     }
 }

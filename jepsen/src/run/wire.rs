@@ -28,19 +28,19 @@ pub fn frame<R: Request>(request: &R, version: i16, id: i32) -> Result<Bytes> {
 ///
 /// # Errors
 /// Fails on a connection error or a different correlation id.
-pub async fn answer<R: Request>(
+pub async fn read_response<R: Request>(
     stream: &mut (impl AsyncRead + Unpin),
     version: i16,
     id: i32,
 ) -> Result<R::Response> {
-    let mut answer = vec![0; usize::try_from(stream.read_i32().await?)?];
-    stream.read_exact(&mut answer).await?;
-    let mut answer = Bytes::from(answer);
-    let header = ResponseHeader::decode(&mut answer, R::Response::header_version(version))?;
-    let told = header.correlation_id;
+    let mut response = vec![0; usize::try_from(stream.read_i32().await?)?];
+    stream.read_exact(&mut response).await?;
+    let mut response = Bytes::from(response);
+    let header = ResponseHeader::decode(&mut response, R::Response::header_version(version))?;
+    let actual = header.correlation_id;
     ensure!(
-        told == id,
-        "response has correlation id {told}, expected {id}"
+        actual == id,
+        "response has correlation id {actual}, expected {id}"
     );
-    R::Response::decode(&mut answer, version)
+    R::Response::decode(&mut response, version)
 }

@@ -11,7 +11,7 @@ use tidelog_client::{
 use super::clients::Client;
 use super::random::Random;
 use super::readers::number;
-use super::recorder::Timed;
+use super::recorder::TimedOp;
 use super::{APPENDED, key_of};
 use crate::history::{Key, Kind, Op, Value};
 
@@ -47,7 +47,7 @@ impl Writer {
             return;
         };
         let mut random = Random::new(u64::from(self.0.process));
-        while self.0.goes_on() {
+        while self.0.is_running() {
             let count = random.between(1, 12) as usize;
             let padding = if self.0.run.large_batches {
                 60_000
@@ -89,7 +89,7 @@ impl Writer {
             };
             self.0.event(kind, op);
         }
-        self.0.recorder.timed(Timed {
+        self.0.recorder.timed(TimedOp {
             process: self.0.process,
             f: "send",
             kind: worst,
@@ -112,7 +112,7 @@ impl Writer {
         };
         let mut random = Random::new(u64::from(self.0.process));
         let rounds = (self.0.partitions - part + parts - 1) / parts;
-        while self.0.goes_on() {
+        while self.0.is_running() {
             let mut appends = Vec::new();
             let mut chosen = BTreeSet::new();
             for _ in 0..10 {
@@ -137,7 +137,7 @@ impl Writer {
         let mut random = Random::new(u64::from(self.0.process));
         let mut known: Option<Producer> = None;
         let mut consumer: Option<Consumer> = None;
-        while self.0.goes_on() {
+        while self.0.is_running() {
             // Occasionally a new producer takes over the transactional id.
             if random.between(0, 40) == 0 {
                 known = None;
@@ -163,17 +163,19 @@ impl Writer {
     /// A read_committed consumer of all partitions, starting at their ends.
     async fn follow_all(&self) -> Option<Consumer> {
         let config = ConsumerConfig::default().with_isolation(Isolation::ReadCommitted);
-        let places = (0..self.0.partitions).map(|p| (&*self.0.topic, p, StartPosition::Latest));
-        let made = async {
+        let positions = (0..self.0.partitions).map(|p| (&*self.0.topic, p, StartPosition::Latest));
+        let created = async {
             let mut consumer = Consumer::new(self.0.config(), config).await?;
-            consumer.assign(places).await?;
+            consumer.assign(positions).await?;
             let keys = (0..self.0.partitions).map(|p| key_of(&self.0.topic, p));
             let keys = keys.collect();
             self.0.event(Kind::Ok, Op::Assign { keys });
             Ok::<Consumer, tidelog_client::Error>(consumer)
         };
-        let made = made.await.inspect_err(|error| self.0.recorder.error(error));
-        made.ok()
+        let created = created
+            .await
+            .inspect_err(|error| self.0.recorder.error(error));
+        created.ok()
     }
 
     /// The reads of a transaction before it writes. Waits only a few milliseconds.

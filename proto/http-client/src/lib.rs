@@ -11,7 +11,7 @@ mod proxy;
 mod tls;
 mod url;
 
-pub use tls::Authorities;
+pub use tls::TrustRoots;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
@@ -39,7 +39,7 @@ const REDIRECTS_MAX: usize = 5;
 pub enum FetchError {
     /// The URL is invalid.
     #[error("invalid URL \"{url}\": {reason}")]
-    Address {
+    InvalidUrl {
         /// The URL as it was given.
         url: String,
         /// Why the URL is invalid.
@@ -47,7 +47,7 @@ pub enum FetchError {
     },
     /// The CA certificates cannot be loaded.
     #[error("{0}")]
-    Authorities(String),
+    TrustRoots(String),
     /// The connection could not be established, or it broke.
     #[error("{url}: {reason}")]
     Connection {
@@ -58,7 +58,7 @@ pub enum FetchError {
     },
     /// The request timed out.
     #[error("{url} did not respond within {limit:?}")]
-    Time {
+    Timeout {
         /// The requested URL.
         url: String,
         /// The timeout.
@@ -66,7 +66,7 @@ pub enum FetchError {
     },
     /// The response body exceeds the size limit.
     #[error("the response from {url} exceeds {limit} bytes")]
-    Size {
+    TooLarge {
         /// The requested URL.
         url: String,
         /// The size limit in bytes.
@@ -76,7 +76,7 @@ pub enum FetchError {
 
 /// An HTTP response.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Answer {
+pub struct HttpResponse {
     /// The status code, such as 200.
     pub status: u16,
     /// The `Location` header of a redirect.
@@ -88,13 +88,13 @@ pub struct Answer {
 }
 
 /// Omits the body, which may be a secret.
-impl std::fmt::Debug for Answer {
+impl std::fmt::Debug for HttpResponse {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} with {} bytes", self.status, self.body.len())
     }
 }
 
-impl Answer {
+impl HttpResponse {
     /// Returns the body if the status is 200 OK.
     ///
     /// # Errors
@@ -124,11 +124,11 @@ pub fn check(url: &str) -> Result<(), FetchError> {
 #[derive(Debug, Clone)]
 pub struct Fetcher {
     /// The CAs that server certificates are verified against.
-    pub authorities: Authorities,
+    pub trust_roots: TrustRoots,
     /// Timeout for the whole request, including name resolution.
-    pub time_max: Duration,
+    pub timeout: Duration,
     /// Maximum size of a response body.
-    pub bytes_max: usize,
+    pub max_response_bytes: usize,
 }
 
 impl Fetcher {
@@ -137,8 +137,8 @@ impl Fetcher {
     /// # Errors
     /// Fails if no response arrives within the limits. An error status is returned as an
     /// [`HttpResponse`].
-    pub async fn get(&self, url: &str) -> Result<Answer, FetchError> {
-        self.ask(&Matcher::from_env(), Method::GET, url, &[], Bytes::new())
+    pub async fn get(&self, url: &str) -> Result<HttpResponse, FetchError> {
+        self.request_with_redirects(&Matcher::from_env(), Method::GET, url, &[], Bytes::new())
             .await
     }
 
@@ -151,8 +151,8 @@ impl Fetcher {
         url: &str,
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
-    ) -> Result<Answer, FetchError> {
-        self.ask(
+    ) -> Result<HttpResponse, FetchError> {
+        self.request_with_redirects(
             &Matcher::from_env(),
             Method::POST,
             url,
@@ -163,36 +163,36 @@ impl Fetcher {
     }
 
     /// Sends a request and follows redirects, within the time limit.
-    async fn ask(
+    async fn request_with_redirects(
         &self,
         proxies: &Matcher,
         method: Method,
         url: &str,
         headers: &[(&str, &str)],
         body: Bytes,
-    ) -> Result<Answer, FetchError> {
+    ) -> Result<HttpResponse, FetchError> {
         let first = Url::parse(url)?;
-        let asking = async {
+        let in_flight = async {
             let (mut url, mut redirects) = (first.clone(), 0);
             loop {
-                let answer = self.send(proxies, &method, &url, headers, body.clone());
-                let answer = answer.await?;
+                let response = self.send(proxies, &method, &url, headers, body.clone());
+                let response = response.await?;
                 // A POST carries credentials, which must be sent only to the configured URL.
                 let follows = method == Method::GET
-                    && REDIRECTS.contains(&answer.status)
+                    && REDIRECTS.contains(&response.status)
                     && redirects < REDIRECTS_MAX;
-                let location = answer.location.as_deref().filter(|_| follows);
+                let location = response.location.as_deref().filter(|_| follows);
                 match location.and_then(|location| url.redirected(location)) {
                     Some(next) => (url, redirects) = (next, redirects + 1),
-                    None => return Ok(answer),
+                    None => return Ok(response),
                 }
             }
         };
-        let answer = tokio::time::timeout(self.time_max, asking).await;
-        answer.unwrap_or_else(|_| {
-            Err(FetchError::Time {
+        let response = tokio::time::timeout(self.timeout, in_flight).await;
+        response.unwrap_or_else(|_| {
+            Err(FetchError::Timeout {
                 url: first.to_string(),
-                limit: self.time_max,
+                limit: self.timeout,
             })
         })
     }
@@ -205,8 +205,8 @@ impl Fetcher {
         url: &Url,
         headers: &[(&str, &str)],
         body: Bytes,
-    ) -> Result<Answer, FetchError> {
-        let broken = |reason: String| FetchError::Connection {
+    ) -> Result<HttpResponse, FetchError> {
+        let connection_error = |reason: String| FetchError::Connection {
             url: url.to_string(),
             reason,
         };
@@ -224,17 +224,17 @@ impl Fetcher {
             request = request.header(*name, *value);
         }
         let request = request.body(Full::new(body));
-        let mut request = request.map_err(|error| broken(error.to_string()))?;
+        let mut request = request.map_err(|error| connection_error(error.to_string()))?;
         let user_agent = request.headers_mut().entry(header::USER_AGENT);
         user_agent.or_insert(USER_AGENT);
-        let stream = route.connect().await.map_err(broken)?;
+        let stream = route.connect().await.map_err(connection_error)?;
         if !url.is_encrypted() {
             return self.exchange(stream, request, url).await;
         }
-        let connector = self.authorities.connector().await;
-        let connector = connector.map_err(FetchError::Authorities)?;
+        let connector = self.trust_roots.connector().await;
+        let connector = connector.map_err(FetchError::TrustRoots)?;
         let stream = tls::connect(&connector, url.host(), stream).await;
-        let stream = stream.map_err(|error| broken(error.to_string()))?;
+        let stream = stream.map_err(|error| connection_error(error.to_string()))?;
         self.exchange(stream, request, url).await
     }
 
@@ -244,39 +244,43 @@ impl Fetcher {
         stream: impl AsyncRead + AsyncWrite + Unpin,
         request: Request<Full<Bytes>>,
         url: &Url,
-    ) -> Result<Answer, FetchError> {
-        let broken = |error: &dyn Error| FetchError::Connection {
+    ) -> Result<HttpResponse, FetchError> {
+        let connection_error = |error: &dyn Error| FetchError::Connection {
             url: url.to_string(),
             reason: with_cause(error),
         };
         let opened = http1::handshake(TokioIo::new(stream)).await;
-        let (mut sender, connection) = opened.map_err(|error| broken(&error))?;
+        let (mut sender, connection) = opened.map_err(|error| connection_error(&error))?;
         let mut connection = pin!(connection);
-        let mut asking = pin!(async {
+        let mut in_flight = pin!(async {
             let response = sender.send_request(request).await;
-            self.read(response.map_err(|error| broken(&error))?, url)
+            self.read(response.map_err(|error| connection_error(&error))?, url)
                 .await
         });
         tokio::select! {
-            answer = &mut asking => answer,
+            response = &mut in_flight => response,
             // Data that the connection has read is still to be consumed; a failure is reported
             // there too.
-            _ = &mut connection => asking.await,
+            _ = &mut connection => in_flight.await,
         }
     }
 
-    async fn read(&self, response: Response<Incoming>, url: &Url) -> Result<Answer, FetchError> {
+    async fn read(
+        &self,
+        response: Response<Incoming>,
+        url: &Url,
+    ) -> Result<HttpResponse, FetchError> {
         let status = response.status().as_u16();
         let location = response.headers().get(header::LOCATION);
         let location = location.map(|at| String::from_utf8_lossy(at.as_bytes()).into_owned());
         let retry_after = response.headers().get(header::RETRY_AFTER);
         let retry_after = retry_after.and_then(|value| delay(value, SystemTime::now()));
-        let body = Limited::new(response.into_body(), self.bytes_max);
+        let body = Limited::new(response.into_body(), self.max_response_bytes);
         let body = body.collect().await.map_err(|error| {
             if error.is::<LengthLimitError>() {
-                return FetchError::Size {
+                return FetchError::TooLarge {
                     url: url.to_string(),
-                    limit: self.bytes_max,
+                    limit: self.max_response_bytes,
                 };
             }
             FetchError::Connection {
@@ -284,7 +288,7 @@ impl Fetcher {
                 reason: with_cause(&*error),
             }
         })?;
-        Ok(Answer {
+        Ok(HttpResponse {
             status,
             location,
             retry_after,

@@ -1,7 +1,7 @@
 use super::*;
 use std::sync::Arc;
 use tidelog_test_certificates::rcgen::IsCa;
-use tidelog_test_certificates::{Authority, Certified};
+use tidelog_test_certificates::{CertifiedKeyPem, TestCa};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -12,35 +12,35 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 const FETCHER: Fetcher = Fetcher {
-    authorities: Authorities::System,
-    time_max: Duration::from_secs(20),
-    bytes_max: 100,
+    trust_roots: TrustRoots::System,
+    timeout: Duration::from_secs(20),
+    max_response_bytes: 100,
 };
 
 /// Reads a request up to `end`, writes `response`, and returns the request.
-async fn talk(
+async fn respond(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    (end, answer): (&str, &str),
+    (end, response): (&str, &str),
 ) -> String {
     let mut read = Vec::new();
     while !read.ends_with(end.as_bytes()) && stream.read_buf(&mut read).await.unwrap_or(0) > 0 {}
-    let _ = stream.write_all(answer.as_bytes()).await;
+    let _ = stream.write_all(response.as_bytes()).await;
     let _ = stream.shutdown().await;
     String::from_utf8(read).unwrap()
 }
 
 /// Starts a server for one request and returns its port.
-async fn serve(end: &'static str, answer: String) -> (u16, JoinHandle<String>) {
+async fn serve(end: &'static str, response: String) -> (u16, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let served = tokio::spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
-        talk(stream, (end, &answer)).await
+        respond(stream, (end, &response)).await
     });
     (port, served)
 }
 
-fn acceptor(server: &Certified) -> TlsAcceptor {
+fn acceptor(server: &CertifiedKeyPem) -> TlsAcceptor {
     let chain = vec![CertificateDer::from_pem_slice(server.certificate.as_bytes()).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(server.key.as_bytes()).unwrap();
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
@@ -55,84 +55,84 @@ fn http(status: &str, headers: &str, body: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_document_is_got_and_posted() {
+async fn get_and_post_work() {
     let (port, served) = serve("\r\n\r\n", http("200 OK", "", "{}")).await;
     let url = format!("http://127.0.0.1:{port}/keys?x=1");
-    let answer = FETCHER.get(&url).await.unwrap();
-    assert_eq!(answer.document().unwrap(), "{}");
-    let asked = served.await.unwrap();
-    assert!(asked.starts_with("GET /keys?x=1 HTTP/1.1\r\n"), "{asked}");
+    let response = FETCHER.get(&url).await.unwrap();
+    assert_eq!(response.document().unwrap(), "{}");
+    let request = served.await.unwrap();
     assert!(
-        asked.contains(&format!("host: 127.0.0.1:{port}\r\n")),
-        "{asked}"
+        request.starts_with("GET /keys?x=1 HTTP/1.1\r\n"),
+        "{request}"
+    );
+    assert!(
+        request.contains(&format!("host: 127.0.0.1:{port}\r\n")),
+        "{request}"
     );
 
     let (port, served) = serve("a=b", http("401 Unauthorized", "", "why")).await;
     let (url, headers) = (format!("http://127.0.0.1:{port}"), [("authorization", "x")]);
-    let answer = FETCHER.post(&url, &headers, "a=b").await.unwrap();
-    assert_eq!((answer.status, &answer.body[..]), (401, &b"why"[..]));
-    let refused = answer.document().unwrap_err();
-    assert!(refused.contains("401 Unauthorized"), "{refused}");
-    let asked = served.await.unwrap();
+    let response = FETCHER.post(&url, &headers, "a=b").await.unwrap();
+    assert_eq!((response.status, &response.body[..]), (401, &b"why"[..]));
+    let error = response.document().unwrap_err();
+    assert!(error.contains("401 Unauthorized"), "{error}");
+    let request = served.await.unwrap();
     assert!(
-        asked.starts_with("POST / ") && asked.contains("authorization: x\r\n"),
-        "{asked}"
+        request.starts_with("POST / ") && request.contains("authorization: x\r\n"),
+        "{request}"
     );
 }
 
 #[tokio::test]
-async fn another_place_is_told_and_not_asked() {
+async fn a_redirect_to_another_host_is_reported_and_not_followed() {
     let moved = http("301 Moved Permanently", "location: https://b/keys\r\n", "");
     let (port, _served) = serve("\r\n\r\n", moved).await;
-    let answer = FETCHER.get(&format!("http://127.0.0.1:{port}")).await;
-    let refused = answer.unwrap().document().unwrap_err();
-    assert!(
-        refused.contains("use \"https://b/keys\" instead"),
-        "{refused}"
-    );
+    let response = FETCHER.get(&format!("http://127.0.0.1:{port}")).await;
+    let error = response.unwrap().document().unwrap_err();
+    assert!(error.contains("use \"https://b/keys\" instead"), "{error}");
 }
 
 #[tokio::test]
-async fn what_never_ends_or_never_comes_is_given_up() {
+async fn size_limit_and_timeout_are_enforced() {
     let long = http("200 OK", "", &"x".repeat(101));
     let unending = format!("HTTP/1.1 200 OK\r\n\r\n{}", "x".repeat(1 << 20));
-    for answer in [long, unending] {
-        let (port, _served) = serve("\r\n\r\n", answer).await;
-        let refused = FETCHER.get(&format!("http://127.0.0.1:{port}")).await;
+    for response in [long, unending] {
+        let (port, _served) = serve("\r\n\r\n", response).await;
+        let error = FETCHER.get(&format!("http://127.0.0.1:{port}")).await;
         assert!(
-            matches!(refused, Err(FetchError::Size { limit: 100, .. })),
-            "{refused:?}"
+            matches!(error, Err(FetchError::TooLarge { limit: 100, .. })),
+            "{error:?}"
         );
     }
     let (port, _served) = serve("never sent", String::new()).await;
-    let hasty = Fetcher {
-        time_max: Duration::from_millis(20),
+    let impatient = Fetcher {
+        timeout: Duration::from_millis(20),
         ..FETCHER
     };
-    let refused = hasty.get(&format!("http://127.0.0.1:{port}")).await;
+    let error = impatient.get(&format!("http://127.0.0.1:{port}")).await;
     assert!(
-        matches!(refused, Err(FetchError::Time { .. })),
-        "{refused:?}"
+        matches!(error, Err(FetchError::Timeout { .. })),
+        "{error:?}"
     );
 }
 
 #[tokio::test]
-async fn what_is_no_http_is_an_error() {
+async fn a_malformed_response_is_an_error() {
     let short = "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nx".to_owned();
-    for answer in [String::new(), "SSH-2.0\r\n\r\n".to_owned(), short] {
-        let (port, _served) = serve("\r\n\r\n", answer).await;
-        let refused = FETCHER.get(&format!("http://127.0.0.1:{port}/k")).await;
-        let refused = refused.unwrap_err().to_string();
+    for response in [String::new(), "SSH-2.0\r\n\r\n".to_owned(), short] {
+        let (port, _served) = serve("\r\n\r\n", response).await;
+        let error = FETCHER.get(&format!("http://127.0.0.1:{port}/k")).await;
+        let error = error.unwrap_err().to_string();
         assert!(
-            refused.starts_with(&format!("http://127.0.0.1:{port}/k: ")),
-            "{refused}"
+            error.starts_with(&format!("http://127.0.0.1:{port}/k: ")),
+            "{error}"
         );
     }
 }
 
 #[tokio::test]
-async fn a_server_is_trusted_by_its_authority_only() {
-    let authority = Authority::new("CA").unwrap();
+async fn a_server_is_trusted_only_through_its_ca() {
+    let authority = TestCa::new("CA").unwrap();
     let server = authority.certify("server").unwrap();
     let acceptor = acceptor(&server);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -144,16 +144,16 @@ async fn a_server_is_trusted_by_its_authority_only() {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
             if let Ok(stream) = acceptor.accept(stream).await {
-                talk(stream, ("\r\n\r\n", &http("200 OK", "", "secret"))).await;
+                respond(stream, ("\r\n\r\n", &http("200 OK", "", "secret"))).await;
             }
         }
     });
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("ca.pem");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("ca.pem");
     let get = async |pem: &str| {
         std::fs::write(&path, pem).unwrap();
         let fetcher = Fetcher {
-            authorities: Authorities::File(path.clone()),
+            trust_roots: TrustRoots::File(path.clone()),
             ..FETCHER
         };
         fetcher.get(&url).await.map_err(|error| error.to_string())
@@ -161,13 +161,13 @@ async fn a_server_is_trusted_by_its_authority_only() {
     assert_eq!(get(&authority.pem()).await.unwrap().body, "secret");
     let edited = format!("\u{feff}{}", authority.pem().replace('\n', " \r\n"));
     assert_eq!(get(&edited).await.unwrap().body, "secret");
-    let stranger = Authority::new("CA").unwrap();
-    let refused = get(&stranger.pem()).await.unwrap_err();
-    assert!(refused.contains("certificate"), "{refused}");
-    let refused = get("").await.unwrap_err();
+    let other_ca = TestCa::new("CA").unwrap();
+    let error = get(&other_ca.pem()).await.unwrap_err();
+    assert!(error.contains("certificate"), "{error}");
+    let error = get("").await.unwrap_err();
     assert!(
-        refused.contains("ca.pem contains no PEM certificate"),
-        "{refused}"
+        error.contains("ca.pem contains no PEM certificate"),
+        "{error}"
     );
     served.abort();
 }
@@ -177,15 +177,15 @@ fn trusting(pem: &str) -> (Fetcher, tempfile::NamedTempFile) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, pem).unwrap();
     let fetcher = Fetcher {
-        authorities: Authorities::File(file.path().to_owned()),
+        trust_roots: TrustRoots::File(file.path().to_owned()),
         ..FETCHER
     };
     (fetcher, file)
 }
 
 #[tokio::test]
-async fn a_trusted_certificate_that_is_no_ca_cannot_issue_others() {
-    let ann = Authority::with("ann", |params| params.is_ca = IsCa::ExplicitNoCa).unwrap();
+async fn a_trusted_non_ca_certificate_cannot_issue_others() {
+    let ann = TestCa::with("ann", |params| params.is_ca = IsCa::ExplicitNoCa).unwrap();
     let (fetcher, _file) = trusting(&ann.pem());
     for (server, is_trusted) in [(ann.own(), true), (ann.certify("id").unwrap(), false)] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -193,11 +193,11 @@ async fn a_trusted_certificate_that_is_no_ca_cannot_issue_others() {
         let serve = async {
             let (stream, _) = listener.accept().await.unwrap();
             if let Ok(stream) = acceptor(&server).accept(stream).await {
-                talk(stream, ("\r\n\r\n", &http("200 OK", "", ""))).await;
+                respond(stream, ("\r\n\r\n", &http("200 OK", "", ""))).await;
             }
         };
-        let ((), answer) = tokio::join!(serve, fetcher.get(&url));
-        assert_eq!(answer.is_ok(), is_trusted, "{answer:?}");
+        let ((), response) = tokio::join!(serve, fetcher.get(&url));
+        assert_eq!(response.is_ok(), is_trusted, "{response:?}");
     }
 }
 
@@ -224,27 +224,31 @@ async fn a_get_follows_a_limited_number_of_redirects_and_a_post_none() {
     // The server redirects a number of times, and returns the last request.
     let serve = async |redirects: usize, last: &str| {
         let mut request = String::new();
-        for answer in std::iter::repeat_n(&*moved, redirects).chain([last]) {
-            request = talk(listener.accept().await.unwrap().0, ("\r\n\r\n", answer)).await;
+        for response in std::iter::repeat_n(&*moved, redirects).chain([last]) {
+            request = respond(listener.accept().await.unwrap().0, ("\r\n\r\n", response)).await;
         }
         request
     };
     let keys = http("200 OK", "", "keys");
-    let (request, answer) = tokio::join!(serve(1, &keys), FETCHER.get(&url));
+    let (request, response) = tokio::join!(serve(1, &keys), FETCHER.get(&url));
     assert!(request.starts_with("GET /moved "), "{request}");
-    assert_eq!(answer.unwrap().document().unwrap(), "keys");
-    let (_, answer) = tokio::join!(serve(REDIRECTS_MAX, &moved), FETCHER.get(&url));
-    assert_eq!(answer.unwrap().status, 301);
-    let (_, answer) = tokio::join!(serve(0, &moved), FETCHER.post(&url, &[], ""));
-    assert_eq!(answer.unwrap().status, 301);
+    assert_eq!(response.unwrap().document().unwrap(), "keys");
+    let (_, response) = tokio::join!(serve(REDIRECTS_MAX, &moved), FETCHER.get(&url));
+    assert_eq!(response.unwrap().status, 301);
+    let (_, response) = tokio::join!(serve(0, &moved), FETCHER.post(&url, &[], ""));
+    assert_eq!(response.unwrap().status, 301);
 }
 
 /// The mock proxy answers in place of the server, so the server's name is never resolved.
-async fn get_through(fetcher: &Fetcher, proxy_port: u16, url: &str) -> Result<Answer, FetchError> {
+async fn get_through(
+    fetcher: &Fetcher,
+    proxy_port: u16,
+    url: &str,
+) -> Result<HttpResponse, FetchError> {
     let proxy = format!("http://ann:secret@127.0.0.1:{proxy_port}");
     let proxies = Matcher::builder().all(proxy).build();
-    let answer = fetcher.ask(&proxies, Method::GET, url, &[], Bytes::new());
-    answer.await
+    let response = fetcher.request_with_redirects(&proxies, Method::GET, url, &[], Bytes::new());
+    response.await
 }
 
 const PROXY_CREDENTIALS: &str = "proxy-authorization: Basic YW5uOnNlY3JldA==\r\n";
@@ -253,10 +257,10 @@ const PROXY_CREDENTIALS: &str = "proxy-authorization: Basic YW5uOnNlY3JldA==\r\n
 async fn a_proxy_forwards_plain_requests_except_to_loopback() {
     let (proxy, served) = serve("\r\n\r\n", http("200 OK", "", "proxied")).await;
     let (direct, _served) = serve("\r\n\r\n", http("200 OK", "", "direct")).await;
-    let answer = get_through(&FETCHER, proxy, &format!("http://127.0.0.1:{direct}")).await;
-    assert_eq!(answer.unwrap().body, "direct");
-    let answer = get_through(&FETCHER, proxy, "http://id.invalid/keys").await;
-    assert_eq!(answer.unwrap().body, "proxied");
+    let response = get_through(&FETCHER, proxy, &format!("http://127.0.0.1:{direct}")).await;
+    assert_eq!(response.unwrap().body, "direct");
+    let response = get_through(&FETCHER, proxy, "http://id.invalid/keys").await;
+    assert_eq!(response.unwrap().body, "proxied");
     let request = served.await.unwrap();
     assert!(
         request.starts_with("GET http://id.invalid/keys HTTP/1.1"),
@@ -267,7 +271,7 @@ async fn a_proxy_forwards_plain_requests_except_to_loopback() {
 
 #[tokio::test]
 async fn a_proxy_tunnels_encrypted_requests() {
-    let authority = Authority::new("CA").unwrap();
+    let authority = TestCa::new("CA").unwrap();
     let server = authority.certify_hosts("id", 2020..2090, &["id.invalid"]);
     let acceptor = acceptor(&server.unwrap());
     let (fetcher, _file) = trusting(&authority.pem());
@@ -281,12 +285,12 @@ async fn a_proxy_tunnels_encrypted_requests() {
         }
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
         let stream = acceptor.accept(stream).await.unwrap();
-        let request = talk(stream, ("\r\n\r\n", &http("200 OK", "", "keys"))).await;
+        let request = respond(stream, ("\r\n\r\n", &http("200 OK", "", "keys"))).await;
         (String::from_utf8(connect).unwrap(), request)
     };
     let get = get_through(&fetcher, port, "https://id.invalid/keys");
-    let ((connect, request), answer) = tokio::join!(proxy, get);
-    assert_eq!(answer.unwrap().body, "keys");
+    let ((connect, request), response) = tokio::join!(proxy, get);
+    assert_eq!(response.unwrap().body, "keys");
     assert!(connect.starts_with("CONNECT id.invalid:443 "), "{connect}");
     assert!(connect.contains(PROXY_CREDENTIALS), "{connect}");
     assert!(

@@ -14,17 +14,17 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 /// The CAs that sign trusted server certificates. They are reloaded for each connection, because
 /// they change and connections are rare.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Authorities {
+pub enum TrustRoots {
     /// The system's trust store; `SSL_CERT_FILE` and `SSL_CERT_DIR` override it.
     System,
     /// The certificates in a PEM file.
     File(PathBuf),
 }
 
-impl Authorities {
+impl TrustRoots {
     pub(crate) async fn connector(&self) -> Result<TlsConnector, String> {
-        let authorities = self.clone();
-        let read = tokio::task::spawn_blocking(move || authorities.read()).await;
+        let trust_roots = self.clone();
+        let read = tokio::task::spawn_blocking(move || trust_roots.read()).await;
         let roots = read.map_err(|error| error.to_string())??;
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider);
@@ -39,7 +39,7 @@ impl Authorities {
 
     fn read(&self) -> Result<TrustStore, String> {
         match self {
-            Authorities::System => {
+            TrustRoots::System => {
                 let found = rustls_native_certs::load_native_certs();
                 let roots = TrustStore::of_parsable(found.certs);
                 if roots.is_empty() {
@@ -52,7 +52,7 @@ impl Authorities {
                 }
                 Ok(roots)
             }
-            Authorities::File(path) => {
+            TrustRoots::File(path) => {
                 let shown = path.display();
                 let pem = std::fs::read(path).map_err(|error| format!("{shown}: {error}"))?;
                 let pem = tidelog_text::normalize_pem(&pem);

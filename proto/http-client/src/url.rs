@@ -12,22 +12,22 @@ pub struct Url(Uri);
 
 impl Url {
     pub fn parse(text: &str) -> Result<Url, FetchError> {
-        let wrong = |shown: &str, reason: &str| FetchError::Address {
+        let invalid = |shown: &str, reason: &str| FetchError::InvalidUrl {
             url: shown.to_owned(),
             reason: reason.to_owned(),
         };
         let shown = text.split('?').next().unwrap_or_default();
         let (scheme, rest) = shown.split_once("://").unwrap_or_default();
         if !["http", "https"].contains(&scheme) {
-            return Err(wrong(shown, "must start with http:// or https://"));
+            return Err(invalid(shown, "must start with http:// or https://"));
         }
         let authority = rest.split('/').next().unwrap_or_default();
         if let Some((_, host)) = authority.rsplit_once('@') {
             let reason = "remove the user information before the @";
-            return Err(wrong(&format!("{scheme}://…@{host}"), reason));
+            return Err(invalid(&format!("{scheme}://…@{host}"), reason));
         }
         let uri = text.parse::<Uri>();
-        let uri = uri.map_err(|error| wrong(shown, &error.to_string()))?;
+        let uri = uri.map_err(|error| invalid(shown, &error.to_string()))?;
         Ok(Url(uri))
     }
 
@@ -76,8 +76,8 @@ impl Url {
     }
 
     pub fn port(&self) -> u16 {
-        let usual = if self.is_encrypted() { 443 } else { 80 };
-        self.0.port_u16().unwrap_or(usual)
+        let default_port = if self.is_encrypted() { 443 } else { 80 };
+        self.0.port_u16().unwrap_or(default_port)
     }
 
     /// Host and port as they were written.
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_have_their_usual_ports() {
+    fn urls_use_default_ports() {
         for (text, host, port, path) in [
             ("http://a", "a", 80, "/"),
             ("https://a.example/k?x=1", "a.example", 443, "/k?x=1"),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_told_without_secrets() {
+    fn an_invalid_url_is_reported_without_secrets() {
         for (text, reason) in [
             ("", "invalid URL"),
             ("ftp://a", "http://"),
@@ -131,9 +131,9 @@ mod tests {
             ("https://ann:secret@a/k?secret", "remove the user"),
             ("http:// /?secret", "invalid URL"),
         ] {
-            let refused = Url::parse(text).unwrap_err().to_string();
-            let is_told = refused.contains(reason) && !refused.contains("ecret");
-            assert!(is_told, "{refused}");
+            let error = Url::parse(text).unwrap_err().to_string();
+            let is_reported = error.contains(reason) && !error.contains("ecret");
+            assert!(is_reported, "{error}");
         }
     }
 

@@ -25,7 +25,7 @@ tables! {
         partition_index: i32, 0+;
         start_offset: i64, 0+;
         /// Offsets to redeliver. If there are any, `start_offset` is ignored.
-        offer_again: Vec<i64>, 0+, tag 10000;
+        redeliver: Vec<i64>, 0+, tag 10000;
     }
 
     AlterShareGroupOffsetsResponse {
@@ -46,6 +46,6 @@ tables! {
         error_code: i16, 0+;
         error_message: Option<StrBytes> = None, 0+, null 0+;
         /// The requested offsets that are no longer in the log.
-        gone: Vec<i64>, 0+, tag 10000;
+        deleted: Vec<i64>, 0+, tag 10000;
     }
 }

@@ -27,11 +27,11 @@ pub enum Malformed {
 type Result<T, E = Malformed> = std::result::Result<T, E>;
 
 /// Maximum number of array elements to preallocate, because the declared count is untrusted.
-const ROOM_MAX: usize = 1024;
+const PREALLOCATE_MAX: usize = 1024;
 
 /// The unread part of a message.
 pub struct Reader {
-    left: Bytes,
+    remaining: Bytes,
     pub(crate) version: i16,
     pub(crate) flexible: bool,
 }
@@ -55,7 +55,7 @@ impl Reader {
             let tag = self.varint()?;
             let size = self.varint()? as usize;
             let mut content = Reader {
-                left: self.take(size)?,
+                remaining: self.take(size)?,
                 ..*self
             };
             take(tag, &mut content)?;
@@ -64,15 +64,15 @@ impl Reader {
     }
 
     fn take(&mut self, bytes: usize) -> Result<Bytes> {
-        if bytes > self.left.len() {
+        if bytes > self.remaining.len() {
             return Err(Malformed::Truncated);
         }
-        Ok(self.left.split_to(bytes))
+        Ok(self.remaining.split_to(bytes))
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let taken = *self.left.first_chunk().ok_or(Malformed::Truncated)?;
-        self.left.advance(N);
+        let taken = *self.remaining.first_chunk().ok_or(Malformed::Truncated)?;
+        self.remaining.advance(N);
         Ok(taken)
     }
 
@@ -90,17 +90,17 @@ impl Reader {
 
     /// Reads the number of bytes or elements that follow, or `None` for null. Each element takes at
     /// least one byte.
-    fn length(&mut self, old: Old) -> Result<Option<usize>> {
-        let length = match old {
+    fn length(&mut self, width: LengthWidth) -> Result<Option<usize>> {
+        let length = match width {
             _ if self.flexible => i64::from(self.varint()?) - 1,
-            Old::TwoBytes => i16::read(self)?.into(),
-            Old::FourBytes => i32::read(self)?.into(),
+            LengthWidth::TwoBytes => i16::read(self)?.into(),
+            LengthWidth::FourBytes => i32::read(self)?.into(),
         };
         if length == -1 {
             return Ok(None);
         }
         let known = usize::try_from(length).map_err(|_| Malformed::Length(length))?;
-        if known > self.left.len() {
+        if known > self.remaining.len() {
             return Err(Malformed::Length(length));
         }
         Ok(Some(known))
@@ -156,15 +156,15 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn length(&mut self, length: Option<usize>, old: Old) -> Result<()> {
+    fn length(&mut self, length: Option<usize>, width: LengthWidth) -> Result<()> {
         let too_long = |_| Malformed::Length(length.map_or(-1, |n| n as i64));
-        match old {
+        match width {
             _ if self.flexible => self.varint(length.map_or(0, |n| n + 1))?,
-            Old::TwoBytes => {
+            LengthWidth::TwoBytes => {
                 let length = length.map_or(Ok(-1), i16::try_from);
                 self.out.put_i16(length.map_err(too_long)?);
             }
-            Old::FourBytes => {
+            LengthWidth::FourBytes => {
                 let length = length.map_or(Ok(-1), i32::try_from);
                 self.out.put_i32(length.map_err(too_long)?);
             }
@@ -175,7 +175,7 @@ impl Writer<'_> {
 
 /// The width of a length in non-flexible versions.
 #[derive(Clone, Copy)]
-enum Old {
+enum LengthWidth {
     TwoBytes,
     FourBytes,
 }
@@ -344,7 +344,7 @@ impl Element for StrBytes {
 
 impl Nullable for StrBytes {
     fn read_option(from: &mut Reader) -> Result<Option<Self>> {
-        let Some(length) = from.length(Old::TwoBytes)? else {
+        let Some(length) = from.length(LengthWidth::TwoBytes)? else {
             return Ok(None);
         };
         let text = StrBytes::from_utf8(from.take(length)?);
@@ -352,7 +352,7 @@ impl Nullable for StrBytes {
     }
 
     fn write_option(value: Option<&Self>, to: &mut Writer<'_>) -> Result<()> {
-        to.length(value.map(|text| text.len()), Old::TwoBytes)?;
+        to.length(value.map(|text| text.len()), LengthWidth::TwoBytes)?;
         to.out
             .put_slice(value.map(|text| text.as_bytes()).unwrap_or_default());
         Ok(())
@@ -383,12 +383,12 @@ impl Value for Bytes {
 
 impl Nullable for Bytes {
     fn read_option(from: &mut Reader) -> Result<Option<Self>> {
-        let length = from.length(Old::FourBytes)?;
+        let length = from.length(LengthWidth::FourBytes)?;
         length.map(|length| from.take(length)).transpose()
     }
 
     fn write_option(value: Option<&Self>, to: &mut Writer<'_>) -> Result<()> {
-        to.length(value.map(Bytes::len), Old::FourBytes)?;
+        to.length(value.map(Bytes::len), LengthWidth::FourBytes)?;
         to.out
             .put_slice(value.map(|bytes| &bytes[..]).unwrap_or_default());
         Ok(())
@@ -419,10 +419,10 @@ impl<T: Element> Value for Vec<T> {
 
 impl<T: Element> Nullable for Vec<T> {
     fn read_option(from: &mut Reader) -> Result<Option<Self>> {
-        let Some(count) = from.length(Old::FourBytes)? else {
+        let Some(count) = from.length(LengthWidth::FourBytes)? else {
             return Ok(None);
         };
-        let mut elements = Vec::with_capacity(count.min(ROOM_MAX));
+        let mut elements = Vec::with_capacity(count.min(PREALLOCATE_MAX));
         for _ in 0..count {
             elements.push(T::read(from)?);
         }
@@ -430,7 +430,7 @@ impl<T: Element> Nullable for Vec<T> {
     }
 
     fn write_option(value: Option<&Self>, to: &mut Writer<'_>) -> Result<()> {
-        to.length(value.map(Vec::len), Old::FourBytes)?;
+        to.length(value.map(Vec::len), LengthWidth::FourBytes)?;
         let mut elements = value.into_iter().flatten();
         elements.try_for_each(|element| element.write(to))
     }
@@ -512,12 +512,12 @@ impl<S: Struct> Nullable for S {
 pub(crate) fn decode<S: Struct>(table: &Table, from: &mut impl ByteBuf, version: i16) -> Result<S> {
     let all = from.remaining();
     let mut reader = Reader {
-        left: from.peek_bytes(0..all),
+        remaining: from.peek_bytes(0..all),
         version,
         flexible: table.is_flexible(version)?,
     };
     let message = S::read_fields(&mut reader)?;
-    from.advance(all - reader.left.len());
+    from.advance(all - reader.remaining.len());
     Ok(message)
 }
 

@@ -58,7 +58,7 @@ tables! {
         /// Records acquired by members.
         in_flight: i32, 0+;
         /// Released records that await redelivery.
-        tried: i32, 0+;
+        released: i32, 0+;
         /// Timestamp of the oldest unfinished record.
         oldest_ms: i64 = -1, 0+;
         acknowledged: i64, 0+;
@@ -74,7 +74,7 @@ tables! {
         /// Archived records whose dead letters are not written yet.
         dead: i32, 0+;
         /// The reason why dead letters cannot be written, or null if they can.
-        trouble: Option<StrBytes> = None, 0+, null 0+;
+        dead_letter_error: Option<StrBytes> = None, 0+, null 0+;
         /// The first acquired or released records, in offset order.
         records: Vec<QueueRecords>, 0+;
     }

@@ -70,7 +70,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn messages_come_back_from_their_bytes(noise in prop::collection::vec(any::<u8>(), 0..600)) {
+    fn messages_round_trip(noise in prop::collection::vec(any::<u8>(), 0..600)) {
         for check in CHECKS {
             check(&noise)?;
         }
@@ -126,7 +126,11 @@ fn from_hex(hex: &str) -> Bytes {
 }
 
 #[track_caller]
-fn same<M: Encodable + Decodable + Debug + PartialEq>(message: &M, version: i16, hex: &str) {
+fn assert_encoding<M: Encodable + Decodable + Debug + PartialEq>(
+    message: &M,
+    version: i16,
+    hex: &str,
+) {
     let mut written = BytesMut::new();
     message.encode(&mut written, version).expect("written");
     assert_eq!(written, from_hex(hex), "{message:?} as {written:x}");
@@ -138,7 +142,7 @@ const ID: Uuid = Uuid::from_u128(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
 
 /// The expected bytes come from `kafka-clients` 4.4.0.
 #[test]
-fn bytes_are_kafkas() {
+fn encoding_matches_kafka() {
     let commit = |leader_epoch, name, topic_id| OffsetCommitRequest {
         group_id: text("g"),
         generation_id_or_member_epoch: 3,
@@ -155,17 +159,17 @@ fn bytes_are_kafkas() {
         }],
         ..OffsetCommitRequest::default()
     };
-    same(
+    assert_encoding(
         &commit(-1, "t", Uuid::nil()),
         2,
         "0001670000000300016dffffffffffffffff0000000100017400000001000000010000000000000005000178",
     );
-    same(
+    assert_encoding(
         &commit(2, "t", Uuid::nil()),
         7,
         "0001670000000300016dffff000000010001740000000100000001000000000000000500000002000178",
     );
-    same(
+    assert_encoding(
         &commit(2, "", ID),
         10,
         "026700000003026d00020102030405060708090a0b0c0d0e0f100200000001000000000000000500000002027800\
@@ -186,7 +190,7 @@ fn bytes_are_kafkas() {
         topics: None,
         ..OffsetFetchRequestGroup::default()
     };
-    same(
+    assert_encoding(
         &OffsetFetchRequest {
             groups: vec![group, whole],
             require_stable: true,
@@ -201,21 +205,21 @@ fn bytes_are_kafkas() {
         client_software_version: text("1"),
         ..ApiVersionsRequest::default()
     };
-    same(&versions, 5, "0261023100ffffffff00");
+    assert_encoding(&versions, 5, "0261023100ffffffff00");
     versions.cluster_id = Some(text("c"));
     versions.node_id = 2;
-    same(&versions, 5, "0261023102630000000200");
+    assert_encoding(&versions, 5, "0261023102630000000200");
 }
 
 /// The expected bytes come from `kafka-clients` 4.4.0.
 #[test]
-fn bytes_of_tools_are_kafkas() {
+fn admin_encoding_matches_kafka() {
     let result = |group_id, error_code, error_message| DeletableGroupResult {
         group_id: text(group_id),
         error_code,
         error_message,
     };
-    same(
+    assert_encoding(
         &DeleteGroupsResponse {
             results: vec![result("g", 68, None), result("h", -1, Some(text("why")))],
             ..DeleteGroupsResponse::default()
@@ -232,7 +236,7 @@ fn bytes_of_tools_are_kafkas() {
         name: text("t"),
         partitions: vec![partition],
     };
-    let folder = DescribeLogDirsResult {
+    let log_dir = DescribeLogDirsResult {
         log_dir: text("/d"),
         topics: vec![topic],
         total_bytes: 9,
@@ -240,9 +244,9 @@ fn bytes_of_tools_are_kafkas() {
         is_cordoned: true,
         ..DescribeLogDirsResult::default()
     };
-    same(
+    assert_encoding(
         &DescribeLogDirsResponse {
-            results: vec![folder],
+            results: vec![log_dir],
             ..DescribeLogDirsResponse::default()
         },
         5,
@@ -253,14 +257,14 @@ fn bytes_of_tools_are_kafkas() {
 
 /// The expected bytes come from `kafka-clients` 4.4.0.
 #[test]
-fn bytes_of_transactions_are_kafkas() {
+fn transaction_encoding_matches_kafka() {
     let commit = TxnOffsetCommitRequestPartition {
         partition_index: 1,
         committed_offset: 5,
         committed_metadata: None,
         ..TxnOffsetCommitRequestPartition::default()
     };
-    same(
+    assert_encoding(
         &TxnOffsetCommitRequest {
             transactional_id: text("x"),
             group_id: text("g"),
@@ -277,15 +281,15 @@ fn bytes_of_transactions_are_kafkas() {
         "0278026700000000000000090001ffffffff0100020102030405060708090a0b0c0d0e0f10020000000100000000\
          00000005ffffffff00000000",
     );
-    let refused = TxnOffsetCommitResponsePartition {
+    let rejected = TxnOffsetCommitResponsePartition {
         partition_index: 1,
         error_code: 100,
     };
-    same(
+    assert_encoding(
         &TxnOffsetCommitResponse {
             topics: vec![TxnOffsetCommitResponseTopic {
                 topic_id: ID,
-                partitions: vec![refused],
+                partitions: vec![rejected],
                 ..TxnOffsetCommitResponseTopic::default()
             }],
             ..TxnOffsetCommitResponse::default()
@@ -305,7 +309,7 @@ fn bytes_of_transactions_are_kafkas() {
         transaction_version: 2,
     };
     let markers = vec![marker];
-    same(
+    assert_encoding(
         &WriteTxnMarkersRequest { markers },
         2,
         "02000000000000000900010102027402000000000000000006020000",
@@ -314,49 +318,49 @@ fn bytes_of_transactions_are_kafkas() {
 
 /// An optional struct and tagged fields. The expected bytes come from `kafka-clients` 4.4.0.
 #[test]
-fn bytes_of_rare_layouts_are_kafkas() {
+fn rare_layout_encoding_matches_kafka() {
     let mut paged = Paged::default();
-    same(&paged, 0, "01000007d0ff00");
+    assert_encoding(&paged, 0, "01000007d0ff00");
     paged.cursor = Some(Cursor {
         topic: text("t"),
         partition: 1,
     });
-    same(&paged, 0, "01000007d0010274000000010000");
+    assert_encoding(&paged, 0, "01000007d0010274000000010000");
     let tagged = Tagged {
         replica: Replica { id: 3, epoch: 4 },
         cluster: Some(text("c")),
     };
-    same(&tagged, 15, "0200020263010d00000003000000000000000400");
+    assert_encoding(&tagged, 15, "0200020263010d00000003000000000000000400");
     // Fields that a version lacks are not written, and unknown tags are skipped.
     let older = Tagged {
         replica: Replica::default(),
         ..tagged
     };
-    same(&older, 14, "0100020263");
+    assert_encoding(&older, 14, "0100020263");
     let read = Tagged::decode(&mut from_hex("02000202630902ffff"), 14);
     assert_eq!(read.ok(), Some(older));
 }
 
 #[test]
-fn what_is_no_message_is_refused() {
-    let refused = |hex, version| {
+fn malformed_messages_are_rejected() {
+    let rejected = |hex, version| {
         let error = OffsetFetchRequest::decode(&mut from_hex(hex), version)
             .expect_err("a malformed message");
         error.downcast::<Malformed>().expect("a `Malformed` error")
     };
     // A request for all topics needs version 2 or later.
-    assert_eq!(refused("000167ffffffff", 1), Malformed::Null);
+    assert_eq!(rejected("000167ffffffff", 1), Malformed::Null);
     assert!(OffsetFetchRequest::decode(&mut from_hex("000167ffffffff"), 2).is_ok());
-    assert_eq!(refused("ffffffffffff", 2), Malformed::Null);
-    assert_eq!(refused("fffe00000000", 2), Malformed::Length(-2));
+    assert_eq!(rejected("ffffffffffff", 2), Malformed::Null);
+    assert_eq!(rejected("fffe00000000", 2), Malformed::Length(-2));
     assert_eq!(
-        refused("0001677fffffff", 2),
+        rejected("0001677fffffff", 2),
         Malformed::Length(i32::MAX.into())
     );
-    assert_eq!(refused("0001ff00000000", 2), Malformed::Text);
-    assert_eq!(refused("0001", 2), Malformed::Length(1));
-    assert_eq!(refused("00", 2), Malformed::Truncated);
-    assert_eq!(refused("", 11), Malformed::Version(11));
+    assert_eq!(rejected("0001ff00000000", 2), Malformed::Text);
+    assert_eq!(rejected("0001", 2), Malformed::Length(1));
+    assert_eq!(rejected("00", 2), Malformed::Truncated);
+    assert_eq!(rejected("", 11), Malformed::Version(11));
 
     let all = OffsetFetchRequest {
         topics: None,

@@ -27,14 +27,14 @@ const DES_EDE3_CBC: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 3, 7];
 const AES_CBC: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1];
 
 pub const WRONG_PASSWORD: &str = "the password is wrong";
-const UNKNOWN: &str = "unsupported encryption algorithm: export the file again with AES-256";
-const DAMAGED: &str = "the encrypted data is corrupt";
+const UNSUPPORTED: &str = "unsupported encryption algorithm: export the file again with AES-256";
+const CORRUPT: &str = "the encrypted data is corrupt";
 
 /// The purpose of a derived key, with the IDs of RFC 7292.
 #[derive(Debug, Clone, Copy)]
 pub enum Purpose {
     Encryption = 1,
-    InitialValue = 2,
+    InitializationVector = 2,
     Integrity = 3,
 }
 
@@ -53,35 +53,35 @@ pub fn decrypt(algorithm: &[u8], data: &[u8], password: &str) -> Result<Vec<u8>,
 
 fn decrypt_bytes(algorithm: &[u8], data: &[u8], password: &str) -> Result<Vec<u8>, String> {
     let mut algorithm = Reader::new(algorithm);
-    let name = algorithm.expect(OBJECT_ID).ok_or(DAMAGED)?;
-    let parameters = algorithm.inside(SEQUENCE).ok_or(UNKNOWN)?;
+    let name = algorithm.expect(OBJECT_ID).ok_or(CORRUPT)?;
+    let parameters = algorithm.inside(SEQUENCE).ok_or(UNSUPPORTED)?;
     if name == PBES2 {
         return decrypt_pbes2(parameters, data, password);
     }
-    let kind = name.strip_prefix(PBES1).ok_or(UNKNOWN)?;
+    let kind = name.strip_prefix(PBES1).ok_or(UNSUPPORTED)?;
     let (salt, iterations) = salt_and_iterations(&mut parameters.clone())?;
     let derive = |purpose, length| {
         let (hash, salt) = (&SHA1_FOR_LEGACY_USE_ONLY, salt);
         pkcs12_key(hash, password, salt, iterations.get(), purpose, length)
     };
-    let iv = derive(Purpose::InitialValue, 8);
+    let iv = derive(Purpose::InitializationVector, 8);
     match kind {
         [SHA1_AND_3DES] => cbc::<TdesEde3>(&derive(Purpose::Encryption, 24), &iv, data),
         [SHA1_AND_RC2_128] => cbc::<Rc2>(&derive(Purpose::Encryption, 16), &iv, data),
         [SHA1_AND_RC2_40] => cbc::<Rc2>(&derive(Purpose::Encryption, 5), &iv, data),
-        _ => Err(UNKNOWN.to_owned()),
+        _ => Err(UNSUPPORTED.to_owned()),
     }
 }
 
 fn salt_and_iterations<'a>(parameters: &mut Reader<'a>) -> Result<(&'a [u8], NonZeroU32), String> {
-    let salt = parameters.expect(OCTET_STRING).ok_or(UNKNOWN)?;
-    let iterations = parameters.number().ok_or(DAMAGED)?;
-    Ok((salt, bounded(iterations)?))
+    let salt = parameters.expect(OCTET_STRING).ok_or(UNSUPPORTED)?;
+    let iterations = parameters.number().ok_or(CORRUPT)?;
+    Ok((salt, check_iterations(iterations)?))
 }
 
 /// # Errors
 /// Fails if the iteration count is zero or exceeds the limit.
-pub fn bounded(iterations: u32) -> Result<NonZeroU32, String> {
+pub fn check_iterations(iterations: u32) -> Result<NonZeroU32, String> {
     let iterations = NonZeroU32::new(iterations).filter(|n| n.get() <= ITERATIONS_MAX);
     iterations
         .ok_or_else(|| format!("the key derivation needs more than {ITERATIONS_MAX} iterations"))
@@ -92,12 +92,12 @@ fn decrypt_pbes2(
     data: &[u8],
     password: &str,
 ) -> Result<Vec<u8>, String> {
-    let mut derivation = parameters.inside(SEQUENCE).ok_or(DAMAGED)?;
-    let mut encryption = parameters.inside(SEQUENCE).ok_or(DAMAGED)?;
+    let mut derivation = parameters.inside(SEQUENCE).ok_or(CORRUPT)?;
+    let mut encryption = parameters.inside(SEQUENCE).ok_or(CORRUPT)?;
     if derivation.expect(OBJECT_ID) != Some(PBKDF2) {
-        return Err(UNKNOWN.to_owned());
+        return Err(UNSUPPORTED.to_owned());
     }
-    let mut derivation = derivation.inside(SEQUENCE).ok_or(DAMAGED)?;
+    let mut derivation = derivation.inside(SEQUENCE).ok_or(CORRUPT)?;
     let (salt, iterations) = salt_and_iterations(&mut derivation)?;
     // Skip the key length, which the cipher determines.
     derivation.optional(super::der::INTEGER);
@@ -108,7 +108,7 @@ fn decrypt_pbes2(
             Some(9) => pbkdf2::PBKDF2_HMAC_SHA256,
             Some(10) => pbkdf2::PBKDF2_HMAC_SHA384,
             Some(11) => pbkdf2::PBKDF2_HMAC_SHA512,
-            _ => return Err(UNKNOWN.to_owned()),
+            _ => return Err(UNSUPPORTED.to_owned()),
         },
     };
     let derive = |length| {
@@ -116,14 +116,14 @@ fn decrypt_pbes2(
         pbkdf2::derive(hash, iterations, salt, password.as_bytes(), &mut key);
         key
     };
-    let cipher = encryption.expect(OBJECT_ID).ok_or(DAMAGED)?;
-    let iv = encryption.expect(OCTET_STRING).ok_or(UNKNOWN)?;
+    let cipher = encryption.expect(OBJECT_ID).ok_or(CORRUPT)?;
+    let iv = encryption.expect(OCTET_STRING).ok_or(UNSUPPORTED)?;
     match (cipher, cipher.strip_prefix(AES_CBC)) {
         (DES_EDE3_CBC, _) => cbc::<TdesEde3>(&derive(24), iv, data),
         (_, Some([2])) => cbc::<Aes128>(&derive(16), iv, data),
         (_, Some([22])) => cbc::<Aes192>(&derive(24), iv, data),
         (_, Some([42])) => cbc::<Aes256>(&derive(32), iv, data),
-        _ => Err(UNKNOWN.to_owned()),
+        _ => Err(UNSUPPORTED.to_owned()),
     }
 }
 
@@ -133,8 +133,8 @@ fn cbc<C: BlockDecryptMut + BlockCipher + KeyInit>(
     iv: &[u8],
     data: &[u8],
 ) -> Result<Vec<u8>, String> {
-    let cipher = C::new_from_slice(key).map_err(|_| DAMAGED)?;
-    let cipher = cbc::Decryptor::inner_iv_slice_init(cipher, iv).map_err(|_| DAMAGED)?;
+    let cipher = C::new_from_slice(key).map_err(|_| CORRUPT)?;
+    let cipher = cbc::Decryptor::inner_iv_slice_init(cipher, iv).map_err(|_| CORRUPT)?;
     let mut data = data.to_vec();
     let plain = cipher.decrypt_padded_mut::<Pkcs7>(&mut data);
     let length = plain.map_err(|_| WRONG_PASSWORD)?.len();

@@ -114,7 +114,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(sizes in prop::collection::vec(0_usize..70_000, 1..4)) {
+        fn elements_round_trip(sizes in prop::collection::vec(0_usize..70_000, 1..4)) {
             let contents: Vec<Vec<u8>> = sizes.iter().map(|size| vec![7; *size]).collect();
             let all: Vec<u8> = contents.iter().flat_map(|c| element(OCTET_STRING, &[c])).collect();
             let mut reader = Reader::new(&all);
@@ -125,7 +125,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
             let mut reader = Reader::new(&bytes);
             let mut read = 0;
             while let Some(element) = reader.take() {

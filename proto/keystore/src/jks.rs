@@ -10,41 +10,41 @@ const KEY: u32 = 1;
 const CERTIFICATE: u32 = 2;
 /// The constant that follows the password in the file's integrity hash.
 const WHITENER: &[u8] = b"Mighty Aphrodite";
-const DAMAGED: &str = "the file is corrupt or not a JKS keystore";
+const CORRUPT: &str = "the file is corrupt or not a JKS keystore";
 
 /// Reads a keystore. Keys may have a separate password.
 ///
 /// # Errors
 /// Fails if a password is wrong or the file is not in this format.
 pub fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<Store, String> {
-    let (content, expected) = bytes.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(DAMAGED)?;
-    let is_sealed = !password.is_empty();
-    if is_sealed && sha1(&[&utf16(password), WHITENER, content]) != *expected {
+    let (content, expected) = bytes.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(CORRUPT)?;
+    let check_integrity = !password.is_empty();
+    if check_integrity && sha1(&[&utf16(password), WHITENER, content]) != *expected {
         return Err(WRONG_PASSWORD.to_owned());
     }
-    let mut fields = Fields(content.strip_prefix(&MAGIC).ok_or(DAMAGED)?);
+    let mut fields = Fields(content.strip_prefix(&MAGIC).ok_or(CORRUPT)?);
     let mut store = Store::default();
-    let version = fields.number().ok_or(DAMAGED)?;
-    for _ in 0..fields.number().ok_or(DAMAGED)? {
-        let kind = fields.number().ok_or(DAMAGED)?;
-        fields.text().ok_or(DAMAGED)?;
+    let version = fields.number().ok_or(CORRUPT)?;
+    for _ in 0..fields.number().ok_or(CORRUPT)? {
+        let kind = fields.number().ok_or(CORRUPT)?;
+        fields.text().ok_or(CORRUPT)?;
         // Skip the creation time.
-        fields.take(8).ok_or(DAMAGED)?;
+        fields.take(8).ok_or(CORRUPT)?;
         let certificates = match kind {
             KEY => {
-                let key = fields.bytes().ok_or(DAMAGED)?;
+                let key = fields.bytes().ok_or(CORRUPT)?;
                 store.add_pkcs8(unprotect(key, key_password)?);
-                fields.number().ok_or(DAMAGED)?
+                fields.number().ok_or(CORRUPT)?
             }
             CERTIFICATE => 1,
-            _ => return Err(DAMAGED.to_owned()),
+            _ => return Err(CORRUPT.to_owned()),
         };
         for _ in 0..certificates {
             if version > 1 {
                 // Skip the certificate type, which is X.509.
-                fields.text().ok_or(DAMAGED)?;
+                fields.text().ok_or(CORRUPT)?;
             }
-            store.add_certificate(fields.bytes().ok_or(DAMAGED)?.to_vec());
+            store.add_certificate(fields.bytes().ok_or(CORRUPT)?.to_vec());
         }
     }
     Ok(store)
@@ -78,13 +78,13 @@ impl<'a> Fields<'a> {
 /// Decrypts Java's proprietary key protection: the key is XORed with a salted hash chain and
 /// followed by its checksum.
 fn unprotect(protected: &[u8], password: &str) -> Result<Vec<u8>, String> {
-    let mut info = Reader::new(protected).inside(SEQUENCE).ok_or(DAMAGED)?;
-    info.expect(SEQUENCE).ok_or(DAMAGED)?;
-    let data = info.expect(OCTET_STRING).ok_or(DAMAGED)?;
-    let (salt, data) = data.split_first_chunk::<SHA1_OUTPUT_LEN>().ok_or(DAMAGED)?;
-    let (hidden, expected) = data.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(DAMAGED)?;
+    let mut info = Reader::new(protected).inside(SEQUENCE).ok_or(CORRUPT)?;
+    info.expect(SEQUENCE).ok_or(CORRUPT)?;
+    let data = info.expect(OCTET_STRING).ok_or(CORRUPT)?;
+    let (salt, data) = data.split_first_chunk::<SHA1_OUTPUT_LEN>().ok_or(CORRUPT)?;
+    let (encrypted, expected) = data.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(CORRUPT)?;
     let password = utf16(password);
-    let key = xor_with_hashes(hidden, *salt, &password);
+    let key = xor_with_hashes(encrypted, *salt, &password);
     if sha1(&[&password, &key]) != *expected {
         return Err(WRONG_PASSWORD.to_owned());
     }
@@ -123,8 +123,8 @@ mod tests {
     fn write(key: &[u8], certificate: &[u8], password: &str, key_password: &str) -> Vec<u8> {
         let own = utf16(key_password);
         let salt = [7; SHA1_OUTPUT_LEN];
-        let hidden = xor_with_hashes(key, salt, &own);
-        let data = element(OCTET_STRING, &[&salt, &hidden, &sha1(&[&own, key])]);
+        let encrypted = xor_with_hashes(key, salt, &own);
+        let data = element(OCTET_STRING, &[&salt, &encrypted, &sha1(&[&own, key])]);
         let protected = element(SEQUENCE, &[&element(SEQUENCE, &[]), &data]);
         let sized = |bytes: &[u8]| [&(bytes.len() as u32).to_be_bytes(), bytes].concat();
         let content = [
@@ -144,7 +144,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(
+        fn keystores_round_trip(
             key in prop::collection::vec(any::<u8>(), 0..99),
             certificate in prop::collection::vec(any::<u8>(), 0..99),
             password in "\\PC{0,9}",

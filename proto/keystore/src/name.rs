@@ -178,7 +178,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_value_looks_like_another_name(value in "[^\0]{0,20}", other in "[a-z ,=\\\\]{1,5}") {
+        fn a_value_cannot_forge_another_name(value in "[^\0]{0,20}", other in "[a-z ,=\\\\]{1,5}") {
             let whole = text(&name(&[&[(CN, UTF8_STRING, &value)]])).expect("a name");
             prop_assert_eq!(unescaped(&whole), format!("CN={value}"));
             let parts = [&[(O, UTF8_STRING, &*other)][..], &[(CN, UTF8_STRING, &value)]];
@@ -188,7 +188,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_a_name_or_none(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
             let _ = text(&element(SEQUENCE, &[&element(SET, &[&bytes])]));
             let _ = dotted(&bytes);
         }

@@ -59,7 +59,7 @@ mod tests {
     proptest! {
         /// Covers any line wrapping and any text between the blocks.
         #[test]
-        fn what_is_written_is_read(
+        fn blocks_round_trip(
             blocks in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..99), 0..4),
             width in 1_usize..80,
             end in "\n|\r\n| |\n\n",
@@ -78,7 +78,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_read_or_refused(text in "(-----BEGIN |-----END |-----|A|=|[a-z\n ]){0,12}") {
+        fn arbitrary_text_does_not_panic(text in "(-----BEGIN |-----END |-----|A|=|[a-z\n ]){0,12}") {
             let _ = super::blocks(&text);
         }
     }

@@ -16,7 +16,7 @@ const KEY: u8 = 1;
 const ENCRYPTED_KEY: u8 = 2;
 const CERTIFICATE: u8 = 3;
 
-const DAMAGED: &str = "the file is corrupt or not a PKCS12 keystore";
+const CORRUPT: &str = "the file is corrupt or not a PKCS12 keystore";
 
 /// Reads a keystore. Keys may have a separate password.
 ///
@@ -24,31 +24,31 @@ const DAMAGED: &str = "the file is corrupt or not a PKCS12 keystore";
 /// Fails if a password is wrong or the file is not in this format.
 pub fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<Store, String> {
     let file = normalized(bytes)?;
-    let mut file = Reader::new(&file).inside(SEQUENCE).ok_or(DAMAGED)?;
-    file.number().ok_or(DAMAGED)?;
-    let (kind, content) = content_info(&mut file).ok_or(DAMAGED)?;
+    let mut file = Reader::new(&file).inside(SEQUENCE).ok_or(CORRUPT)?;
+    file.number().ok_or(CORRUPT)?;
+    let (kind, content) = content_info(&mut file).ok_or(CORRUPT)?;
     if kind != DATA {
         return Err(
             "the keystore is signed instead of password-protected, which is not supported"
                 .to_owned(),
         );
     }
-    let signed = Reader::new(content).expect(OCTET_STRING).ok_or(DAMAGED)?;
-    if let Some(seal) = file.optional(SEQUENCE)
+    let signed = Reader::new(content).expect(OCTET_STRING).ok_or(CORRUPT)?;
+    if let Some(mac_data) = file.optional(SEQUENCE)
         && !password.is_empty()
     {
-        check_seal(Reader::new(seal), signed, password)?;
+        verify_mac(Reader::new(mac_data), signed, password)?;
     }
     let mut store = Store::default();
     let parts = normalized(signed)?;
-    let mut parts = Reader::new(&parts).inside(SEQUENCE).ok_or(DAMAGED)?;
+    let mut parts = Reader::new(&parts).inside(SEQUENCE).ok_or(CORRUPT)?;
     while !parts.is_empty() {
-        let (kind, content) = content_info(&mut parts).ok_or(DAMAGED)?;
+        let (kind, content) = content_info(&mut parts).ok_or(CORRUPT)?;
         let bags = if kind == ENCRYPTED_DATA {
             decrypt_part(content, password)?
         } else {
             let plain = Reader::new(content).expect(OCTET_STRING);
-            plain.ok_or(DAMAGED)?.to_vec()
+            plain.ok_or(CORRUPT)?.to_vec()
         };
         read_bags(&normalized(&bags)?, key_password, &mut store)?;
     }
@@ -57,7 +57,7 @@ pub fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<Store, S
 
 /// Each layer that is wrapped in an octet string may be BER again.
 fn normalized(bytes: &[u8]) -> Result<Vec<u8>, &'static str> {
-    ber::normalize(bytes).map(|(der, _)| der).ok_or(DAMAGED)
+    ber::normalize(bytes).map(|(der, _)| der).ok_or(CORRUPT)
 }
 
 /// Reads the type and content of the next `ContentInfo`.
@@ -67,19 +67,19 @@ fn content_info<'a>(reader: &mut Reader<'a>) -> Option<(&'a [u8], &'a [u8])> {
 }
 
 /// Verifies the MAC, which proves that the writer knew the password.
-fn check_seal(mut seal: Reader<'_>, signed: &[u8], password: &str) -> Result<(), String> {
-    let mut sum = seal.inside(SEQUENCE).ok_or(DAMAGED)?;
-    let mut algorithm = sum.inside(SEQUENCE).ok_or(DAMAGED)?;
-    let expected = sum.expect(OCTET_STRING).ok_or(DAMAGED)?;
-    let salt = seal.expect(OCTET_STRING).ok_or(DAMAGED)?;
-    let iterations = if seal.is_empty() {
+fn verify_mac(mut mac_data: Reader<'_>, signed: &[u8], password: &str) -> Result<(), String> {
+    let mut sum = mac_data.inside(SEQUENCE).ok_or(CORRUPT)?;
+    let mut algorithm = sum.inside(SEQUENCE).ok_or(CORRUPT)?;
+    let expected = sum.expect(OCTET_STRING).ok_or(CORRUPT)?;
+    let salt = mac_data.expect(OCTET_STRING).ok_or(CORRUPT)?;
+    let iterations = if mac_data.is_empty() {
         1
     } else {
-        seal.number().ok_or(DAMAGED)?
+        mac_data.number().ok_or(CORRUPT)?
     };
     let hash = algorithm.expect(OBJECT_ID).and_then(cipher::hash);
     let hash = hash.ok_or("the keystore uses an unsupported MAC algorithm")?;
-    let iterations = cipher::bounded(iterations)?.get();
+    let iterations = cipher::check_iterations(iterations)?.get();
     let (purpose, length) = (Purpose::Integrity, hash.output_len());
     let key = cipher::pkcs12_key(hash, password, salt, iterations, purpose, length);
     let key = hmac::Key::new(hmac_of(hash), &key);
@@ -93,40 +93,40 @@ fn hmac_of(hash: &'static digest::Algorithm) -> hmac::Algorithm {
 }
 
 fn decrypt_part(content: &[u8], password: &str) -> Result<Vec<u8>, String> {
-    let mut encrypted = Reader::new(content).inside(SEQUENCE).ok_or(DAMAGED)?;
-    encrypted.number().ok_or(DAMAGED)?;
-    let mut info = encrypted.inside(SEQUENCE).ok_or(DAMAGED)?;
-    info.expect(OBJECT_ID).ok_or(DAMAGED)?;
-    let algorithm = info.expect(SEQUENCE).ok_or(DAMAGED)?;
+    let mut encrypted = Reader::new(content).inside(SEQUENCE).ok_or(CORRUPT)?;
+    encrypted.number().ok_or(CORRUPT)?;
+    let mut info = encrypted.inside(SEQUENCE).ok_or(CORRUPT)?;
+    info.expect(OBJECT_ID).ok_or(CORRUPT)?;
+    let algorithm = info.expect(SEQUENCE).ok_or(CORRUPT)?;
     // An octet string with the implicit tag `[0]`, in segments or in one piece.
     let data = match info.optional(context(0)) {
         Some(segments) => ber::join_segments(segments),
         None => info.expect(0x80).map(<[u8]>::to_vec),
     };
-    cipher::decrypt(algorithm, &data.ok_or(DAMAGED)?, password)
+    cipher::decrypt(algorithm, &data.ok_or(CORRUPT)?, password)
 }
 
 fn read_bags(bags: &[u8], key_password: &str, store: &mut Store) -> Result<(), String> {
-    let mut bags = Reader::new(bags).inside(SEQUENCE).ok_or(DAMAGED)?;
+    let mut bags = Reader::new(bags).inside(SEQUENCE).ok_or(CORRUPT)?;
     while !bags.is_empty() {
-        let mut bag = bags.inside(SEQUENCE).ok_or(DAMAGED)?;
-        let kind = bag.expect(OBJECT_ID).ok_or(DAMAGED)?;
-        let mut value = bag.inside(context(0)).ok_or(DAMAGED)?;
+        let mut bag = bags.inside(SEQUENCE).ok_or(CORRUPT)?;
+        let kind = bag.expect(OBJECT_ID).ok_or(CORRUPT)?;
+        let mut value = bag.inside(context(0)).ok_or(CORRUPT)?;
         match kind.strip_prefix(BAG) {
             Some([KEY]) => {
-                let key = value.take().ok_or(DAMAGED)?;
+                let key = value.take().ok_or(CORRUPT)?;
                 store.add_pkcs8(key.whole.to_vec());
             }
             Some([ENCRYPTED_KEY]) => {
-                let key = value.take().ok_or(DAMAGED)?;
+                let key = value.take().ok_or(CORRUPT)?;
                 store.add_encrypted_pkcs8(key.whole, key_password)?;
             }
             Some([CERTIFICATE]) => {
-                let mut certificate = value.inside(SEQUENCE).ok_or(DAMAGED)?;
-                certificate.expect(OBJECT_ID).ok_or(DAMAGED)?;
+                let mut certificate = value.inside(SEQUENCE).ok_or(CORRUPT)?;
+                certificate.expect(OBJECT_ID).ok_or(CORRUPT)?;
                 let inner = certificate.inside(context(0));
                 let der = inner.and_then(|mut i| i.expect(OCTET_STRING));
-                store.add_certificate(der.ok_or(DAMAGED)?.to_vec());
+                store.add_certificate(der.ok_or(CORRUPT)?.to_vec());
             }
             // Ignore secrets and certificate revocation lists.
             _ => {}

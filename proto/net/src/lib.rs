@@ -15,14 +15,14 @@
 mod grpc;
 mod limiter;
 mod network;
-mod pieces;
 mod simulated;
 mod stream;
 pub mod tls;
+mod vectored;
 
 pub use grpc::LimitedStream;
 pub use limiter::{Activity, Busy, ConnectionLimiter, Slot};
 pub use network::{Listener, Network};
-pub use pieces::SendBuffer;
 pub use simulated::{SimulatedListener, SimulatedNetwork, SimulatedStream};
 pub use stream::{ReadHalf, Stream, WriteHalf};
+pub use vectored::SendBuffer;

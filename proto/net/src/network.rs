@@ -46,18 +46,18 @@ impl Network {
 }
 
 async fn connect_tcp(address: &str, limit: Duration) -> io::Result<TcpStream> {
-    let mut failed = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
+    let mut last_error = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
     for address in lookup_host(address).await? {
         match timeout(limit, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => {
                 stream.set_nodelay(true)?;
                 return Ok(stream);
             }
-            Ok(Err(error)) => failed = error,
-            Err(_) => failed = io::ErrorKind::TimedOut.into(),
+            Ok(Err(error)) => last_error = error,
+            Err(_) => last_error = io::ErrorKind::TimedOut.into(),
         }
     }
-    Err(failed)
+    Err(last_error)
 }
 
 /// Accepts connections.
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_host_that_does_not_answer_is_given_up() {
+    async fn connecting_to_an_unresponsive_host_times_out() {
         let network = Network::Simulated(Arc::new(Silent));
         let connected = network.connect("broker-1:9094", Duration::from_millis(5));
         let error = connected.await.err().expect("the connection times out");

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
 /// Maximum wait for socket buffer space when sending the TLS `close_notify`.
-const GOODBYE: Duration = Duration::from_secs(1);
+const CLOSE_NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// See [`Stream::close_when_unresponsive`].
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(60);
@@ -92,9 +92,9 @@ impl Stream {
 impl WriteHalf {
     /// Sends `close_notify` on a TLS connection, so that the peer does not report a truncated
     /// stream. Does nothing on other connections.
-    pub async fn say_goodbye(&mut self) {
+    pub async fn send_close_notify(&mut self) {
         if let WriteHalf::Tls(write) = self {
-            let _ = timeout(GOODBYE, write.shutdown()).await;
+            let _ = timeout(CLOSE_NOTIFY_TIMEOUT, write.shutdown()).await;
         }
     }
 }

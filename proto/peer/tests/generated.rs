@@ -5,17 +5,17 @@
 use std::path::Path;
 
 #[test]
-fn the_messages_are_those_of_the_proto_file() -> Result<(), Box<dyn std::error::Error>> {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let folder = tempfile::tempdir()?;
+fn generated_code_matches_the_proto_file() -> Result<(), Box<dyn std::error::Error>> {
+    let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let out_dir = tempfile::tempdir()?;
     // protox parses the files in Rust, so protoc need not be installed.
-    let files = protox::compile([here.join("peer.proto")], [here])?;
+    let files = protox::compile([crate_dir.join("peer.proto")], [crate_dir])?;
     tonic_prost_build::configure()
         .bytes(".")
-        .out_dir(folder.path())
+        .out_dir(out_dir.path())
         .compile_fds(files)?;
-    let generated = std::fs::read_to_string(folder.path().join("tidelog.peer.v1.rs"))?;
-    let committed = here.join("src/peer.rs");
+    let generated = std::fs::read_to_string(out_dir.path().join("tidelog.peer.v1.rs"))?;
+    let committed = crate_dir.join("src/peer.rs");
     if std::env::var_os("UPDATE_PROTO").is_some() {
         std::fs::write(committed, generated)?;
         return Ok(());

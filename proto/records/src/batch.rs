@@ -259,8 +259,8 @@ fn check_counts(
             header.last_offset_delta
         )));
     }
-    let room = (size - HEADER_BYTES) / RECORD_BYTES_MIN;
-    if compression == Compression::None && count as usize > room {
+    let max_records = (size - HEADER_BYTES) / RECORD_BYTES_MIN;
+    if compression == Compression::None && count as usize > max_records {
         return Err(BatchError::Invalid(format!(
             "{count} records do not fit in {size} bytes"
         )));

@@ -101,7 +101,7 @@ impl<'a> Decoder<'a> {
     /// Fails if the input is malformed, or with the kind `FileTooLarge` if it exceeds the limit.
     pub fn advance(&mut self) -> io::Result<()> {
         let chunk = &mut self.chunk;
-        let room = self.max_bytes.saturating_sub(self.decompressed_bytes);
+        let remaining = self.max_bytes.saturating_sub(self.decompressed_bytes);
         match &mut self.codec {
             Codec::None(input) => {
                 *input = &input[self.decompressed_bytes..];
@@ -117,7 +117,7 @@ impl<'a> Decoder<'a> {
             }
             Codec::Snappy(blocks) => {
                 chunk.clear();
-                while chunk.is_empty() && blocks.append_next(chunk, room)? {}
+                while chunk.is_empty() && blocks.append_next(chunk, remaining)? {}
             }
             Codec::Lz4Frame(frame) => frame.read_block(chunk)?,
             Codec::Lz4(decoder) => {
@@ -128,7 +128,7 @@ impl<'a> Decoder<'a> {
             }
             Codec::Zstd(decoder) => decoder.read_chunk(chunk)?,
         }
-        if chunk.len() > room {
+        if chunk.len() > remaining {
             return Err(too_large(self.max_bytes));
         }
         self.decompressed_bytes += chunk.len();

@@ -150,7 +150,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn what_is_compressed_comes_back_within_its_bound(
+        fn compression_round_trips_within_the_limit(
             pattern in proptest::collection::vec(any::<u8>(), 1..50),
             repeats in 0usize..5000,
         ) {
@@ -168,7 +168,7 @@ mod tests {
         }
 
         #[test]
-        fn noise_is_an_error_or_stays_within_its_bound(
+        fn random_input_fails_or_stays_within_the_limit(
             noise in proptest::collection::vec(any::<u8>(), 0..300),
         ) {
             for codec in &Compression::ALL[1..] {

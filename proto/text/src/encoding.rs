@@ -18,7 +18,7 @@ pub enum Encoding {
 
 /// The encoding detected from the first bytes of an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Start {
+pub struct DetectedEncoding {
     pub encoding: Encoding,
     /// Length of the byte order mark. Without a mark, UTF-16 is a heuristic guess.
     pub mark_bytes: usize,
@@ -37,17 +37,17 @@ const MARKS: [(&[u8], Encoding); 5] = [
 ];
 
 /// Number of bytes examined to detect UTF-16 without a mark, unless the input is shorter.
-const LIKELY_BYTES: usize = 16;
+const HEURISTIC_BYTES: usize = 16;
 
 /// Detects the encoding from the first bytes of an input. Returns `None` if more bytes are needed,
 /// which never happens if `is_complete` is set.
-pub fn recognise(first: &[u8], is_all: bool) -> Option<Start> {
-    let is_begun = |mark: &[u8]| mark.len() > first.len() && mark.starts_with(first);
-    if !is_all && MARKS.iter().any(|(mark, _)| is_begun(mark)) {
+pub fn detect(first: &[u8], is_complete: bool) -> Option<DetectedEncoding> {
+    let is_partial_mark = |mark: &[u8]| mark.len() > first.len() && mark.starts_with(first);
+    if !is_complete && MARKS.iter().any(|(mark, _)| is_partial_mark(mark)) {
         return None;
     }
     let start = |encoding, mark_bytes| {
-        Some(Start {
+        Some(DetectedEncoding {
             encoding,
             mark_bytes,
         })
@@ -59,8 +59,8 @@ pub fn recognise(first: &[u8], is_all: bool) -> Option<Start> {
         .into_iter()
         .find(|&encoding| looks_like(first, encoding));
     match likely {
-        Some(encoding) if first.len() >= LIKELY_BYTES => start(encoding, 0),
-        Some(_) if !is_all => None,
+        Some(encoding) if first.len() >= HEURISTIC_BYTES => start(encoding, 0),
+        Some(_) if !is_complete => None,
         Some(encoding) if first.len() >= 4 && first.len().is_multiple_of(2) => start(encoding, 0),
         _ => start(Encoding::Bytes, 0),
     }
@@ -71,7 +71,7 @@ pub fn recognise(first: &[u8], is_all: bool) -> Option<Start> {
 fn looks_like(first: &[u8], encoding: Encoding) -> bool {
     let letters_at = usize::from(encoding == HIGH_FIRST);
     let is_letter = |byte: u8| matches!(byte, b' '..=b'~' | b'\t' | b'\r' | b'\n');
-    let mut bytes = first.iter().enumerate().take(LIKELY_BYTES);
+    let mut bytes = first.iter().enumerate().take(HEURISTIC_BYTES);
     first.first() != Some(&b'\n')
         && bytes.all(|(at, &byte)| {
             if at % 2 == letters_at {
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_are_told_as_soon_as_they_are_certain() {
+    fn encodings_are_detected_as_soon_as_they_are_unambiguous() {
         let cases: [(&[u8], Encoding, usize); 8] = [
             (b"\xef\xbb\xbfann", Encoding::Bytes, 3),
             (b"\xff\xfea\0", LOW_FIRST, 2),
@@ -161,24 +161,24 @@ mod tests {
             (b"ann\n", Encoding::Bytes, 0),
         ];
         for (bytes, encoding, mark_bytes) in cases {
-            let told = (0..=bytes.len()).find_map(|end| recognise(&bytes[..end], false));
-            let expected = Start {
+            let detected = (0..=bytes.len()).find_map(|end| detect(&bytes[..end], false));
+            let expected = DetectedEncoding {
                 encoding,
                 mark_bytes,
             };
-            assert_eq!(told, Some(expected), "{}", bytes.escape_ascii());
+            assert_eq!(detected, Some(expected), "{}", bytes.escape_ascii());
         }
     }
 
     #[test]
-    fn what_is_typed_does_not_wait_for_more() {
+    fn interactive_input_does_not_wait_for_more_bytes() {
         for line in ["\n", "a\n", "é\n"] {
-            assert!(recognise(line.as_bytes(), false).is_some(), "{line:?}");
+            assert!(detect(line.as_bytes(), false).is_some(), "{line:?}");
         }
     }
 
     #[test]
-    fn bytes_that_only_begin_like_an_encoding_are_none() {
+    fn partial_marks_are_plain_bytes() {
         for bytes in [
             b"" as &[u8],
             b"\xef\xbb",
@@ -187,14 +187,14 @@ mod tests {
             b"a\0b\0c",
             b"a\0\n",
         ] {
-            let start = recognise(bytes, true).unwrap();
+            let start = detect(bytes, true).unwrap();
             let plain = start.encoding == Encoding::Bytes && start.mark_bytes == 0;
             assert!(plain, "{}: {start:?}", bytes.escape_ascii());
         }
     }
 
     #[test]
-    fn half_a_character_is_refused() {
+    fn incomplete_characters_are_rejected() {
         let mut out = BytesMut::new();
         for bytes in [[0x00, 0xdc, 0x61, 0x00], [0x3d, 0xd8, 0x61, 0x00]] {
             Utf16::new(false).decode(&bytes, &mut out).unwrap_err();

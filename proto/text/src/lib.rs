@@ -10,7 +10,7 @@ pub mod encoding;
 pub mod properties;
 
 use bytes::BytesMut;
-use encoding::{Encoding, Utf16, recognise};
+use encoding::{Encoding, Utf16, detect};
 use std::borrow::Cow;
 use std::io::{self, BufRead};
 use std::path::Path;
@@ -120,8 +120,7 @@ fn decode_lines(
 
 /// The bytes after the byte order mark, converted to UTF-8 if they are UTF-16.
 fn without_utf16(bytes: &[u8]) -> Result<Cow<'_, [u8]>, TextError> {
-    let start =
-        recognise(bytes, true).expect("the encoding of a complete input is always detected");
+    let start = detect(bytes, true).expect("the encoding of a complete input is always detected");
     let bytes = &bytes[start.mark_bytes..];
     match start.encoding {
         Encoding::Bytes => Ok(Cow::Borrowed(bytes)),
@@ -166,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_decoded_is_named() {
+    fn undecodable_input_has_a_specific_error() {
         for (bytes, error) in [
             (&b"\xff\xfe\0\0a\0\0\0"[..], TextError::Utf32),
             (b"\xff\xfea\0b", TextError::IncompleteUtf16),

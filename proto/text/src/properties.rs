@@ -17,17 +17,17 @@ const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 /// # Errors
 /// Describes the first invalid escape, with its line number.
 pub fn parse(text: &str) -> Result<Vec<Property>, String> {
-    let mut given = Vec::new();
+    let mut properties = Vec::new();
     for (line, text) in logical_lines(text) {
         let (name, value) = split(&text);
         let unescaped = |text| unescape(text).map_err(|reason| format!("line {line}: {reason}"));
-        given.push(Property {
+        properties.push(Property {
             name: unescaped(name)?,
             value: unescaped(value)?,
             line,
         });
     }
-    Ok(given)
+    Ok(properties)
 }
 
 /// Returns the logical lines, with continuations joined and without comments and blank lines. Each
@@ -37,22 +37,22 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut open: Option<(usize, String)> = None;
     for (number, line) in (1..).zip(natural_lines(text)) {
         let line = line.trim_start_matches(BLANKS);
-        let (first, mut whole) = open.take().unwrap_or((number, String::new()));
+        let (first, mut joined) = open.take().unwrap_or((number, String::new()));
         // A continuation line is never a comment, whatever it starts with.
-        if whole.is_empty() && (line.is_empty() || line.starts_with(['#', '!'])) {
+        if joined.is_empty() && (line.is_empty() || line.starts_with(['#', '!'])) {
             continue;
         }
-        let first = if whole.is_empty() { number } else { first };
+        let first = if joined.is_empty() { number } else { first };
         let backslashes = line.len() - line.trim_end_matches('\\').len();
         let is_continued = backslashes % 2 == 1;
-        whole.push_str(&line[..line.len() - usize::from(is_continued)]);
+        joined.push_str(&line[..line.len() - usize::from(is_continued)]);
         if is_continued {
-            open = Some((first, whole));
+            open = Some((first, joined));
         } else {
-            lines.push((first, whole));
+            lines.push((first, joined));
         }
     }
-    lines.extend(open.filter(|(_, whole)| !whole.is_empty()));
+    lines.extend(open.filter(|(_, joined)| !joined.is_empty()));
     lines
 }
 
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_java_reads_is_read() {
+    fn parsing_matches_java() {
         for (text, expected) in [
             ("a=1", &[(1, "a", "1")][..]),
             (
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn an_escape_of_no_character_is_told_with_its_line() {
+    fn an_invalid_escape_is_reported_with_its_line() {
         for (text, expected) in [
             (
                 "\nlog.dirs=C:\\users\\kafka",
@@ -183,8 +183,8 @@ mod tests {
             ("a=\\u00ü0", "line 1: invalid escape \\u00ü0"),
             ("a=\\uD834x", "line 1: unpaired surrogate escape"),
         ] {
-            let said = parse(text).err().expect(text);
-            assert!(said.starts_with(expected), "{said}");
+            let message = parse(text).err().expect(text);
+            assert!(message.starts_with(expected), "{message}");
         }
     }
 
@@ -221,7 +221,7 @@ mod tests {
     proptest! {
         /// Every setting round-trips, in order and with its line number.
         #[test]
-        fn what_is_written_is_read(
+        fn settings_round_trip(
             settings in proptest::collection::vec((text(), text(), 0_usize..4, 0_usize..3), 0..6),
         ) {
             let mut file = String::new();
@@ -245,7 +245,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_read_or_refused(text in "([a-c=:# !\\\\\n\r]|\\\\u[0-9a-f]{2,5}|ü){0,30}") {
+        fn arbitrary_text_does_not_panic(text in "([a-c=:# !\\\\\n\r]|\\\\u[0-9a-f]{2,5}|ü){0,30}") {
             let _ = parse(&text);
         }
     }

@@ -67,7 +67,7 @@ impl TrustStore {
     /// Fails if the certificate cannot be parsed.
     pub fn add(&mut self, certificate: CertificateDer<'static>) -> Result<(), Error> {
         let parsed = parse(&certificate)?;
-        let issuer = if is_authority(&parsed) {
+        let issuer = if is_ca(&parsed) {
             self.authorities.add(certificate.clone())?;
             parsed.subject().as_raw()
         } else {
@@ -129,7 +129,7 @@ fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
 }
 
 /// Whether a certificate may issue others (RFC 5280, sections 4.2.1.3 and 4.2.1.9).
-fn is_authority(certificate: &X509Certificate<'_>) -> bool {
+fn is_ca(certificate: &X509Certificate<'_>) -> bool {
     if certificate.version() != X509Version::V3 {
         // Older versions have no extensions, and some root CAs still use them.
         return certificate.subject().as_raw() == certificate.issuer().as_raw();

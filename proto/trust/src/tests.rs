@@ -1,5 +1,5 @@
 use super::*;
-use tidelog_test_certificates::Authority;
+use tidelog_test_certificates::TestCa;
 use tidelog_test_certificates::rcgen::{ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose};
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -28,11 +28,11 @@ fn verify(trusted: &[&str], chain: &[&str]) -> Result<(), Error> {
 
 #[test]
 fn only_a_ca_issues_certificates() {
-    let ca = Authority::new("CA").expect("a CA");
+    let ca = TestCa::new("CA").expect("a CA");
     let issuers = [
-        Authority::with("ann", |params| params.is_ca = IsCa::ExplicitNoCa),
-        Authority::with("bob", |params| params.is_ca = IsCa::NoCa),
-        Authority::with("eve", |params| {
+        TestCa::with("ann", |params| params.is_ca = IsCa::ExplicitNoCa),
+        TestCa::with("bob", |params| params.is_ca = IsCa::NoCa),
+        TestCa::with("eve", |params| {
             params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         }),
     ];
@@ -54,10 +54,10 @@ fn only_a_ca_issues_certificates() {
 #[test]
 fn a_certificate_in_the_store_identifies_its_holder() {
     // `openssl req -x509` marks self-signed certificates as CAs.
-    let self_signed = Authority::new("ann").expect("a certificate").pem();
+    let self_signed = TestCa::new("ann").expect("a certificate").pem();
     assert_eq!(verify(&[&self_signed], &[&self_signed]), Ok(()));
 
-    let untrusted = Authority::new("CA").expect("a CA");
+    let untrusted = TestCa::new("CA").expect("a CA");
     let issue = |years| untrusted.certify_for("ann", years).expect("a certificate");
     let (ann, twin) = (issue(2020..2090).certificate, issue(2020..2090).certificate);
     assert_eq!(verify(&[&ann], &[&ann]), Ok(()));
@@ -80,7 +80,7 @@ fn a_certificate_in_the_store_identifies_its_holder() {
 
 #[test]
 fn a_server_in_the_store_still_needs_the_right_host_name() {
-    let pem = Authority::new("server").expect("a certificate").pem();
+    let pem = TestCa::new("server").expect("a certificate").pem();
     let host = ServerName::try_from("other.example").expect("a name");
     let accepts = |verifier: std::sync::Arc<dyn ServerCertVerifier>| {
         let verified = verifier.verify_server_cert(&der(&pem), &[], &host, &[], UnixTime::now());
@@ -91,8 +91,8 @@ fn a_server_in_the_store_still_needs_the_right_host_name() {
 }
 
 #[test]
-fn clients_are_told_the_issuers_of_trusted_certificates() {
-    let ca = Authority::new("CA").expect("a CA");
+fn clients_receive_the_issuers_of_trusted_certificates() {
+    let ca = TestCa::new("CA").expect("a CA");
     let ann = ca.certify("ann").expect("a certificate").certificate;
     let hints = |trusted: &[&str]| {
         let verifier = store(trusted).client_verifier(true);
@@ -102,7 +102,7 @@ fn clients_are_told_the_issuers_of_trusted_certificates() {
     assert_eq!(hints(&[&ann]).len(), 1);
     assert_eq!(hints(&[&ann]), hints(&[&ca.pem()]));
 
-    let long = |n| Authority::new(&format!("{n:01000}")).expect("a CA").pem();
+    let long = |n| TestCa::new(&format!("{n:01000}")).expect("a CA").pem();
     let many: Vec<String> = (0..40).map(long).collect();
     assert!(hints(&many.iter().map(String::as_str).collect::<Vec<_>>()).is_empty());
 }

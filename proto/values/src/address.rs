@@ -8,7 +8,7 @@ use std::str::FromStr;
 /// The only Kafka listener name accepted here: connections without encryption or authentication.
 const PLAINTEXT: &str = "PLAINTEXT";
 /// Kafka binds a listener without a host to all interfaces.
-const EVERY_ADDRESS: &str = "0.0.0.0";
+const ALL_INTERFACES: &str = "0.0.0.0";
 
 /// A host and a port. Parsed from `HOST:PORT` or Kafka's `PLAINTEXT://HOST:PORT`, with an IPv6 host
 /// in brackets. Displayed as `HOST:PORT`.
@@ -38,8 +38,8 @@ impl Address {
     ///
     /// # Errors
     /// Fails if the text is not a valid address.
-    pub fn of_listener(text: &str) -> Result<Address, AddressError> {
-        read(text, Some(EVERY_ADDRESS))
+    pub fn parse_listener(text: &str) -> Result<Address, AddressError> {
+        parse_address(text, Some(ALL_INTERFACES))
     }
 
     /// Whether the host is the wildcard address (`0.0.0.0` or `::`), which clients cannot connect
@@ -62,7 +62,7 @@ impl FromStr for Address {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Address, AddressError> {
-        read(text, None)
+        parse_address(text, None)
     }
 }
 
@@ -76,24 +76,24 @@ impl fmt::Display for Address {
     }
 }
 
-fn read(text: &str, host_if_none: Option<&str>) -> Result<Address, AddressError> {
-    let wrong = |reason: String| Err(AddressError(reason));
+fn parse_address(text: &str, default_host: Option<&str>) -> Result<Address, AddressError> {
+    let invalid = |reason: String| Err(AddressError(reason));
     let text = text.trim();
     if text.contains(',') {
-        return wrong("multiple addresses are not allowed: give one".to_owned());
+        return invalid("multiple addresses are not allowed: give one".to_owned());
     }
     let text = match text.split_once("://") {
         Some((name, rest)) if name.eq_ignore_ascii_case(PLAINTEXT) => rest,
         Some((name, rest)) => {
-            return wrong(format!(
+            return invalid(format!(
                 "{name}:// is not supported, only the optional {PLAINTEXT}://: write \"{rest}\""
             ));
         }
         None => text,
     };
     let is_ipv6 = |host: &str| host.parse::<Ipv6Addr>().is_ok();
-    let no_port = |host: &str| wrong(format!("missing port: write \"{host}:PORT\""));
-    let no_host = |port: &str| wrong(format!("missing host: write \"HOST:{port}\""));
+    let no_port = |host: &str| invalid(format!("missing port: write \"{host}:PORT\""));
+    let no_host = |port: &str| invalid(format!("missing host: write \"HOST:{port}\""));
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) if !host.starts_with('[') || host.ends_with(']') => (host, port),
         _ if text.is_empty() => return no_port("HOST"),
@@ -102,22 +102,22 @@ fn read(text: &str, host_if_none: Option<&str>) -> Result<Address, AddressError>
     };
     let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
     let bare = bare.unwrap_or(host);
-    let is_odd = |c: char| c.is_whitespace() || "@[]\"'".contains(c);
-    let is_host = !bare.contains(is_odd) && (!bare.contains(':') || is_ipv6(bare));
+    let is_forbidden = |c: char| c.is_whitespace() || "@[]\"'".contains(c);
+    let is_host = !bare.contains(is_forbidden) && (!bare.contains(':') || is_ipv6(bare));
     if !is_host && is_ipv6(text) {
         return no_port(&format!("[{text}]"));
     }
     let Ok(port) = port.parse::<u16>() else {
-        return wrong(format!(
+        return invalid(format!(
             "invalid port \"{port}\", expected a number up to 65535: write \"{host}:PORT\""
         ));
     };
-    let host = match host_if_none {
-        Some(every) if bare.is_empty() => every,
+    let host = match default_host {
+        Some(default_host) if bare.is_empty() => default_host,
         _ if bare.is_empty() => return no_host(&port.to_string()),
         _ if is_host => bare,
         _ => {
-            return wrong(format!(
+            return invalid(format!(
                 "\"{bare}\" is neither a host name nor an IP address: write \"HOST:{port}\""
             ));
         }
@@ -133,8 +133,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_that_people_write_is_read() {
-        for (text, host, port, shown) in [
+    fn all_supported_forms_are_parsed() {
+        for (text, host, port, displayed) in [
             ("10.0.0.1:9092", "10.0.0.1", 9092, "10.0.0.1:9092"),
             (
                 "PLAINTEXT://10.0.0.1:9092",
@@ -160,17 +160,17 @@ mod tests {
         ] {
             let address: Address = text.parse().expect(text);
             assert_eq!((&*address.host, address.port), (host, port), "{text}");
-            assert_eq!(address.to_string(), shown);
-            assert_eq!(shown.parse(), Ok(address));
+            assert_eq!(address.to_string(), displayed);
+            assert_eq!(displayed.parse(), Ok(address));
             assert_eq!(
-                Address::of_listener(text).map(|a| a.host),
+                Address::parse_listener(text).map(|a| a.host),
                 Ok(host.to_owned())
             );
         }
     }
 
     #[test]
-    fn a_wrong_one_is_refused_with_the_remedy() {
+    fn an_invalid_address_is_rejected_with_a_remedy() {
         for (text, remedy) in [
             ("", "write \"HOST:PORT\""),
             ("myhost", "write \"myhost:PORT\""),
@@ -190,15 +190,15 @@ mod tests {
             ("a:b:9092", "write \"HOST:9092\""),
             ("PLAINTEXT://a:1,SSL://b:2", "give one"),
         ] {
-            let refused = text.parse::<Address>().expect_err(text).to_string();
-            assert!(refused.ends_with(remedy), "{text}: {refused}");
+            let error = text.parse::<Address>().expect_err(text).to_string();
+            assert!(error.ends_with(remedy), "{text}: {error}");
         }
     }
 
     #[test]
-    fn a_listener_without_a_host_is_at_every_address() {
+    fn a_listener_without_a_host_binds_all_interfaces() {
         for text in [":9092", "PLAINTEXT://:9092", "0.0.0.0:9092", "[::]:9092"] {
-            let address = Address::of_listener(text).expect(text);
+            let address = Address::parse_listener(text).expect(text);
             assert!(address.is_unspecified() && address.port == 9092, "{text}");
         }
         let named: Address = "localhost:1".parse().expect("a name");

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_those_of_date_1() {
+    fn times_match_the_date_command() {
         for (text, ms) in [
             ("1970-01-01", 0),
             ("2000-02-29", 951_782_400_000),
@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_is_refused() {
+    fn invalid_times_are_rejected() {
         for text in [
             "",
             "2026",
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_shown_as_it_is_read() {
+    fn a_time_round_trips() {
         let text = "2026-11-25T13:30:36.120Z";
         assert_eq!(parse_ms(text), Some(1_795_613_436_120));
         assert_eq!(rfc3339(1_795_613_436_120).as_deref(), Some(text));

@@ -12,7 +12,7 @@ pub fn covers(host: &str, address: IpAddr) -> bool {
         return true;
     }
     network(host).is_some_and(|(network, bits)| {
-        let alike = match (network, address) {
+        let common_bits = match (network, address) {
             (IpAddr::V4(network), IpAddr::V4(address)) => {
                 (network.to_bits() ^ address.to_bits()).leading_zeros()
             }
@@ -21,12 +21,12 @@ pub fn covers(host: &str, address: IpAddr) -> bool {
             }
             _ => return false,
         };
-        alike >= bits
+        common_bits >= bits
     })
 }
 
 /// Whether `host` is valid in an ACL. As in Kafka, only networks are checked for syntax.
-pub fn is_sayable(host: &str) -> bool {
+pub fn is_valid(host: &str) -> bool {
     !host.is_empty() && (!host.contains('/') || network(host).is_some())
 }
 
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_is_all_one_or_a_network() {
+    fn a_host_is_a_wildcard_an_address_or_a_network() {
         let at = |address: &str| address.parse::<IpAddr>().expect("an address");
         for (host, inside, outside) in [
             ("10.0.0.7", "10.0.0.7", "10.0.0.8"),
@@ -57,11 +57,11 @@ mod tests {
         ] {
             assert!(covers(host, at(inside)), "{inside} is in {host}");
             assert!(!covers(host, at(outside)), "{outside} is not in {host}");
-            assert!(is_sayable(host));
+            assert!(is_valid(host));
         }
-        assert!(covers(ANY, at("::1")) && is_sayable(ANY));
-        for wrong in ["", "10.0.0.0/33", "10.0.0.0/", "/8", "ten/8", "::/129"] {
-            assert!(!is_sayable(wrong) && !covers(wrong, at("10.0.0.1")));
+        assert!(covers(ANY, at("::1")) && is_valid(ANY));
+        for invalid in ["", "10.0.0.0/33", "10.0.0.0/", "/8", "ten/8", "::/129"] {
+            assert!(!is_valid(invalid) && !covers(invalid, at("10.0.0.1")));
         }
     }
 }

@@ -10,7 +10,7 @@ const FORMS: &str = "use earliest, latest, now, an offset, -N, a time such as 20
 
 /// A position in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum Position {
     /// The first retained record.
     Earliest,
     /// After the last record.
@@ -31,21 +31,22 @@ pub enum Place {
 ///
 /// # Errors
 /// Returns a message that lists the accepted forms.
-pub fn place(text: &str) -> Result<Place, String> {
+pub fn parse_position(text: &str) -> Result<Position, String> {
     let number = |text: &str| text.parse::<i64>().ok().filter(|&number| number >= 0);
     let after = |sign: char| number(text.strip_prefix(sign)?);
-    let word = match text.to_ascii_lowercase().as_str() {
-        "earliest" | "beginning" | "start" => Some(Place::Earliest),
-        "latest" | "end" => Some(Place::Latest),
-        "now" => Some(Place::Ago(0)),
+    let keyword = match text.to_ascii_lowercase().as_str() {
+        "earliest" | "beginning" | "start" => Some(Position::Earliest),
+        "latest" | "end" => Some(Position::Latest),
+        "now" => Some(Position::Ago(0)),
         _ => None,
     };
     let time = || date_time::parse_ms(text).filter(|&ms| ms >= 0);
-    word.or_else(|| after('+').map(Place::Forward))
-        .or_else(|| after('-').map(Place::Back))
-        .or_else(|| after('@').map(Place::Time))
-        .or_else(|| number(text).map(Place::Offset))
-        .or_else(|| duration_ms(text).ok().map(Place::Ago))
-        .or_else(|| time().map(Place::Time))
+    keyword
+        .or_else(|| after('+').map(Position::Forward))
+        .or_else(|| after('-').map(Position::Back))
+        .or_else(|| after('@').map(Position::Time))
+        .or_else(|| number(text).map(Position::Offset))
+        .or_else(|| duration_ms(text).ok().map(Position::Ago))
+        .or_else(|| time().map(Position::Time))
         .ok_or_else(|| format!("invalid position; {FORMS}"))
 }

@@ -71,19 +71,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_are_written_as_they_are_read() {
-        for (typed, bytes, shown) in [
+    fn quota_values_round_trip() {
+        for (input, bytes, formatted) in [
             ("10MB", 1e7, "10MB"),
             ("1MiB/s", 1_048_576.0, "1MiB"),
             ("1500", 1_500.0, "1500"),
             ("0.5GB", 5e8, "500MB"),
         ] {
-            assert_eq!(rate(typed), Ok(bytes), "{typed}");
-            assert_eq!(size(bytes), shown);
+            assert_eq!(rate(input), Ok(bytes), "{input}");
+            assert_eq!(size(bytes), formatted);
         }
         assert_eq!(percentage("50%"), Ok(50.0));
-        for wrong in ["0", "0MB", "-1", "much", "1.5", "10%", "inf"] {
-            rate(wrong).unwrap_err();
+        for invalid in ["0", "0MB", "-1", "much", "1.5", "10%", "inf"] {
+            rate(invalid).unwrap_err();
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Kafka's settings are plain numbers whose unit is part of the setting's name. [`plain_number`]
 //! converts `7d` or `1GiB` to that number; [`duration_ms`] and [`size_bytes`] parse amounts outside
-//! settings. [`date_time`] parses points in time, [`place`] positions in a partition, and
+//! settings. [`date_time`] parses points in time, [`parse_position`] positions in a partition, and
 //! [`limits`] quota values.
 
 use std::fmt;
@@ -70,8 +70,8 @@ const UNITS: &[(&str, Unit)] = &[
 
 fn unit_of(setting: &str) -> Option<Unit> {
     let units = UNITS.iter();
-    let mut fitting = units.filter(|(end, _)| setting.ends_with(end));
-    fitting.next().map(|&(_, unit)| unit)
+    let mut matching = units.filter(|(end, _)| setting.ends_with(end));
+    matching.next().map(|&(_, unit)| unit)
 }
 
 /// Converts `value` to a plain number if `setting` is a duration or a size and `value` has units:
@@ -108,7 +108,7 @@ pub fn plain_number(setting: &str, value: &str) -> Result<Option<i64>, AmountErr
 /// Fails if the text is not a duration, is not a whole number of milliseconds, or overflows an
 /// `i64`.
 pub fn duration_ms(text: &str) -> Result<i64, AmountError> {
-    let wrong = || {
+    let invalid = || {
         let example =
             "must be a number with a unit of time (ms, s, m, h, d, w), such as 7d or 1h30m";
         AmountError(example.to_owned())
@@ -117,14 +117,14 @@ pub fn duration_ms(text: &str) -> Result<i64, AmountError> {
     let mut rest = text.trim();
     let mut sum = 0u64;
     while !rest.is_empty() || left.len() == DURATIONS.len() {
-        let (part, behind) = Part::split(rest).ok_or_else(wrong)?;
+        let (part, remainder) = Part::split(rest).ok_or_else(invalid)?;
         let is_month = part.unit == "M";
         let at = left.iter().position(|(names, _)| part.is_in(names));
-        let at = at.filter(|_| !is_month).ok_or_else(wrong)?;
-        let ms = part.times(left[at].1, "milliseconds")?;
+        let at = at.filter(|_| !is_month).ok_or_else(invalid)?;
+        let ms = part.multiply(left[at].1, "milliseconds")?;
         sum = sum.checked_add(ms).ok_or_else(too_large)?;
         left = &left[at + 1..];
-        rest = behind;
+        rest = remainder;
     }
     i64::try_from(sum).map_err(|_| too_large())
 }
@@ -135,15 +135,15 @@ pub fn duration_ms(text: &str) -> Result<i64, AmountError> {
 /// # Errors
 /// Fails if the text is not a size, is not a whole number of bytes, or overflows an `i64`.
 pub fn size_bytes(text: &str) -> Result<i64, AmountError> {
-    let wrong = || {
+    let invalid = || {
         let example = "must be a number with a unit of size (B, kB, MB, GB, TB; KiB, MiB, GiB, TiB), \
                        such as 10MB or 1GiB";
         AmountError(example.to_owned())
     };
-    let (part, behind) = Part::split(text.trim()).ok_or_else(wrong)?;
+    let (part, remainder) = Part::split(text.trim()).ok_or_else(invalid)?;
     let unit = SIZES.iter().find(|(names, _)| part.is_in(names));
-    let &(_, bytes) = unit.filter(|_| behind.is_empty()).ok_or_else(wrong)?;
-    i64::try_from(part.times(bytes, "bytes")?).map_err(|_| too_large())
+    let &(_, bytes) = unit.filter(|_| remainder.is_empty()).ok_or_else(invalid)?;
+    i64::try_from(part.multiply(bytes, "bytes")?).map_err(|_| too_large())
 }
 
 fn too_large() -> AmountError {
@@ -176,8 +176,8 @@ impl<'a> Part<'a> {
             decimals,
             unit,
         };
-        let is_whole = !whole.is_empty() && !decimals.is_empty() && !unit.is_empty();
-        is_whole.then_some((part, rest.trim_start()))
+        let is_complete = !whole.is_empty() && !decimals.is_empty() && !unit.is_empty();
+        is_complete.then_some((part, rest.trim_start()))
     }
 
     fn is_in(&self, names: &[&str]) -> bool {
@@ -187,7 +187,7 @@ impl<'a> Part<'a> {
     }
 
     /// Multiplies the number by `factor`. `name` is the unit of the result, for error messages.
-    fn times(&self, factor: u64, name: &str) -> Result<u64, AmountError> {
+    fn multiply(&self, factor: u64, name: &str) -> Result<u64, AmountError> {
         let decimals = self.decimals.trim_end_matches('0');
         let not_whole = || AmountError(format!("must be a whole number of {name}"));
         if decimals.len() > MAX_DECIMALS {
@@ -213,12 +213,12 @@ mod tests {
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
 
-    fn said(setting: &str, value: &str) -> String {
+    fn error_message(setting: &str, value: &str) -> String {
         plain_number(setting, value).unwrap_err().to_string()
     }
 
     #[test]
-    fn amounts_are_read_as_people_write_them() {
+    fn human_readable_amounts_are_parsed() {
         for (text, ms) in [
             ("7d", 604_800_000),
             ("1h30m", 5_400_000),
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_amount_is_refused() {
+    fn invalid_amounts_are_rejected() {
         let durations = [
             "",
             "7",
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_gets_the_number_that_its_name_asks_for() {
+    fn the_setting_name_determines_the_unit() {
         let read = |setting, value| plain_number(setting, value).unwrap();
         assert_eq!(read("retention.ms", "7d"), Some(604_800_000));
         assert_eq!(read("log.retention.hours", "7d"), Some(168));
@@ -299,9 +299,9 @@ mod tests {
             assert_eq!(read("retention.ms", plain), None, "{plain}");
         }
         assert_eq!(read("cleanup.policy", "7d"), None);
-        assert!(said("log.retention.hours", "90m").contains("whole number of hours"));
-        assert!(said("retention.ms", "soon").contains("7d or 1h30m"));
-        assert!(said("segment.bytes", "7d").contains("10MB or 1GiB"));
+        assert!(error_message("log.retention.hours", "90m").contains("whole number of hours"));
+        assert!(error_message("retention.ms", "soon").contains("7d or 1h30m"));
+        assert!(error_message("segment.bytes", "7d").contains("10MB or 1GiB"));
     }
 
     /// Cargo sets the seed of all property tests (`.cargo/config.toml`), so that an unrelated
@@ -340,7 +340,7 @@ mod tests {
 
         /// Decimals are exact: the result equals integer arithmetic, or the text is rejected.
         #[test]
-        fn a_size_is_exact_or_refused(whole in 0u64..5_000, thousandths in 0u64..1_000, unit in 0..SIZES.len()) {
+        fn a_size_is_exact_or_rejected(whole in 0u64..5_000, thousandths in 0u64..1_000, unit in 0..SIZES.len()) {
             let (names, bytes) = SIZES[unit];
             let text = format!("{whole}.{thousandths:03}{}", names[0]);
             let exact = (whole * 1_000 + thousandths) as u128 * u128::from(bytes);
@@ -350,7 +350,7 @@ mod tests {
 
         /// No text makes the parser panic, and a text without a digit is never an amount.
         #[test]
-        fn any_text_is_read_or_refused(text in "[ 0-9.a-zA-Zµ٣-]{0,12}") {
+        fn any_text_is_parsed_or_rejected(text in "[ 0-9.a-zA-Zµ٣-]{0,12}") {
             let has_digit = text.contains(|c: char| c.is_ascii_digit());
             prop_assert!(duration_ms(&text).is_err() || has_digit);
             prop_assert!(size_bytes(&text).is_err() || has_digit);

@@ -1,10 +1,10 @@
 //! Applies the committed entries of a Raft group and returns the results to their proposers.
 
-use super::copying::Copying;
 use super::events::Event;
-use super::state_machine::{Machine, Manifest, concerns_readers};
+use super::snapshot::SnapshotInstaller;
+use super::state_machine::{Machine, Manifest, wakes_readers};
 use super::workers::Work;
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::open_files;
 use crate::raft::types::{Command, Payload, RaftEntry};
@@ -24,24 +24,24 @@ const DISK_RETRY: Duration = Duration::from_millis(200);
 
 /// Pending work for the state machine.
 #[derive(Default)]
-pub struct Applying {
+pub struct ApplyState {
     /// Exclusive end index of the entries to apply.
     until: u64,
     /// A snapshot to install first, and the leader that sent it.
-    copy: Option<(BrokerId, Manifest)>,
+    snapshot: Option<(BrokerId, Manifest)>,
     /// A task is applying entries, or is scheduled to.
     is_busy: bool,
     /// Applying is blocked until the disk has free space.
-    is_full: bool,
+    is_disk_full: bool,
 }
 
-enum Next {
-    Nothing,
+enum ApplyStep {
+    Idle,
     Until(u64),
-    Copy(BrokerId, Manifest),
+    Snapshot(BrokerId, Manifest),
 }
 
-impl Group {
+impl RaftGroup {
     /// Schedules the entries before `end`, which are committed, to be applied.
     pub(crate) fn apply_to(self: &Arc<Self>, end: u64) {
         let mut applying = self.applying.lock();
@@ -53,9 +53,9 @@ impl Group {
 
     /// Schedules installation of the snapshot described by `manifest`, after the current apply
     /// step.
-    pub(crate) fn copy(self: &Arc<Self>, from: BrokerId, manifest: Manifest) {
+    pub(crate) fn schedule_snapshot(self: &Arc<Self>, from: BrokerId, manifest: Manifest) {
         let mut applying = self.applying.lock();
-        applying.copy = Some((from, manifest));
+        applying.snapshot = Some((from, manifest));
         if !std::mem::replace(&mut applying.is_busy, true) {
             self.context.workers.push(Work::Apply(Arc::downgrade(self)));
         }
@@ -73,35 +73,35 @@ impl Group {
             Ok(Err(error)) => error.to_string(),
             Err(_) => "internal error (panic)".to_owned(),
         };
-        self.end(&reason);
+        self.fail(&reason);
         self.applying.lock().is_busy = false;
     }
 
-    fn next_to_apply(&self) -> Next {
+    fn next_to_apply(&self) -> ApplyStep {
         let mut applying = self.applying.lock();
-        let goes_on = !self.is_stopping() && !self.has_ended();
-        if let Some((from, manifest)) = applying.copy.take_if(|_| goes_on) {
-            return Next::Copy(from, manifest);
+        let is_running = !self.is_stopping() && !self.has_failed();
+        if let Some((from, manifest)) = applying.snapshot.take_if(|_| is_running) {
+            return ApplyStep::Snapshot(from, manifest);
         }
-        if goes_on && applying.until > self.machine.applied_end() {
-            return Next::Until(applying.until);
+        if is_running && applying.until > self.machine.applied_end() {
+            return ApplyStep::Until(applying.until);
         }
         applying.is_busy = false;
-        Next::Nothing
+        ApplyStep::Idle
     }
 
     fn apply_all(self: &Arc<Self>) -> io::Result<()> {
         loop {
             match self.next_to_apply() {
-                Next::Nothing => return Ok(()),
-                Next::Copy(from, manifest) => {
+                ApplyStep::Idle => return Ok(()),
+                ApplyStep::Snapshot(from, manifest) => {
                     let group = self.clone();
-                    let copied = async move { group.copy_now(from, manifest).await };
-                    self.context.workers.spawn(copied);
+                    let install = async move { group.install_snapshot(from, manifest).await };
+                    self.context.workers.spawn(install);
                     return Ok(());
                 }
-                Next::Until(end) => {
-                    if !self.apply_some(end)? {
+                ApplyStep::Until(end) => {
+                    if !self.apply_step(end)? {
                         return Ok(());
                     }
                 }
@@ -110,14 +110,15 @@ impl Group {
     }
 
     /// Returns false if applying must wait for the disk; a spawned task then resumes it.
-    fn apply_some(self: &Arc<Self>, end: u64) -> io::Result<bool> {
+    fn apply_step(self: &Arc<Self>, end: u64) -> io::Result<bool> {
         let first = self.machine.applied_end();
         let end = end.min(first + ENTRIES_MAX);
         let Some(mut run) = self.log.read(first, end, BYTES_MAX) else {
-            let gone = || io::Error::other(format!("entry {first} is missing from the Raft log"));
+            let missing =
+                || io::Error::other(format!("entry {first} is missing from the Raft log"));
             return match self.log.is_closed() {
                 true => Err(crate::group::state_machine::stopped()),
-                false => Err(gone()),
+                false => Err(missing()),
             };
         };
         // The effect of a new log start offset is known only once all earlier entries are applied.
@@ -132,29 +133,29 @@ impl Group {
             return Ok(false);
         }
         let Some(replies) = self.machine.apply_run(&run)? else {
-            self.wait_for_room();
+            self.wait_for_disk_space();
             return Ok(false);
         };
-        if std::mem::take(&mut self.applying.lock().is_full) {
+        if std::mem::take(&mut self.applying.lock().is_disk_full) {
             tracing::info!(group = self.id.0, "resumed writing committed records");
         }
-        self.log.note_applied(self.machine.applied_index());
+        self.log.set_applied(self.machine.applied_index());
         let run = &run[..replies.len()];
-        if run.iter().any(concerns_readers) {
+        if run.iter().any(wakes_readers) {
             self.machine.waiters.wake();
         }
-        self.proposers.applied(run, replies);
+        self.proposers.on_applied(run, replies);
         Ok(true)
     }
 
     /// Retries after a delay. The entries remain committed in the meantime.
-    fn wait_for_room(self: &Arc<Self>) {
-        if !std::mem::replace(&mut self.applying.lock().is_full, true) {
-            let why = match open_files::are_scarce() {
+    fn wait_for_disk_space(self: &Arc<Self>) {
+        if !std::mem::replace(&mut self.applying.lock().is_disk_full, true) {
+            let reason = match open_files::are_scarce() {
                 true => "too many open files: committed records wait for some to be closed",
                 false => "disk full: committed records wait for space",
             };
-            tracing::warn!(group = self.id.0, "{why}");
+            tracing::warn!(group = self.id.0, "{reason}");
         }
         let group = self.clone();
         self.context.workers.spawn(async move {
@@ -171,17 +172,17 @@ impl Group {
     /// applying.
     async fn prepare_start(self: Arc<Self>, log: Arc<PartitionLog>, offset: Offset) {
         let host = &self.context.transport.host;
-        match host.disk_work(move || log.prepare_start(offset)).await {
+        match host.spawn_blocking(move || log.prepare_start(offset)).await {
             Ok(Ok(())) => {}
-            Ok(Err(StorageError::DiskFull { .. })) => return self.wait_for_room(),
-            Ok(Err(error)) => self.end(&error.to_string()),
-            Err(error) => self.end(&error.to_string()),
+            Ok(Err(StorageError::DiskFull { .. })) => return self.wait_for_disk_space(),
+            Ok(Err(error)) => self.fail(&error.to_string()),
+            Err(error) => self.fail(&error.to_string()),
         }
         self.apply();
     }
 
-    async fn copy_now(self: Arc<Self>, from: BrokerId, manifest: Manifest) {
-        let copying = Copying {
+    async fn install_snapshot(self: Arc<Self>, from: BrokerId, manifest: Manifest) {
+        let copying = SnapshotInstaller {
             group: self.id,
             machine: self.machine.clone(),
             log: self.log.clone(),
@@ -189,8 +190,8 @@ impl Group {
             host: self.context.transport.host.clone(),
         };
         match copying.run(from, &manifest).await {
-            Ok(()) => self.post(Event::Copied(Box::new(manifest))),
-            Err(error) => self.end(&error.to_string()),
+            Ok(()) => self.post(Event::SnapshotInstalled(Box::new(manifest))),
+            Err(error) => self.fail(&error.to_string()),
         }
         self.apply();
     }

@@ -27,13 +27,13 @@ pub(crate) fn checkpoint_group(log: &GroupLog, machine: &GroupMachine) -> io::Re
             Err(StorageError::DiskFull { .. }) if machine.is_stopping() => return Err(stopped()),
             // The journal keeps its files until there is free space again.
             Err(StorageError::DiskFull { .. }) => std::thread::sleep(Duration::from_millis(500)),
-            Err(error) => end_after_failed_sync(&error),
+            Err(error) => abort_after_failed_sync(&error),
         }
     }
 }
 
 /// Aborts the process. After a failed sync the segment cannot be trusted, and retrying is unsafe.
-pub(crate) fn end_after_failed_sync(error: &StorageError) -> ! {
+pub(crate) fn abort_after_failed_sync(error: &StorageError) -> ! {
     tracing::error!("checkpoint failed: {error}");
     std::process::abort();
 }

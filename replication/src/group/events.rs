@@ -4,17 +4,21 @@
 //! handles it directly, so no task has to be woken. Meanwhile other threads leave their events in
 //! the [`Inbox`] for that thread to drain, so no thread blocks on another.
 
-use super::later::{Delay, Due};
 use super::log_store::MESSAGE_BYTES_MAX;
-use super::messages::{HandOver, Offer, answer_to_wire, ask_to_wire, offer_to_wire};
-use super::proposers::Proposer;
+use super::messages::{
+    InstallSnapshot, LeaderTransfer, request_to_wire, response_to_wire, snapshot_to_wire,
+};
+use super::proposals::Proposer;
 use super::state_machine::{Machine, Manifest};
-use super::usage::Use;
+use super::timers::{Delay, TimerEvent};
+use super::usage::Activity;
 use super::workers::Work;
-use crate::group::{Group, State};
+use crate::group::{RaftGroup, State};
 use crate::ids::BrokerId;
 use crate::raft::types::*;
-use crate::raft::{Answer, Append, Ask, Ballot, CopyOf, LEASE, Outside, Raft, Sent};
+use crate::raft::{
+    Append, LEASE, Raft, RaftIo, Request, Response, SendResult, SnapshotMeta, VoteRequest,
+};
 use crate::transport::ReplyTo;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -25,35 +29,35 @@ use tidelog_storage::journal::Completion;
 use tokio::time::Instant;
 
 /// Maximum number of commands written in one batch.
-const TOGETHER_MAX: usize = 1024;
+const BATCH_COMMANDS_MAX: usize = 1024;
 /// After this many rejections, a follower is retried with the longer delay.
-const REFUSALS_MAX: u32 = 10;
+const REJECTIONS_MAX: u32 = 10;
 
 /// A closure that runs on the Raft core, in order with other events.
-type Act = Box<dyn FnOnce(&mut Raft<ReplyTo>, &mut Hands<'_>) + Send>;
+type Action = Box<dyn FnOnce(&mut Raft<ReplyTo>, &mut GroupIo<'_>) + Send>;
 
 /// An input to a Raft group.
 pub enum Event {
     Append(Append, ReplyTo),
-    Vote(Ballot, ReplyTo),
-    Offer(Box<(BrokerId, Offer)>, ReplyTo),
-    HandOver(HandOver, ReplyTo),
+    Vote(VoteRequest, ReplyTo),
+    InstallSnapshot(Box<(BrokerId, InstallSnapshot)>, ReplyTo),
+    TransferLeader(LeaderTransfer, ReplyTo),
     /// Another replica's response to a request, and whether consumers fetch from that replica.
-    Answered(BrokerId, u64, Answer, Option<bool>),
+    Response(BrokerId, u64, Response, Option<bool>),
     /// All writes up to this one are durable.
     Written(u64),
     Propose(Command, Proposer),
-    Copied(Box<Manifest>),
-    Due(Due),
-    Other(Act),
+    SnapshotInstalled(Box<Manifest>),
+    Timer(TimerEvent),
+    Other(Action),
 }
 
 /// Events waiting to be handled.
 #[derive(Default)]
-pub struct Inbox(Mutex<Waiting>);
+pub struct Inbox(Mutex<InboxState>);
 
 #[derive(Default)]
-struct Waiting {
+struct InboxState {
     events: VecDeque<Event>,
     /// A thread is draining the inbox.
     is_busy: bool,
@@ -63,26 +67,26 @@ impl Inbox {
     /// Queues `event`, or returns it if the inbox is idle. The caller must then handle it and drain
     /// the inbox.
     fn put(&self, event: Event) -> Option<Event> {
-        let mut waiting = self.0.lock();
-        if !std::mem::replace(&mut waiting.is_busy, true) {
+        let mut inner = self.0.lock();
+        if !std::mem::replace(&mut inner.is_busy, true) {
             return Some(event);
         }
-        waiting.events.push_back(event);
+        inner.events.push_back(event);
         None
     }
 
     /// Claims the inbox if it is idle, so that events queue up until the caller drains them.
-    fn hold(&self) -> bool {
+    fn try_claim(&self) -> bool {
         !std::mem::replace(&mut self.0.lock().is_busy, true)
     }
 
     /// The next event. `None` releases the inbox.
     fn next(&self) -> Option<Event> {
-        let mut waiting = self.0.lock();
-        let next = waiting.events.pop_front();
+        let mut inner = self.0.lock();
+        let next = inner.events.pop_front();
         if next.is_none() {
-            waiting.is_busy = false;
-            waiting.events.shrink_to(4);
+            inner.is_busy = false;
+            inner.events.shrink_to(4);
         }
         next
     }
@@ -95,45 +99,45 @@ impl Inbox {
         }
     }
 
-    fn is_done(&self) -> bool {
-        let mut waiting = self.0.lock();
-        waiting.is_busy = !waiting.events.is_empty();
-        !waiting.is_busy
+    fn release_if_empty(&self) -> bool {
+        let mut inner = self.0.lock();
+        inner.is_busy = !inner.events.is_empty();
+        !inner.is_busy
     }
 }
 
-impl Group {
+impl RaftGroup {
     pub(crate) fn post(self: &Arc<Self>, event: Event) {
         if let Some(event) = self.inbox.put(event) {
             self.handle(event);
-            self.work_off();
+            self.drain_inbox();
         }
     }
 
     /// Runs `action` in order with the other events.
-    pub(crate) fn have(
+    pub(crate) fn with_core(
         self: &Arc<Self>,
-        act: impl FnOnce(&mut Raft<ReplyTo>, &mut Hands<'_>) + Send + 'static,
+        action: impl FnOnce(&mut Raft<ReplyTo>, &mut GroupIo<'_>) + Send + 'static,
     ) {
-        self.post(Event::Other(Box::new(act)));
+        self.post(Event::Other(Box::new(action)));
     }
 
     /// Handles all queued events.
-    pub(crate) fn work_off(self: &Arc<Self>) {
+    pub(crate) fn drain_inbox(self: &Arc<Self>) {
         while let Some(event) = self.inbox.next() {
             self.handle(event);
         }
     }
 
     /// Runs `propose` and, if possible, writes its proposals as one batch.
-    pub fn together<T>(self: &Arc<Self>, propose: impl FnOnce() -> T) -> T {
-        struct Held<'a>(&'a Arc<Group>);
-        impl Drop for Held<'_> {
+    pub fn batch_proposals<T>(self: &Arc<Self>, propose: impl FnOnce() -> T) -> T {
+        struct DrainGuard<'a>(&'a Arc<RaftGroup>);
+        impl Drop for DrainGuard<'_> {
             fn drop(&mut self) {
-                self.0.work_off();
+                self.0.drain_inbox();
             }
         }
-        let _held = self.inbox.hold().then(|| Held(self));
+        let _guard = self.inbox.try_claim().then(|| DrainGuard(self));
         propose()
     }
 
@@ -142,7 +146,7 @@ impl Group {
     fn written(self: &Arc<Self>, io: u64) {
         if let Some(event) = self.inbox.put(Event::Written(io)) {
             self.handle(event);
-            if !self.inbox.is_done() {
+            if !self.inbox.release_if_empty() {
                 self.context
                     .workers
                     .push(Work::Events(Arc::downgrade(self)));
@@ -150,78 +154,78 @@ impl Group {
         }
     }
 
-    pub(crate) fn is_due(self: &Arc<Self>, due: Due) {
-        self.post(Event::Due(due));
+    pub(crate) fn on_timer(self: &Arc<Self>, due: TimerEvent) {
+        self.post(Event::Timer(due));
     }
 
     fn handle(self: &Arc<Self>, event: Event) {
         // Dropping the event rejects any request that waits for a response.
-        if self.has_ended() || self.is_stopping() {
+        if self.has_failed() || self.is_stopping() {
             return;
         }
         let handled = catch_unwind(AssertUnwindSafe(|| {
             let mut state = self.state.lock();
-            let mut hands = Hands {
+            let mut group_io = GroupIo {
                 group: self,
                 now: Instant::now(),
             };
-            state.used = Use::Last(hands.now);
-            hands.take(&mut state, event);
-            hands.settle(&mut state);
+            state.used = Activity::ActiveAt(group_io.now);
+            group_io.dispatch(&mut state, event);
+            group_io.publish_changes(&mut state);
         }));
         if handled.is_err() {
-            self.end("internal error (panic)");
+            self.fail("internal error (panic)");
         }
     }
 }
 
 /// Performs I/O on behalf of a group's Raft core.
-pub struct Hands<'a> {
-    pub group: &'a Arc<Group>,
+pub struct GroupIo<'a> {
+    pub group: &'a Arc<RaftGroup>,
     pub now: Instant,
 }
 
-impl Hands<'_> {
-    fn take(&mut self, state: &mut State, event: Event) {
+impl GroupIo<'_> {
+    fn dispatch(&mut self, state: &mut State, event: Event) {
         let (now, raft) = (self.now, &mut state.raft);
         match event {
             Event::Append(append, to) => raft.append(now, append, to, self),
-            Event::Vote(ballot, to) => raft.asked_to_vote(now, &ballot, to, self),
-            Event::Offer(offer, to) => {
-                let (from, Offer { vote, manifest }) = *offer;
-                if raft.offered(now, vote, &copy_of(&manifest), to, self) {
-                    self.group.copy(from, manifest);
+            Event::Vote(vote_request, to) => raft.handle_vote_request(now, &vote_request, to, self),
+            Event::InstallSnapshot(snapshot, to) => {
+                let (from, InstallSnapshot { vote, manifest }) = *snapshot;
+                if raft.handle_snapshot(now, vote, &snapshot_meta(&manifest), to, self) {
+                    self.group.schedule_snapshot(from, manifest);
                 }
             }
-            Event::HandOver(HandOver { from, to, last }, reply_to) => {
-                let accepted = raft.handed_over(now, (from, to), last, self);
-                reply_to.hand_over(accepted, "");
+            Event::TransferLeader(LeaderTransfer { from, to, last }, reply_to) => {
+                let accepted = raft.handle_leader_transfer(now, (from, to), last, self);
+                reply_to.send_transfer_reply(accepted, "");
             }
-            Event::Answered(from, request, answer, is_read) => {
-                if let Some(is_read) = is_read {
-                    raft.note_read(from, is_read);
+            Event::Response(from, request, response, has_readers) => {
+                if let Some(has_readers) = has_readers {
+                    raft.set_has_readers(from, has_readers);
                 }
-                if let Some(times) = raft.answered(now, from, request, answer, self) {
-                    let delay = match times {
-                        ..REFUSALS_MAX => Delay::Short,
+                if let Some(rejections) = raft.handle_response(now, from, request, response, self) {
+                    let delay = match rejections {
+                        ..REJECTIONS_MAX => Delay::Short,
                         _ => Delay::Long,
                     };
-                    self.later(delay, Due::AskAgain(from));
+                    self.schedule(delay, TimerEvent::Retry(from));
                 }
-                self.group.answered.wake();
+                self.group.response_waiters.wake();
             }
             Event::Written(io) => raft.written(now, io, self),
             Event::Propose(command, proposer) => self.propose(state, command, proposer),
-            Event::Copied(manifest) => {
+            Event::SnapshotInstalled(manifest) => {
                 self.group.log.purge(manifest.last);
-                raft.copied(copy_of(&manifest), self);
+                raft.snapshot_installed(snapshot_meta(&manifest), self);
             }
-            Event::Due(Due::AskAgain(broker)) => raft.go_on(now, broker, self),
-            Event::Due(Due::Commits) => {
-                state.tells = false;
-                raft.tell_commits(now, untold_max, self);
+            Event::Timer(TimerEvent::Retry(broker)) => raft.resume(now, broker, self),
+            Event::Timer(TimerEvent::NotifyCommit) => {
+                state.is_commit_notify_scheduled = false;
+                raft.notify_commit(now, commit_notify_delay, self);
             }
-            Event::Other(act) => act(raft, self),
+            Event::Other(action) => action(raft, self),
         }
     }
 
@@ -230,7 +234,7 @@ impl Hands<'_> {
         let (now, raft) = (self.now, &mut state.raft);
         let mut payloads = vec![Payload::Normal(command)];
         let mut proposers = vec![proposer];
-        while payloads.len() < TOGETHER_MAX
+        while payloads.len() < BATCH_COMMANDS_MAX
             && let Some((command, proposer)) = self.group.inbox.next_proposal()
         {
             payloads.push(Payload::Normal(command));
@@ -238,36 +242,39 @@ impl Hands<'_> {
         }
         let is_alive = |broker| self.group.context.transport.is_alive(broker);
         // Without a majority the entry would only stay uncommitted in the log.
-        let can_write = raft.is_followed(now, LEASE) || raft.members().majority(is_alive);
+        let can_write = raft.has_recent_quorum(now, LEASE) || raft.members().majority(is_alive);
         let written = can_write.then(|| raft.propose(now, payloads, self));
         match written {
-            Some(Ok(first)) => self.group.proposers.wait_for(first, proposers),
+            Some(Ok(first)) => self.group.proposers.register(first, proposers),
             Some(Err(_)) | None => {
                 let me = self.group.context.broker;
                 let leader = raft.leader().filter(|leader| *leader != me);
-                proposers.into_iter().for_each(|p| p.tell(Err(leader)));
+                proposers.into_iter().for_each(|p| p.complete(Err(leader)));
             }
         }
     }
 
     /// Publishes changes of the leader and the commit index.
-    fn settle(&mut self, state: &mut State) {
+    fn publish_changes(&mut self, state: &mut State) {
         let raft = &mut state.raft;
-        self.group.tell_leader(raft.leader(), raft.term());
+        self.group.publish_leader(raft.leader(), raft.term());
         if raft.committed() > state.committed {
             state.committed = raft.committed();
             self.group.apply_to(state.committed);
         }
-        match (raft.untold(), &self.group.machine.machine) {
+        match (
+            raft.pending_commit_notification(),
+            &self.group.machine.machine,
+        ) {
             (None, _) => return,
             // Followers of the metadata group act on commits immediately.
-            (_, Machine::Metadata(_)) => raft.tell_commits(self.now, |_| Duration::ZERO, self),
-            (Some(true), _) => raft.tell_commits(self.now, untold_max, self),
+            (_, Machine::Metadata(_)) => raft.notify_commit(self.now, |_| Duration::ZERO, self),
+            (Some(true), _) => raft.notify_commit(self.now, commit_notify_delay, self),
             (Some(false), _) => {}
         }
-        if !state.tells && raft.untold().is_some() {
-            state.tells = true;
-            self.later(UNREAD_UNTOLD, Due::Commits);
+        if !state.is_commit_notify_scheduled && raft.pending_commit_notification().is_some() {
+            state.is_commit_notify_scheduled = true;
+            self.schedule(COMMIT_NOTIFY_DELAY, TimerEvent::NotifyCommit);
         }
     }
 
@@ -281,33 +288,33 @@ impl Hands<'_> {
         })
     }
 
-    fn later(&self, delay: Delay, due: Due) {
+    fn schedule(&self, delay: Delay, due: TimerEvent) {
         let group = Arc::downgrade(self.group);
-        self.group.context.later.push(group, delay, due);
+        self.group.context.timers.push(group, delay, due);
     }
 }
 
 /// How long a commit notification may be delayed for a follower that serves no consumers. The next
 /// entry carries the commit index too, and often follows soon. Without the delay, notifications
 /// would be half of all messages when records arrive one at a time.
-const UNREAD_UNTOLD: Delay = Delay::Middle;
+const COMMIT_NOTIFY_DELAY: Delay = Delay::Medium;
 
 /// The maximum delay of a commit notification: none if consumers fetch from the follower.
-fn untold_max(is_read: bool) -> Duration {
-    match is_read {
+fn commit_notify_delay(has_readers: bool) -> Duration {
+    match has_readers {
         true => Duration::ZERO,
-        false => UNREAD_UNTOLD.time(),
+        false => COMMIT_NOTIFY_DELAY.duration(),
     }
 }
 
-fn copy_of(manifest: &Manifest) -> CopyOf {
-    CopyOf {
+fn snapshot_meta(manifest: &Manifest) -> SnapshotMeta {
+    SnapshotMeta {
         last: manifest.last,
         members: manifest.membership.clone(),
     }
 }
 
-impl Outside<ReplyTo> for Hands<'_> {
+impl RaftIo<ReplyTo> for GroupIo<'_> {
     fn save_vote(&mut self, vote: Vote, io: u64) {
         let done = self.once_written(io);
         self.group.log.save_vote(vote, done);
@@ -320,25 +327,31 @@ impl Outside<ReplyTo> for Hands<'_> {
 
     fn truncate(&mut self, end: u64) {
         self.group.log.truncate(end);
-        self.group.proposers.removed(end);
+        self.group.proposers.on_truncated(end);
     }
 
     fn read(&mut self, from: u64) -> Option<Vec<RaftEntry>> {
         self.group.log.read(from, u64::MAX, MESSAGE_BYTES_MAX)
     }
 
-    fn send(&mut self, to: BrokerId, request: u64, ask: Ask) -> Sent {
+    fn send(&mut self, to: BrokerId, request: u64, raft_request: Request) -> SendResult {
         let context = &self.group.context;
         let Some(peer) = context.transport.peer(to) else {
-            return Sent::Away;
+            return SendResult::Disconnected;
         };
-        let learns = matches!(ask, Ask::Append { learns: true, .. });
-        let (body, bytes) = ask_to_wire(ask);
+        let is_learner = matches!(
+            raft_request,
+            Request::Append {
+                is_learner: true,
+                ..
+            }
+        );
+        let (body, bytes) = request_to_wire(raft_request);
         let sent = peer.send_raft(self.group.id.0, request, body, bytes);
-        if !learns || sent != Sent::Now {
+        if !is_learner || sent != SendResult::Sent {
             return sent;
         }
-        let throttled = context.transport.throttle.due(bytes, self.now);
+        let throttled = context.transport.throttle.reserve(bytes, self.now);
         let Some(until) = throttled else {
             return sent;
         };
@@ -346,29 +359,43 @@ impl Outside<ReplyTo> for Hands<'_> {
         context.workers.spawn(async move {
             tokio::time::sleep_until(until).await;
             if let Some(group) = group.upgrade() {
-                group.is_due(Due::AskAgain(to));
+                group.on_timer(TimerEvent::Retry(to));
             }
         });
-        Sent::AndNoMore
+        SendResult::Throttled
     }
 
-    fn offer_copy(&mut self, to: BrokerId, request: u64, vote: Vote) -> Result<LogId, Sent> {
-        let peer = self.group.context.transport.peer(to).ok_or(Sent::Away)?;
-        let manifest = self.group.machine.manifest().ok_or(Sent::Away)?;
+    fn send_snapshot(
+        &mut self,
+        to: BrokerId,
+        request: u64,
+        vote: Vote,
+    ) -> Result<LogId, SendResult> {
+        let peer = self
+            .group
+            .context
+            .transport
+            .peer(to)
+            .ok_or(SendResult::Disconnected)?;
+        let manifest = self
+            .group
+            .machine
+            .manifest()
+            .ok_or(SendResult::Disconnected)?;
         let last = manifest.last;
-        let offer = offer_to_wire(Offer { vote, manifest });
-        match peer.send_raft(self.group.id.0, request, offer, 0) {
-            Sent::Now => Ok(last),
+        let snapshot = snapshot_to_wire(InstallSnapshot { vote, manifest });
+        match peer.send_raft(self.group.id.0, request, snapshot, 0) {
+            SendResult::Sent => Ok(last),
             not_sent => Err(not_sent),
         }
     }
 
-    fn answer(&mut self, to: ReplyTo, answer: Answer) {
-        let is_read = match &self.group.machine.machine {
-            Machine::Partition(log) => log.is_read(),
+    fn respond(&mut self, to: ReplyTo, response: Response) {
+        let has_readers = match &self.group.machine.machine {
+            Machine::Partition(log) => log.has_readers(),
             Machine::Metadata(_) => false,
         };
-        to.send(answer_to_wire(answer, is_read));
+        to.send(response_to_wire(response, has_readers));
     }
 
     fn revoke_lease(&mut self, leader: BrokerId) -> Option<Instant> {

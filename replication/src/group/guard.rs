@@ -19,12 +19,12 @@ pub enum Phase {
     /// Follows leaders and votes for candidates within the bounds that the other replicas reported.
     CatchingUp(Bounds),
     /// An ordinary member.
-    Whole,
+    Member,
 }
 
 /// The part of a Raft request that decides whether it is admitted.
 #[derive(Debug, Clone, Copy)]
-pub enum Request {
+pub enum GuardedRequest {
     /// Entries, a snapshot or a leadership transfer from the leader of `term`.
     Leader { term: u64 },
     /// A vote or pre-vote for `term`, by a candidate whose log ends with `last`.
@@ -35,15 +35,16 @@ impl Phase {
     /// A replica without a predecessor on its broker: it votes as soon as it has any entry.
     pub const FIRST_JOIN: Phase = Phase::Joining(LogId { term: 0, index: 0 });
 
-    pub fn admits(self, request: Request) -> bool {
+    pub fn admits(self, request: GuardedRequest) -> bool {
         match (self, request) {
-            (Phase::Whole, _) => true,
-            (Phase::New | Phase::Lost, _) | (Phase::Joining(_), Request::Candidate { .. }) => false,
-            (Phase::Joining(floor), Request::Leader { term }) => term >= floor.term,
+            (Phase::Member, _) => true,
+            (Phase::New | Phase::Lost, _)
+            | (Phase::Joining(_), GuardedRequest::Candidate { .. }) => false,
+            (Phase::Joining(floor), GuardedRequest::Leader { term }) => term >= floor.term,
             // This includes transfers. The transferee campaigns only with the leader's whole log,
             // and a leader that is transferring confirms no barrier, which the rebuild waits for.
-            (Phase::CatchingUp(bounds), Request::Leader { term }) => term >= bounds.term,
-            (Phase::CatchingUp(bounds), Request::Candidate { term, last }) => {
+            (Phase::CatchingUp(bounds), GuardedRequest::Leader { term }) => term >= bounds.term,
+            (Phase::CatchingUp(bounds), GuardedRequest::Candidate { term, last }) => {
                 bounds.allow(term, last)
             }
         }
@@ -52,13 +53,13 @@ impl Phase {
     /// Whether a replica in `term` whose log ends with `last` may campaign, which is a vote for itself.
     pub fn may_campaign(self, term: u64, last: Option<LogId>) -> bool {
         let term = term + 1;
-        self.admits(Request::Candidate { term, last })
+        self.admits(GuardedRequest::Candidate { term, last })
     }
 
     /// The phase of a replica whose log ends with `last`.
     pub fn with_log(self, last: Option<LogId>) -> Phase {
         match self {
-            Phase::Joining(floor) if last >= Some(floor) => Phase::Whole,
+            Phase::Joining(floor) if last >= Some(floor) => Phase::Member,
             phase => phase,
         }
     }
@@ -79,34 +80,34 @@ impl Phase {
 }
 
 /// A replica's [`Phase`], and the restrictions of its broker.
-pub struct Guard {
+pub struct VoteGuard {
     phase: Mutex<Phase>,
     /// The broker is about to remove the replica.
     leaving: AtomicBool,
     /// No vote before this time: a leader may hold a lease from an earlier process of this broker.
-    promised_until: Option<Instant>,
+    no_vote_until: Option<Instant>,
 }
 
-impl Guard {
-    pub fn new(phase: Phase) -> Guard {
-        Guard {
+impl VoteGuard {
+    pub fn new(phase: Phase) -> VoteGuard {
+        VoteGuard {
             phase: Mutex::new(phase),
             leaving: AtomicBool::new(false),
-            promised_until: None,
+            no_vote_until: None,
         }
     }
 
     /// For a replica that may have followed a leader before this process started.
-    pub fn promised_until(self, until: Instant) -> Guard {
-        Guard {
-            promised_until: Some(until),
+    pub fn no_vote_until(self, until: Instant) -> VoteGuard {
+        VoteGuard {
+            no_vote_until: Some(until),
             ..self
         }
     }
 
     /// Whether a leader may still hold a lease from an earlier process.
-    pub fn keeps_promise(&self) -> bool {
-        self.promised_until
+    pub fn is_vote_blocked(&self) -> bool {
+        self.no_vote_until
             .is_some_and(|until| Instant::now() < until)
     }
 
@@ -125,12 +126,12 @@ impl Guard {
     }
 
     pub fn may_vote(&self) -> bool {
-        self.phase() == Phase::Whole && !self.is_leaving() && !self.keeps_promise()
+        self.phase() == Phase::Member && !self.is_leaving() && !self.is_vote_blocked()
     }
 
     /// Whether the replica may campaign with this term and log, even if it may not vote freely.
-    pub fn may_stand_again(&self, term: u64, last: Option<LogId>) -> bool {
-        self.phase().may_campaign(term, last) && !self.is_leaving() && !self.keeps_promise()
+    pub fn may_campaign(&self, term: u64, last: Option<LogId>) -> bool {
+        self.phase().may_campaign(term, last) && !self.is_leaving() && !self.is_vote_blocked()
     }
 
     pub fn is_lost(&self) -> bool {
@@ -144,17 +145,17 @@ impl Guard {
     /// Records that the group was bootstrapped without this replica.
     pub fn join(&self) {
         let mut phase = self.phase.lock();
-        if *phase == Phase::Whole {
+        if *phase == Phase::Member {
             *phase = Phase::FIRST_JOIN;
         }
     }
 
-    /// Makes the replica reject all requests until [`Guard::cancel_leave`].
-    pub fn leave(&self) {
+    /// Makes the replica reject all requests until [`VoteGuard::cancel_leave`].
+    pub fn begin_leave(&self) {
         self.leaving.store(true, Ordering::Release);
     }
 
-    pub fn stay(&self) {
+    pub fn cancel_leave(&self) {
         self.leaving.store(false, Ordering::Release);
     }
 
@@ -165,18 +166,20 @@ impl Guard {
     /// Whether a Raft request may reach the group.
     pub fn admits(&self, request: &Body) -> bool {
         let term = |vote: &Option<wire::Vote>| vote.map_or(0, |vote| vote.term);
-        let from_leader = |vote| Request::Leader { term: term(vote) };
+        let from_leader = |vote| GuardedRequest::Leader { term: term(vote) };
         let request = match request {
             Body::Append(append) => from_leader(&append.vote),
             Body::Snapshot(snapshot) => from_leader(&snapshot.vote),
             Body::TransferLeader(transfer) => from_leader(&transfer.from),
             // A leader gives up its lease when it transfers leadership.
-            Body::Vote(vote) if !vote.leadership_transfer && self.keeps_promise() => return false,
-            Body::Vote(vote) => Request::Candidate {
+            Body::Vote(vote) if !vote.leadership_transfer && self.is_vote_blocked() => {
+                return false;
+            }
+            Body::Vote(vote) => GuardedRequest::Candidate {
                 term: term(&vote.vote),
                 last: vote.last.as_ref().map(log_id_from_proto),
             },
-            _ => return self.phase() == Phase::Whole,
+            _ => return self.phase() == Phase::Member,
         };
         !self.is_leaving() && self.phase().admits(request)
     }
@@ -217,14 +220,14 @@ mod tests {
         })
     }
 
-    fn catching_up(longest: Option<Option<LogId>>) -> Guard {
-        Guard::new(Phase::CatchingUp(Bounds { term: 7, longest }))
+    fn catching_up(longest: Option<Option<LogId>>) -> VoteGuard {
+        VoteGuard::new(Phase::CatchingUp(Bounds { term: 7, longest }))
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_replica_honours_the_lease_of_an_earlier_process() {
         let lease = Duration::from_millis(250);
-        let guard = Guard::new(Phase::Whole).promised_until(Instant::now() + lease);
+        let guard = VoteGuard::new(Phase::Member).no_vote_until(Instant::now() + lease);
         let for_transferee = Body::Vote(wire::VoteRequest {
             leadership_transfer: true,
             ..Default::default()
@@ -236,15 +239,19 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_is_new_lost_or_leaving_takes_part_in_nothing() {
-        let leaving = Guard::new(Phase::Whole);
-        leaving.leave();
-        for guard in [&Guard::new(Phase::New), &Guard::new(Phase::Lost), &leaving] {
+    fn a_new_lost_or_leaving_replica_rejects_all_requests() {
+        let leaving = VoteGuard::new(Phase::Member);
+        leaving.begin_leave();
+        for guard in [
+            &VoteGuard::new(Phase::New),
+            &VoteGuard::new(Phase::Lost),
+            &leaving,
+        ] {
             let requests = [append(9), transfer(9), vote(9, Some((9, 99)))];
             assert!(!requests.iter().any(|request| guard.admits(request)));
-            assert!(!guard.may_vote() && !guard.may_stand_again(9, Some(log_id(9, 99))));
+            assert!(!guard.may_vote() && !guard.may_campaign(9, Some(log_id(9, 99))));
         }
-        leaving.stay();
+        leaving.cancel_leave();
         assert!(leaving.admits(&append(1)) && leaving.may_vote());
     }
 
@@ -270,13 +277,13 @@ mod tests {
         ] {
             assert_eq!(guard.admits(&vote(term, last)), allowed, "{term} {last:?}");
             let own = last.map(|(term, index)| log_id(term, index));
-            assert_eq!(guard.may_stand_again(term - 1, own), allowed);
+            assert_eq!(guard.may_campaign(term - 1, own), allowed);
         }
     }
 
     #[test]
     fn an_added_replica_votes_once_its_log_has_reached_the_floor() {
-        let guard = Guard::new(Phase::Joining(log_id(4, 90)));
+        let guard = VoteGuard::new(Phase::Joining(log_id(4, 90)));
         assert!(!guard.admits(&append(3)) && guard.admits(&append(4)));
         for last in [None, Some(log_id(4, 89)), Some(log_id(3, 100))] {
             guard.log_reached(last);

@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 /// Requests for checks since the last round.
 #[derive(Default)]
-pub struct Due {
+pub struct PendingChecks {
     pub groups: BTreeSet<GroupId>,
     /// Every partition that this broker leads.
     pub all: bool,
@@ -16,7 +16,7 @@ pub struct Due {
 /// Collects requests for checks. It holds each group at most once.
 #[derive(Default)]
 pub struct CheckQueue {
-    due: Mutex<Due>,
+    due: Mutex<PendingChecks>,
     filled: Notify,
 }
 
@@ -36,7 +36,7 @@ impl CheckQueue {
         self.filled.notified().await;
     }
 
-    pub fn take(&self) -> Due {
+    pub fn take(&self) -> PendingChecks {
         std::mem::take(&mut self.due.lock())
     }
 }

@@ -25,10 +25,10 @@ pub struct LeaderInfo {
 }
 
 /// The newest known leader of a group.
-struct Known {
+struct KnownLeader {
     info: LeaderInfo,
     /// The leader has since reported that it no longer leads, as happens after a restart.
-    has_left: bool,
+    has_stepped_down: bool,
     /// As last reported by that leader.
     in_sync: Option<Arc<[BrokerId]>>,
 }
@@ -37,7 +37,7 @@ struct Known {
 pub struct LeaderTable {
     broker: BrokerId,
     transport: Weak<Transport>,
-    leaders: RwLock<HashMap<GroupId, Known>>,
+    leaders: RwLock<HashMap<GroupId, KnownLeader>>,
     /// The leaderships that each peer has claimed since it last connected.
     claims: RwLock<HashMap<BrokerId, Claimed>>,
     changes: AtomicU64,
@@ -66,7 +66,7 @@ impl LeaderTable {
     pub fn get(&self, group: GroupId) -> Option<LeaderInfo> {
         let leaders = self.leaders.read();
         let known = leaders.get(&group)?;
-        (!known.has_left).then_some(known.info)
+        (!known.has_stepped_down).then_some(known.info)
     }
 
     /// The in-sync replicas that the newest known leader has reported.
@@ -89,15 +89,15 @@ impl LeaderTable {
         let peers = self.peers();
         // Hold the lock until the changes are sent, so that they cannot overtake a newer full list.
         let mut leaders = self.leaders.write();
-        let mut news = wire::Leaders::default();
+        let mut update = wire::Leaders::default();
         for (group, leader, in_sync) in changes {
             if let Some(known) = leaders.get_mut(&group).filter(|k| k.info == leader) {
                 known.in_sync = Some(in_sync.into());
-                news.leaders.push(to_wire(group, known));
+                update.leaders.push(to_wire(group, known));
             }
         }
         for peer in peers {
-            peer.send(0, Body::Leaders(news.clone()));
+            peer.send(0, Body::Leaders(update.clone()));
         }
     }
 
@@ -112,7 +112,7 @@ impl LeaderTable {
     }
 
     /// Records the leader that a newly opened local replica found on disk.
-    pub fn remembered(&self, group: GroupId, leader: LeaderInfo) {
+    pub fn record_recovered(&self, group: GroupId, leader: LeaderInfo) {
         // Hold the lock, so that a concurrent update from that leader finds the entry in the table.
         let claims = self.claims.read();
         if may_lead(claims.get(&leader.leader), group, leader.epoch) {
@@ -122,7 +122,7 @@ impl LeaderTable {
 
     /// Records a leader change seen by a local replica. If this broker is the new leader, announces
     /// that to all peers.
-    pub fn observed(&self, group: GroupId, leader: Option<LeaderInfo>) {
+    pub fn record_observed(&self, group: GroupId, leader: Option<LeaderInfo>) {
         let Some(leader) = leader else {
             // An election may be needed.
             self.version.send_modify(|v| *v += 1);
@@ -135,12 +135,12 @@ impl LeaderTable {
             self.changes.fetch_add(1, Ordering::Relaxed);
             let own = self.leaders.read().get(&group).map(|k| to_wire(group, k));
             let own = own.filter(|own| own.leader == self.broker.0);
-            let news = Body::Leaders(wire::Leaders {
+            let update = Body::Leaders(wire::Leaders {
                 leaders: own.into_iter().collect(),
                 whole: false,
             });
             for peer in self.peers() {
-                peer.send(0, news.clone());
+                peer.send(0, update.clone());
             }
             self.in_sync_checks.add(group);
         }
@@ -148,7 +148,7 @@ impl LeaderTable {
 
     /// Records that the local replica neither leads nor follows any more. Peers receive this
     /// broker's remaining leaderships and elect a new leader.
-    pub fn resigned(&self, group: GroupId) {
+    pub fn record_resignation(&self, group: GroupId) {
         {
             let mut leaders = self.leaders.write();
             if leaders
@@ -161,7 +161,7 @@ impl LeaderTable {
         }
         self.version.send_modify(|v| *v += 1);
         for peer in self.peers() {
-            self.tell_own(&peer);
+            self.send_full_list(&peer);
         }
     }
 
@@ -173,22 +173,22 @@ impl LeaderTable {
     }
 
     /// Applies a leader update from a peer.
-    pub fn received(&self, from: BrokerId, news: &wire::Leaders) {
+    pub fn apply_update(&self, from: BrokerId, update: &wire::Leaders) {
         {
             let mut claims = self.claims.write();
-            if news.whole {
-                claims.insert(from, HashMap::with_capacity(news.leaders.len()));
+            if update.whole {
+                claims.insert(from, HashMap::with_capacity(update.leaders.len()));
             }
             // The peer's other leaderships are unknown until its full list arrives.
             if let Some(claimed) = claims.get_mut(&from) {
-                let own = news.leaders.iter().filter(|l| l.leader == from.0);
+                let own = update.leaders.iter().filter(|l| l.leader == from.0);
                 claimed.extend(own.map(|l| (GroupId(l.group), l.epoch)));
-                if news.whole {
-                    self.note_left(from, claimed);
+                if update.whole {
+                    self.mark_stepped_down(from, claimed);
                 }
             }
         }
-        for leader in &news.leaders {
+        for leader in &update.leaders {
             let in_sync = leader.in_sync.iter().copied().map(BrokerId);
             self.learn(
                 GroupId(leader.group),
@@ -202,10 +202,10 @@ impl LeaderTable {
     }
 
     /// Marks `peer` as having stepped down in every group that it has not `claimed`.
-    fn note_left(&self, peer: BrokerId, claimed: &Claimed) {
+    fn mark_stepped_down(&self, peer: BrokerId, claimed: &Claimed) {
         for (group, known) in self.leaders.write().iter_mut() {
             if known.info.leader == peer {
-                known.has_left = !may_lead(Some(claimed), *group, known.info.epoch);
+                known.has_stepped_down = !may_lead(Some(claimed), *group, known.info.epoch);
             }
         }
         self.version.send_modify(|v| *v += 1);
@@ -217,19 +217,19 @@ impl LeaderTable {
         // An epoch has one leader, so an equal or older epoch is not new. The exception: a replica
         // may hear of a new leader before an older list from that leader arrives and marks it as
         // stepped down.
-        let is_news = |known: &Known| {
-            known.info.epoch < leader.epoch || known.has_left && known.info == leader
+        let is_newer = |known: &KnownLeader| {
+            known.info.epoch < leader.epoch || known.has_stepped_down && known.info == leader
         };
-        if !leaders.get(&group).is_none_or(is_news) {
+        if !leaders.get(&group).is_none_or(is_newer) {
             let same = leaders.get_mut(&group).filter(|known| known.info == leader);
             if let Some(known) = same.filter(|_| in_sync.is_some()) {
                 known.in_sync = in_sync;
             }
             return false;
         }
-        let known = Known {
+        let known = KnownLeader {
             info: leader,
-            has_left: false,
+            has_stepped_down: false,
             in_sync,
         };
         leaders.insert(group, known);
@@ -238,7 +238,7 @@ impl LeaderTable {
         true
     }
 
-    pub fn forget(&self, group: GroupId) {
+    pub fn remove(&self, group: GroupId) {
         self.leaders.write().remove(&group);
         for claimed in self.claims.write().values_mut() {
             claimed.remove(&group);
@@ -246,7 +246,7 @@ impl LeaderTable {
     }
 
     /// Sends `peer` the full list of the groups that this broker leads.
-    pub fn tell_own(&self, peer: &Peer) {
+    pub fn send_full_list(&self, peer: &Peer) {
         // Hold the lock until the list is sent, or it could undo the announcement of a newly gained
         // leadership.
         let leaders = self.leaders.read();
@@ -274,7 +274,7 @@ fn may_lead(claimed: Option<&Claimed>, group: GroupId, epoch: i32) -> bool {
     claimed.is_none_or(|claimed| claimed.get(&group).is_some_and(|e| *e >= epoch))
 }
 
-fn to_wire(group: GroupId, known: &Known) -> wire::Leader {
+fn to_wire(group: GroupId, known: &KnownLeader) -> wire::Leader {
     let in_sync = known.in_sync.as_deref().unwrap_or_default();
     wire::Leader {
         group: group.0,
@@ -298,9 +298,15 @@ mod tests {
         LeaderTable::new(BrokerId(1), Weak::new())
     }
 
-    fn hear(table: &LeaderTable, from: BrokerId, led: Option<LeaderInfo>, whole: bool) {
+    fn receive(table: &LeaderTable, from: BrokerId, led: Option<LeaderInfo>, is_full_list: bool) {
         let leaders = led.map(|led| report(led, &[])).into_iter().collect();
-        table.received(from, &wire::Leaders { leaders, whole });
+        table.apply_update(
+            from,
+            &wire::Leaders {
+                leaders,
+                whole: is_full_list,
+            },
+        );
     }
 
     fn report(led: LeaderInfo, in_sync: &[i32]) -> wire::Leader {
@@ -320,51 +326,57 @@ mod tests {
             epoch,
         };
         let in_sync = || Some(table.in_sync(GROUP)?.iter().map(|b| b.0).collect());
-        let hear = |led: LeaderInfo, ids: &[i32]| -> Option<Vec<i32>> {
-            let (leaders, whole) = (vec![report(led, ids)], false);
-            table.received(led.leader, &wire::Leaders { leaders, whole });
+        let receive = |led: LeaderInfo, ids: &[i32]| -> Option<Vec<i32>> {
+            let (leaders, is_full_list) = (vec![report(led, ids)], false);
+            table.apply_update(
+                led.leader,
+                &wire::Leaders {
+                    leaders,
+                    whole: is_full_list,
+                },
+            );
             in_sync()
         };
-        assert_eq!(hear(led(2, 5), &[2, 1, 3]), Some(vec![2, 1, 3]));
-        assert_eq!(hear(led(2, 5), &[2, 1]), Some(vec![2, 1]));
-        assert_eq!(hear(led(3, 4), &[3]), Some(vec![2, 1]), "an older epoch");
-        table.observed(GROUP, Some(led(1, 6)));
+        assert_eq!(receive(led(2, 5), &[2, 1, 3]), Some(vec![2, 1, 3]));
+        assert_eq!(receive(led(2, 5), &[2, 1]), Some(vec![2, 1]));
+        assert_eq!(receive(led(3, 4), &[3]), Some(vec![2, 1]), "an older epoch");
+        table.record_observed(GROUP, Some(led(1, 6)));
         assert_eq!(in_sync(), Some(vec![2, 1]), "inherited by this broker");
-        assert_eq!(hear(led(3, 7), &[]), None, "an older build reports none");
+        assert_eq!(receive(led(3, 7), &[]), None, "an older build reports none");
     }
 
     #[test]
-    fn a_leader_on_the_disk_counts_until_it_says_that_it_leads_no_more() {
+    fn a_recovered_leader_is_used_until_it_reports_stepping_down() {
         let table = table();
-        table.remembered(GROUP, LED);
-        hear(&table, BrokerId(3), None, true);
-        hear(&table, LED.leader, Some(LED), true);
+        table.record_recovered(GROUP, LED);
+        receive(&table, BrokerId(3), None, true);
+        receive(&table, LED.leader, Some(LED), true);
         assert_eq!(table.get(GROUP), Some(LED));
-        hear(&table, LED.leader, None, true);
+        receive(&table, LED.leader, None, true);
         assert_eq!(table.get(GROUP), None);
         // The leader of an older epoch is not used either.
         let before = LeaderInfo {
             leader: BrokerId(3),
             epoch: 4,
         };
-        hear(&table, before.leader, Some(before), false);
+        receive(&table, before.leader, Some(before), false);
         assert_eq!(table.get(GROUP), None);
     }
 
     #[test]
-    fn a_leader_may_have_said_so_before_the_replica_is_opened() {
+    fn a_recovered_leader_that_already_stepped_down_is_ignored() {
         let table = table();
-        hear(&table, LED.leader, None, true);
-        table.remembered(GROUP, LED);
+        receive(&table, LED.leader, None, true);
+        table.record_recovered(GROUP, LED);
         assert_eq!(table.get(GROUP), None);
     }
 
     #[test]
-    fn a_list_that_is_older_than_a_leadership_is_made_up_for() {
+    fn an_announcement_corrects_a_stale_full_list() {
         let table = table();
-        table.observed(GROUP, Some(LED));
-        hear(&table, LED.leader, None, true);
-        hear(&table, LED.leader, Some(LED), false);
+        table.record_observed(GROUP, Some(LED));
+        receive(&table, LED.leader, None, true);
+        receive(&table, LED.leader, Some(LED), false);
         assert_eq!(table.get(GROUP), Some(LED));
     }
 }

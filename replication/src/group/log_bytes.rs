@@ -9,25 +9,25 @@ pub const TARGET_BYTES: u64 = 24 * 1024 * 1024;
 /// Bytes of the Raft log entries that all groups of a broker hold in memory.
 #[derive(Default)]
 pub struct LogBytes {
-    held: AtomicU64,
+    total_bytes: AtomicU64,
     /// Notified when the total exceeds [`TARGET_BYTES`].
-    pub much: Notify,
+    pub over_target: Notify,
 }
 
 impl LogBytes {
     pub fn get(&self) -> u64 {
-        self.held.load(Ordering::Relaxed)
+        self.total_bytes.load(Ordering::Relaxed)
     }
 
     pub fn add(&self, bytes: usize) {
         let bytes = bytes as u64;
-        let before = self.held.fetch_add(bytes, Ordering::Relaxed);
+        let before = self.total_bytes.fetch_add(bytes, Ordering::Relaxed);
         if before <= TARGET_BYTES && before + bytes > TARGET_BYTES {
-            self.much.notify_one();
+            self.over_target.notify_one();
         }
     }
 
     pub fn sub(&self, bytes: usize) {
-        self.held.fetch_sub(bytes as u64, Ordering::Relaxed);
+        self.total_bytes.fetch_sub(bytes as u64, Ordering::Relaxed);
     }
 }

@@ -10,7 +10,7 @@
 use super::log_bytes::LogBytes;
 use super::state_machine::leader_epoch;
 use crate::raft::Terms;
-use crate::raft::members::GroupMembership;
+use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -20,9 +20,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tidelog_storage::batch::UNCHECKED_BYTES;
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::{
-    Completion, Elsewhere, EntryReference, Journal, Record, RecoveredGroup,
+    Completion, EntryReference, Journal, Record, RecoveredGroup, ReferencedFile,
 };
-use tidelog_storage::log::{AheadBatch, PartitionLog, Pending};
+use tidelog_storage::log::{PartitionLog, PendingBatch, SpeculativeBatch};
 
 /// Maximum entry bytes in one message to a follower.
 pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
@@ -39,7 +39,7 @@ struct Entries {
     /// While a checkpoint runs, entries above this index must be kept even if they are purged.
     pinned_after: Option<u64>,
     /// A purge that is deferred because a checkpoint still needs the entries.
-    purge_wanted: Option<LogId>,
+    deferred_purge: Option<LogId>,
     /// Index of the last applied entry; may lag slightly.
     applied: u64,
     /// Set when the group is removed: nothing is journaled any more.
@@ -50,16 +50,16 @@ struct Entries {
 }
 
 /// Entries whose batches were written to a segment.
-struct Referred {
+struct SegmentReferences {
     /// Must be synced before the journal references it.
-    file: Arc<dyn Elsewhere>,
+    file: Arc<dyn ReferencedFile>,
     /// The location of each entry's batch, if it was written.
     references: Vec<Option<EntryReference>>,
 }
 
 /// When a broker writes batches speculatively.
 #[derive(Debug, Default)]
-pub struct WriteAhead {
+pub struct SpeculativeWrites {
     /// Whether every broker version that may be started on this data supports references.
     pub allowed: AtomicBool,
     /// Minimum bytes of a partition that must be waiting for the disk; 0 disables speculative
@@ -76,9 +76,9 @@ pub struct GroupLog {
     total_bytes: Arc<LogBytes>,
     /// The partition log that batches are applied to.
     partition: Option<Arc<PartitionLog>>,
-    write_ahead: Arc<WriteAhead>,
+    write_speculatively: Arc<SpeculativeWrites>,
     /// Bytes of batches that are not durable yet.
-    waiting: Arc<AtomicUsize>,
+    unsynced_bytes: Arc<AtomicUsize>,
 }
 
 impl Entries {
@@ -119,7 +119,7 @@ impl GroupLog {
         total_bytes: Arc<LogBytes>,
         recovered: Option<RecoveredGroup>,
         partition: Option<Arc<PartitionLog>>,
-        write_ahead: Arc<WriteAhead>,
+        speculative_writes: Arc<SpeculativeWrites>,
     ) -> Result<Arc<GroupLog>, Malformed> {
         let mut entries = Entries::default();
         if let Some(recovered) = recovered {
@@ -140,8 +140,8 @@ impl GroupLog {
             entries: Mutex::new(entries),
             total_bytes,
             partition,
-            write_ahead,
-            waiting: Arc::default(),
+            write_speculatively: speculative_writes,
+            unsynced_bytes: Arc::default(),
         }))
     }
 
@@ -151,7 +151,7 @@ impl GroupLog {
     }
 
     /// Records the index of the last applied entry.
-    pub fn note_applied(&self, index: u64) {
+    pub fn set_applied(&self, index: u64) {
         let mut entries = self.entries.lock();
         entries.applied = index;
         while entries
@@ -206,10 +206,10 @@ impl GroupLog {
         );
         let settled = self.partition.clone().zip(applied_index);
         let settle = settled.map(|(partition, applied)| -> Completion {
-            Box::new(move || partition.settle(applied))
+            Box::new(move || partition.mark_checkpointed(applied))
         });
-        self.journal.submit_with_next(records, settle);
-        if let Some(upto) = entries.purge_wanted.take() {
+        self.journal.submit_deferred(records, settle);
+        if let Some(upto) = entries.deferred_purge.take() {
             self.drop_through(&mut entries, upto);
         }
         true
@@ -261,7 +261,7 @@ impl GroupLog {
             && limit <= last
         {
             limit = pinned;
-            entries.purge_wanted = Some(upto);
+            entries.deferred_purge = Some(upto);
         }
         let mut freed = 0;
         while entries
@@ -282,26 +282,32 @@ impl GroupLog {
 
     /// Writes the batches of the `new` entries to the partition's segment, if enough bytes are
     /// waiting for the disk.
-    fn write_ahead(&self, new: &[RaftEntry], new_bytes: usize) -> Option<Referred> {
+    fn write_speculatively(
+        &self,
+        new: &[RaftEntry],
+        new_bytes: usize,
+    ) -> Option<SegmentReferences> {
         let partition = self.partition.as_ref()?;
-        let bytes_min = self.write_ahead.bytes_min;
-        let waiting = self.waiting.load(Ordering::Relaxed) + new_bytes;
-        if new_bytes == 0 || bytes_min == 0 || waiting < bytes_min {
+        let bytes_min = self.write_speculatively.bytes_min;
+        let unsynced_bytes = self.unsynced_bytes.load(Ordering::Relaxed) + new_bytes;
+        if new_bytes == 0 || bytes_min == 0 || unsynced_bytes < bytes_min {
             return None;
         }
-        if !self.write_ahead.allowed.load(Ordering::Relaxed) || self.journal.is_crowded() {
+        if !self.write_speculatively.allowed.load(Ordering::Relaxed)
+            || self.journal.is_sync_queue_full()
+        {
             return None;
         }
-        let mut pending: Vec<Pending> = {
+        let mut pending: Vec<PendingBatch> = {
             let entries = self.entries.lock();
             let newest = entries.queue.iter().rev();
             let unapplied = newest.take_while(|e| e.log_id.index > entries.applied);
-            let batches = unapplied.filter_map(|e| Pending::of(e.log_id.index, batch_of(e)?));
+            let batches = unapplied.filter_map(|e| PendingBatch::of(e.log_id.index, batch_of(e)?));
             batches.collect()
         };
         pending.reverse();
         let batches = new.iter().filter_map(|entry| {
-            Some(AheadBatch {
+            Some(SpeculativeBatch {
                 index: entry.log_id.index,
                 leader_epoch: leader_epoch(entry.log_id.term),
                 bytes: batch_of(entry)?.clone(),
@@ -309,8 +315,8 @@ impl GroupLog {
                 write: matches!(entry.payload, Payload::Normal(Command::Produce(_))),
             })
         });
-        let batches: Vec<AheadBatch> = batches.collect();
-        let written = partition.write_ahead(&pending, &batches)?;
+        let batches: Vec<SpeculativeBatch> = batches.collect();
+        let written = partition.write_speculative(&pending, &batches)?;
         let path = written.path().strip_prefix(self.journal.data_dir());
         let segment: Arc<str> = path.ok()?.to_str()?.into();
         let mut positions = batches.iter().zip(&written.positions).peekable();
@@ -327,7 +333,7 @@ impl GroupLog {
                 head: batch.bytes[..UNCHECKED_BYTES].try_into().ok()?,
             })
         };
-        Some(Referred {
+        Some(SegmentReferences {
             references: new.iter().map(reference).collect(),
             file: written.file,
         })
@@ -348,8 +354,8 @@ impl GroupLog {
             bytes += entry_bytes(entry);
             entry.log_id.index < end && (is_first || bytes <= bytes_max)
         };
-        let wanted = entries.queue.iter().skip(skipped as usize);
-        Some(wanted.take_while(fits).cloned().collect())
+        let requested = entries.queue.iter().skip(skipped as usize);
+        Some(requested.take_while(fits).cloned().collect())
     }
 
     /// Whether a vote is stored, and the floor that is stored with it.
@@ -379,9 +385,9 @@ impl GroupLog {
     /// Appends entries that follow the last one; `done` runs once they are durable.
     pub fn append(&self, new: Vec<RaftEntry>, done: Completion) {
         let new_bytes: usize = new.iter().map(batch_bytes).sum();
-        let referred = self.write_ahead(&new, new_bytes);
-        let referred = referred.map(|r| (r.file, r.references));
-        let (elsewhere, references) = referred.unzip();
+        let written = self.write_speculatively(&new, new_bytes);
+        let written = written.map(|r| (r.file, r.references));
+        let (referenced_file, references) = written.unzip();
         let mut references = references.into_iter().flatten();
         let mut entries = self.entries.lock();
         if entries.closed {
@@ -407,16 +413,19 @@ impl GroupLog {
         let done: Completion = match new_bytes {
             0 => done,
             _ => {
-                let waiting = self.waiting.clone();
-                waiting.fetch_add(new_bytes, Ordering::Relaxed);
+                let unsynced_bytes = self.unsynced_bytes.clone();
+                unsynced_bytes.fetch_add(new_bytes, Ordering::Relaxed);
                 Box::new(move || {
-                    waiting.fetch_sub(new_bytes, Ordering::Relaxed);
+                    unsynced_bytes.fetch_sub(new_bytes, Ordering::Relaxed);
                     done();
                 })
             }
         };
-        match elsewhere {
-            Some(elsewhere) => self.journal.submit_after(elsewhere, records, Some(done)),
+        match referenced_file {
+            Some(referenced_file) => {
+                self.journal
+                    .submit_after(referenced_file, records, Some(done))
+            }
             None => self.journal.submit(records, Some(done)),
         }
     }
@@ -428,14 +437,14 @@ impl GroupLog {
             return;
         }
         let mut freed = 0;
-        while let Some(gone) = entries.queue.pop_back_if(|e| e.log_id.index >= end) {
-            freed += entry_bytes(&gone);
+        while let Some(removed) = entries.queue.pop_back_if(|e| e.log_id.index >= end) {
+            freed += entry_bytes(&removed);
         }
         entries.bytes -= freed;
         while entries.references.pop_back_if(|r| r.index >= end).is_some() {}
         let after = end.checked_sub(1);
         if let Some(partition) = &self.partition {
-            partition.truncate_ahead(after);
+            partition.truncate_speculative(after);
         }
         self.total_bytes.sub(freed);
         // Journal order is enough for durability: any later append is written after this record.
@@ -462,16 +471,16 @@ impl GroupLog {
 
     /// The state recovered from the journal: the vote, the entries' terms, and the configurations
     /// in them.
-    pub fn found(&self) -> (Option<Vote>, Terms, Vec<GroupMembership>) {
+    pub fn recovered_state(&self) -> (Option<Vote>, Terms, Vec<GroupMembership>) {
         let entries = self.entries.lock();
         let terms = Terms::new(entries.purged, entries.queue.iter().map(|e| e.log_id));
-        let named = entries.queue.iter().filter_map(|entry| {
+        let memberships = entries.queue.iter().filter_map(|entry| {
             Some(GroupMembership {
                 log_id: Some(entry.log_id),
                 members: entry.members()?.clone(),
             })
         });
-        (entries.vote, terms, named.collect())
+        (entries.vote, terms, memberships.collect())
     }
 }
 
@@ -502,9 +511,9 @@ mod tests {
         (journal, recovered.groups.remove(&GroupId(9)))
     }
 
-    fn log_of(journal: &Journal, found: Option<RecoveredGroup>) -> Arc<GroupLog> {
+    fn log_of(journal: &Journal, recovered: Option<RecoveredGroup>) -> Arc<GroupLog> {
         let (journal, bytes) = (journal.clone(), Arc::default());
-        GroupLog::new(GroupId(9), journal, bytes, found, None, Arc::default()).expect("a log")
+        GroupLog::new(GroupId(9), journal, bytes, recovered, None, Arc::default()).expect("a log")
     }
 
     fn entry(index: u64) -> RaftEntry {
@@ -528,7 +537,7 @@ mod tests {
         log.append((0..6).map(entry).collect(), Box::new(|| {}));
         assert_eq!(indices(&log, 0), Some((0..6).collect()));
         assert_eq!(log.read(0, 6, 1).map(|read| read.len()), Some(1));
-        log.note_applied(2);
+        log.set_applied(2);
         log.purge(log_id(1, 2));
         assert_eq!(indices(&log, 2), None);
         assert_eq!(indices(&log, 3), Some(vec![3, 4, 5]));
@@ -543,31 +552,34 @@ mod tests {
     /// After a crash during snapshot installation, previously acknowledged entries must still be
     /// there.
     #[test]
-    fn entries_are_journaled_until_a_copy_replaces_them() {
+    fn entries_are_journaled_until_a_snapshot_replaces_them() {
         let dir = tempfile::tempdir().expect("a temp dir");
         let (opened, _) = journal(dir.path());
         let log = log_of(&opened, None);
         log.append((0..6).map(entry).collect(), Box::new(|| {}));
-        log.note_applied(3);
+        log.set_applied(3);
         assert!(log.checkpoint(Some(log_id(1, 3)), bytes::Bytes::from_static(b"old")));
         assert!(log.sync());
         opened.close();
-        let (opened, found) = journal(dir.path());
-        let found = found.expect("the group");
-        assert_eq!(found.applied, Some((3, 1)));
-        let kept: Vec<u64> = found.entries.iter().map(|e| e.index).collect();
+        let (opened, recovered) = journal(dir.path());
+        let recovered = recovered.expect("the group");
+        assert_eq!(recovered.applied, Some((3, 1)));
+        let kept: Vec<u64> = recovered.entries.iter().map(|e| e.index).collect();
         assert_eq!(kept, [4, 5]);
 
-        let log = log_of(&opened, Some(found));
-        log.note_applied(20);
+        let log = log_of(&opened, Some(recovered));
+        log.set_applied(20);
         assert!(log.checkpoint(Some(log_id(1, 20)), bytes::Bytes::from_static(b"new")));
         log.purge(log_id(1, 20));
         // A state from before the snapshot is rejected.
         assert!(!log.checkpoint(Some(log_id(1, 3)), bytes::Bytes::from_static(b"old")));
         assert!(log.sync());
         opened.close();
-        let (_, found) = journal(dir.path());
-        let found = found.expect("the group");
-        assert_eq!((found.applied, found.entries.len()), (Some((20, 1)), 0));
+        let (_, recovered) = journal(dir.path());
+        let recovered = recovered.expect("the group");
+        assert_eq!(
+            (recovered.applied, recovered.entries.len()),
+            (Some((20, 1)), 0)
+        );
     }
 }

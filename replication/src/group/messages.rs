@@ -3,36 +3,36 @@
 use super::state_machine::Manifest;
 use crate::ids::BrokerId;
 use crate::raft::types::*;
-use crate::raft::{Answer, Append, Ask, Ballot};
+use crate::raft::{Append, Request, Response, VoteRequest};
 use tidelog_proto_peer::peer::{self as wire, append_reply::Outcome, message::Body};
 
 /// A snapshot that a leader sends in place of purged entries.
-pub struct Offer {
+pub struct InstallSnapshot {
     pub vote: Vote,
     pub manifest: Manifest,
 }
 
 /// A request from the leader that `to` take over.
-pub struct HandOver {
+pub struct LeaderTransfer {
     pub from: Vote,
     pub to: BrokerId,
     pub last: Option<LogId>,
 }
 
 /// Returns the message and the number of batch bytes in it.
-pub fn ask_to_wire(ask: Ask) -> (Body, usize) {
-    match ask {
-        Ask::Append { append, .. } => append_to_wire(append),
-        Ask::Vote(ballot) => {
+pub fn request_to_wire(request: Request) -> (Body, usize) {
+    match request {
+        Request::Append { append, .. } => append_to_wire(append),
+        Request::Vote(request) => {
             let vote = Body::Vote(wire::VoteRequest {
-                vote: Some(vote_to_proto(&ballot.vote)),
-                last: ballot.last.as_ref().map(log_id_to_proto),
-                leadership_transfer: ballot.as_heir,
-                pre_vote: ballot.as_question,
+                vote: Some(vote_to_proto(&request.vote)),
+                last: request.last.as_ref().map(log_id_to_proto),
+                leadership_transfer: request.is_transfer,
+                pre_vote: request.is_pre_vote,
             });
             (vote, 0)
         }
-        Ask::HandOver { from, to, last } => {
+        Request::TransferLeader { from, to, last } => {
             let transfer = Body::TransferLeader(wire::TransferLeader {
                 from: Some(vote_to_proto(&from)),
                 to: u64::try_from(to.0).unwrap_or_default(),
@@ -81,35 +81,35 @@ pub fn append_from_wire(append: wire::AppendRequest) -> Result<Append, Malformed
     })
 }
 
-pub fn ballot_from_wire(vote: &wire::VoteRequest) -> Ballot {
-    Ballot {
+pub fn vote_request_from_wire(vote: &wire::VoteRequest) -> VoteRequest {
+    VoteRequest {
         vote: vote_from_proto(&vote.vote.unwrap_or_default()),
         last: vote.last.as_ref().map(log_id_from_proto),
-        as_heir: vote.leadership_transfer,
-        as_question: vote.pre_vote,
+        is_transfer: vote.leadership_transfer,
+        is_pre_vote: vote.pre_vote,
     }
 }
 
-pub fn hand_over_from_wire(transfer: &wire::TransferLeader) -> HandOver {
-    HandOver {
+pub fn leader_transfer_from_wire(transfer: &wire::TransferLeader) -> LeaderTransfer {
+    LeaderTransfer {
         from: vote_from_proto(&transfer.from.unwrap_or_default()),
         to: BrokerId(i32::try_from(transfer.to).unwrap_or(i32::MAX)),
         last: transfer.last.as_ref().map(log_id_from_proto),
     }
 }
 
-pub fn offer_to_wire(offer: Offer) -> Body {
+pub fn snapshot_to_wire(snapshot: InstallSnapshot) -> Body {
     Body::Snapshot(wire::SnapshotRequest {
-        vote: Some(vote_to_proto(&offer.vote)),
-        last: Some(log_id_to_proto(&offer.manifest.last)),
-        membership: Some(stored_membership_to_proto(&offer.manifest.membership)),
-        manifest: offer.manifest.bytes,
+        vote: Some(vote_to_proto(&snapshot.vote)),
+        last: Some(log_id_to_proto(&snapshot.manifest.last)),
+        membership: Some(stored_membership_to_proto(&snapshot.manifest.membership)),
+        manifest: snapshot.manifest.bytes,
     })
 }
 
 /// `None` if the snapshot has no last log id.
-pub fn offer_from_wire(snapshot: wire::SnapshotRequest) -> Option<Offer> {
-    Some(Offer {
+pub fn snapshot_from_wire(snapshot: wire::SnapshotRequest) -> Option<InstallSnapshot> {
+    Some(InstallSnapshot {
         vote: vote_from_proto(&snapshot.vote.unwrap_or_default()),
         manifest: Manifest {
             last: snapshot.last.as_ref().map(log_id_from_proto)?,
@@ -120,20 +120,20 @@ pub fn offer_from_wire(snapshot: wire::SnapshotRequest) -> Option<Offer> {
 }
 
 /// `has_readers` reports whether consumers fetch from this replica.
-pub fn answer_to_wire(answer: Answer, is_read: bool) -> Body {
+pub fn response_to_wire(response: Response, has_readers: bool) -> Body {
     let appended = |outcome: Outcome, matching: Option<LogId>, vote: Option<Vote>| {
         Body::AppendReply(wire::AppendReply {
             outcome: outcome.into(),
             matching: matching.as_ref().map(log_id_to_proto),
             vote: vote.as_ref().map(vote_to_proto),
-            read: is_read,
+            read: has_readers,
         })
     };
-    match answer {
-        Answer::Appended => appended(Outcome::Success, None, None),
-        Answer::Conflict(last) => appended(Outcome::Conflict, last, None),
-        Answer::Outvoted(vote) => appended(Outcome::HigherVote, None, Some(vote)),
-        Answer::Voted {
+    match response {
+        Response::Appended => appended(Outcome::Success, None, None),
+        Response::Conflict(last) => appended(Outcome::Conflict, last, None),
+        Response::HigherTerm(vote) => appended(Outcome::HigherVote, None, Some(vote)),
+        Response::Voted {
             vote,
             last,
             granted,
@@ -142,10 +142,10 @@ pub fn answer_to_wire(answer: Answer, is_read: bool) -> Body {
             last: last.as_ref().map(log_id_to_proto),
             granted,
         }),
-        Answer::Copied(vote) => Body::SnapshotReply(wire::SnapshotReply {
+        Response::SnapshotInstalled(vote) => Body::SnapshotReply(wire::SnapshotReply {
             vote: Some(vote_to_proto(&vote)),
         }),
-        Answer::Refused(reason) => Body::Refused(wire::Refused {
+        Response::Rejected(reason) => Body::Refused(wire::Refused {
             reason: reason.to_owned(),
             ..Default::default()
         }),
@@ -153,31 +153,31 @@ pub fn answer_to_wire(answer: Answer, is_read: bool) -> Body {
 }
 
 /// Decodes a replica's response, and whether consumers fetch from it if the response says so.
-pub fn answer_from_wire(body: &Body) -> (Answer, Option<bool>) {
+pub fn response_from_wire(body: &Body) -> (Response, Option<bool>) {
     let vote = |vote: &Option<wire::Vote>| vote_from_proto(&vote.unwrap_or_default());
     match body {
         Body::AppendReply(reply) => {
-            let answer = match reply.outcome() {
-                Outcome::Success => Answer::Appended,
+            let response = match reply.outcome() {
+                Outcome::Success => Response::Appended,
                 Outcome::Conflict => {
-                    Answer::Conflict(reply.matching.as_ref().map(log_id_from_proto))
+                    Response::Conflict(reply.matching.as_ref().map(log_id_from_proto))
                 }
-                Outcome::HigherVote => Answer::Outvoted(vote(&reply.vote)),
-                Outcome::Partial => Answer::Refused("entries were only partially appended"),
+                Outcome::HigherVote => Response::HigherTerm(vote(&reply.vote)),
+                Outcome::Partial => Response::Rejected("entries were only partially appended"),
             };
-            (answer, Some(reply.read))
+            (response, Some(reply.read))
         }
         Body::VoteReply(reply) => {
-            let answer = Answer::Voted {
+            let response = Response::Voted {
                 vote: vote(&reply.vote),
                 last: reply.last.as_ref().map(log_id_from_proto),
                 granted: reply.granted,
             };
-            (answer, None)
+            (response, None)
         }
-        Body::SnapshotReply(reply) => (Answer::Copied(vote(&reply.vote)), None),
+        Body::SnapshotReply(reply) => (Response::SnapshotInstalled(vote(&reply.vote)), None),
         _ => (
-            Answer::Refused("the replica is not accepting requests"),
+            Response::Rejected("the replica is not accepting requests"),
             None,
         ),
     }

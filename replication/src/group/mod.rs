@@ -2,20 +2,20 @@
 
 pub mod apply;
 pub mod checkpoint;
-pub mod coming;
-pub mod copying;
 pub mod events;
 pub(crate) mod guard;
 pub(crate) mod in_sync_checks;
-pub mod later;
 pub mod leaders;
 pub mod lease;
 pub mod log_bytes;
 pub mod log_store;
 pub mod messages;
-pub mod proposers;
+pub mod offset_prediction;
+pub mod proposals;
+pub mod snapshot;
 pub mod state_machine;
 pub(crate) mod survey;
+pub mod timers;
 pub mod usage;
 pub mod workers;
 
@@ -23,28 +23,28 @@ use crate::catch_up::CatchUp;
 use crate::error::ProposeError;
 use crate::ids::BrokerId;
 use crate::raft::Raft;
-use crate::raft::members::Memberships;
+use crate::raft::configuration::Memberships;
 use crate::raft::types::*;
 use crate::transport::{ReplyTo, Transport};
 use crate::waiters::Waiters;
-use apply::Applying;
-use coming::Underway;
+use apply::ApplyState;
 use events::{Event, Inbox};
-use guard::Guard;
-use later::Later;
+use guard::VoteGuard;
 use leaders::LeaderInfo;
 use leaders::LeaderTable;
 use log_store::GroupLog;
+use offset_prediction::InFlightBatch;
 use parking_lot::{Mutex, RwLock};
-use proposers::{Proposer, Proposers};
+use proposals::{Proposer, Proposers};
 use state_machine::{GroupMachine, Machine, leader_epoch};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
+use timers::Timers;
 use tokio::time::Instant;
-use usage::Use;
+use usage::Activity;
 use workers::Workers;
 
 /// Broker-wide services that a Raft group uses.
@@ -56,7 +56,7 @@ pub struct GroupContext {
     pub catch_up: Arc<dyn CatchUp>,
     pub propose_timeout: Duration,
     pub workers: Arc<Workers>,
-    pub later: Arc<Later>,
+    pub timers: Arc<Timers>,
 }
 
 /// The replicas a group is opened with.
@@ -65,7 +65,7 @@ pub struct GroupReplicas {
     /// In preference order.
     pub replicas: Vec<BrokerId>,
     /// The initial voters, identical on all of them. Empty on a replica that was added later.
-    pub founders: Vec<BrokerId>,
+    pub initial_voters: Vec<BrokerId>,
 }
 
 /// The state that events modify.
@@ -74,43 +74,43 @@ pub struct State {
     /// The commit index most recently passed to the state machine.
     pub committed: u64,
     /// A commit notification is scheduled for followers that serve no consumers.
-    pub tells: bool,
-    pub used: Use,
+    pub is_commit_notify_scheduled: bool,
+    pub used: Activity,
 }
 
-pub struct Group {
+pub struct RaftGroup {
     pub id: GroupId,
     pub log: Arc<GroupLog>,
     pub machine: Arc<GroupMachine>,
     pub(crate) inbox: Inbox,
     pub(crate) state: Mutex<State>,
     /// The current leader and epoch, as a [`PackedLeader`].
-    told: AtomicU64,
+    packed_leader: AtomicU64,
     pub(crate) proposers: Proposers,
-    pub(crate) applying: Mutex<Applying>,
+    pub(crate) applying: Mutex<ApplyState>,
     /// Woken when another replica responds.
-    pub(crate) answered: Waiters,
+    pub(crate) response_waiters: Waiters,
     /// Replicas in preference order, as listed in the metadata. During a reassignment, includes
     /// both added and removed replicas.
     replicas: RwLock<Arc<[BrokerId]>>,
     /// The initial voters, if this replica is one of them.
-    founders: Vec<BrokerId>,
+    initial_voters: Vec<BrokerId>,
     /// Restricts voting by a replica that has lost its state.
-    pub guard: Guard,
+    pub guard: VoteGuard,
     pub(crate) context: GroupContext,
     /// The time and last log index at the previous reassignment check.
     round: Mutex<Option<(Instant, u64)>>,
     /// The replica hit an unrecoverable error and no longer takes part in the group.
-    ended: AtomicBool,
+    failed: AtomicBool,
 }
 
 /// A leader and its epoch, packed into one integer.
-struct Told(u64);
+struct PackedLeader(u64);
 
-impl Told {
-    fn new(leader: Option<BrokerId>, epoch: i32) -> Told {
+impl PackedLeader {
+    fn new(leader: Option<BrokerId>, epoch: i32) -> PackedLeader {
         let leader = leader.map_or(0, |leader| leader.0 as u32 + 1);
-        Told(u64::from(epoch as u32) << 32 | u64::from(leader))
+        PackedLeader(u64::from(epoch as u32) << 32 | u64::from(leader))
     }
 
     fn leader(&self) -> Option<BrokerId> {
@@ -131,73 +131,73 @@ impl Told {
     }
 }
 
-impl Group {
+impl RaftGroup {
     pub fn new(
         id: GroupId,
         log: Arc<GroupLog>,
         machine: Arc<GroupMachine>,
         members: GroupReplicas,
-        guard: Guard,
+        guard: VoteGuard,
         context: GroupContext,
-    ) -> Arc<Group> {
-        let (vote, terms, in_log) = log.found();
+    ) -> Arc<RaftGroup> {
+        let (vote, terms, in_log) = log.recovered_state();
         let mut memberships = Memberships::new(machine.membership());
         in_log
             .into_iter()
             .for_each(|membership| memberships.push(membership));
         let applied = machine.applied_end();
         let raft = Raft::new(context.broker, vote, terms, applied, memberships);
-        let told = Told::new(raft.leader(), leader_epoch(raft.term()));
-        if let Some(leader) = told.info() {
-            context.leaders.remembered(id, leader);
+        let packed_leader = PackedLeader::new(raft.leader(), leader_epoch(raft.term()));
+        if let Some(leader) = packed_leader.info() {
+            context.leaders.record_recovered(id, leader);
             if let Machine::Partition(log) = &machine.machine {
-                log.set_leads(false);
+                log.set_leader(false);
             }
         }
-        Arc::new(Group {
+        Arc::new(RaftGroup {
             id,
             log,
             machine,
             inbox: Inbox::default(),
-            told: AtomicU64::new(told.0),
+            packed_leader: AtomicU64::new(packed_leader.0),
             state: Mutex::new(State {
                 raft,
                 committed: applied,
-                tells: false,
-                used: Use::Last(Instant::now()),
+                is_commit_notify_scheduled: false,
+                used: Activity::ActiveAt(Instant::now()),
             }),
             proposers: Proposers::default(),
             applying: Mutex::default(),
-            answered: Waiters::default(),
+            response_waiters: Waiters::default(),
             replicas: RwLock::new(members.replicas.into()),
-            founders: members.founders,
+            initial_voters: members.initial_voters,
             guard,
             context,
             round: Mutex::default(),
-            ended: AtomicBool::new(false),
+            failed: AtomicBool::new(false),
         })
     }
 
     /// Runs `inspect` with read access to the Raft core.
-    pub(crate) fn look<T>(&self, look: impl FnOnce(&Raft<ReplyTo>) -> T) -> T {
-        look(&self.state.lock().raft)
+    pub(crate) fn inspect<T>(&self, inspect: impl FnOnce(&Raft<ReplyTo>) -> T) -> T {
+        inspect(&self.state.lock().raft)
     }
 
     /// Publishes a leader change to the leader table and to waiting requests.
-    pub(crate) fn tell_leader(&self, leader: Option<BrokerId>, term: u64) {
-        let now = Told::new(leader, leader_epoch(term));
-        let before = Told(self.told.load(Ordering::Acquire));
+    pub(crate) fn publish_leader(&self, leader: Option<BrokerId>, term: u64) {
+        let now = PackedLeader::new(leader, leader_epoch(term));
+        let before = PackedLeader(self.packed_leader.load(Ordering::Acquire));
         if now.0 == before.0 {
             return;
         }
-        self.told.store(now.0, Ordering::Release);
+        self.packed_leader.store(now.0, Ordering::Release);
         let (now, before) = (now.info(), before.info());
         if now == before {
             return;
         }
-        self.context.leaders.observed(self.id, now);
+        self.context.leaders.record_observed(self.id, now);
         if let (Machine::Partition(log), Some(now)) = (&self.machine.machine, now) {
-            log.set_leads(now.leader == self.context.broker);
+            log.set_leader(now.leader == self.context.broker);
         }
         self.machine.waiters.wake();
     }
@@ -229,16 +229,16 @@ impl Group {
     /// The initial voters in the metadata's current preference order; empty on a replica that was
     /// added later. Replicas opened before and after a change of order must agree on which is
     /// first.
-    pub fn founders_by_preference(&self) -> Vec<BrokerId> {
+    pub fn initial_voters_by_preference(&self) -> Vec<BrokerId> {
         let replicas = self.replicas();
-        let mut founders = self.founders.clone();
-        founders.sort_by_key(|founder| replicas.iter().position(|r| r == founder));
-        founders
+        let mut initial_voters = self.initial_voters.clone();
+        initial_voters.sort_by_key(|voter| replicas.iter().position(|r| r == voter));
+        initial_voters
     }
 
     /// The broker that bootstraps the group; `None` on a replica that was added later.
-    pub fn first_founder(&self) -> Option<BrokerId> {
-        self.founders.first().copied()
+    pub fn bootstrap_broker(&self) -> Option<BrokerId> {
+        self.initial_voters.first().copied()
     }
 
     /// Whether this replica may vote. A replica that was added to the group may vote once its log
@@ -251,31 +251,34 @@ impl Group {
     }
 
     /// Whether this replica may campaign.
-    pub fn may_stand(&self) -> bool {
-        self.may_vote() || self.guard.may_stand_again(self.term(), self.last_log_id())
+    pub fn may_campaign(&self) -> bool {
+        self.may_vote() || self.guard.may_campaign(self.term(), self.last_log_id())
     }
 
     /// Writes the initial voters as the group's first configuration. Does nothing if this replica
     /// was added later or has lost its state, or if any replica has already done so.
-    pub fn form(self: &Arc<Self>) {
-        if self.founders.is_empty() || self.guard.is_lost() {
+    pub fn bootstrap(self: &Arc<Self>) {
+        if self.initial_voters.is_empty() || self.guard.is_lost() {
             return;
         }
-        self.have(|raft, hands| {
-            let founders = &hands.group.clone().founders;
-            raft.form(founders, hands);
+        self.with_core(|raft, group_io| {
+            let initial_voters = &group_io.group.clone().initial_voters;
+            raft.bootstrap(initial_voters, group_io);
         });
     }
 
     /// Starts a pre-vote, and campaigns if it succeeds.
-    pub fn stand(self: &Arc<Self>) {
-        self.have(|raft, hands| raft.ask_around(hands.now, hands));
+    pub fn campaign(self: &Arc<Self>) {
+        self.with_core(|raft, group_io| raft.pre_vote(group_io.now, group_io));
     }
 
     /// `(leader, epoch)` as known to this replica.
     pub fn leader(&self) -> (Option<BrokerId>, i32) {
-        let told = Told(self.told.load(Ordering::Acquire));
-        (told.leader().filter(|_| !self.has_ended()), told.epoch())
+        let packed_leader = PackedLeader(self.packed_leader.load(Ordering::Acquire));
+        (
+            packed_leader.leader().filter(|_| !self.has_failed()),
+            packed_leader.epoch(),
+        )
     }
 
     pub fn is_leader(&self) -> bool {
@@ -289,10 +292,10 @@ impl Group {
     }
 
     /// Whether this replica follows a live leader and has applied all entries that it missed.
-    pub fn is_abreast(&self) -> bool {
+    pub fn is_caught_up(&self) -> bool {
         let is_alive = |leader| self.context.transport.is_alive(leader);
         let applied = self.machine.applied_end();
-        self.leader().0.is_some_and(is_alive) && self.look(|raft| raft.is_abreast(applied))
+        self.leader().0.is_some_and(is_alive) && self.inspect(|raft| raft.is_caught_up(applied))
     }
 
     /// Queues a command; the order of calls is the order in the log.
@@ -300,17 +303,17 @@ impl Group {
         self: &Arc<Self>,
         command: Command,
     ) -> impl Future<Output = Result<Reply, ProposeError>> + Send + use<> {
-        self.propose_counted(command, None)
+        self.propose_tracked(command, None)
     }
 
     /// Like `propose`, and keeps `in_flight` until the command is decided.
-    pub fn propose_counted(
+    pub fn propose_tracked(
         self: &Arc<Self>,
         command: Command,
-        underway: Option<Underway>,
+        in_flight: Option<InFlightBatch>,
     ) -> impl Future<Output = Result<Reply, ProposeError>> + Send + use<> {
         let limit = self.context.propose_timeout;
-        let (proposer, written) = Proposer::new(underway);
+        let (proposer, written) = Proposer::new(in_flight);
         self.post(Event::Propose(command, proposer));
         async move {
             match tokio::time::timeout(limit, written).await {
@@ -324,13 +327,13 @@ impl Group {
 
     /// Transfers leadership to `to`.
     pub fn transfer_leader(self: &Arc<Self>, to: BrokerId) {
-        self.have(move |raft, hands| raft.hand_over(to, hands));
+        self.with_core(move |raft, group_io| raft.transfer_leadership(to, group_io));
     }
 
     /// The match index of each member; `None` unless this replica leads.
     pub fn matched(&self) -> Option<BTreeMap<BrokerId, u64>> {
-        self.look(|raft| {
-            let own = (self.context.broker, raft.reaches()?);
+        self.inspect(|raft| {
+            let own = (self.context.broker, raft.durable_end()?);
             let others = raft.followers().iter().map(|f| (f.id, f.matched));
             let index = |(id, end): (BrokerId, u64)| (id, end.saturating_sub(1));
             Some(others.chain([own]).map(index).collect())
@@ -344,37 +347,37 @@ impl Group {
 
     /// Id of the last local log entry, even if it is purged or not yet synced.
     pub fn last_log_id(&self) -> Option<LogId> {
-        self.look(Raft::last)
+        self.inspect(Raft::last)
     }
 
     /// One past the index of the last local log entry.
     pub fn log_end(&self) -> u64 {
-        self.look(Raft::end)
+        self.inspect(Raft::end)
     }
 
     /// One past the last index known to be committed.
     pub fn committed_end(&self) -> u64 {
-        self.look(Raft::committed)
+        self.inspect(Raft::committed)
     }
 
     /// Highest term that this replica has voted in or seen.
     pub fn term(&self) -> u64 {
-        self.look(Raft::term)
+        self.inspect(Raft::term)
     }
 
     /// Whether this replica has a log, or has voted.
-    pub fn has_begun(&self) -> bool {
-        self.look(|raft| raft.end() > 0 || raft.term() > 0)
+    pub fn has_state(&self) -> bool {
+        self.inspect(|raft| raft.end() > 0 || raft.term() > 0)
     }
 
     /// Whether the group has no voters yet: there is nothing to elect.
-    pub fn is_unformed(&self) -> bool {
+    pub fn needs_bootstrap(&self) -> bool {
         self.leader().0.is_none() && self.log_end() == 0 && !self.has_voters()
     }
 
     /// Whether the group has been bootstrapped, by this or another replica.
     pub fn has_voters(&self) -> bool {
-        self.look(|raft| !raft.members().configs.is_empty())
+        self.inspect(|raft| !raft.members().configs.is_empty())
     }
 
     /// For tests: votes for a candidate that then disappears.
@@ -385,18 +388,18 @@ impl Group {
             node: broker,
             committed: false,
         };
-        let ballot = crate::raft::Ballot {
+        let request = crate::raft::VoteRequest {
             vote,
             last: None,
-            as_heir: false,
-            as_question: false,
+            is_transfer: false,
+            is_pre_vote: false,
         };
-        self.post(Event::Vote(ballot, ReplyTo::nobody()));
+        self.post(Event::Vote(request, ReplyTo::discard()));
     }
 
     /// For tests: receives a probe from a leader that then disappears.
     #[cfg(debug_assertions)]
-    pub(crate) fn hear_from(self: &Arc<Self>, leader: BrokerId) {
+    pub(crate) fn receive_probe_from(self: &Arc<Self>, leader: BrokerId) {
         let append = crate::raft::Append {
             vote: Vote {
                 term: 1,
@@ -407,29 +410,29 @@ impl Group {
             commit: None,
             entries: Vec::new(),
         };
-        self.post(Event::Append(append, ReplyTo::nobody()));
+        self.post(Event::Append(append, ReplyTo::discard()));
     }
 
     pub fn is_stopping(&self) -> bool {
         self.machine.is_stopping()
     }
 
-    pub(crate) fn has_ended(&self) -> bool {
-        self.ended.load(Ordering::Acquire)
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failed.load(Ordering::Acquire)
     }
 
     /// Takes this replica out of service after an unrecoverable error. The broker's other groups,
     /// and this group's other replicas, continue.
-    pub(crate) fn end(&self, reason: &str) {
-        if self.is_stopping() || self.ended.swap(true, Ordering::AcqRel) {
+    pub(crate) fn fail(&self, reason: &str) {
+        if self.is_stopping() || self.failed.swap(true, Ordering::AcqRel) {
             return;
         }
         tracing::error!(
             group = self.id.0,
             "replica failed ({reason}); it stays offline until the broker is restarted"
         );
-        self.proposers.end();
-        self.context.leaders.resigned(self.id);
+        self.proposers.abandon_all();
+        self.context.leaders.record_resignation(self.id);
         self.machine.waiters.wake();
     }
 
@@ -447,18 +450,18 @@ impl Group {
         let end = sent.min(applied.index + 1);
         if let Some(upto) = state.raft.entry_before(end) {
             self.log.purge(upto);
-            state.raft.forget_before(upto.index);
+            state.raft.purge_before(upto.index);
         }
     }
 
     /// Stops the replica. No entries are applied after this returns.
     pub async fn stop(&self) {
-        const LOOK_AGAIN: Duration = Duration::from_millis(2);
+        const POLL_INTERVAL: Duration = Duration::from_millis(2);
         self.machine.stop();
         while self.is_applying() {
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        self.proposers.end();
+        self.proposers.abandon_all();
         self.machine.waiters.wake();
     }
 }

@@ -2,7 +2,7 @@
 
 use super::log_store::GroupLog;
 use crate::config::MetadataMachine;
-use crate::raft::members::GroupMembership;
+use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
 use crate::waiters::Waiters;
 use bytes::Bytes;
@@ -134,9 +134,9 @@ impl GroupMachine {
     /// Makes the applied state durable and journals it as the group's checkpoint. Blocks on the
     /// disk.
     pub fn checkpoint(&self, log: &GroupLog) -> Result<(), StorageError> {
-        let _alone = self.checkpointing.lock();
+        let _guard = self.checkpointing.lock();
         if let Machine::Partition(partition) = &self.machine {
-            partition.tidy()?;
+            partition.remove_unreferenced()?;
         }
         loop {
             let (applied, membership, ticket) = {
@@ -277,7 +277,7 @@ impl GroupMachine {
             return Ok(Reply::None);
         };
         let change = ShareChange::from_bytes(change).map_err(io::Error::other)?;
-        Ok(Reply::Shared(log.apply_share(index, &change)))
+        Ok(Reply::Share(log.apply_share(index, &change)))
     }
 
     fn apply_metadata(&self, index: u64, command: &[u8], versioned: bool) -> io::Result<Reply> {
@@ -365,7 +365,7 @@ fn produce_run(entries: &[RaftEntry]) -> usize {
 }
 
 /// Whether the entry must wake tasks that wait for records or for the log's offsets.
-pub(crate) fn concerns_readers(entry: &RaftEntry) -> bool {
+pub(crate) fn wakes_readers(entry: &RaftEntry) -> bool {
     !matches!(entry.payload, Payload::Normal(Command::Share(_)))
 }
 
@@ -391,7 +391,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_checkpoint_of_an_unknown_version_is_refused() {
+    fn a_checkpoint_of_an_unknown_version_is_rejected() {
         let mut state = peer::GroupState {
             version: GROUP_STATE_VERSION,
             membership: None,
@@ -400,8 +400,8 @@ mod tests {
         let (_, machine) = decode_group_state(&state.encode_to_vec()).expect("own state");
         assert_eq!(machine, state.machine);
         state.version += 1;
-        let refused = decode_group_state(&state.encode_to_vec());
-        let message = refused.expect_err("an unknown version").to_string();
+        let result = decode_group_state(&state.encode_to_vec());
+        let message = result.expect_err("an unknown version").to_string();
         assert!(message.contains("version 2 is not supported"), "{message}");
     }
 }

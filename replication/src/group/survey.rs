@@ -3,7 +3,7 @@
 use super::guard::Phase;
 use crate::ids::BrokerId;
 use crate::raft::Raft;
-use crate::raft::members::GroupMembership;
+use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_proto_peer::peer as wire;
@@ -33,17 +33,17 @@ impl ReplicaState {
     /// The state of the replica on broker `me`, whose last applied entry is of `applied_term`.
     pub fn of<A>(raft: &Raft<A>, me: BrokerId, phase: Phase, applied_term: u64) -> ReplicaState {
         let (committed, pending) = raft.committed_and_pending_members();
-        let is_formed = !raft.members().configs.is_empty();
+        let is_bootstrapped = !raft.members().configs.is_empty();
         ReplicaState {
             term: raft.term(),
             last: Some(raft.last()),
-            is_empty: raft.leader().is_none() && raft.end() == 0 && !is_formed,
-            is_learner: match is_formed {
+            is_empty: raft.leader().is_none() && raft.end() == 0 && !is_bootstrapped,
+            is_learner: match is_bootstrapped {
                 true => !raft.members().is_voter(me),
                 false => phase.is_joining(),
             },
             is_lost: phase.is_lost(),
-            is_established_leader: raft.leads() && applied_term == raft.term(),
+            is_established_leader: raft.is_leader() && applied_term == raft.term(),
             committed: Some(committed.clone()),
             pending: pending.cloned(),
         }
@@ -123,7 +123,7 @@ impl Bounds {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Conclusion {
     /// No replica has seen a term: nothing was committed or promised.
-    Unformed,
+    NotBootstrapped,
     Bounded(Bounds),
     /// All have responded, and too few of them have intact state.
     TooFewIntact,
@@ -131,7 +131,7 @@ pub enum Conclusion {
 
 /// The source of the replica list that a survey starts with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Known {
+pub enum ReplicaSource {
     /// `seed.brokers`, for the metadata group. A seed may have left the cluster, so the responses
     /// replace the list. They lead to the current members: every change is on a majority of the
     /// voters before it, and those never delete their replicas.
@@ -153,7 +153,7 @@ pub enum Known {
 #[derive(Debug, Clone, Hash)]
 pub struct Survey {
     me: BrokerId,
-    known: Known,
+    known: ReplicaSource,
     /// The members according to the last complete round.
     members: BTreeSet<BrokerId>,
     /// The replicas that responded before this round.
@@ -162,7 +162,7 @@ pub struct Survey {
 }
 
 impl Survey {
-    pub fn new(me: BrokerId, known: Known) -> Survey {
+    pub fn new(me: BrokerId, known: ReplicaSource) -> Survey {
         Survey {
             me,
             known,
@@ -213,7 +213,7 @@ impl Survey {
         let from_older_build = self.responses.values().any(|s| s.committed.is_none());
         if required.is_empty() {
             required.extend(known.iter().chain(&self.members));
-        } else if from_older_build || self.known == Known::Replicas {
+        } else if from_older_build || self.known == ReplicaSource::Replicas {
             required.extend(known);
         }
         required.remove(&self.me);
@@ -241,7 +241,7 @@ impl Survey {
             return Conclusion::TooFewIntact;
         }
         if states().all(|state| state.term == 0 && state.is_empty) {
-            return Conclusion::Unformed;
+            return Conclusion::NotBootstrapped;
         }
         let ends: Option<Vec<Option<LogId>>> = voters().map(|state| state.last).collect();
         Conclusion::Bounded(Bounds {
@@ -265,20 +265,20 @@ impl Survey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::members::Membership;
+    use crate::raft::configuration::Membership;
 
     fn ids(ids: &[i32]) -> Vec<BrokerId> {
         ids.iter().copied().map(BrokerId).collect()
     }
 
     /// A voter in `term` with a log up to `index`, whose membership is in entry `config_index`.
-    fn state(term: u64, index: u64, named: u64, voters: &[i32]) -> ReplicaState {
+    fn state(term: u64, index: u64, config_index: u64, voters: &[i32]) -> ReplicaState {
         let members = Membership::of_voters(ids(voters).into_iter().collect());
         let state = ReplicaState {
             term,
             last: Some(Some(log_id(1, index))),
             committed: Some(GroupMembership {
-                log_id: Some(log_id(1, named)),
+                log_id: Some(log_id(1, config_index)),
                 members: members.into(),
             }),
             ..ReplicaState::default()
@@ -288,7 +288,10 @@ mod tests {
 
     /// Surveys, as broker 1 with the seeds 1, 2 and 3, the replicas that are `up`.
     fn survey(up: &[(i32, ReplicaState)]) -> Option<Conclusion> {
-        let (mut survey, seeds) = (Survey::new(BrokerId(1), Known::Seeds), ids(&[1, 2, 3]));
+        let (mut survey, seeds) = (
+            Survey::new(BrokerId(1), ReplicaSource::Seeds),
+            ids(&[1, 2, 3]),
+        );
         (0..10).find_map(|_| {
             let required = survey.required(&seeds);
             for (id, state) in up
@@ -342,8 +345,11 @@ mod tests {
     }
 
     #[test]
-    fn only_responses_count_that_follow_the_first_response_of_every_member() {
-        let (mut survey, seeds) = (Survey::new(BrokerId(1), Known::Seeds), ids(&[1, 2, 3]));
+    fn only_responses_after_every_members_first_response_count() {
+        let (mut survey, seeds) = (
+            Survey::new(BrokerId(1), ReplicaSource::Seeds),
+            ids(&[1, 2, 3]),
+        );
         for (index, expected) in [(10, None), (11, bounded(1, 11))] {
             for id in ids(&[2, 3]) {
                 survey.record(id, state(1, index, 0, &[1, 2, 3]));

@@ -1,24 +1,24 @@
 //! Tracks when a replica was last used, and releases the memory and files of an idle one.
 
 use super::state_machine::Machine;
-use super::{Group, State};
+use super::{RaftGroup, State};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Whether a replica is in use.
-pub enum Use {
+pub enum Activity {
     /// The time of its last event.
-    Last(Instant),
-    Rests,
+    ActiveAt(Instant),
+    Idle,
 }
 
-impl Group {
-    pub(crate) fn rest(&self, after: Duration) {
+impl RaftGroup {
+    pub(crate) fn release_if_idle(&self, after: Duration) {
         let mut state = self.state.lock();
-        let is_idle = matches!(state.used, Use::Last(at) if at.elapsed() >= after);
+        let is_idle = matches!(state.used, Activity::ActiveAt(at) if at.elapsed() >= after);
         if is_idle && !self.is_applying() {
             let State { raft, used, .. } = &mut *state;
-            *used = Use::Rests;
+            *used = Activity::Idle;
             raft.shrink();
             self.log.shrink();
             self.proposers.shrink();
@@ -29,15 +29,15 @@ impl Group {
     }
 
     /// Whether the replica has been unused for at least `time`.
-    pub(crate) fn is_idle(&self, time: Duration) -> bool {
+    pub(crate) fn is_unused_for(&self, time: Duration) -> bool {
         match self.state.lock().used {
-            Use::Last(at) => at.elapsed() >= time,
-            Use::Rests => true,
+            Activity::ActiveAt(at) => at.elapsed() >= time,
+            Activity::Idle => true,
         }
     }
 
     /// Whether the replica is idle and has released its resources.
-    pub(crate) fn rests(&self) -> bool {
-        matches!(self.state.lock().used, Use::Rests)
+    pub(crate) fn is_quiescent(&self) -> bool {
+        matches!(self.state.lock().used, Activity::Idle)
     }
 }

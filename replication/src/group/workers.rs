@@ -4,7 +4,7 @@
 //! ([`crate::events`]). Longer work is queued here for a few tasks that run while the queue is
 //! non-empty, so that many groups share one wake-up.
 
-use crate::group::Group;
+use crate::group::RaftGroup;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -13,14 +13,14 @@ use tokio::runtime::Handle;
 /// Maximum concurrent workers. Each may block on the disk.
 const WORKERS_MAX: usize = 8;
 /// A worker yields after this many work items.
-const IN_A_ROW: usize = 16;
+const YIELD_AFTER: usize = 16;
 
 /// A work item for a group. The reference is weak because groups own their workers.
 pub enum Work {
     /// Drain the group's inbox.
-    Events(Weak<Group>),
+    Events(Weak<RaftGroup>),
     /// Apply the group's committed entries.
-    Apply(Weak<Group>),
+    Apply(Weak<RaftGroup>),
 }
 
 impl Work {
@@ -28,7 +28,7 @@ impl Work {
         match self {
             Work::Events(group) => {
                 if let Some(group) = group.upgrade() {
-                    group.work_off();
+                    group.drain_inbox();
                 }
             }
             Work::Apply(group) => {
@@ -42,7 +42,7 @@ impl Work {
 
 #[derive(Default)]
 struct Queue {
-    waiting: VecDeque<Work>,
+    pending: VecDeque<Work>,
     workers: usize,
 }
 
@@ -64,13 +64,13 @@ impl Workers {
     pub fn push(self: &Arc<Self>, work: Work) {
         let needs_one_more = {
             let mut queue = self.queue.lock();
-            queue.waiting.push_back(work);
-            let more = queue.workers < queue.waiting.len().min(WORKERS_MAX);
+            queue.pending.push_back(work);
+            let more = queue.workers < queue.pending.len().min(WORKERS_MAX);
             queue.workers += usize::from(more);
             more
         };
         if needs_one_more {
-            self.runtime.spawn(self.clone().work_off());
+            self.runtime.spawn(self.clone().run_worker());
         }
     }
 
@@ -79,12 +79,12 @@ impl Workers {
         self.runtime.spawn(task);
     }
 
-    async fn work_off(self: Arc<Self>) {
+    async fn run_worker(self: Arc<Self>) {
         loop {
-            for _ in 0..IN_A_ROW {
+            for _ in 0..YIELD_AFTER {
                 let next = {
                     let mut queue = self.queue.lock();
-                    let next = queue.waiting.pop_front();
+                    let next = queue.pending.pop_front();
                     if next.is_none() {
                         queue.workers -= 1;
                     }

@@ -3,7 +3,7 @@
 //! Raft groups have no timers of their own. A leader is considered dead when its broker is, so one
 //! heartbeat per pair of brokers replaces one per group.
 
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::registry::NodeShared;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>
     let mut last_ms = shared.transport.now_ms();
     loop {
         tokio::select! {
-            () = sleep_until(shared.transport.next_beat(timing.heartbeat)) => {}
+            () = sleep_until(shared.transport.next_tick(timing.heartbeat)) => {}
             _ = stop.wait_for(|s| *s) => return,
         }
         shared.transport.interruptions.tick();
@@ -28,7 +28,7 @@ pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>
         let counted = Duration::from_millis(now_ms - last_ms).min(counted_max);
         send_heartbeats(&shared).await;
         for peer in shared.transport.peers() {
-            if peer.check_silence(last_ms, counted, timing.suspicion) {
+            if peer.check_liveness(last_ms, counted, timing.suspicion) {
                 tracing::warn!("broker {} is not responding: suspected dead", peer.id);
                 shared.peer_suspected(peer.id);
             }
@@ -51,7 +51,7 @@ pub async fn send_heartbeats(shared: &NodeShared) {
 }
 
 /// Whether the leader known to this replica is alive and still leads the group.
-pub fn leader_lives(shared: &NodeShared, group: &Group) -> bool {
+pub fn is_leader_alive(shared: &NodeShared, group: &RaftGroup) -> bool {
     let (leader, epoch) = group.leader();
     leader.is_some_and(|leader| {
         leader == shared.transport.identity.broker

@@ -1,7 +1,7 @@
 //! Starts elections in groups whose leader is dead or unknown.
 
-use super::detector::leader_lives;
-use crate::group::Group;
+use super::detector::is_leader_alive;
+use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::ids::METADATA_GROUP;
 use crate::raft::Raft;
@@ -16,34 +16,34 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// Interval between scans while some group has no live leader.
-const ELECT_INTERVAL: Duration = Duration::from_millis(40);
+const SCAN_INTERVAL: Duration = Duration::from_millis(40);
 /// Scanning thousands of groups takes time from their leaders. The interval grows to keep scans
 /// under a tenth of the time, up to this maximum.
-const ELECT_INTERVAL_MAX: Duration = Duration::from_millis(400);
+const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(400);
 /// Interval between checks while every group appears to have a leader.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between full scans while every group has a leader and none has changed.
-const LOOK_AT_ALL_INTERVAL: Duration = Duration::from_secs(5);
+const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(5);
 /// Replicas start elections one after another, so that they do not split the vote.
 const RANK_DELAY: Duration = Duration::from_millis(150);
 /// Allowance for other replicas having heard from the failed leader slightly later.
-const PROMISES_APART: Duration = Duration::from_millis(20);
+const LEASE_SKEW: Duration = Duration::from_millis(20);
 /// Delay before an election without a winner is retried.
-const ELECT_AGAIN: Duration = Duration::from_millis(120);
+const RETRY_DELAY: Duration = Duration::from_millis(120);
 /// The retry delay while other elections are queued, which means that this broker or its peers
 /// respond slowly. Retrying thousands of groups quickly would starve the responses.
-const ELECT_AGAIN_WHEN_BUSY: Duration = Duration::from_millis(500);
+const BUSY_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Maximum concurrent elections. They share journal writes, each of which can take 100 ms under
 /// load. With thousands at once, elections would be retried before their responses arrive.
 const ELECTIONS_MAX: usize = 512;
 /// If the preferred leader is dead and has not bootstrapped a group within this time, the next live
 /// replica does. If the preferred leader is alive, the others wait much longer.
-const FORM_AFTER: Duration = Duration::from_secs(1);
+const BOOTSTRAP_DELAY: Duration = Duration::from_secs(1);
 
 struct Leaderless {
     since: Instant,
     /// When this replica last tried to bootstrap the group.
-    formed: Option<Instant>,
+    bootstrapped_at: Option<Instant>,
     /// The running or finished election.
     election: Option<JoinHandle<()>>,
 }
@@ -52,7 +52,7 @@ impl Leaderless {
     fn since(since: Instant) -> Leaderless {
         Leaderless {
             since,
-            formed: None,
+            bootstrapped_at: None,
             election: None,
         }
     }
@@ -62,67 +62,67 @@ impl Leaderless {
 pub async fn elections(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>) {
     let mut leaderless: HashMap<GroupId, Leaderless> = HashMap::new();
     let mut leaders = shared.leaders.watch();
-    let mut looked = Instant::now();
-    let mut pause = ELECT_INTERVAL;
+    let mut last_scan = Instant::now();
+    let mut pause = SCAN_INTERVAL;
     let mut all_led = false;
-    let places = Arc::new(Semaphore::new(ELECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(ELECTIONS_MAX));
     loop {
         // Groups change only with the leader table or the set of brokers; a periodic scan catches
         // the rest.
-        let busy = !leaderless.is_empty() || shared.take_unsettled();
+        let busy = !leaderless.is_empty() || shared.take_election_check();
         let next = if busy {
-            Instant::now() + ELECT_INTERVAL
+            Instant::now() + SCAN_INTERVAL
         } else {
-            shared.transport.next_beat(LOOK_INTERVAL)
+            shared.transport.next_tick(IDLE_CHECK_INTERVAL)
         };
         let woken = tokio::select! {
             () = sleep_until(next) => false,
-            () = shared.unsettled.notified() => true,
+            () = shared.election_wakeup.notified() => true,
             _ = stop.wait_for(|s| *s) => return,
         };
         let changed = busy || woken || leaders.has_changed().unwrap_or(true);
-        if all_led && !changed && looked.elapsed() < LOOK_AT_ALL_INTERVAL {
+        if all_led && !changed && last_scan.elapsed() < FULL_SCAN_INTERVAL {
             continue;
         }
         leaders.borrow_and_update();
-        let elapsed = looked.elapsed();
+        let elapsed = last_scan.elapsed();
         if elapsed < pause {
             tokio::time::sleep(pause - elapsed).await;
         }
-        looked = Instant::now();
-        all_led = look(&shared, &mut leaderless, &places).await;
-        pause = (looked.elapsed() * 10).clamp(ELECT_INTERVAL, ELECT_INTERVAL_MAX);
+        last_scan = Instant::now();
+        all_led = scan(&shared, &mut leaderless, &permits).await;
+        pause = (last_scan.elapsed() * 10).clamp(SCAN_INTERVAL, SCAN_INTERVAL_MAX);
     }
 }
 
 /// Starts elections where needed. Returns whether every group has a live leader.
-async fn look(
+async fn scan(
     shared: &Arc<NodeShared>,
     leaderless: &mut HashMap<GroupId, Leaderless>,
-    places: &Arc<Semaphore>,
+    permits: &Arc<Semaphore>,
 ) -> bool {
     let now = Instant::now();
-    let mut still = HashMap::new();
+    let mut still_leaderless = HashMap::new();
     // This is the only check made on the thousands of idle groups.
-    let without = shared.groups_that(|group| !leader_lives(shared, group));
-    let all_led = without.is_empty();
-    for group in without {
-        let waits = group.guard.keeps_promise();
-        if !waits && !group.may_stand() {
+    let without_leader = shared.filter_groups(|group| !is_leader_alive(shared, group));
+    let all_led = without_leader.is_empty();
+    for group in without_leader {
+        let has_vote_embargo = group.guard.is_vote_blocked();
+        if !has_vote_embargo && !group.may_campaign() {
             continue;
         }
         // Also if the replica has heard of a leader, which may have died before sending an entry.
-        let unformed = !group.has_voters();
-        if !unformed && !group.is_voter(shared.transport.identity.broker) {
+        let needs_bootstrap = !group.has_voters();
+        if !needs_bootstrap && !group.is_voter(shared.transport.identity.broker) {
             continue;
         }
-        if unformed && group.id == METADATA_GROUP {
+        if needs_bootstrap && group.id == METADATA_GROUP {
             continue;
         }
         let state = leaderless.remove(&group.id);
         let mut state = state.unwrap_or_else(|| Leaderless::since(now));
-        if waits {
-            still.insert(group.id, state);
+        if has_vote_embargo {
+            still_leaderless.insert(group.id, state);
             continue;
         }
         let mut rank = rank(shared, &group);
@@ -134,80 +134,89 @@ async fn look(
             // The broker may simply not have announced its leadership yet.
             rank += 1;
         }
-        if unformed {
+        if needs_bootstrap {
             // All initial voters write the same first entry, so concurrent bootstraps agree. The
             // group may already be moving to other replicas, which cannot bootstrap it.
-            let began = state.formed.unwrap_or(state.since);
+            let began = state.bootstrapped_at.unwrap_or(state.since);
             // The first initial voter may be unable to, if it is rebuilding after journal
             // corruption.
-            let place = place_among(shared, &group.founders_by_preference());
-            if now.duration_since(began) >= FORM_AFTER * (1 + 3 * place) {
-                state.formed = Some(now);
-                group.form();
+            let slot = rank_among(shared, &group.initial_voters_by_preference());
+            if now.duration_since(began) >= BOOTSTRAP_DELAY * (1 + 3 * slot) {
+                state.bootstrapped_at = Some(now);
+                group.bootstrap();
             }
-            still.insert(group.id, state);
+            still_leaderless.insert(group.id, state);
             continue;
         }
         let is_over = state.election.as_ref().is_none_or(|e| e.is_finished());
         // Without a live majority the election cannot succeed, and would only delay other groups.
-        if is_over && group.has_living_majority() {
-            let turn = turn(state.since, group.look(Raft::holds_back_until), rank);
-            let election = elect(shared.clone(), group.clone(), turn, places.clone());
+        if is_over && group.has_live_majority() {
+            let start_at = campaign_time(
+                state.since,
+                group.inspect(Raft::campaign_blocked_until),
+                rank,
+            );
+            let election = run_election(shared.clone(), group.clone(), start_at, permits.clone());
             state.election = Some(tokio::spawn(election));
         }
-        still.insert(group.id, state);
+        still_leaderless.insert(group.id, state);
     }
-    *leaderless = still;
+    *leaderless = still_leaderless;
     all_led
 }
 
 /// When a replica of this `rank` campaigns in a group that it has seen leaderless `since`. Under
 /// load, all followers hold the same lease for a failed leader, and would otherwise campaign
 /// together when it expires.
-fn turn(since: Instant, holds_back_until: Option<Instant>, rank: u32) -> Instant {
-    let free = holds_back_until.map_or(since, |until| since.max(until + PROMISES_APART));
+fn campaign_time(since: Instant, lease_end: Option<Instant>, rank: u32) -> Instant {
+    let free = lease_end.map_or(since, |until| since.max(until + LEASE_SKEW));
     free + RANK_DELAY * rank
 }
 
 /// Campaigns at `start_at`, once a permit is available, and waits for the outcome.
-async fn elect(shared: Arc<NodeShared>, group: Arc<Group>, turn: Instant, places: Arc<Semaphore>) {
-    if turn > Instant::now() {
-        sleep_until(turn).await;
+async fn run_election(
+    shared: Arc<NodeShared>,
+    group: Arc<RaftGroup>,
+    start_at: Instant,
+    permits: Arc<Semaphore>,
+) {
+    if start_at > Instant::now() {
+        sleep_until(start_at).await;
     }
     // The whole cluster depends on the metadata group, so it needs no permit.
-    let place = match group.id {
+    let slot = match group.id {
         METADATA_GROUP => None,
-        _ => places.acquire().await.ok(),
+        _ => permits.acquire().await.ok(),
     };
-    let is_over = || leader_lives(&shared, &group) || group.is_stopping();
-    let holds_back = group.look(Raft::holds_back_until) > Some(Instant::now());
-    if is_over() || holds_back {
+    let is_over = || is_leader_alive(&shared, &group) || group.is_stopping();
+    let is_lease_active = group.inspect(Raft::campaign_blocked_until) > Some(Instant::now());
+    if is_over() || is_lease_active {
         return;
     }
     shared.elections.fetch_add(1, Ordering::Relaxed);
-    group.stand();
-    let is_busy = place.is_some() && places.available_permits() == 0;
-    let patience = match is_busy {
-        true => ELECT_AGAIN_WHEN_BUSY,
-        false => ELECT_AGAIN,
+    group.campaign();
+    let is_busy = slot.is_some() && permits.available_permits() == 0;
+    let retry_delay = match is_busy {
+        true => BUSY_RETRY_DELAY,
+        false => RETRY_DELAY,
     };
     let elected = async {
         // Release the permit as soon as the votes are in, so that a rejected candidate blocks no
         // other group.
-        until(&group, || !group.look(Raft::awaits_votes)).await;
-        drop(place);
+        until(&group, || !group.inspect(Raft::awaits_votes)).await;
+        drop(slot);
         until(&group, is_over).await;
     };
-    let _ = timeout(patience + jitter(&group), elected).await;
+    let _ = timeout(retry_delay + jitter(&group), elected).await;
 }
 
 /// Waits until `condition` is true. It is checked after each response and leader change.
-async fn until(group: &Group, holds: impl Fn() -> bool) {
+async fn until(group: &RaftGroup, condition: impl Fn() -> bool) {
     loop {
         let changed = Arc::new(Notify::new());
-        group.answered.register(&changed);
+        group.response_waiters.register(&changed);
         group.machine.waiters.register(&changed);
-        if holds() {
+        if condition() {
             return;
         }
         changed.notified().await;
@@ -215,31 +224,31 @@ async fn until(group: &Group, holds: impl Fn() -> bool) {
 }
 
 /// This broker's position among the group's live replicas.
-fn rank(shared: &NodeShared, group: &Group) -> u32 {
-    place_among(shared, &group.replicas())
+fn rank(shared: &NodeShared, group: &RaftGroup) -> u32 {
+    rank_among(shared, &group.replicas())
 }
 
-fn place_among(shared: &NodeShared, replicas: &[BrokerId]) -> u32 {
+fn rank_among(shared: &NodeShared, replicas: &[BrokerId]) -> u32 {
     let alive = |id| shared.transport.is_alive(id);
     let me = shared.transport.identity.broker;
-    place(replicas, me, alive, |id| shared.is_in_maintenance(id))
+    rank_of(replicas, me, alive, |id| shared.is_in_maintenance(id))
 }
 
 /// The position of `me` among the live `replicas`, with those in maintenance last.
-fn place(
+fn rank_of(
     replicas: &[BrokerId],
     me: BrokerId,
     is_alive: impl Fn(BrokerId) -> bool,
     in_maintenance: impl Fn(BrokerId) -> bool,
 ) -> u32 {
-    let mut living: Vec<BrokerId> = replicas.iter().copied().filter(|r| is_alive(*r)).collect();
-    living.sort_by_key(|r| in_maintenance(*r));
-    let place = living.iter().position(|r| *r == me);
-    place.unwrap_or(replicas.len()) as u32
+    let mut live: Vec<BrokerId> = replicas.iter().copied().filter(|r| is_alive(*r)).collect();
+    live.sort_by_key(|r| in_maintenance(*r));
+    let slot = live.iter().position(|r| *r == me);
+    slot.unwrap_or(replicas.len()) as u32
 }
 
 /// Keeps two replicas that have split the vote from campaigning at the same moment again.
-fn jitter(group: &Group) -> Duration {
+fn jitter(group: &RaftGroup) -> Duration {
     let replica = group.id.0.wrapping_add(group.context.broker.0 as u64);
     let mixed = replica.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58;
     Duration::from_millis(mixed)
@@ -249,10 +258,10 @@ fn jitter(group: &Group) -> Duration {
 mod tests {
     use super::*;
 
-    fn places(alive: &[i32], in_maintenance: &[i32]) -> Vec<u32> {
+    fn ranks(alive: &[i32], in_maintenance: &[i32]) -> Vec<u32> {
         let replicas = [1, 2, 3].map(BrokerId);
         let of = |me: &BrokerId| {
-            place(
+            rank_of(
                 &replicas,
                 *me,
                 |id| alive.contains(&id.0),
@@ -263,18 +272,18 @@ mod tests {
     }
 
     #[test]
-    fn replicas_stand_for_election_in_order_and_those_in_maintenance_last() {
-        assert_eq!(places(&[1, 2, 3], &[]), [0, 1, 2]);
-        assert_eq!(places(&[2, 3], &[]), [3, 0, 1]);
-        assert_eq!(places(&[1, 2, 3], &[1]), [2, 0, 1]);
-        assert_eq!(places(&[1, 3], &[1, 2, 3]), [0, 3, 1]);
+    fn replicas_campaign_in_order_with_those_in_maintenance_last() {
+        assert_eq!(ranks(&[1, 2, 3], &[]), [0, 1, 2]);
+        assert_eq!(ranks(&[2, 3], &[]), [3, 0, 1]);
+        assert_eq!(ranks(&[1, 2, 3], &[1]), [2, 0, 1]);
+        assert_eq!(ranks(&[1, 3], &[1, 2, 3]), [0, 3, 1]);
     }
 
     #[test]
-    fn ranks_count_from_the_end_of_the_promise_to_the_leader() {
+    fn rank_delays_start_when_the_leader_lease_expires() {
         let died = Instant::now();
         let after = |ms| died + Duration::from_millis(ms);
-        let turns = |since, until| [0, 1].map(|rank| turn(since, until, rank));
+        let turns = |since, until| [0, 1].map(|rank| campaign_time(since, until, rank));
         assert_eq!(turns(died, None), [died, after(150)]);
         assert_eq!(turns(died, Some(after(500))), [after(520), after(670)]);
         let long_ago = turns(after(9_000), Some(after(500)));

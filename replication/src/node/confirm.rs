@@ -2,7 +2,7 @@
 
 use super::Node;
 use crate::boxed;
-use crate::group::lease::COUNTED_ON;
+use crate::group::lease::LEADER_LEASE;
 use crate::partition::Partition;
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ impl Node {
     pub async fn confirm_leaders(&self, led: &[(&Partition, i32)]) -> Vec<bool> {
         let transport = &self.shared().transport;
         let holds =
-            |(partition, epoch): &(&Partition, i32)| partition.lease_age(*epoch) < COUNTED_ON;
+            |(partition, epoch): &(&Partition, i32)| partition.lease_age(*epoch) < LEADER_LEASE;
         let mut followers = BTreeSet::new();
         for (partition, _) in led {
             followers.extend(partition.group.replicas().iter().copied());
@@ -45,7 +45,7 @@ impl Node {
         let confirm = async |one: &(&Partition, i32)| {
             let (group, epoch) = (&one.0.group, one.1);
             holds(one)
-                || group.has_living_majority()
+                || group.has_live_majority()
                     && group.confirm_leader_within(epoch, CONFIRMATION_WAIT).await
         };
         let mut confirmations = Vec::with_capacity(led.len());

@@ -31,7 +31,7 @@ impl DiskSpace {
         state.1
     }
 
-    pub fn has_room(&self) -> bool {
+    pub fn has_free_space(&self) -> bool {
         self.free_bytes() >= self.reserve_bytes
     }
 }

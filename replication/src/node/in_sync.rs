@@ -9,7 +9,7 @@
 //! opens or fails (`schedule`). Idle partitions cost nothing.
 
 use super::Node;
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::group::leaders::LeaderInfo;
 use crate::ids::BrokerId;
 use crate::partition::Partition;
@@ -54,7 +54,7 @@ pub async fn report_changes(shared: Arc<NodeShared>, mut stop: watch::Receiver<b
             }
             let rounds = 1 + (watched.len() / PARTITIONS_PER_INTERVAL) as u32;
             let interval = (CHECK_INTERVAL * rounds).min(CHECK_INTERVAL_MAX);
-            tokio::time::sleep_until(shared.transport.next_beat(interval)).await;
+            tokio::time::sleep_until(shared.transport.next_tick(interval)).await;
         };
         tokio::select! {
             () = pause => {}
@@ -62,7 +62,7 @@ pub async fn report_changes(shared: Arc<NodeShared>, mut stop: watch::Receiver<b
         }
         let due = queue.take();
         if due.all {
-            let led = shared.groups_that(Group::is_leader);
+            let led = shared.filter_groups(RaftGroup::is_leader);
             watched.extend(led.iter().map(|group| group.id));
         }
         watched.extend(&due.groups);
@@ -115,11 +115,11 @@ impl Partition {
             })
             .collect();
         let mut tracker = self.in_sync.lock();
-        let (epoch, log_end, is_new, is_voter) = group.look(|raft| {
+        let (epoch, log_end, is_new, is_voter) = group.inspect(|raft| {
             for follower in &mut followers {
                 follower.is_voter = raft.members().is_voter(follower.id);
                 if let Some(known) = raft.followers().iter().find(|f| f.id == follower.id) {
-                    (follower.matched, follower.heard) = (known.matched, known.heard);
+                    (follower.matched, follower.acked_at) = (known.matched, known.acked_at);
                 }
             }
             let is_new = raft.term() <= 1 || raft.end() <= NEW_LOG_END;
@@ -129,7 +129,7 @@ impl Partition {
                 is_new,
                 raft.members().is_voter(me),
             );
-            raft.leads().then_some(state)
+            raft.is_leader().then_some(state)
         })?;
         if tracker.epoch() != Some(epoch) {
             let inherited = match group.context.leaders.in_sync(group.id) {
@@ -173,21 +173,22 @@ impl Partition {
             None => group.is_voter(*id) && (*id != me || !self.is_catching_up()),
         };
         let replicas = group.replicas();
-        let living = replicas.iter().filter(|id| self.transport.is_alive(**id));
-        living.copied().filter(is_in_sync).collect()
+        let live = replicas.iter().filter(|id| self.transport.is_alive(**id));
+        live.copied().filter(is_in_sync).collect()
     }
 
     /// Whether this follower knows that it lacks entries of a partition that is not new.
     fn is_catching_up(&self) -> bool {
         let is_new = self.group.term() <= 1 && self.group.log_end() <= NEW_LOG_END;
-        !is_new && self.group.leader().0.is_some() && !self.is_abreast()
+        !is_new && self.group.leader().0.is_some() && !self.is_caught_up_follower()
     }
 
     /// Whether this replica leads, or is in sync according to both itself and its leader. The
     /// leader's last report alone could predate this broker's restart.
     pub fn is_caught_up(&self) -> bool {
         let me = self.transport.identity.broker;
-        self.group.is_leader() || self.is_abreast() && self.in_sync_replicas().contains(&me)
+        self.group.is_leader()
+            || self.is_caught_up_follower() && self.in_sync_replicas().contains(&me)
     }
 
     /// Whether this replica leads and a voter is not in sync. Replicas that a reassignment is still

@@ -1,10 +1,11 @@
 //! Handles messages from peers.
 
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::group::events::Event;
-use crate::group::lease::PROOF_LIMIT;
+use crate::group::lease::CONFIRMATION_TIMEOUT;
 use crate::group::messages::{
-    answer_from_wire, append_from_wire, ballot_from_wire, hand_over_from_wire, offer_from_wire,
+    append_from_wire, leader_transfer_from_wire, response_from_wire, snapshot_from_wire,
+    vote_request_from_wire,
 };
 use crate::group::survey::ReplicaState;
 use crate::ids::BrokerId;
@@ -41,11 +42,11 @@ impl Handler for Incoming {
                     peer.set_stopping(heartbeat.stopping);
                 }
             }
-            Body::Leaders(news) => {
-                shared.leaders.received(from, &news);
-                if news.whole {
+            Body::Leaders(update) => {
+                shared.leaders.apply_update(from, &update);
+                if update.whole {
                     // The peer may have restarted and lost all its leaderships.
-                    shared.unsettle();
+                    shared.request_election_check();
                 }
             }
             Body::RenewLease(_) => {
@@ -54,38 +55,38 @@ impl Handler for Incoming {
             }
             Body::Propose(propose) => metadata_proposal(&shared, propose, to),
             Body::ReadLog(read) => read_log(&shared, GroupId(group), read, to),
-            Body::Call(call) => match shared.calls.get() {
-                Some(calls) => {
-                    let reply = calls.handle(from, call.request);
+            Body::Call(call) => match shared.rpc_handler.get() {
+                Some(handler) => {
+                    let reply = handler.handle(from, call.request);
                     to.send_later(async move {
                         let reply = reply.await;
                         Body::CallReply(wire::CallReply { reply })
                     });
                 }
-                None => to.refuse("this broker is still starting"),
+                None => to.reject("this broker is still starting"),
             },
-            of_group => match shared.group(GroupId(group)) {
-                Some(group) => for_group(&shared, &group, from, of_group, to),
-                None => to.refuse(&format!("Raft group {group} is not open on this broker")),
+            group_message => match shared.group(GroupId(group)) {
+                Some(group) => dispatch_to_group(&shared, &group, from, group_message, to),
+                None => to.reject(&format!("Raft group {group} is not open on this broker")),
             },
         }
     }
 
-    fn answered(&self, from: BrokerId, group: u64, request: u64, body: &Body) {
+    fn on_response(&self, from: BrokerId, group: u64, request: u64, body: &Body) {
         let shared = self.shared.upgrade();
         if let Some(group) = shared.and_then(|shared| shared.group(GroupId(group))) {
-            let (answer, is_read) = answer_from_wire(body);
-            group.post(Event::Answered(from, request, answer, is_read));
+            let (response, has_readers) = response_from_wire(body);
+            group.post(Event::Response(from, request, response, has_readers));
         }
     }
 
-    fn has_room(&self, peer: BrokerId, groups: Vec<u64>) {
+    fn on_queue_space(&self, peer: BrokerId, groups: Vec<u64>) {
         let Some(shared) = self.shared.upgrade() else {
             return;
         };
         for group in groups {
             if let Some(group) = shared.group(GroupId(group)) {
-                group.have(move |raft, hands| raft.go_on(hands.now, peer, hands));
+                group.with_core(move |raft, group_io| raft.resume(group_io.now, peer, group_io));
             }
         }
     }
@@ -95,21 +96,23 @@ impl Handler for Incoming {
             return;
         };
         if let Some(to) = shared.transport.peer(peer) {
-            shared.leaders.tell_own(&to);
+            shared.leaders.send_full_list(&to);
         }
         shared.leaders.in_sync_checks.add_all();
         if shared.transport.cluster_exists()
             && let Some(metadata) = shared.group(crate::ids::METADATA_GROUP)
-            && metadata.is_unformed()
+            && metadata.needs_bootstrap()
         {
             metadata.guard.join();
         }
-        shared.unsettle();
+        shared.request_election_check();
         tokio::spawn(async move {
             for group in shared.groups() {
                 // A replica that has just been elected receives this event after its election.
                 if group.is_leader() || group.leader().0.is_none() {
-                    group.have(move |raft, hands| raft.connected(hands.now, peer, hands));
+                    group.with_core(move |raft, group_io| {
+                        raft.connected(group_io.now, peer, group_io)
+                    });
                 }
                 tokio::task::consume_budget().await;
             }
@@ -125,9 +128,9 @@ impl Handler for Incoming {
 }
 
 /// Delivers messages to a group in order of arrival.
-fn for_group(
+fn dispatch_to_group(
     shared: &Arc<NodeShared>,
-    group: &Arc<Group>,
+    group: &Arc<RaftGroup>,
     from: BrokerId,
     body: Body,
     to: ReplyTo,
@@ -140,7 +143,7 @@ fn for_group(
     // A vote request may be the first message to a replica that has just become a voter.
     let admitted = group.guard.admits(&body) || group.may_vote() && group.guard.admits(&body);
     if !admitted {
-        return to.refuse(&format!(
+        return to.reject(&format!(
             "the replica of Raft group {} is not ready to take part yet",
             group.id.0
         ));
@@ -148,39 +151,39 @@ fn for_group(
     match body {
         Body::Append(append) => match append_from_wire(append) {
             Ok(append) => group.post(Event::Append(append, to)),
-            Err(error) => to.refuse(&error.to_string()),
+            Err(error) => to.reject(&error.to_string()),
         },
-        Body::Vote(vote) => group.post(Event::Vote(ballot_from_wire(&vote), to)),
-        Body::Snapshot(snapshot) => match offer_from_wire(snapshot) {
-            Some(offer) => group.post(Event::Offer(Box::new((from, offer)), to)),
-            None => to.refuse("snapshot has no last log id"),
+        Body::Vote(vote) => group.post(Event::Vote(vote_request_from_wire(&vote), to)),
+        Body::Snapshot(snapshot) => match snapshot_from_wire(snapshot) {
+            Some(install) => group.post(Event::InstallSnapshot(Box::new((from, install)), to)),
+            None => to.reject("snapshot has no last log id"),
         },
         Body::TransferLeader(transfer) => {
-            let hand_over = hand_over_from_wire(&transfer);
-            if hand_over.to == shared.transport.identity.broker && shared.is_stopping() {
-                return to.hand_over(false, "this broker is stopping");
+            let leader_transfer = leader_transfer_from_wire(&transfer);
+            if leader_transfer.to == shared.transport.identity.broker && shared.is_stopping() {
+                return to.send_transfer_reply(false, "this broker is stopping");
             }
-            group.post(Event::HandOver(hand_over, to));
+            group.post(Event::TransferLeader(leader_transfer, to));
         }
-        _ => to.refuse("not a request"),
+        _ => to.reject("not a request"),
     }
 }
 
 /// Reports this replica's state to a replica that has none. A leader also discards that replica's
 /// earlier acknowledgements.
-fn rebuild_state(group: &Arc<Group>, from: BrokerId, request: wire::RebuildState, to: ReplyTo) {
+fn rebuild_state(group: &Arc<RaftGroup>, from: BrokerId, request: wire::RebuildState, to: ReplyTo) {
     let phase = group.guard.phase();
     if phase.is_lost() && !request.accepts_lost {
         let id = group.id.0;
-        return to.refuse(&format!(
+        return to.reject(&format!(
             "the replica of Raft group {id} on this broker is also being rebuilt"
         ));
     }
-    group.have(move |raft, hands| {
-        raft.forget_follower(hands.now, from, hands);
+    group.with_core(move |raft, group_io| {
+        raft.reset_follower(group_io.now, from, group_io);
         let (me, applied_term) = (
-            hands.group.context.broker,
-            hands.group.machine.applied_term(),
+            group_io.group.context.broker,
+            group_io.group.machine.applied_term(),
         );
         let state = ReplicaState::of(raft, me, phase, applied_term);
         to.send(Body::RebuildStateReply(state.to_wire()));
@@ -188,10 +191,10 @@ fn rebuild_state(group: &Arc<Group>, from: BrokerId, request: wire::RebuildState
 }
 
 /// Confirms leadership with a majority and responds with the last log index.
-fn barrier(group: &Arc<Group>, to: ReplyTo) {
+fn barrier(group: &Arc<RaftGroup>, to: ReplyTo) {
     let group = group.clone();
     to.send_later(async move {
-        match group.barrier(PROOF_LIMIT).await {
+        match group.barrier(CONFIRMATION_TIMEOUT).await {
             Some(index) => Body::BarrierReply(wire::BarrierReply { index }),
             None => Body::Refused(wire::Refused {
                 reason: "this replica is not the leader, or cannot confirm its leadership"
@@ -205,7 +208,7 @@ fn barrier(group: &Arc<Group>, to: ReplyTo) {
 /// Handles a metadata command forwarded by a broker that does not lead the metadata group.
 fn metadata_proposal(shared: &Arc<NodeShared>, propose: wire::Propose, to: ReplyTo) {
     let Some(group) = shared.group(crate::ids::METADATA_GROUP) else {
-        return to.refuse("the metadata group is not open on this broker");
+        return to.reject("the metadata group is not open on this broker");
     };
     if !group.is_leader() {
         return to.send(Body::ProposeReply(wire::ProposeReply::default()));
@@ -246,9 +249,9 @@ fn read_log(shared: &Arc<NodeShared>, group: GroupId, read: wire::ReadLog, to: R
     };
     let host = shared.transport.host.clone();
     to.send_later(async move {
-        let damaged = partition.clone();
-        let copied = host
-            .disk_work(move || -> Result<_, StorageError> {
+        let to_repair = partition.clone();
+        let result = host
+            .spawn_blocking(move || -> Result<_, StorageError> {
                 let log = partition.log();
                 let max_bytes = read.max_bytes.min(READ_BYTES_MAX) as usize;
                 let end = read.end_offset.min(log.log_end_offset());
@@ -270,11 +273,11 @@ fn read_log(shared: &Arc<NodeShared>, group: GroupId, read: wire::ReadLog, to: R
             error,
             ..Default::default()
         };
-        let reply = match copied {
+        let reply = match result {
             Ok(Ok(reply)) => reply,
             Ok(Err(error)) => {
                 if matches!(error, StorageError::Corrupt { .. }) {
-                    damaged.mend(read.from_offset);
+                    to_repair.repair(read.from_offset);
                 }
                 let log_start_offset = match error {
                     StorageError::OffsetOutOfRange { offset, start, .. } if offset < start => start,

@@ -7,19 +7,19 @@
 //! records the progress.
 
 use crate::boxed;
-use crate::group::Group;
-use crate::group::proposers::Proposer;
+use crate::group::RaftGroup;
+use crate::group::proposals::Proposer;
 use crate::ids::BrokerId;
 use crate::leadership::balance;
 use crate::node::Node;
-use crate::raft::members::Change;
+use crate::raft::configuration::Change;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
 
 /// Timeout for committing one step. A step that times out is resumed later.
-const STEP_LIMIT: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The members of a group, according to the newest configuration in this replica's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Members {
         self.configs.iter().any(|config| config.contains(&broker))
     }
 
-    fn knows(&self, broker: BrokerId) -> bool {
+    fn contains(&self, broker: BrokerId) -> bool {
         self.is_voter(broker) || self.learners.contains(&broker)
     }
 }
@@ -48,7 +48,7 @@ pub enum Step {
     /// Enter or leave joint consensus.
     ChangeVoters(BTreeSet<BrokerId>),
     /// The leader is being removed and must transfer leadership first.
-    HandOver(BrokerId),
+    TransferLeader(BrokerId),
     RemoveLearners(BTreeSet<BrokerId>),
     /// New replicas have not caught up, or the previous step is not committed.
     Wait,
@@ -57,20 +57,20 @@ pub enum Step {
 
 /// The target configuration of a group: voters in preference order, and learners.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct TargetMembers {
     pub voters: Vec<BrokerId>,
     pub learners: BTreeSet<BrokerId>,
 }
 
 /// How far a replica can be relied on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
+pub enum ReplicaStatus {
     /// Its broker is unreachable or shutting down.
-    Away,
+    Unavailable,
     /// The replica lacks the newest configuration entry. It does not know whether it is a voter,
     /// and will not vote if it was not one before.
-    Uninformed,
-    Informed,
+    MissingConfig,
+    Lagging,
     CaughtUp,
 }
 
@@ -80,16 +80,20 @@ pub enum Standing {
 /// the partition. Also waits for a replica that does not yet know that it is a voter, since the
 /// failure of another voter could then stall it too.
 pub fn next_step(
-    wanted: &Wanted,
+    desired: &TargetMembers,
     members: &Members,
     me: BrokerId,
-    standing: impl Fn(BrokerId) -> Standing,
+    status: impl Fn(BrokerId) -> ReplicaStatus,
 ) -> Step {
-    let is_ready = |broker: BrokerId| standing(broker) == Standing::CaughtUp;
+    let is_ready = |broker: BrokerId| status(broker) == ReplicaStatus::CaughtUp;
     let change_voters = |next: BTreeSet<BrokerId>| {
-        let uninformed = next.iter().any(|b| standing(*b) == Standing::Uninformed);
-        let away = next.iter().filter(|b| standing(**b) == Standing::Away);
-        if uninformed || away.count() * 2 >= next.len() {
+        let missing_config = next
+            .iter()
+            .any(|b| status(*b) == ReplicaStatus::MissingConfig);
+        let unavailable = next
+            .iter()
+            .filter(|b| status(**b) == ReplicaStatus::Unavailable);
+        if missing_config || unavailable.count() * 2 >= next.len() {
             Step::Wait
         } else {
             Step::ChangeVoters(next)
@@ -104,15 +108,19 @@ pub fn next_step(
             return change_voters(newer.clone());
         }
         // The previous leader may have died in the joint phase, and an outgoing voter been elected.
-        let heir = newer.iter().copied().find(|b| is_ready(*b));
-        return heir.map_or(Step::Wait, Step::HandOver);
+        let transferee = newer.iter().copied().find(|b| is_ready(*b));
+        return transferee.map_or(Step::Wait, Step::TransferLeader);
     };
-    let target: BTreeSet<BrokerId> = wanted.voters.iter().copied().collect();
+    let target: BTreeSet<BrokerId> = desired.voters.iter().copied().collect();
     if target.is_empty() {
         return Step::Wait;
     }
-    let all: BTreeSet<BrokerId> = target.union(&wanted.learners).copied().collect();
-    let unknown: BTreeSet<BrokerId> = all.iter().copied().filter(|b| !members.knows(*b)).collect();
+    let all: BTreeSet<BrokerId> = target.union(&desired.learners).copied().collect();
+    let unknown: BTreeSet<BrokerId> = all
+        .iter()
+        .copied()
+        .filter(|b| !members.contains(*b))
+        .collect();
     if !unknown.is_empty() {
         return Step::AddLearners(unknown);
     }
@@ -131,8 +139,8 @@ pub fn next_step(
         if target.contains(&me) {
             return change_voters(target);
         }
-        let heir = wanted.voters.iter().copied().find(|b| is_ready(*b));
-        return heir.map_or(Step::Wait, Step::HandOver);
+        let transferee = desired.voters.iter().copied().find(|b| is_ready(*b));
+        return transferee.map_or(Step::Wait, Step::TransferLeader);
     }
     let extra: BTreeSet<BrokerId> = members.learners.difference(&all).copied().collect();
     if !extra.is_empty() {
@@ -145,10 +153,10 @@ pub fn next_step(
     }
 }
 
-impl Group {
+impl RaftGroup {
     /// The members according to this replica's log.
     pub fn members(&self) -> Members {
-        self.look(|raft| Members {
+        self.inspect(|raft| Members {
             configs: raft.members().configs.clone(),
             learners: raft.members().learners().collect(),
             committed: raft.members_are_committed(),
@@ -156,37 +164,37 @@ impl Group {
     }
 
     /// Index of the newest configuration entry in this replica's log.
-    fn named_in(&self) -> Option<u64> {
-        self.look(|raft| raft.membership().log_id.map(|id| id.index))
+    fn membership_index(&self) -> Option<u64> {
+        self.inspect(|raft| raft.membership().log_id.map(|id| id.index))
     }
 
     /// Whether `broker` is a voter according to this replica's log.
     pub fn is_voter(&self, broker: BrokerId) -> bool {
-        self.look(|raft| raft.members().is_voter(broker))
+        self.inspect(|raft| raft.members().is_voter(broker))
     }
 
     #[cfg(debug_assertions)]
     pub(crate) async fn begin_change(self: &Arc<Self>, voters: &[BrokerId]) {
-        self.take(&Step::ChangeVoters(voters.iter().copied().collect()))
+        self.execute_step(&Step::ChangeVoters(voters.iter().copied().collect()))
             .await;
     }
 
-    async fn take(self: &Arc<Self>, step: &Step) {
+    async fn execute_step(self: &Arc<Self>, step: &Step) {
         let change = match step {
             Step::AddLearners(new) => Change::AddLearners(new.clone()),
             Step::ChangeVoters(voters) => Change::Voters(voters.clone()),
-            Step::RemoveLearners(gone) => Change::RemoveLearners(gone.clone()),
-            Step::HandOver(_) | Step::Wait | Step::Done => return,
+            Step::RemoveLearners(removed) => Change::RemoveLearners(removed.clone()),
+            Step::TransferLeader(_) | Step::Wait | Step::Done => return,
         };
         let changed = async {
             let mut changed = self.change(change.clone()).await;
             // The joint configuration is committed; switch to the new voters alone.
-            if changed && self.look(|raft| raft.members().configs.len() > 1) {
+            if changed && self.inspect(|raft| raft.members().configs.len() > 1) {
                 changed = self.change(change).await;
             }
             changed
         };
-        match tokio::time::timeout(STEP_LIMIT, changed).await {
+        match tokio::time::timeout(STEP_TIMEOUT, changed).await {
             Ok(true) => tracing::info!(group = self.id.0, "membership changed: {step:?}"),
             Ok(false) => tracing::debug!(
                 group = self.id.0,
@@ -202,15 +210,15 @@ impl Group {
     /// Proposes the next configuration. Returns true once it is committed.
     async fn change(self: &Arc<Self>, change: Change) -> bool {
         let (proposer, written) = Proposer::new(None);
-        self.have(
-            move |raft, hands| match raft.change_members(hands.now, &change, hands) {
-                Ok(entry) => hands.group.proposers.wait_for(entry, vec![proposer]),
+        self.with_core(move |raft, group_io| {
+            match raft.change_members(group_io.now, &change, group_io) {
+                Ok(entry) => group_io.group.proposers.register(entry, vec![proposer]),
                 Err(refused) => tracing::debug!(
-                    group = hands.group.id.0,
+                    group = group_io.group.id.0,
                     "membership change {change:?} rejected: {refused}"
                 ),
-            },
-        );
+            }
+        });
         matches!(written.await, Ok(Ok(_)))
     }
 }
@@ -219,7 +227,7 @@ impl Node {
     /// Takes the next step in moving a group led by this broker to `desired`. Returns true once the
     /// move is complete. Call it repeatedly, here or on the next leader, until then.
     #[boxed]
-    pub async fn move_replicas(&self, group: GroupId, wanted: &Wanted) -> bool {
+    pub async fn move_replicas(&self, group: GroupId, desired: &TargetMembers) -> bool {
         let shared = self.shared();
         let Some(group) = shared.group(group) else {
             return false;
@@ -227,33 +235,37 @@ impl Node {
         let me = self.broker();
         let (_, epoch) = group.leader();
         // A transfer of an earlier epoch is over, although `balance` may not have removed it yet.
-        let transfer = shared.handed.lock().get(&group.id).copied();
+        let transfer = shared.transfers.lock().get(&group.id).copied();
         if !group.is_ready_leader() || transfer.is_some_and(|(of, _)| of == epoch) {
             return false;
         }
         // Catch-up rounds (dissertation, 4.2.1): a replica that has reached the log end of the
         // previous check needs less than one round for the rest.
         let round = group.begin_round();
-        let named = group.named_in();
-        let standing = |broker: BrokerId| {
-            let has = |index: Option<u64>| index.is_some_and(|i| balance::has(&group, broker, i));
+        let membership_index = group.membership_index();
+        let status = |broker: BrokerId| {
+            let has = |index: Option<u64>| {
+                index.is_some_and(|i| balance::has_replicated(&group, broker, i))
+            };
             if broker == me {
-                Standing::CaughtUp
-            } else if !shared.transport.is_staying(broker) {
-                Standing::Away
-            } else if !has(named) {
-                Standing::Uninformed
+                ReplicaStatus::CaughtUp
+            } else if !shared.transport.is_available(broker) {
+                ReplicaStatus::Unavailable
+            } else if !has(membership_index) {
+                ReplicaStatus::MissingConfig
             } else if !has(round) {
-                Standing::Informed
+                ReplicaStatus::Lagging
             } else {
-                Standing::CaughtUp
+                ReplicaStatus::CaughtUp
             }
         };
-        match next_step(wanted, &group.members(), me, standing) {
+        match next_step(desired, &group.members(), me, status) {
             Step::Done => return true,
             Step::Wait => {}
-            Step::HandOver(heir) => balance::hand_to(shared, &group, epoch, heir),
-            step => group.take(&step).await,
+            Step::TransferLeader(transferee) => {
+                balance::start_transfer(shared, &group, epoch, transferee)
+            }
+            step => group.execute_step(&step).await,
         }
         false
     }
@@ -269,7 +281,7 @@ impl Node {
         let Some(group) = self.shared().group(group) else {
             return true;
         };
-        group.look(|raft| {
+        group.inspect(|raft| {
             let members = raft.members();
             let [voters] = &members.configs[..] else {
                 return false;
@@ -316,8 +328,8 @@ mod tests {
         ids.iter().copied().map(BrokerId).collect()
     }
 
-    fn wanted(voters: &[i32], learners: &[i32]) -> Wanted {
-        Wanted {
+    fn target_members(voters: &[i32], learners: &[i32]) -> TargetMembers {
+        TargetMembers {
             voters: voters.iter().copied().map(BrokerId).collect(),
             learners: set(learners),
         }
@@ -331,55 +343,55 @@ mod tests {
         }
     }
 
-    fn of(ready: bool) -> impl Fn(BrokerId) -> Standing {
+    fn of(ready: bool) -> impl Fn(BrokerId) -> ReplicaStatus {
         move |_| {
             if ready {
-                Standing::CaughtUp
+                ReplicaStatus::CaughtUp
             } else {
-                Standing::Informed
+                ReplicaStatus::Lagging
             }
         }
     }
 
     /// Found by the broker simulation, seed 2115.
     #[test]
-    fn voters_change_only_when_the_next_ones_know_and_can_decide() {
+    fn voters_change_only_when_the_new_set_has_the_config_and_a_majority() {
         let me = BrokerId(2);
-        let but_for = |other: i32, standing: Standing| {
+        let all_except = |other: i32, status: ReplicaStatus| {
             move |broker: BrokerId| {
                 if broker == BrokerId(other) {
-                    standing
+                    status
                 } else {
-                    Standing::CaughtUp
+                    ReplicaStatus::CaughtUp
                 }
             }
         };
         let to = |voters: &[i32]| Step::ChangeVoters(set(voters));
-        let two = wanted(&[2, 3], &[]);
+        let two = target_members(&[2, 3], &[]);
         let three = members(&[2, 3, 4], &[]);
-        let away = but_for(3, Standing::Away);
-        assert_eq!(next_step(&two, &three, me, away), Step::Wait);
-        let uninformed = but_for(3, Standing::Uninformed);
-        assert_eq!(next_step(&two, &three, me, uninformed), Step::Wait);
-        let behind = but_for(3, Standing::Informed);
+        let unavailable = all_except(3, ReplicaStatus::Unavailable);
+        assert_eq!(next_step(&two, &three, me, unavailable), Step::Wait);
+        let missing_config = all_except(3, ReplicaStatus::MissingConfig);
+        assert_eq!(next_step(&two, &three, me, missing_config), Step::Wait);
+        let behind = all_except(3, ReplicaStatus::Lagging);
         assert_eq!(next_step(&two, &three, me, behind), to(&[2, 3]));
         // One unavailable voter out of three does not block the change.
         let four = members(&[1, 2, 3, 4], &[]);
-        let three = wanted(&[2, 3, 4], &[]);
-        assert_eq!(next_step(&three, &four, me, away), to(&[2, 3, 4]));
+        let three = target_members(&[2, 3, 4], &[]);
+        assert_eq!(next_step(&three, &four, me, unavailable), to(&[2, 3, 4]));
         // Leaving joint consensus also waits for a live new voter.
         let joint = Members {
             configs: vec![set(&[1, 2, 4]), set(&[2, 3, 4])],
             learners: set(&[]),
             committed: true,
         };
-        assert_eq!(next_step(&three, &joint, me, uninformed), Step::Wait);
-        assert_eq!(next_step(&three, &joint, me, away), to(&[2, 3, 4]));
+        assert_eq!(next_step(&three, &joint, me, missing_config), Step::Wait);
+        assert_eq!(next_step(&three, &joint, me, unavailable), to(&[2, 3, 4]));
     }
 
     #[test]
-    fn a_replica_learns_before_it_votes_and_the_leader_goes_last() {
-        let to = wanted(&[4, 2, 3], &[]);
+    fn a_replica_joins_as_a_learner_and_the_leader_is_removed_last() {
+        let to = target_members(&[4, 2, 3], &[]);
         let me = BrokerId(1);
         let step = |members: &Members, ready: bool| next_step(&to, members, me, of(ready));
         assert_eq!(
@@ -402,31 +414,31 @@ mod tests {
             configs: vec![set(&[1, 2, 3, 4]), set(&[2, 3, 4])],
             ..joint
         };
-        assert_eq!(step(&halfway, true), Step::HandOver(BrokerId(2)));
+        assert_eq!(step(&halfway, true), Step::TransferLeader(BrokerId(2)));
         assert_eq!(step(&halfway, false), Step::Wait);
         let all = members(&[1, 2, 3, 4], &[]);
-        assert_eq!(step(&all, true), Step::HandOver(BrokerId(4)));
-        let on_the_heir = next_step(&to, &all, BrokerId(4), of(true));
-        assert_eq!(on_the_heir, Step::ChangeVoters(set(&[2, 3, 4])));
+        assert_eq!(step(&all, true), Step::TransferLeader(BrokerId(4)));
+        let on_the_transferee = next_step(&to, &all, BrokerId(4), of(true));
+        assert_eq!(on_the_transferee, Step::ChangeVoters(set(&[2, 3, 4])));
         assert_eq!(step(&members(&[2, 3, 4], &[]), true), Step::Done);
         // The move is cancelled before the learner becomes a voter.
         let back = next_step(
-            &wanted(&[1, 2, 3], &[]),
+            &target_members(&[1, 2, 3], &[]),
             &members(&[1, 2, 3], &[4]),
             me,
             of(true),
         );
         assert_eq!(back, Step::RemoveLearners(set(&[4])));
-        let mut unsure = members(&[2, 3, 4], &[]);
-        unsure.committed = false;
-        assert_eq!(step(&unsure, true), Step::Wait);
+        let mut uncommitted = members(&[2, 3, 4], &[]);
+        uncommitted.committed = false;
+        assert_eq!(step(&uncommitted, true), Step::Wait);
     }
 
     fn apply(members: &mut Members, step: &Step, leader: &mut BrokerId) {
         match step {
             Step::AddLearners(new) => members.learners.extend(new),
-            Step::RemoveLearners(gone) => members.learners.retain(|b| !gone.contains(b)),
-            Step::HandOver(heir) => *leader = *heir,
+            Step::RemoveLearners(removed) => members.learners.retain(|b| !removed.contains(b)),
+            Step::TransferLeader(transferee) => *leader = *transferee,
             Step::ChangeVoters(to) => {
                 let last = members.configs.pop().unwrap_or_default();
                 members.configs = if last == *to {
@@ -444,7 +456,7 @@ mod tests {
         /// Regardless of leader changes, the group reaches its target, and the leader is always a
         /// voter.
         #[test]
-        fn every_move_ends(
+        fn every_reassignment_completes(
             from in proptest::collection::btree_set(1..7_i32, 1..5),
             to in proptest::collection::btree_set(1..7_i32, 1..5),
             learners in proptest::collection::btree_set(1..7_i32, 0..3),
@@ -453,12 +465,12 @@ mod tests {
             let to: Vec<i32> = to.into_iter().collect();
             let from: Vec<i32> = from.into_iter().collect();
             let extra: Vec<i32> = learners.into_iter().filter(|l| !to.contains(l)).collect();
-            let wanted = wanted(&to, &extra);
+            let desired = target_members(&to, &extra);
             let mut members = members(&from, &[]);
             let mut leader = BrokerId(from[0]);
             let mut done = false;
             for (round, other) in leaders.iter().enumerate() {
-                let step = next_step(&wanted, &members, leader, of(true));
+                let step = next_step(&desired, &members, leader, of(true));
                 if step == Step::Done { done = true; break; }
                 apply(&mut members, &step, &mut leader);
                 prop_assert!(members.is_voter(leader), "{step:?} removed leader {leader:?} from the voters");
@@ -470,7 +482,7 @@ mod tests {
             }
             prop_assert!(done);
             prop_assert_eq!(&members.configs, &vec![set(&to)]);
-            prop_assert_eq!(&members.learners, &wanted.learners);
+            prop_assert_eq!(&members.learners, &desired.learners);
         }
     }
 }

@@ -6,10 +6,10 @@ use crate::boxed;
 use crate::config::{MetadataMachine, NodeConfig};
 use crate::error::{ProposeError, ReplicationError};
 use crate::group::state_machine::{GroupMachine, Machine, leader_epoch};
-use crate::group::{Group, GroupContext, GroupReplicas};
+use crate::group::{GroupContext, GroupReplicas, RaftGroup};
 use crate::ids::BrokerId;
 use crate::ids::METADATA_GROUP;
-use crate::raft::members::GroupMembership;
+use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
 use crate::registry::NodeShared;
 use bytes::Bytes;
@@ -23,8 +23,8 @@ use tokio::time::Instant;
 
 /// Maximum number of voters in the metadata group.
 const METADATA_VOTERS_MAX: usize = 5;
-const RETRY_PAUSE: Duration = Duration::from_millis(30);
-const FORWARD_LIMIT: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(30);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
     /// Proposes a metadata command on the leader of the metadata group, and waits until it is
@@ -43,7 +43,7 @@ impl Node {
         let deadline = Instant::now() + self.context.propose_timeout;
         let mut leaders = self.watch_leaders();
         loop {
-            let asked = self.metadata_leader();
+            let attempt = self.metadata_leader();
             match self.try_propose_metadata(command.clone(), versioned).await {
                 Ok((index, reply)) => {
                     self.wait_for_metadata(index, deadline).await?;
@@ -51,10 +51,11 @@ impl Node {
                 }
                 Err(ProposeError::NotLeader { .. }) if Instant::now() < deadline => {
                     // A new leader is often elected before the backoff ends.
-                    let other = async {
-                        while self.metadata_leader() == asked && leaders.changed().await.is_ok() {}
+                    let leader_changed = async {
+                        while self.metadata_leader() == attempt && leaders.changed().await.is_ok() {
+                        }
                     };
-                    let _ = tokio::time::timeout(RETRY_PAUSE, other).await;
+                    let _ = tokio::time::timeout(RETRY_BACKOFF, leader_changed).await;
                 }
                 Err(error) => return Err(error),
             }
@@ -85,7 +86,7 @@ impl Node {
                     .peer(leader)
                     .ok_or(ProposeError::NotLeader { leader: None })?;
                 let request = Body::Propose(wire::Propose { command, versioned });
-                match peer.request(0, request, FORWARD_LIMIT).await {
+                match peer.request(0, request, FORWARD_TIMEOUT).await {
                     Ok(Body::ProposeReply(reply)) if reply.accepted => {
                         Ok((reply.index, reply.reply))
                     }
@@ -111,7 +112,7 @@ impl Node {
             let waiter = Arc::new(Notify::new());
             machine.waiters.register(&waiter);
             if machine.applied_index() < index {
-                let _ = tokio::time::timeout(RETRY_PAUSE * 10, waiter.notified()).await;
+                let _ = tokio::time::timeout(RETRY_BACKOFF * 10, waiter.notified()).await;
             }
         }
         self.metadata_seen.store(true, Ordering::Release);
@@ -134,8 +135,9 @@ impl Node {
             }
             Some(leader) => {
                 let peer = self.shared().transport.peer(leader).ok_or(no_leader)?;
-                let asked = peer.request(METADATA_GROUP.0, Body::Barrier(wire::Barrier {}), limit);
-                match asked.await {
+                let attempt =
+                    peer.request(METADATA_GROUP.0, Body::Barrier(wire::Barrier {}), limit);
+                match attempt.await {
                     Ok(Body::BarrierReply(reply)) => reply.index,
                     _ => return Err(ProposeError::NotLeader { leader: None }),
                 }
@@ -150,12 +152,12 @@ impl Node {
         // A joining broker learns the leader from peers before it is a member. A broker that
         // already belongs to a cluster must not rely on that, because its peer addresses may point
         // at another cluster.
-        let told = || {
+        let announced = || {
             let leader = self.shared().leaders.get(METADATA_GROUP)?.leader;
-            let joins = self.shared().transport.belongs_to_none();
-            joins.then_some(leader)
+            let is_joining = self.shared().transport.has_no_cluster();
+            is_joining.then_some(leader)
         };
-        let leader = self.metadata_group().leader().0.or_else(told);
+        let leader = self.metadata_group().leader().0.or_else(announced);
         leader.filter(|l| self.shared().transport.is_alive(*l))
     }
 
@@ -176,7 +178,7 @@ pub fn open_metadata(
     context: &GroupContext,
     config: &NodeConfig,
     mut machine: Box<dyn MetadataMachine>,
-) -> Result<Arc<Group>, ReplicationError> {
+) -> Result<Arc<RaftGroup>, ReplicationError> {
     let (recovered, state) = take_recovered(shared, METADATA_GROUP)?;
     let mut applied = None;
     let mut membership = GroupMembership::default();
@@ -195,27 +197,27 @@ pub fn open_metadata(
         voters.push(config.broker);
     }
     // A broker that is not in the list joins an existing cluster.
-    let founders = if voters.contains(&config.broker) {
+    let initial_voters = if voters.contains(&config.broker) {
         voters.clone()
     } else {
         Vec::new()
     };
     let members = GroupReplicas {
         replicas: voters,
-        founders,
+        initial_voters,
     };
     start_group(shared, context, METADATA_GROUP, recovered, machine, members)
 }
 
 /// The broker with the lowest id bootstraps the cluster, once all seed brokers are up and agree on
 /// the list.
-pub async fn form_cluster(
+pub async fn bootstrap_cluster(
     shared: Arc<NodeShared>,
-    metadata: Arc<Group>,
+    metadata: Arc<RaftGroup>,
     config: NodeConfig,
     mut stop: watch::Receiver<bool>,
 ) {
-    if metadata.first_founder() != Some(config.broker) || metadata.guard.is_lost() {
+    if metadata.bootstrap_broker() != Some(config.broker) || metadata.guard.is_lost() {
         return;
     }
     loop {
@@ -231,7 +233,7 @@ pub async fn form_cluster(
             })
             .map(|s| s.broker.0)
             .collect();
-        if metadata.has_begun() {
+        if metadata.has_state() {
             return;
         }
         if shared.transport.cluster_exists() {
@@ -239,12 +241,12 @@ pub async fn form_cluster(
             return;
         }
         if missing.is_empty() {
-            metadata.form();
+            metadata.bootstrap();
             tracing::info!("cluster formed");
             return;
         }
         tokio::select! {
-            () = tokio::time::sleep(RETRY_PAUSE) => {}
+            () = tokio::time::sleep(RETRY_BACKOFF) => {}
             _ = stop.wait_for(|s| *s) => return,
         }
     }

@@ -1,7 +1,7 @@
 //! A node's counters.
 
 use super::Node;
-use crate::group::Group;
+use crate::group::RaftGroup;
 use std::sync::atomic::Ordering;
 use tidelog_storage::journal::JournalMetrics;
 
@@ -12,7 +12,7 @@ pub struct NodeMetrics {
     pub groups: u64,
     pub groups_led: u64,
     /// Idle groups, which have released most of their memory.
-    pub groups_at_rest: u64,
+    pub groups_idle: u64,
     /// Groups led here with a replica on a dead broker, or a voter that is not in sync.
     pub under_replicated: u64,
     pub leader_changes: u64,
@@ -33,7 +33,7 @@ impl Node {
         let groups = self.shared.groups();
         let led: Vec<_> = groups.iter().filter(|g| g.is_leader()).collect();
         let transport = &self.shared.transport;
-        let is_under_replicated = |group: &Group| {
+        let is_under_replicated = |group: &RaftGroup| {
             let partition = self.shared.partition(group.id);
             group.replicas().iter().any(|r| !transport.is_alive(*r))
                 || partition.is_some_and(|partition| partition.is_under_replicated())
@@ -42,7 +42,7 @@ impl Node {
             journal: self.shared.journal.metrics(),
             groups: groups.len() as u64,
             groups_led: led.len() as u64,
-            groups_at_rest: groups.iter().filter(|g| g.rests()).count() as u64,
+            groups_idle: groups.iter().filter(|g| g.is_quiescent()).count() as u64,
             under_replicated: led.iter().filter(|g| is_under_replicated(g)).count() as u64,
             rebuilding: groups.iter().filter(|g| g.guard.is_lost()).count() as u64,
             leader_changes: self.shared.leaders.changes(),

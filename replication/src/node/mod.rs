@@ -4,17 +4,17 @@
 //! removes replicas, `checkpoints` makes their applied state durable, and `shared` holds the state
 //! that the tasks share. This file has the getters and setters that the broker uses.
 
-pub mod calls;
 mod confirm;
 pub mod disk_space;
-pub mod elect;
 pub mod in_sync;
 pub mod incoming;
+pub mod leader_transfer;
 pub mod membership;
 pub mod metadata_group;
 mod metrics;
 pub mod quorum;
 mod replicas;
+pub mod rpc;
 mod start;
 
 use crate::config::{NodeConfig, PeerAddress};
@@ -23,7 +23,7 @@ use crate::registry::NodeShared;
 pub use metrics::NodeMetrics;
 pub(crate) use replicas::{malformed, start_group, take_recovered};
 
-use crate::group::{Group, GroupContext};
+use crate::group::{GroupContext, RaftGroup};
 use crate::host::Host;
 use crate::ids::BrokerId;
 use crate::partition::Partition;
@@ -43,7 +43,7 @@ pub struct Node {
     shared: Arc<NodeShared>,
     pub(crate) context: GroupContext,
     handler: Arc<dyn Handler>,
-    metadata: Arc<Group>,
+    metadata: Arc<RaftGroup>,
     quorum: Arc<Mutex<QuorumTimes>>,
     stop: watch::Sender<bool>,
     /// Whether metadata committed during this process's lifetime has been applied locally.
@@ -54,8 +54,8 @@ pub struct Node {
 impl Node {
     /// The next tick of a task that runs every `period`, aligned with other periodic tasks so that
     /// they share a wake-up.
-    pub fn next_beat(&self, period: std::time::Duration) -> tokio::time::Instant {
-        self.shared.transport.next_beat(period)
+    pub fn next_tick(&self, period: std::time::Duration) -> tokio::time::Instant {
+        self.shared.transport.next_tick(period)
     }
 
     /// The host that this broker runs on.
@@ -76,7 +76,7 @@ impl Node {
         &self.shared
     }
 
-    pub(crate) fn metadata_group(&self) -> &Arc<Group> {
+    pub(crate) fn metadata_group(&self) -> &Arc<RaftGroup> {
         &self.metadata
     }
 
@@ -119,12 +119,12 @@ impl Node {
     }
 
     /// A human-readable reason why `broker` is unreachable; `None` if it is reachable.
-    pub fn trouble_with(&self, broker: BrokerId) -> Option<String> {
+    pub fn peer_error(&self, broker: BrokerId) -> Option<String> {
         if broker == self.config.broker {
             return None;
         }
         match self.shared.transport.peer(broker) {
-            Some(peer) => peer.trouble(),
+            Some(peer) => peer.last_error(),
             None => Some("its address is unknown".to_owned()),
         }
     }
@@ -136,8 +136,8 @@ impl Node {
 
     /// Set to the reason once the cluster has permanently rejected this broker, which must then
     /// stop.
-    pub fn unwelcome(&self) -> watch::Receiver<Option<String>> {
-        self.shared.transport.unwelcome()
+    pub fn watch_rejection(&self) -> watch::Receiver<Option<String>> {
+        self.shared.transport.watch_rejection()
     }
 
     /// Sets the address of a peer, from the metadata image.
@@ -150,27 +150,27 @@ impl Node {
     /// Sets the hosts from which brokers may join over TLS. `*.DOMAIN` matches the hosts of a
     /// domain.
     pub fn set_joining_hosts(&self, hosts: Vec<String>) {
-        self.shared.transport.set_joining(hosts);
+        self.shared.transport.set_joining_hosts(hosts);
     }
 
     /// Sets the brokers in maintenance. They give up leadership and are the last choice as leaders.
     pub fn set_maintenance(&self, brokers: BTreeSet<BrokerId>) {
-        self.shared.maintenance.send_if_modified(|present| {
-            let changed = *present != brokers;
-            *present = brokers;
+        self.shared.maintenance.send_if_modified(|current| {
+            let changed = *current != brokers;
+            *current = brokers;
             changed
         });
     }
 
     /// Limits the bytes per second that this broker sends and copies for reassignments; `None`
     /// means unlimited.
-    pub fn set_move_rate(&self, bytes_per_second: Option<u64>) {
+    pub fn set_reassignment_rate(&self, bytes_per_second: Option<u64>) {
         self.shared.transport.throttle.set_rate(bytes_per_second);
     }
 
     /// Sets the unregistered brokers, whose connections are rejected.
-    pub fn refuse(&self, unregistered: &BTreeSet<BrokerId>) {
-        self.shared.transport.refuse(unregistered);
+    pub fn set_unregistered(&self, unregistered: &BTreeSet<BrokerId>) {
+        self.shared.transport.set_unregistered(unregistered);
     }
 
     /// Sets the active `metadata.version`. Brokers that do not support it are rejected.
@@ -181,24 +181,24 @@ impl Node {
     /// Sets whether the journal may reference segments. Every build that may be started on this
     /// data must support references.
     pub fn allow_references(&self, allowed: bool) {
-        let write_ahead = &self.shared.write_ahead;
-        write_ahead.allowed.store(allowed, Ordering::Relaxed);
+        let speculative_writes = &self.shared.speculative_writes;
+        speculative_writes.allowed.store(allowed, Ordering::Relaxed);
     }
 
     /// The fraction of recent time spent writing the journal, from 0 to 1.
     pub fn journal_load(&self) -> f64 {
         let written_us = self.shared.journal.metrics().sync_total_us;
-        self.shared.journal_load.now(written_us)
+        self.shared.journal_load.sample(written_us)
     }
 
     /// The newest `metadata.version` that a live broker supports.
-    pub fn known_metadata_version(&self, broker: BrokerId) -> Option<u32> {
+    pub fn supported_metadata_version(&self, broker: BrokerId) -> Option<u32> {
         let transport = &self.shared.transport;
         if broker == self.config.broker {
             return Some(transport.identity.metadata_version);
         }
         let peer = transport.peer(broker).filter(|p| p.is_alive())?;
-        peer.known_metadata_version()
+        peer.supported_metadata_version()
     }
 
     /// Whether a cluster already exists that this broker, with a new data directory, did not
@@ -217,8 +217,8 @@ impl Node {
 
     /// Whether the data disk has enough free space. If not, producers get a retriable storage
     /// error.
-    pub fn disk_has_room(&self) -> bool {
-        self.disk.has_room()
+    pub fn disk_has_free_space(&self) -> bool {
+        self.disk.has_free_space()
     }
 
     /// Free bytes on the data disk, cached briefly.

@@ -4,8 +4,8 @@
 //! responded, and when it was last caught up with the leader.
 
 use crate::boxed;
-use crate::group::Group;
-use crate::group::lease::PROOF_LIMIT;
+use crate::group::RaftGroup;
+use crate::group::lease::CONFIRMATION_TIMEOUT;
 use crate::ids::BrokerId;
 use crate::node::Node;
 use parking_lot::Mutex;
@@ -23,7 +23,7 @@ pub struct QuorumReplica {
     /// this leader.
     pub log_end: Option<u64>,
     /// When the replica last responded to this leader, in milliseconds since the Unix epoch.
-    pub heard_ms: Option<i64>,
+    pub last_response_ms: Option<i64>,
     /// When the replica was last caught up with the leader, in milliseconds since the Unix epoch.
     pub caught_up_ms: Option<i64>,
 }
@@ -45,7 +45,7 @@ pub struct Quorum {
 struct Progress {
     acked_ms: i64,
     /// The leader's log end at that time.
-    end_then: u64,
+    leader_end_at_ack: u64,
     caught_up_ms: Option<i64>,
 }
 
@@ -53,14 +53,14 @@ impl Progress {
     /// Records a response at `now_ms`. Follows Kafka's
     /// `LeaderState.ReplicaState.updateFollowerState`: a replica that has reached the leader's log
     /// end as of its previous response was caught up at that time.
-    fn answered(&mut self, now_ms: i64, log_end: u64, leader_end: u64) {
+    fn on_response(&mut self, now_ms: i64, log_end: u64, leader_end: u64) {
         if log_end >= leader_end {
             self.caught_up_ms = Some(now_ms);
-        } else if self.end_then > 0 && log_end >= self.end_then {
+        } else if self.leader_end_at_ack > 0 && log_end >= self.leader_end_at_ack {
             self.caught_up_ms = self.caught_up_ms.max(Some(self.acked_ms));
         }
         self.acked_ms = self.acked_ms.max(now_ms);
-        self.end_then = leader_end;
+        self.leader_end_at_ack = leader_end;
     }
 }
 
@@ -79,23 +79,23 @@ struct Acknowledged {
 }
 
 /// Records the responses of the group's replicas, until `stop`.
-pub async fn watch_answers(
-    group: Arc<Group>,
+pub async fn track_responses(
+    group: Arc<RaftGroup>,
     times: Arc<Mutex<QuorumTimes>>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let answered = Arc::new(Notify::new());
+    let responded = Arc::new(Notify::new());
     loop {
-        group.answered.register(&answered);
-        note(&group, &times);
+        group.response_waiters.register(&responded);
+        record_progress(&group, &times);
         tokio::select! {
-            () = answered.notified() => {}
+            () = responded.notified() => {}
             _ = stop.wait_for(|s| *s) => return,
         }
     }
 }
 
-fn note(group: &Group, times: &Mutex<QuorumTimes>) {
+fn record_progress(group: &RaftGroup, times: &Mutex<QuorumTimes>) {
     let (_, epoch) = group.leader();
     let (leader_end, now_ms) = (group.log_end(), now_ms());
     let mut times = times.lock();
@@ -116,18 +116,18 @@ fn note(group: &Group, times: &Mutex<QuorumTimes>) {
             None => Progress::default(),
         };
         let at_ms = now_ms - at.elapsed().as_millis() as i64;
-        progress.answered(at_ms, acknowledged.log_end, leader_end);
+        progress.on_response(at_ms, acknowledged.log_end, leader_end);
         times.replicas.insert(broker, (at, progress));
     }
 }
 
 /// The latest acknowledgement of each other replica; empty unless this replica leads.
-fn acknowledged(group: &Group) -> BTreeMap<BrokerId, Acknowledged> {
-    group.look(|raft| {
+fn acknowledged(group: &RaftGroup) -> BTreeMap<BrokerId, Acknowledged> {
+    group.inspect(|raft| {
         let known = raft.followers().iter().map(|follower| {
             let acknowledged = Acknowledged {
                 log_end: follower.matched,
-                at: follower.heard,
+                at: follower.acked_at,
             };
             (follower.id, acknowledged)
         });
@@ -142,10 +142,10 @@ impl Node {
         let group = self.metadata_group();
         let (_, epoch) = group.leader();
         // This also makes the replicas of an idle group respond.
-        if group.barrier(PROOF_LIMIT).await.is_none() || group.leader().1 != epoch {
+        if group.barrier(CONFIRMATION_TIMEOUT).await.is_none() || group.leader().1 != epoch {
             return None;
         }
-        note(group, self.quorum_times());
+        record_progress(group, self.quorum_times());
         let seen = acknowledged(group);
         let (me, now_ms) = (self.broker(), now_ms());
         let times = self.quorum_times().lock();
@@ -154,7 +154,7 @@ impl Node {
                 return QuorumReplica {
                     broker,
                     log_end: Some(group.log_end()),
-                    heard_ms: Some(now_ms),
+                    last_response_ms: Some(now_ms),
                     caught_up_ms: Some(now_ms),
                 };
             }
@@ -163,7 +163,7 @@ impl Node {
             QuorumReplica {
                 broker,
                 log_end: seen.map(|seen| seen.log_end),
-                heard_ms: progress.map(|p| p.acked_ms),
+                last_response_ms: progress.map(|p| p.acked_ms),
                 caught_up_ms: progress.and_then(|p| p.caught_up_ms),
             }
         };
@@ -184,20 +184,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_was_caught_up_when_it_has_what_the_leader_had_then() {
+    fn caught_up_time_follows_kafkas_rule() {
         let mut progress = Progress::default();
-        progress.answered(1_000, 3, 10);
+        progress.on_response(1_000, 3, 10);
         assert_eq!(progress.caught_up_ms, None);
         // The replica has the leader's current log.
-        progress.answered(2_000, 10, 10);
+        progress.on_response(2_000, 10, 10);
         assert_eq!(progress.caught_up_ms, Some(2_000));
         // The replica has the leader's log as of the previous response.
-        progress.answered(3_000, 12, 20);
+        progress.on_response(3_000, 12, 20);
         assert_eq!(progress.caught_up_ms, Some(2_000));
-        progress.answered(4_000, 20, 30);
+        progress.on_response(4_000, 20, 30);
         assert_eq!(progress.caught_up_ms, Some(3_000));
         // Neither.
-        progress.answered(5_000, 25, 40);
+        progress.on_response(5_000, 25, 40);
         assert_eq!(progress.caught_up_ms, Some(3_000));
         assert_eq!(progress.acked_ms, 5_000);
     }

@@ -3,14 +3,14 @@
 use super::Node;
 use crate::boxed;
 use crate::error::ReplicationError;
-use crate::group::coming::Coming;
-use crate::group::guard::Guard;
-use crate::group::lease::COUNTED_ON;
+use crate::group::guard::VoteGuard;
+use crate::group::lease::LEADER_LEASE;
 use crate::group::log_store::GroupLog;
+use crate::group::offset_prediction::OffsetPrediction;
 use crate::group::state_machine::{GroupMachine, Machine, decode_group_state};
-use crate::group::{Group, GroupContext, GroupReplicas};
+use crate::group::{GroupContext, GroupReplicas, RaftGroup};
 use crate::partition::{Partition, PartitionSpec};
-use crate::raft::members::GroupMembership;
+use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
 use crate::rebuild;
 use crate::registry::NodeShared;
@@ -23,13 +23,13 @@ use tidelog_storage::journal::RecoveredGroup;
 use tidelog_storage::log::PartitionLog;
 
 /// A replica that is about to be opened, with its recovered state.
-struct Opening {
+struct PendingReplica {
     spec: PartitionSpec,
     recovered: Option<RecoveredGroup>,
     state: Option<MachineState>,
 }
 
-impl Opening {
+impl PendingReplica {
     /// Blocks on the disk.
     fn open_log(&self) -> Result<PartitionLog, StorageError> {
         let machine_state = self.state.as_ref().map(|(_, _, bytes)| &bytes[..]);
@@ -52,8 +52,8 @@ impl Node {
         spec: PartitionSpec,
     ) -> Result<Arc<Partition>, ReplicationError> {
         let opened = self.open_partitions(vec![spec]).await.pop();
-        let refused = || ReplicationError::Refused("the replica was not opened".to_owned());
-        opened.map_or_else(|| Err(refused()), |(_, opened)| opened)
+        let rejected = || ReplicationError::Rejected("the replica was not opened".to_owned());
+        opened.map_or_else(|| Err(rejected()), |(_, opened)| opened)
     }
 
     /// Opens several replicas and returns the result for each, in any order. Their logs are opened
@@ -63,48 +63,48 @@ impl Node {
         &self,
         specs: Vec<PartitionSpec>,
     ) -> Vec<(GroupId, Result<Arc<Partition>, ReplicationError>)> {
-        let mut done = Vec::with_capacity(specs.len());
-        let mut opening = Vec::with_capacity(specs.len());
+        let mut results = Vec::with_capacity(specs.len());
+        let mut pending = Vec::with_capacity(specs.len());
         for spec in specs {
             let group = spec.group;
             if let Some(open) = self.shared.partition(group) {
-                done.push((group, Ok(open)));
+                results.push((group, Ok(open)));
                 continue;
             }
-            match self.look_up(spec) {
-                Ok(found) => opening.push(found),
-                Err(error) => done.push((group, Err(error))),
+            match self.recover(spec) {
+                Ok(found) => pending.push(found),
+                Err(error) => results.push((group, Err(error))),
             }
         }
-        let groups: Vec<GroupId> = opening.iter().map(|o| o.spec.group).collect();
+        let groups: Vec<GroupId> = pending.iter().map(|o| o.spec.group).collect();
         let work = move || -> Vec<_> {
-            let open = |opening: Opening| (opening.open_log(), opening);
-            opening.into_iter().map(open).collect()
+            let open = |pending: PendingReplica| (pending.open_log(), pending);
+            pending.into_iter().map(open).collect()
         };
-        match self.shared.transport.host.disk_work(work).await {
+        match self.shared.transport.host.spawn_blocking(work).await {
             Ok(opened) => {
-                for (log, opening) in opened {
-                    let group = opening.spec.group;
-                    done.push(match log {
-                        Ok(log) => (group, self.start_replica(opening, log)),
+                for (log, pending) in opened {
+                    let group = pending.spec.group;
+                    results.push(match log {
+                        Ok(log) => (group, self.start_replica(pending, log)),
                         Err(error) => (group, Err(error.into())),
                     });
                 }
             }
             Err(error) => {
-                let refused = || Err(ReplicationError::Refused(error.to_string()));
-                done.extend(groups.into_iter().map(|group| (group, refused())));
+                let rejected = || Err(ReplicationError::Rejected(error.to_string()));
+                results.extend(groups.into_iter().map(|group| (group, rejected())));
             }
         }
-        done
+        results
     }
 
     /// Looks up the replica's recovered journal state.
-    fn look_up(&self, spec: PartitionSpec) -> Result<Opening, ReplicationError> {
+    fn recover(&self, spec: PartitionSpec) -> Result<PendingReplica, ReplicationError> {
         let (recovered, state) = take_recovered(&self.shared, spec.group)?;
         let rebuilding = self.shared.rebuild.is_active();
         if rebuilding && recovered.is_none() && spec.replicas.len() == 1 && spec.dir.exists() {
-            return Err(ReplicationError::Refused(format!(
+            return Err(ReplicationError::Rejected(format!(
                 "the only replica of {}-{} was in the corrupt journal: its records in {} \
                  cannot be trusted or rebuilt; delete the topic, or restore the corrupt journal",
                 spec.topic,
@@ -112,7 +112,7 @@ impl Node {
                 spec.dir.display()
             )));
         }
-        Ok(Opening {
+        Ok(PendingReplica {
             spec,
             recovered,
             state,
@@ -121,14 +121,14 @@ impl Node {
 
     fn start_replica(
         &self,
-        opening: Opening,
+        pending: PendingReplica,
         log: PartitionLog,
     ) -> Result<Arc<Partition>, ReplicationError> {
-        let Opening {
+        let PendingReplica {
             spec,
             recovered,
             state,
-        } = opening;
+        } = pending;
         let log = Arc::new(log);
         let (applied, membership) =
             state.map_or((None, GroupMembership::default()), |s| (s.0, s.1));
@@ -141,17 +141,17 @@ impl Node {
             machine,
             GroupReplicas {
                 replicas: spec.replicas.clone(),
-                founders: spec.founders.clone(),
+                initial_voters: spec.initial_voters.clone(),
             },
         )?;
-        let is_first = spec.founders.first() == Some(&self.config.broker);
+        let is_first = spec.initial_voters.first() == Some(&self.config.broker);
         let partition = Arc::new(Partition {
             spec,
             log,
             group: group.clone(),
             transport: self.shared.transport.clone(),
-            coming: Coming::default(),
-            mending: AtomicBool::new(false),
+            offset_prediction: OffsetPrediction::default(),
+            is_repairing: AtomicBool::new(false),
             in_sync: Default::default(),
             is_check_queued: AtomicBool::new(false),
             end_check: Arc::default(),
@@ -166,9 +166,9 @@ impl Node {
             tokio::spawn(rebuild::run(self.shared.clone(), group, stop));
         } else if is_first {
             // Idempotent, because a crash may have come between opening and bootstrapping.
-            group.form();
+            group.bootstrap();
         }
-        self.shared.unsettle();
+        self.shared.request_election_check();
         Ok(partition)
     }
 
@@ -179,15 +179,15 @@ impl Node {
 
     /// Reports that every replica that the metadata assigns to this broker is open. Ignored until
     /// the metadata itself is rebuilt.
-    pub fn all_replicas_open(&self) {
+    pub fn mark_all_replicas_open(&self) {
         if !self.metadata.guard.is_lost() {
             self.shared.rebuild.set_all_open();
         }
     }
 
     /// Removes a deleted partition from the leader table.
-    pub fn forget_leader(&self, group: GroupId) {
-        self.shared.leaders.forget(group);
+    pub fn remove_leader(&self, group: GroupId) {
+        self.shared.leaders.remove(group);
     }
 
     /// Makes the replica stop responding, so that no peer relies on it while its removal is being
@@ -195,9 +195,9 @@ impl Node {
     pub fn set_leaving(&self, group: GroupId, leaving: bool) {
         if let Some(group) = self.shared.group(group) {
             if leaving {
-                group.guard.leave();
+                group.guard.begin_leave();
             } else {
-                group.guard.stay();
+                group.guard.cancel_leave();
             }
         }
     }
@@ -206,7 +206,7 @@ impl Node {
     /// the deletion of the partition, is committed.
     #[boxed]
     pub async fn remove_replica(&self, group: GroupId) -> Result<(), ReplicationError> {
-        self.shared.leaders.resigned(group);
+        self.shared.leaders.record_resignation(group);
         let partition = self.shared.partitions.write().remove(&group);
         let open = self.shared.groups.write().remove(&group);
         let mut journaled = None;
@@ -230,7 +230,7 @@ impl Node {
             let delete = move || {
                 // Sync the removal first, so that recovery does not follow journal references into
                 // the deleted directory.
-                let wait = journaled.filter(|_| log.is_referred_to());
+                let wait = journaled.filter(|_| log.is_referenced());
                 if wait.is_some_and(|journaled| !journaled.sync()) {
                     return Ok(());
                 }
@@ -239,15 +239,15 @@ impl Node {
             self.shared
                 .transport
                 .host
-                .disk_work(delete)
+                .spawn_blocking(delete)
                 .await
-                .map_err(|e| ReplicationError::Refused(e.to_string()))??;
+                .map_err(|e| ReplicationError::Rejected(e.to_string()))??;
         }
         Ok(())
     }
 
     /// Whether the group is open, or was recovered from the journal.
-    pub fn knows(&self, group: GroupId) -> bool {
+    pub fn has_group(&self, group: GroupId) -> bool {
         self.shared.recovered.lock().contains_key(&group)
             || self.shared.logs.read().contains_key(&group)
     }
@@ -283,8 +283,8 @@ pub(crate) fn start_group(
     recovered: Option<RecoveredGroup>,
     machine: Arc<GroupMachine>,
     members: GroupReplicas,
-) -> Result<Arc<Group>, ReplicationError> {
-    let has_past = recovered.is_some();
+) -> Result<Arc<RaftGroup>, ReplicationError> {
+    let has_state = recovered.is_some();
     let partition = match &machine.machine {
         Machine::Partition(partition) => Some(partition.clone()),
         Machine::Metadata(_) => None,
@@ -295,7 +295,7 @@ pub(crate) fn start_group(
         shared.log_bytes.clone(),
         recovered,
         partition,
-        shared.write_ahead.clone(),
+        shared.speculative_writes.clone(),
     )
     .map_err(|e| malformed(id, &e))?;
     {
@@ -306,17 +306,17 @@ pub(crate) fn start_group(
             .write()
             .insert(id, (log.clone(), machine.clone()));
     }
-    let mut guard = Guard::new(shared.rebuild.phase(id, context.broker, &members, &log));
+    let mut guard = VoteGuard::new(shared.rebuild.phase(id, context.broker, &members, &log));
     // The replica list may be outdated, and `seed.brokers` does not include voters that joined
     // later.
-    let (vote, ..) = log.found();
+    let (vote, ..) = log.recovered_state();
     let may_have_followed = members.replicas.len() > 1
         || guard.is_lost()
         || vote.is_some_and(|vote| vote.node != context.broker);
-    if (has_past || guard.is_lost()) && may_have_followed {
-        guard = guard.promised_until(shared.transport.started() + COUNTED_ON);
+    if (has_state || guard.is_lost()) && may_have_followed {
+        guard = guard.no_vote_until(shared.transport.started() + LEADER_LEASE);
     }
-    let group = Group::new(id, log, machine, members, guard, context.clone());
+    let group = RaftGroup::new(id, log, machine, members, guard, context.clone());
     shared.groups.write().insert(id, group.clone());
     Ok(group)
 }

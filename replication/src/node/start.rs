@@ -4,7 +4,7 @@ use super::Node;
 use super::disk_space::DiskSpace;
 use super::in_sync;
 use super::incoming::Incoming;
-use super::metadata_group::{form_cluster, open_metadata};
+use super::metadata_group::{bootstrap_cluster, open_metadata};
 use super::quorum;
 use crate::boxed;
 use crate::catch_up::PeerCatchUp;
@@ -12,16 +12,16 @@ use crate::config::{MetadataMachine, NodeConfig, PeerAddress};
 use crate::error::ReplicationError;
 use crate::group::GroupContext;
 use crate::group::leaders::LeaderTable;
-use crate::group::log_store::WriteAhead;
+use crate::group::log_store::SpeculativeWrites;
 use crate::group::workers::Workers;
 use crate::host::Host;
 use crate::leadership::{balance, detector, elections};
 use crate::rebuild;
 use crate::registry::NodeShared;
-use crate::registry::log_keeper;
+use crate::registry::idle;
+use crate::registry::log_purge;
 use crate::registry::rebuild_marker;
 use crate::registry::rebuild_marker::Rebuild;
-use crate::registry::rests;
 use crate::transport::{Handler, Identity, Timing, Transport, server};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::{Checkpointer, Journal, JournalConfig, RecoveredGroup};
 use tokio::sync::watch;
 
-const RETRY_PAUSE: Duration = Duration::from_millis(30);
+const RETRY_BACKOFF: Duration = Duration::from_millis(30);
 
 impl Node {
     /// Opens the journal, listens for peers, recovers every group found in the journal lazily and
@@ -72,7 +72,7 @@ impl Node {
         transport.set_cluster(&config.cluster_id);
         let leaders = LeaderTable::new(config.broker, Arc::downgrade(&transport));
         let rebuild = Rebuild::of(&config.data_dir);
-        let write_ahead = WriteAhead {
+        let speculative_writes = SpeculativeWrites {
             allowed: AtomicBool::new(false),
             bytes_min: config.journal_reference_bytes,
         };
@@ -82,7 +82,7 @@ impl Node {
             &journal,
             recovered,
             rebuild,
-            write_ahead,
+            speculative_writes,
         );
         let context = GroupContext {
             broker: config.broker,
@@ -91,13 +91,13 @@ impl Node {
             catch_up: Arc::new(PeerCatchUp(Arc::downgrade(&transport))),
             propose_timeout: Duration::from_millis(config.propose_timeout_ms),
             workers: Workers::new(),
-            later: Arc::default(),
+            timers: Arc::default(),
         };
         let metadata = open_metadata(&shared, &context, &config, metadata)?;
         let handler: Arc<dyn Handler> = Arc::new(Incoming::new(&shared));
 
         let (stop, stopped) = watch::channel(false);
-        context.later.start(&stopped);
+        context.timers.start(&stopped);
         tokio::spawn(server::serve(
             listener,
             transport.clone(),
@@ -121,18 +121,22 @@ impl Node {
             stopped.clone(),
         ));
         tokio::spawn(in_sync::report_changes(shared.clone(), stopped.clone()));
-        tokio::spawn(log_keeper::keep_small(shared.clone(), stopped.clone()));
-        let after = config
-            .rest_after_ms
+        tokio::spawn(log_purge::run_purger(shared.clone(), stopped.clone()));
+        let idle_after = config
+            .idle_after_ms
             .map_or(Duration::MAX, Duration::from_millis);
-        tokio::spawn(rests::put_to_rest(shared.clone(), after, stopped.clone()));
+        tokio::spawn(idle::release_idle_replicas(
+            shared.clone(),
+            idle_after,
+            stopped.clone(),
+        ));
         let quorum = Arc::default();
-        tokio::spawn(quorum::watch_answers(
+        tokio::spawn(quorum::track_responses(
             metadata.clone(),
             Arc::clone(&quorum),
             stopped.clone(),
         ));
-        tokio::spawn(form_cluster(
+        tokio::spawn(bootstrap_cluster(
             shared.clone(),
             metadata.clone(),
             config.clone(),
@@ -154,13 +158,13 @@ impl Node {
 
     /// Transfers the leadership of every group to another replica, giving up after `limit_ms`.
     #[boxed]
-    pub async fn hand_over(&self, limit_ms: u64) {
+    pub async fn transfer_all_leadership(&self, limit_ms: u64) {
         self.shared.stopping.store(true, Ordering::Release);
         // Peers that are shutting down at the same time must not transfer leadership to this
         // broker.
         detector::send_heartbeats(&self.shared).await;
         let limit = Duration::from_millis(limit_ms);
-        if tokio::time::timeout(limit, self.give_leadership_away())
+        if tokio::time::timeout(limit, self.drain_leadership())
             .await
             .is_err()
         {
@@ -169,11 +173,11 @@ impl Node {
     }
 
     /// Cancels all waits for disk space. Call only before [`Node::shutdown`].
-    pub fn stop_waiting(&self) {
+    pub fn cancel_disk_waits(&self) {
         for group in self.shared.groups() {
             group.machine.stop();
         }
-        self.shared.journal.end_when_full();
+        self.shared.journal.close_when_full();
     }
 
     /// Stops the node. Applied state is checkpointed, so that the next start has little to replay.
@@ -181,33 +185,33 @@ impl Node {
     pub async fn shutdown(&self) {
         self.shared.stopping.store(true, Ordering::Release);
         let _ = self.stop.send(true);
-        self.stop_waiting();
+        self.cancel_disk_waits();
         for group in self.shared.groups() {
             group.stop().await;
         }
         self.shared.transport.close();
         let (shared, journal) = (self.shared.clone(), self.shared.journal.clone());
         let host = shared.transport.host.clone();
-        let closed = host.disk_work(move || {
+        let closed = host.spawn_blocking(move || {
             shared.checkpoint(&journal);
             journal.close();
         });
         let _ = closed.await;
     }
 
-    async fn give_leadership_away(&self) {
+    async fn drain_leadership(&self) {
         loop {
             let mut led = 0;
             for group in self.shared.groups().into_iter().filter(|g| g.is_leader()) {
-                if let Some(heir) = balance::any_heir(&self.shared, &group) {
+                if let Some(transferee) = balance::best_transferee(&self.shared, &group) {
                     led += 1;
-                    group.transfer_leader(heir);
+                    group.transfer_leader(transferee);
                 }
             }
             if led == 0 {
                 return;
             }
-            tokio::time::sleep(RETRY_PAUSE * 3).await;
+            tokio::time::sleep(RETRY_BACKOFF * 3).await;
         }
     }
 }
@@ -224,21 +228,21 @@ async fn open_journal(
     };
     let opening = host.clone();
     let (journal, recovered) = host
-        .disk_work(move || opening.open_journal(journal_config))
+        .spawn_blocking(move || opening.open_journal(journal_config))
         .await
-        .map_err(|e| ReplicationError::Refused(e.to_string()))??;
-    let Some(damage) = recovered.damage else {
+        .map_err(|e| ReplicationError::Rejected(e.to_string()))??;
+    let Some(corruption) = recovered.corruption else {
         return Ok((journal, recovered.groups));
     };
     let closing = journal.clone();
-    let _ = host.disk_work(move || closing.close()).await;
+    let _ = host.spawn_blocking(move || closing.close()).await;
     if config.seeds.iter().all(|s| s.broker == config.broker) {
-        return Err(ReplicationError::Refused(format!(
-            "the journal is corrupt ({damage}): starting with it could lose acknowledged \
+        return Err(ReplicationError::Rejected(format!(
+            "the journal is corrupt ({corruption}): starting with it could lose acknowledged \
              records, and there is no other broker to rebuild them from"
         )));
     }
-    rebuild_marker::begin(&config.data_dir, &damage.to_string())?;
+    rebuild_marker::begin(&config.data_dir, &corruption.to_string())?;
     Box::pin(open_journal(host, config)).await
 }
 

@@ -23,7 +23,7 @@ pub struct FollowerProgress {
     /// The follower has acknowledged the leader's log up to this exclusive index.
     pub matched: u64,
     /// Send time of the last message that the follower responded to.
-    pub heard: Option<Instant>,
+    pub acked_at: Option<Instant>,
 }
 
 impl FollowerProgress {
@@ -34,7 +34,7 @@ impl FollowerProgress {
             connected_since,
             is_voter: false,
             matched: 0,
-            heard: None,
+            acked_at: None,
         }
     }
 }
@@ -70,16 +70,16 @@ impl FollowerState {
             *self = FollowerState::new(progress, false);
             return;
         };
-        let has_responded = progress.heard >= Some(connected_since);
+        let has_responded = progress.acked_at >= Some(connected_since);
         if has_responded && self.matched >= log_end {
             (self.is_in_sync, self.target) = (true, None);
             return;
         }
-        let Some((end, noted)) = self.target else {
+        let Some((end, recorded_at)) = self.target else {
             self.target = Some((log_end, now));
             return;
         };
-        let lag = now.duration_since(noted);
+        let lag = now.duration_since(recorded_at);
         if has_responded && self.matched >= end {
             self.is_in_sync |= lag <= JOIN_LAG_MAX;
             self.target = Some((log_end, now));
@@ -169,7 +169,7 @@ mod tests {
         fn step(&mut self, ms: u64, log_end: u64, matched: Option<u64>) -> bool {
             self.now += Duration::from_millis(ms);
             if let Some(matched) = matched {
-                (self.follower.matched, self.follower.heard) = (matched, Some(self.now));
+                (self.follower.matched, self.follower.acked_at) = (matched, Some(self.now));
             }
             self.is_stable = self.tracker.update(self.now, log_end, &[self.follower]);
             self.tracker.contains(FOLLOWER)

@@ -3,7 +3,7 @@
 //! A leader that was replaced without noticing, or a follower that was paused, lacks acknowledged
 //! records. Consumers such as `kcat -e` stop at the first empty response.
 
-use crate::group::lease::COUNTED_ON;
+use crate::group::lease::LEADER_LEASE;
 use crate::partition::Partition;
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use tokio::time::Instant;
 
 /// A lease that is in use is renewed at this age, so that fetches do not wait for renewals.
 const RENEW_AFTER: Duration = Duration::from_millis(125);
-const CHECK_LIMIT: Duration = Duration::from_secs(2);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a follower has learned from its leader since its process was last interrupted.
 #[derive(Default)]
-pub struct EndCheck(Mutex<Checked>);
+pub struct EndCheck(Mutex<CheckState>);
 
 #[derive(Default)]
-struct Checked {
+struct CheckState {
     /// When the request was sent, the leader epoch then, and the last index of the leader's log.
     result: Option<(Instant, i32, u64)>,
     in_flight: bool,
@@ -30,23 +30,23 @@ impl Partition {
     /// wait; see [`crate::Node::confirm_leaders`].
     pub fn holds_lease(&self, epoch: i32) -> bool {
         let age = self.lease_age(epoch);
-        if (RENEW_AFTER..COUNTED_ON).contains(&age) {
+        if (RENEW_AFTER..LEADER_LEASE).contains(&age) {
             for replica in self.group.replicas().iter() {
                 self.transport.renew_lease(*replica);
             }
         }
-        age < COUNTED_ON
+        age < LEADER_LEASE
     }
 
     /// The time since a majority was last bound to this leader.
     pub(crate) fn lease_age(&self, epoch: i32) -> Duration {
         let transport = &self.transport;
-        let followed = self
+        let acked_at = self
             .group
-            .look(|raft| raft.followed_with(Instant::now(), transport.leases.extender()));
+            .inspect(|raft| raft.quorum_ack_time_with(Instant::now(), transport.leases.extender()));
         let leads = self.group.leader() == (Some(transport.identity.broker), epoch);
-        let followed = followed.filter(|_| leads);
-        followed.map_or(Duration::MAX, |at| transport.interruptions.age(at))
+        let acked_at = acked_at.filter(|_| leads);
+        acked_at.map_or(Duration::MAX, |at| transport.interruptions.age(at))
     }
 
     /// Whether this follower has applied all that its leader had after the last interruption of this
@@ -58,12 +58,12 @@ impl Partition {
         };
         let mut checked = self.end_check.0.lock();
         let (leader, epoch) = self.group.leader();
-        if let Some((sent, asked_in, index)) = checked.result
+        if let Some((sent, request_epoch, index)) = checked.result
             && sent >= resumed
         {
             let has_applied = self.group.machine.applied_index() >= index;
             // A later leader may have truncated the log below that index, and is asked again.
-            if has_applied || asked_in == epoch {
+            if has_applied || request_epoch == epoch {
                 return has_applied;
             }
         }
@@ -75,7 +75,7 @@ impl Partition {
             tokio::spawn(async move {
                 let sent = Instant::now();
                 let request = Body::Barrier(wire::Barrier {});
-                let reply = leader.request(group, request, CHECK_LIMIT).await;
+                let reply = leader.request(group, request, CHECK_TIMEOUT).await;
                 let mut checked = check.0.lock();
                 if let Ok(Body::BarrierReply(reply)) = reply {
                     checked.result = Some((sent, epoch, reply.index));

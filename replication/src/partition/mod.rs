@@ -2,11 +2,11 @@
 
 pub(crate) mod in_sync;
 pub mod log_end;
-pub mod mend;
+pub mod repair;
 
 use crate::boxed;
-use crate::group::Group;
-use crate::group::coming::Coming;
+use crate::group::RaftGroup;
+use crate::group::offset_prediction::OffsetPrediction;
 use in_sync::Tracker;
 
 use crate::group::checkpoint::checkpoint_durably;
@@ -38,7 +38,7 @@ pub struct PartitionSpec {
     pub replicas: Vec<BrokerId>,
     /// The group's initial voters, if this broker has had a replica ever since. Empty on a replica
     /// that was added later, which learns from the others and never bootstraps.
-    pub founders: Vec<BrokerId>,
+    pub initial_voters: Vec<BrokerId>,
     /// Whether producers that have never written to this partition must start at sequence 0. The
     /// same on all replicas, and never changed.
     pub first_sequences: bool,
@@ -75,12 +75,12 @@ pub enum Role {
 pub struct Partition {
     pub(crate) spec: PartitionSpec,
     pub(crate) log: Arc<PartitionLog>,
-    pub(crate) group: Arc<Group>,
+    pub(crate) group: Arc<RaftGroup>,
     pub(crate) transport: Arc<Transport>,
     /// Predicts the offsets of in-flight batches.
-    pub(crate) coming: Coming,
+    pub(crate) offset_prediction: OffsetPrediction,
     /// A repair of corrupt records is in progress.
-    pub(crate) mending: AtomicBool,
+    pub(crate) is_repairing: AtomicBool,
     /// The followers' progress while this replica leads. Locked before the group's state.
     pub(crate) in_sync: Mutex<Tracker>,
     /// A check of the in-sync replicas is queued.
@@ -109,20 +109,20 @@ impl Partition {
     /// is all but certain. Commands that the callback proposes for this partition are written
     /// together with the batch. The offset is confirmed only once the batch is committed. `header`
     /// is the batch's header.
-    pub fn propose_and(
+    pub fn propose_with_offset(
         &self,
         batch: Bytes,
         header: &BatchHeader,
-        ahead: impl FnOnce(i64),
+        on_offset: impl FnOnce(i64),
     ) -> Proposal {
         if !matches!(self.role(), Role::Leader { ready: true, .. }) {
             return self.propose(batch);
         }
-        self.group.together(|| {
+        self.group.batch_proposals(|| {
             let command = Command::Produce(batch);
-            let (proposal, place) = self.propose_in_order(command, Some(header));
-            if let Some(offset) = place {
-                ahead(offset);
+            let (proposal, predicted) = self.propose_in_order(command, Some(header));
+            if let Some(offset) = predicted {
+                on_offset(offset);
             }
             proposal
         })
@@ -185,8 +185,8 @@ impl Partition {
         self.queue_in_sync_check();
         Box::pin(async move {
             match proposal.await? {
-                Reply::Shared(Some(since)) => Ok(since),
-                Reply::Shared(None) => Err(ProposeError::NotLeader { leader: None }),
+                Reply::Share(Some(since)) => Ok(since),
+                Reply::Share(None) => Err(ProposeError::NotLeader { leader: None }),
                 _ => Err(ProposeError::OutcomeUnknown),
             }
         })
@@ -196,7 +196,7 @@ impl Partition {
         self.propose_in_order(command, None).0
     }
 
-    /// Pass the `header` of a client batch to have [`Coming`] predict its offset.
+    /// Pass the `header` of a client batch to have [`OffsetPrediction`] predict its offset.
     fn propose_in_order(
         &self,
         command: Command,
@@ -204,18 +204,19 @@ impl Partition {
     ) -> (Proposal, Option<i64>) {
         let (leader, _) = self.group.leader();
         if leader != Some(self.transport.identity.broker) {
-            let refused = std::future::ready(Err(ProposeError::NotLeader { leader }));
-            return (Box::pin(refused), None);
+            let rejected = std::future::ready(Err(ProposeError::NotLeader { leader }));
+            return (Box::pin(rejected), None);
         }
-        let mut end = self.coming.hold();
-        let (underway, place) = match command.batch() {
+        let mut end = self.offset_prediction.lock();
+        let (in_flight, predicted) = match command.batch() {
             Some(_) => {
-                let (underway, place) = self.coming.add(&mut end, &self.log, header);
-                (Some(underway), place)
+                let (in_flight, predicted) =
+                    self.offset_prediction.add(&mut end, &self.log, header);
+                (Some(in_flight), predicted)
             }
             None => (None, None),
         };
-        let proposal = self.group.propose_counted(command, underway);
+        let proposal = self.group.propose_tracked(command, in_flight);
         drop(end);
         self.queue_in_sync_check();
         let proposal = Box::pin(async move {
@@ -229,12 +230,12 @@ impl Partition {
                 }),
                 Reply::Rejected(rejection) => Err(ProposeError::Rejected(rejection)),
                 Reply::Fenced => Err(ProposeError::NotLeader { leader: None }),
-                Reply::None | Reply::Shared(_) | Reply::Metadata { .. } => {
+                Reply::None | Reply::Share(_) | Reply::Metadata { .. } => {
                     Err(ProposeError::OutcomeUnknown)
                 }
             }
         });
-        (proposal, place)
+        (proposal, predicted)
     }
 
     /// Compacts the log's closed segments. Blocks on the disk for a long time, so run it on a
@@ -256,14 +257,14 @@ impl Partition {
 
     /// Repairs the corrupt records that a read found at `offset` from another replica. Does nothing
     /// while a repair is in progress.
-    pub fn mend(self: &Arc<Self>, offset: i64) {
-        if self.mending.swap(true, Ordering::AcqRel) {
+    pub fn repair(self: &Arc<Self>, offset: i64) {
+        if self.is_repairing.swap(true, Ordering::AcqRel) {
             return;
         }
         let partition = self.clone();
         tokio::spawn(async move {
-            mend::mend(&partition, offset).await;
-            partition.mending.store(false, Ordering::Release);
+            repair::repair(&partition, offset).await;
+            partition.is_repairing.store(false, Ordering::Release);
         });
     }
 
@@ -271,15 +272,16 @@ impl Partition {
     #[cfg(debug_assertions)]
     #[doc(hidden)]
     #[boxed]
-    pub async fn end_core(&self) {
-        self.group.have(|_, _| panic!("panic injected by a test"));
+    pub async fn inject_panic(&self) {
+        self.group
+            .with_core(|_, _| panic!("panic injected by a test"));
     }
 
     /// For tests: starts a leader transfer, whether or not any replica receives it.
     #[cfg(debug_assertions)]
     #[doc(hidden)]
     #[boxed]
-    pub async fn begin_hand_over(&self, to: BrokerId) {
+    pub async fn begin_leader_transfer(&self, to: BrokerId) {
         self.group.transfer_leader(to);
     }
 
@@ -295,8 +297,8 @@ impl Partition {
     #[cfg(debug_assertions)]
     #[doc(hidden)]
     #[boxed]
-    pub async fn hear_from(&self, leader: BrokerId) {
-        self.group.hear_from(leader);
+    pub async fn receive_probe_from(&self, leader: BrokerId) {
+        self.group.receive_probe_from(leader);
     }
 
     /// For tests: makes the leader append a configuration with `voters`, whether or not it is
@@ -323,8 +325,8 @@ impl Partition {
     /// Whether this is a follower that has all of its leader's log except for in-flight entries.
     /// Any other follower may lack records acknowledged long ago: after a restart it has only those
     /// of its last checkpoint.
-    pub fn is_abreast(&self) -> bool {
-        self.group.is_abreast() && self.has_checked_end()
+    pub fn is_caught_up_follower(&self) -> bool {
+        self.group.is_caught_up() && self.has_checked_end()
     }
 
     /// `waiter` is notified once after the next change of the high watermark, log start offset or

@@ -1,160 +1,239 @@
-//! The leader's view of another replica's progress.
+//! The follower role: handles messages from the leader.
 
-use super::types::LogId;
-use crate::ids::BrokerId;
-use std::collections::VecDeque;
+use super::configuration::GroupMembership;
+use super::types::{LogId, RaftEntry, Vote, end_of};
+use super::{AfterWrite, Raft, RaftIo, Response, Role};
 use tokio::time::Instant;
 
-/// Maximum in-flight append requests to one follower.
-const UNDER_WAY_MAX: usize = 32;
-
-/// The replication progress of a follower or learner.
+/// An AppendEntries request. Without entries it is a heartbeat.
 #[derive(Debug, Clone)]
-pub struct Follower {
-    pub id: BrokerId,
-    /// The follower's log matches the leader's up to this end.
-    pub matched: u64,
-    /// Send time of the last message that the follower responded to.
-    pub heard: Option<Instant>,
-    /// Index of the next entry to send.
-    pub(super) next: u64,
-    pub(super) pace: Pace,
-    /// Nothing is sent until [`Raft::go_on`](super::Raft::go_on).
-    pub(super) is_held: bool,
-    /// Consumers fetch from the follower.
-    pub(super) is_read: bool,
-    /// Since when the follower has not been sent the current commit index.
-    pub(super) untold: Option<Instant>,
-    /// Number of consecutive rejections.
-    refusals: u32,
-    pub(super) under_way: VecDeque<Asked>,
+pub struct Append {
+    pub vote: Vote,
+    /// The entry that precedes `entries`; `None` at the start of the log.
+    pub prev: Option<LogId>,
+    /// The last entry known to be committed.
+    pub commit: Option<LogId>,
+    pub entries: Vec<RaftEntry>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Pace {
-    /// There is no connection to the follower.
-    Away,
-    /// The match index is unknown, so only one message is in flight at a time.
-    Asking,
-    Flowing,
-    /// The follower is installing a snapshot.
-    Copying,
+/// Describes a snapshot, which a leader sends in place of purged entries.
+#[derive(Debug, Clone, Hash)]
+pub struct SnapshotMeta {
+    /// The last entry that the snapshot includes.
+    pub last: LogId,
+    pub members: GroupMembership,
 }
 
-/// A request that awaits its response.
-#[derive(Debug, Clone)]
-pub(super) struct Asked {
-    pub(super) request: u64,
-    /// Start and end index of its entries.
-    pub(super) entries: (u64, u64),
-    sent: Instant,
-}
-
-impl Follower {
-    pub(super) fn new(id: BrokerId, next: u64) -> Follower {
-        Follower {
-            id,
-            matched: 0,
-            heard: None,
-            next,
-            pace: Pace::Asking,
-            is_held: false,
-            is_read: false,
-            untold: None,
-            refusals: 0,
-            under_way: VecDeque::new(),
-        }
+impl Append {
+    /// One past the last index that the request covers.
+    fn end(&self) -> u64 {
+        end_of(self.prev) + self.entries.len() as u64
     }
 
-    /// Whether a probe, or more entries of a log that ends at `end`, may be sent.
-    pub(super) fn takes_more(&self, end: u64) -> bool {
-        !self.is_held
-            && match self.pace {
-                Pace::Away | Pace::Copying => false,
-                Pace::Asking => self.under_way.is_empty(),
-                Pace::Flowing => self.next < end && self.under_way.len() < UNDER_WAY_MAX,
+    fn has_gaps(&self) -> bool {
+        let expected = end_of(self.prev)..;
+        self.entries
+            .iter()
+            .zip(expected)
+            .any(|(entry, expected)| entry.log_id.index != expected)
+    }
+}
+
+impl Vote {
+    /// Whether a replica whose vote is `other` accepts the leader with this vote.
+    fn overrides(&self, other: &Vote) -> bool {
+        self.term > other.term || self.term == other.term && !other.committed
+    }
+}
+
+impl<A> Raft<A> {
+    /// Follows the leader identified by `vote`. Returns false if that leader is stale.
+    fn follow(&mut self, now: Instant, vote: Vote, out: &mut impl RaftIo<A>) -> bool {
+        if vote.node == self.me {
+            return false;
+        }
+        if vote != self.vote {
+            if !vote.committed || !vote.overrides(&self.vote) {
+                return false;
             }
+            self.set_vote(vote, out);
+        }
+        self.role = Role::Follower;
+        self.leader_contact = Some(now);
+        self.lease_holder = Some(vote.node);
+        true
     }
 
-    pub(super) fn shrink(&mut self) {
-        self.under_way.shrink_to_fit();
-    }
-
-    /// Discards the in-flight requests and probes whether the logs match up to `next`.
-    pub(super) fn ask_anew(&mut self, next: u64) {
-        self.under_way.clear();
-        self.pace = Pace::Asking;
-        self.next = next;
-    }
-
-    /// Records a sent request with the start and end of its `entries`.
-    pub(super) fn asked(&mut self, request: u64, entries: (u64, u64), sent: Instant) {
-        self.under_way.push_back(Asked {
-            request,
-            entries,
-            sent,
-        });
-    }
-
-    /// Removes and returns the request that a response belongs to, unless it was discarded.
-    pub(super) fn take_asked(&mut self, request: u64) -> Option<Asked> {
-        let at = self.under_way.iter().position(|a| a.request == request)?;
-        self.under_way.remove(at)
-    }
-
-    /// Records that the commit index `committed` was sent in a message that covers the log up to
-    /// `until`.
-    pub(super) fn told(&mut self, committed: u64, until: u64) {
-        if until >= committed {
-            self.untold = None;
+    /// Leaves the leader's broker lease before taking part in an election. The last renewal binds
+    /// this replica like a message from the leader; later renewals do not.
+    pub(super) fn revoke_broker_lease(&mut self, out: &mut impl RaftIo<A>) {
+        if let Some(leader) = self.lease_holder.take() {
+            self.leader_contact = self.leader_contact.max(out.revoke_lease(leader));
         }
     }
 
-    /// Records that the follower acknowledged a request.
-    pub(super) fn has(&mut self, asked: &Asked) {
-        let (_, end) = asked.entries;
-        self.refusals = 0;
-        self.heard = self.heard.max(Some(asked.sent));
-        self.matched = self.matched.max(end);
-        if self.pace == Pace::Asking && end == self.next {
-            self.pace = Pace::Flowing;
-        }
+    /// Whether the last leader's lease still binds this replica, even if it has seen higher terms.
+    pub(super) fn is_bound_by_lease(&self, now: Instant) -> bool {
+        let is_fresh = |contact| now.duration_since(contact) < super::LEASE;
+        !self.is_leader() && self.leader_contact.is_some_and(is_fresh)
     }
 
-    pub(super) fn has_copied(&mut self, asked: &Asked) {
-        self.has(asked);
-        self.next = self.next.max(self.matched);
-        self.pace = Pace::Flowing;
+    /// Whether the log contains the entry. Committed entries always match.
+    fn has_entry(&self, id: LogId) -> bool {
+        id.index < self.committed || self.terms.at(id.index) == Some(id.term)
     }
 
-    /// Handles a conflict at the start of a request's entries. `last` is the follower's last entry,
-    /// if it reported one. The leader can send entries from index `oldest` on.
-    pub(super) fn lacks(&mut self, asked: &Asked, last: Option<LogId>, oldest: u64) {
-        let (from, _) = asked.entries;
-        self.heard = self.heard.max(Some(asked.sent));
-        if from <= self.matched {
-            tracing::error!("broker {} lost acknowledged log entries", self.id);
-            self.matched = 0;
-        }
-        let known = last.map(|last| last.index + 1).filter(|end| *end < from);
-        // Otherwise bisect the entries that the leader still has. Only a conflict at the oldest of
-        // them leads to a snapshot.
-        let previous = from.saturating_sub(1);
-        let halfway = || self.matched.max(oldest).min(previous).midpoint(previous);
-        let next = known.unwrap_or_else(halfway);
-        self.ask_anew(next);
+    /// Whether a follower that has applied the entries before `applied` has everything that it
+    /// missed while it was down, followed another leader or had none. From then on it lacks only
+    /// in-flight entries.
+    pub fn is_caught_up(&self, applied: u64) -> bool {
+        self.catch_up_end.is_some_and(|end| applied >= end)
     }
 
-    /// Pauses the follower after a rejection; `end` is the leader's log end. Returns the number of
-    /// consecutive rejections.
-    pub(super) fn refuses(&mut self, end: u64) -> u32 {
-        let next = match self.matched {
-            0 => end,
-            matched => matched,
+    /// Records how far this replica must catch up. Only a leader that has committed an entry of its
+    /// own term knows the full commit index.
+    fn set_catch_up_target(&mut self, commit: Option<LogId>, was_out_of_contact: bool) {
+        let Some(commit) = commit.filter(|id| id.term == self.vote.term) else {
+            return;
         };
-        self.ask_anew(next);
-        self.is_held = true;
-        self.refusals += 1;
-        self.refusals
+        let end = commit.index + 1;
+        if self.catch_up_end.is_none() || was_out_of_contact && end > self.end() {
+            self.catch_up_end = Some(end);
+        }
+    }
+
+    /// Handles an AppendEntries request.
+    pub fn append(&mut self, now: Instant, append: Append, from: A, out: &mut impl RaftIo<A>) {
+        let was_out_of_contact = !self.is_bound_by_lease(now);
+        if !self.follow(now, append.vote, out) {
+            return out.respond(from, Response::HigherTerm(self.vote));
+        }
+        self.set_catch_up_target(append.commit, was_out_of_contact);
+        if append.has_gaps() {
+            return out.respond(from, Response::Rejected("the entries are not contiguous"));
+        }
+        if self.pending_snapshot.is_some() && !append.entries.is_empty() {
+            return out.respond(
+                from,
+                Response::Rejected("this replica is installing a snapshot"),
+            );
+        }
+        if append.prev.is_some_and(|prev| !self.has_entry(prev)) {
+            return out.respond(from, Response::Conflict(self.terms.last()));
+        }
+        // Entries beyond this may be from another leader.
+        let match_end = append.end();
+        self.append_new(append.entries, out);
+        self.commit_to(end_of(append.commit).min(match_end));
+        self.once_written(now, AfterWrite::Response(from, Response::Appended), out);
+        self.campaign_if_transferee(now, out);
+    }
+
+    /// Appends those of `entries` that are new. They must start within the log or directly after
+    /// it.
+    fn append_new(&mut self, mut entries: Vec<RaftEntry>, out: &mut impl RaftIo<A>) {
+        let is_present = |entry: &&RaftEntry| self.has_entry(entry.log_id);
+        let local = entries.iter().take_while(is_present).count();
+        let Some(first) = entries.get(local).map(|entry| entry.log_id.index) else {
+            return;
+        };
+        entries.drain(..local);
+        if first < self.end() {
+            self.truncate(first, out);
+        }
+        self.append_to_log(entries, out);
+    }
+
+    pub(super) fn truncate(&mut self, end: u64, out: &mut impl RaftIo<A>) {
+        assert!(
+            end >= self.committed,
+            "committed entries are never truncated"
+        );
+        self.terms.truncate(end);
+        self.memberships.truncate(end);
+        out.truncate(end);
+    }
+
+    /// Handles an InstallSnapshot request. Returns true if the caller must install the snapshot and
+    /// then call [`Raft::snapshot_installed`].
+    pub fn handle_snapshot(
+        &mut self,
+        now: Instant,
+        vote: Vote,
+        snapshot: &SnapshotMeta,
+        from: A,
+        out: &mut impl RaftIo<A>,
+    ) -> bool {
+        if !self.follow(now, vote, out) {
+            out.respond(from, Response::SnapshotInstalled(self.vote));
+            return false;
+        }
+        self.set_catch_up_target(Some(snapshot.last), true);
+        if self.pending_snapshot.is_some() {
+            out.respond(
+                from,
+                Response::Rejected("this replica is installing a snapshot"),
+            );
+            return false;
+        }
+        if snapshot.last.index < self.committed {
+            let response = Response::SnapshotInstalled(self.vote);
+            self.once_written(now, AfterWrite::Response(from, response), out);
+            return false;
+        }
+        let local = self.terms.at(snapshot.last.index);
+        if local.is_some_and(|term| term != snapshot.last.term) {
+            // Only the entries from the conflict on are known not to be committed. After a restart
+            // the commit index is that of the last checkpoint, and says nothing about the others.
+            self.truncate(snapshot.last.index, out);
+        }
+        self.pending_snapshot = Some(from);
+        true
+    }
+
+    /// Called once the snapshot is applied and durable. The log keeps only the entries that follow
+    /// it, if any.
+    pub fn snapshot_installed(&mut self, snapshot: SnapshotMeta, out: &mut impl RaftIo<A>) {
+        let last = snapshot.last;
+        if self.terms.at(last.index) == Some(last.term) {
+            self.terms.purge_before(last.index);
+        } else {
+            self.terms.reset_to(last);
+        }
+        self.memberships.install(snapshot.members, last.index + 1);
+        self.commit_to(last.index + 1);
+        if let Some(from) = self.pending_snapshot.take() {
+            out.respond(from, Response::SnapshotInstalled(self.vote));
+        }
+    }
+
+    /// Handles a leader transfer to `to`, which must first have the entry `last`. Ends the old
+    /// leader's lease.
+    pub fn handle_leader_transfer(
+        &mut self,
+        now: Instant,
+        (from, to): (Vote, crate::BrokerId),
+        last: Option<LogId>,
+        out: &mut impl RaftIo<A>,
+    ) -> bool {
+        let is_known = (from.term, from.node) == (self.vote.term, self.vote.node);
+        if !is_known || self.is_leader() {
+            return false;
+        }
+        self.leader_contact = None;
+        self.lease_holder = None;
+        if to == self.me {
+            self.transfer_end = Some(end_of(last));
+            self.campaign_if_transferee(now, out);
+        }
+        true
+    }
+
+    /// Campaigns if this replica is the transferee and has the leader's whole log.
+    fn campaign_if_transferee(&mut self, now: Instant, out: &mut impl RaftIo<A>) {
+        if self.transfer_end.is_some_and(|end| self.end() >= end) {
+            self.transfer_end = None;
+            self.campaign(now, true, out);
+        }
     }
 }

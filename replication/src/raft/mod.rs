@@ -9,26 +9,26 @@
 //! each other replica. `terms` summarizes the log, and [`configuration`] tracks the members. Log
 //! indices start at 0; an *end* is one past the last index.
 
-mod elect;
-mod follow;
+pub mod configuration;
+mod election;
 mod follower;
-mod lead;
-pub mod members;
+mod leader;
 #[cfg(test)]
 mod model;
+mod progress;
 mod terms;
 #[cfg(test)]
 mod tests;
 pub mod types;
 
-pub use elect::Ballot;
-pub use follow::{Append, CopyOf};
-pub use follower::Follower;
+pub use election::VoteRequest;
+pub use follower::{Append, SnapshotMeta};
+pub use progress::Progress;
 pub use terms::Terms;
 
 use crate::ids::BrokerId;
-use lead::Lead;
-use members::{GroupMembership, Membership, Memberships};
+use configuration::{GroupMembership, Membership, Memberships};
+use leader::LeaderState;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -40,15 +40,15 @@ pub const LEASE: Duration = Duration::from_millis(500);
 
 /// A request from one replica to another.
 #[derive(Debug, Clone)]
-pub enum Ask {
+pub enum Request {
     /// `is_learner`: the recipient is a learner, so no commit waits for its response.
     Append {
         append: Append,
-        learns: bool,
+        is_learner: bool,
     },
-    Vote(Ballot),
+    Vote(VoteRequest),
     /// Asks `to` to take over once it has the entry `last`.
-    HandOver {
+    TransferLeader {
         from: Vote,
         to: BrokerId,
         last: Option<LogId>,
@@ -57,39 +57,39 @@ pub enum Ask {
 
 /// The result of sending a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sent {
-    Now,
+pub enum SendResult {
+    Sent,
     /// Sent, but no more may be sent until [`Raft::resume`].
-    AndNoMore,
+    Throttled,
     /// Not sent, and none may be sent until [`Raft::resume`].
-    NoRoom,
+    QueueFull,
     /// There is no connection; [`Raft::connected`] is called once there is one.
-    Away,
+    Disconnected,
 }
 
 /// A response to another replica.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Answer {
+pub enum Response {
     /// The entries of the request, and all earlier ones, are durable.
     Appended,
     /// The log lacks the entry that precedes those of the request. Carries the log's last entry, if
     /// reported.
     Conflict(Option<LogId>),
     /// The responder has a higher term.
-    Outvoted(Vote),
+    HigherTerm(Vote),
     Voted {
         vote: Vote,
         last: Option<LogId>,
         granted: bool,
     },
     /// The snapshot is installed.
-    Copied(Vote),
+    SnapshotInstalled(Vote),
     /// The request cannot be handled now.
-    Refused(&'static str),
+    Rejected(&'static str),
 }
 
 /// The I/O that the core requests. `A` is the address to which a response is sent.
-pub trait Outside<A> {
+pub trait RaftIo<A> {
     /// Persists a vote. The owner must call [`Raft::written`] with `io` once it is durable.
     fn save_vote(&mut self, vote: Vote, io: u64);
     /// Persists entries, with the same completion as `save_vote`.
@@ -99,11 +99,16 @@ pub trait Outside<A> {
     /// Entries from index `from`, as many as fit in one message; `None` if they are purged.
     fn read(&mut self, from: u64) -> Option<Vec<RaftEntry>>;
     /// Sends a message. The response carries the id `request`; with id 0 there is no response.
-    fn send(&mut self, to: BrokerId, request: u64, ask: Ask) -> Sent;
+    fn send(&mut self, to: BrokerId, request: u64, message: Request) -> SendResult;
     /// Sends a snapshot of the applied state and returns its last entry, or the reason why it was
     /// not sent.
-    fn offer_copy(&mut self, to: BrokerId, request: u64, vote: Vote) -> Result<LogId, Sent>;
-    fn answer(&mut self, to: A, answer: Answer);
+    fn send_snapshot(
+        &mut self,
+        to: BrokerId,
+        request: u64,
+        vote: Vote,
+    ) -> Result<LogId, SendResult>;
+    fn respond(&mut self, to: A, response: Response);
     /// Withdraws this replica from the lease that its broker grants to the broker of `leader`
     /// (`broker_lease.rs`). Returns when that lease was last renewed, if it ever was.
     fn revoke_lease(&mut self, _leader: BrokerId) -> Option<Instant> {
@@ -113,19 +118,19 @@ pub trait Outside<A> {
 
 /// An action deferred until all earlier writes are durable.
 #[derive(Clone)]
-enum Then<A> {
-    Answer(A, Answer),
+enum AfterWrite<A> {
+    Response(A, Response),
     /// Count this replica's vote for itself in the given term.
-    Stand(u64),
+    CountOwnVote(u64),
     /// Count the leader's own log as durable up to this end.
-    Reach(u64),
+    LeaderDurable(u64),
 }
 
 #[derive(Clone)]
 enum Role {
-    Following,
-    Standing(elect::Standing),
-    Leading(Box<Lead>),
+    Follower,
+    Candidate(election::Candidate),
+    Leader(Box<LeaderState>),
 }
 
 /// One replica's state.
@@ -138,24 +143,24 @@ pub struct Raft<A> {
     memberships: Memberships,
     role: Role,
     /// When this replica last heard from the leader named in `vote`.
-    heard: Option<Instant>,
+    leader_contact: Option<Instant>,
     /// The leader whose broker lease covers this replica.
     lease_holder: Option<BrokerId>,
     /// The end that a follower must have applied to be caught up with its leader, once known.
-    abreast_from: Option<u64>,
+    catch_up_end: Option<u64>,
     /// When this replica last granted its vote to another.
-    gave_vote: Option<Instant>,
+    voted_at: Option<Instant>,
     /// This replica is the target of a leader transfer, and campaigns once its log reaches this
     /// end.
-    heir_from: Option<u64>,
+    transfer_end: Option<u64>,
     /// The sender of the snapshot that is being installed.
-    copying: Option<A>,
+    pending_snapshot: Option<A>,
     /// Sequence numbers of the last started write and the last durable write.
-    begun: u64,
+    started: u64,
     written: u64,
     /// Sequence number of the write that contains the vote.
     vote_write: u64,
-    then: VecDeque<(u64, Then<A>)>,
+    after_write: VecDeque<(u64, AfterWrite<A>)>,
     last_request: u64,
 }
 
@@ -179,17 +184,17 @@ impl<A> Raft<A> {
             terms,
             committed: applied,
             memberships,
-            role: Role::Following,
-            heard: None,
+            role: Role::Follower,
+            leader_contact: None,
             lease_holder: None,
-            abreast_from: None,
-            gave_vote: None,
-            heir_from: None,
-            copying: None,
-            begun: 0,
+            catch_up_end: None,
+            voted_at: None,
+            transfer_end: None,
+            pending_snapshot: None,
+            started: 0,
             written: 0,
             vote_write: 0,
-            then: VecDeque::new(),
+            after_write: VecDeque::new(),
             last_request: 1,
         }
     }
@@ -204,8 +209,8 @@ impl<A> Raft<A> {
         self.vote.committed.then_some(self.vote.node)
     }
 
-    pub fn leads(&self) -> bool {
-        matches!(self.role, Role::Leading(_))
+    pub fn is_leader(&self) -> bool {
+        matches!(self.role, Role::Leader(_))
     }
 
     pub fn last(&self) -> Option<LogId> {
@@ -246,69 +251,69 @@ impl<A> Raft<A> {
     }
 
     /// Records that the entries before `index` are purged.
-    pub fn forget_before(&mut self, index: u64) {
-        self.terms.forget_before(index);
+    pub fn purge_before(&mut self, index: u64) {
+        self.terms.purge_before(index);
     }
 
     /// Releases unused capacity.
     pub fn shrink(&mut self) {
-        self.then.shrink_to_fit();
-        self.followers_mut().iter_mut().for_each(Follower::shrink);
+        self.after_write.shrink_to_fit();
+        self.followers_mut().iter_mut().for_each(Progress::shrink);
     }
 
     /// Starts an empty log with the initial configuration, which is the same on all initial voters.
     /// Returns false if the log is not empty or a snapshot is being installed.
-    pub fn form(&mut self, founders: &[BrokerId], out: &mut impl Outside<A>) -> bool {
+    pub fn bootstrap(&mut self, initial_voters: &[BrokerId], out: &mut impl RaftIo<A>) -> bool {
         use types::Payload;
-        if self.end() > 0 || founders.is_empty() || self.copying.is_some() {
+        if self.end() > 0 || initial_voters.is_empty() || self.pending_snapshot.is_some() {
             return false;
         }
-        let members = Membership::of_voters(founders.iter().copied().collect());
+        let members = Membership::of_voters(initial_voters.iter().copied().collect());
         let first = RaftEntry {
             log_id: LogId { term: 0, index: 0 },
             payload: Payload::Membership(members.into()),
         };
-        self.take(vec![first], out);
+        self.append_to_log(vec![first], out);
         true
     }
 
     /// All writes up to `io` are durable.
-    pub fn written(&mut self, now: Instant, io: u64, out: &mut impl Outside<A>) {
+    pub fn written(&mut self, now: Instant, io: u64, out: &mut impl RaftIo<A>) {
         self.written = self.written.max(io);
         let written = self.written;
-        let is_due = |(io, _): &mut (u64, Then<A>)| *io <= written;
-        while let Some((_, then)) = self.then.pop_front_if(is_due) {
-            self.go(now, then, out);
+        let is_due = |(io, _): &mut (u64, AfterWrite<A>)| *io <= written;
+        while let Some((_, after_write)) = self.after_write.pop_front_if(is_due) {
+            self.run_action(now, after_write, out);
         }
     }
 
-    fn once_written(&mut self, now: Instant, then: Then<A>, out: &mut impl Outside<A>) {
-        if self.written == self.begun {
-            self.go(now, then, out);
+    fn once_written(&mut self, now: Instant, after_write: AfterWrite<A>, out: &mut impl RaftIo<A>) {
+        if self.written == self.started {
+            self.run_action(now, after_write, out);
         } else {
-            self.then.push_back((self.begun, then));
+            self.after_write.push_back((self.started, after_write));
         }
     }
 
-    fn go(&mut self, now: Instant, then: Then<A>, out: &mut impl Outside<A>) {
-        match then {
-            Then::Answer(to, answer) => out.answer(to, answer),
-            Then::Stand(term) => self.own_vote_counts(now, term, out),
-            Then::Reach(end) => self.reached(now, end),
+    fn run_action(&mut self, now: Instant, after_write: AfterWrite<A>, out: &mut impl RaftIo<A>) {
+        match after_write {
+            AfterWrite::Response(to, response) => out.respond(to, response),
+            AfterWrite::CountOwnVote(term) => self.count_own_vote(now, term, out),
+            AfterWrite::LeaderDurable(end) => self.on_leader_durable(now, end),
         }
     }
 
-    fn set_vote(&mut self, vote: Vote, out: &mut impl Outside<A>) {
+    fn set_vote(&mut self, vote: Vote, out: &mut impl RaftIo<A>) {
         self.vote = vote;
-        self.heir_from = None;
-        self.abreast_from = None;
-        self.begun += 1;
-        self.vote_write = self.begun;
-        out.save_vote(vote, self.begun);
+        self.transfer_end = None;
+        self.catch_up_end = None;
+        self.started += 1;
+        self.vote_write = self.started;
+        out.save_vote(vote, self.started);
     }
 
     /// Appends entries that directly follow the log.
-    fn take(&mut self, entries: Vec<RaftEntry>, out: &mut impl Outside<A>) {
+    fn append_to_log(&mut self, entries: Vec<RaftEntry>, out: &mut impl RaftIo<A>) {
         for entry in &entries {
             self.terms.push(entry.log_id);
             if let Some(members) = entry.members() {
@@ -318,14 +323,14 @@ impl<A> Raft<A> {
                 });
             }
         }
-        self.begun += 1;
-        out.append(entries, self.begun);
+        self.started += 1;
+        out.append(entries, self.started);
     }
 
     fn commit_to(&mut self, end: u64) {
         if end > self.committed {
             self.committed = end;
-            self.memberships.settle(end);
+            self.memberships.compact(end);
         }
     }
 

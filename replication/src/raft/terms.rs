@@ -69,7 +69,7 @@ impl Terms {
     }
 
     /// Drops the entries before `index`.
-    pub fn forget_before(&mut self, index: u64) {
+    pub fn purge_before(&mut self, index: u64) {
         let index = index.min(self.end.saturating_sub(1));
         let run = self.runs.partition_point(|(first, _)| *first <= index);
         if let Some(run) = run.checked_sub(1) {
@@ -79,7 +79,7 @@ impl Terms {
     }
 
     /// Drops all entries and restarts with `id`.
-    pub fn begin_with(&mut self, id: LogId) {
+    pub fn reset_to(&mut self, id: LogId) {
         self.runs.clear();
         self.push(id);
     }
@@ -94,14 +94,14 @@ mod tests {
     enum Step {
         Push { later_term: bool },
         Truncate(prop::sample::Index),
-        Forget(prop::sample::Index),
+        Purge(prop::sample::Index),
     }
 
     fn step() -> impl Strategy<Value = Step> {
         prop_oneof![
             4 => any::<bool>().prop_map(|later_term| Step::Push { later_term }),
             1 => any::<prop::sample::Index>().prop_map(Step::Truncate),
-            1 => any::<prop::sample::Index>().prop_map(Step::Forget),
+            1 => any::<prop::sample::Index>().prop_map(Step::Purge),
         ]
     }
 
@@ -126,9 +126,9 @@ mod tests {
                         model.truncate(end);
                         terms.truncate(end as u64);
                     }
-                    Step::Forget(at) if !model.is_empty() => {
+                    Step::Purge(at) if !model.is_empty() => {
                         first = first.max(at.index(model.len()));
-                        terms.forget_before(first as u64);
+                        terms.purge_before(first as u64);
                     }
                     _ => {}
                 }

@@ -1,7 +1,7 @@
 //! Raft log entries and votes, and their journal and wire formats.
 
 use crate::ids::BrokerId;
-use crate::raft::members::{GroupMembership, Membership};
+use crate::raft::configuration::{GroupMembership, Membership};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -75,7 +75,7 @@ pub enum Reply {
     Fenced,
     /// The index at which the share group was last taken over; `None` if the change was based on a
     /// stale version of its state.
-    Shared(Option<u64>),
+    Share(Option<u64>),
     Metadata {
         index: u64,
         reply: Bytes,
@@ -406,7 +406,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_versioned_metadata_command_is_of_a_kind_of_its_own() {
+    fn a_versioned_metadata_command_has_its_own_kind() {
         let command = Bytes::from_static(b"command");
         for (versioned, kind) in [(false, KIND_METADATA), (true, KIND_METADATA_VERSIONED)] {
             let payload = Payload::Normal(Command::Metadata {
@@ -428,9 +428,9 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_of_an_unknown_kind_is_not_taken() {
-        let refused = entry_from_parts(9, 3, KIND_SHARE + 1, Bytes::new());
-        let message = refused.expect_err("an unknown kind").to_string();
+    fn an_entry_of_an_unknown_kind_is_rejected() {
+        let result = entry_from_parts(9, 3, KIND_SHARE + 1, Bytes::new());
+        let message = result.expect_err("an unknown kind").to_string();
         assert!(
             message.contains("a newer build has written it"),
             "{message}"

@@ -9,8 +9,8 @@
 //! A learner is promoted only after it has caught up. So by the time its vote is needed it is an
 //! ordinary member, even if it has missed the entry that promotes it.
 
-use super::requests::{Reporter, ask_leader, ask_state};
-use crate::group::Group;
+use super::requests::{Reporter, find_leader, request_state};
+use crate::group::RaftGroup;
 use crate::group::guard::Phase;
 use crate::group::survey::ReplicaState;
 use crate::ids::BrokerId;
@@ -19,7 +19,7 @@ use crate::registry::NodeShared;
 use futures_util::future::join_all;
 use std::time::Duration;
 
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The floor of the new replica on broker `me`, and its next phase. `states` are those of all other
 /// replicas, or that of a leader which has confirmed its leadership since the replica was created.
@@ -41,11 +41,11 @@ pub fn floor_of(me: BrokerId, states: &[ReplicaState]) -> (LogId, Phase) {
 }
 
 /// Learns the floor. Returns early when the replica is stopped.
-pub async fn learn_floor(shared: &NodeShared, group: &Group) {
+pub async fn learn_floor(shared: &NodeShared, group: &RaftGroup) {
     let me = shared.transport.identity.broker;
     let mut reporter = Reporter::new(group, "cannot join the Raft group yet");
     while !group.is_stopping() {
-        match ask_states(shared, group).await {
+        match request_states(shared, group).await {
             Ok(states) => {
                 let (floor, phase) = floor_of(me, &states);
                 group.log.set_floor(floor);
@@ -53,20 +53,28 @@ pub async fn learn_floor(shared: &NodeShared, group: &Group) {
             }
             Err(reason) => reporter.report(&reason),
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
 }
 
-async fn ask_states(shared: &NodeShared, group: &Group) -> Result<Vec<ReplicaState>, String> {
+async fn request_states(
+    shared: &NodeShared,
+    group: &RaftGroup,
+) -> Result<Vec<ReplicaState>, String> {
     let mut others = group.replicas().to_vec();
     others.retain(|other| *other != shared.transport.identity.broker);
-    let states = join_all(others.iter().map(|other| ask_state(shared, group, *other))).await;
+    let states = join_all(
+        others
+            .iter()
+            .map(|other| request_state(shared, group, *other)),
+    )
+    .await;
     if let Ok(states) = states.into_iter().collect::<Result<Vec<_>, _>>()
         && states.iter().any(|state| !state.is_learner)
         && states.iter().all(|state| !state.is_lost)
     {
         return Ok(states);
     }
-    let (leader, _) = ask_leader(shared, group, &others).await?;
-    Ok(vec![ask_state(shared, group, leader).await?])
+    let (leader, _) = find_leader(shared, group, &others).await?;
+    Ok(vec![request_state(shared, group, leader).await?])
 }

@@ -1,5 +1,5 @@
 //! Replicas that may have lost votes and entries: those of a broker whose journal was corrupt, and
-//! those added to a partition (`join`). A [`Guard`] restricts them until they are safe.
+//! those added to a partition (`join`). A [`VoteGuard`] restricts them until they are safe.
 //!
 //! A replica that has lost its state must honour any promise that it may have made: it must not
 //! vote for a candidate that lacks an entry it acknowledged, nor acknowledge a leader after having
@@ -22,19 +22,19 @@ mod join;
 mod requests;
 
 #[cfg(test)]
-pub use crate::group::guard::{Phase, Request};
+pub use crate::group::guard::{GuardedRequest, Phase};
 #[cfg(test)]
-pub use crate::group::survey::{Conclusion, Known, Survey};
+pub use crate::group::survey::{Conclusion, ReplicaSource, Survey};
 #[cfg(test)]
 pub use barrier::Barrier;
 #[cfg(test)]
 pub use join::floor_of;
 
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::ids::METADATA_GROUP;
-use crate::leadership::detector::leader_lives;
+use crate::leadership::detector::is_leader_alive;
 use crate::registry::NodeShared;
-use requests::{Reporter, ask_leader, ask_state};
+use requests::{Reporter, find_leader, request_state};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -47,7 +47,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Takes a new or lost replica through the steps that make it an ordinary member.
-pub async fn run(shared: Arc<NodeShared>, group: Arc<Group>, mut stop: watch::Receiver<bool>) {
+pub async fn run(shared: Arc<NodeShared>, group: Arc<RaftGroup>, mut stop: watch::Receiver<bool>) {
     let steps = async {
         if group.guard.phase() == crate::group::guard::Phase::New {
             join::learn_floor(&shared, &group).await;
@@ -65,16 +65,16 @@ pub async fn run(shared: Arc<NodeShared>, group: Arc<Group>, mut stop: watch::Re
 /// The rebuild of one replica.
 struct Rebuilding<'a> {
     shared: &'a NodeShared,
-    group: &'a Arc<Group>,
+    group: &'a Arc<RaftGroup>,
     survey: crate::group::survey::Survey,
     reporter: Reporter,
 }
 
 impl<'a> Rebuilding<'a> {
-    fn new(shared: &'a NodeShared, group: &'a Arc<Group>) -> Rebuilding<'a> {
+    fn new(shared: &'a NodeShared, group: &'a Arc<RaftGroup>) -> Rebuilding<'a> {
         let known = match group.id {
-            METADATA_GROUP => crate::group::survey::Known::Seeds,
-            _ => crate::group::survey::Known::Replicas,
+            METADATA_GROUP => crate::group::survey::ReplicaSource::Seeds,
+            _ => crate::group::survey::ReplicaSource::Replicas,
         };
         Rebuilding {
             shared,
@@ -91,8 +91,8 @@ impl<'a> Rebuilding<'a> {
             if refresh {
                 refreshed = Instant::now();
             }
-            match self.ask_members(refresh).await {
-                Some(crate::group::survey::Conclusion::Unformed) => return self.form(),
+            match self.survey_members(refresh).await {
+                Some(crate::group::survey::Conclusion::NotBootstrapped) => return self.bootstrap(),
                 Some(crate::group::survey::Conclusion::Bounded(bounds)) => {
                     return self.catch_up(bounds).await;
                 }
@@ -107,11 +107,11 @@ impl<'a> Rebuilding<'a> {
 
     /// Requests the state of the members that have not responded in this round, or of all with
     /// `refresh`.
-    async fn ask_members(&mut self, refresh: bool) -> Option<crate::group::survey::Conclusion> {
+    async fn survey_members(&mut self, refresh: bool) -> Option<crate::group::survey::Conclusion> {
         let known = self.group.replicas();
         for member in self.survey.required(&known) {
             if refresh || !self.survey.has_responded(member) {
-                match ask_state(self.shared, self.group, member).await {
+                match request_state(self.shared, self.group, member).await {
                     Ok(state) => self.survey.record(member, state),
                     Err(reason) => self.reporter.report(&reason),
                 }
@@ -121,18 +121,18 @@ impl<'a> Rebuilding<'a> {
     }
 
     /// Handles a group that was still bootstrapping, so that at most its first entry was lost.
-    fn form(&self) {
-        self.group.guard.enter(crate::group::guard::Phase::Whole);
-        if self.group.first_founder() == Some(self.shared.transport.identity.broker) {
-            self.group.form();
+    fn bootstrap(&self) {
+        self.group.guard.enter(crate::group::guard::Phase::Member);
+        if self.group.bootstrap_broker() == Some(self.shared.transport.identity.broker) {
+            self.group.bootstrap();
         }
-        self.shared.unsettle();
+        self.shared.request_election_check();
     }
 
     async fn catch_up(&mut self, mut bounds: crate::group::survey::Bounds) {
         let (shared, group) = (self.shared, self.group);
         let mut barrier = barrier::Barrier::default();
-        let mut asked = Instant::now();
+        let mut last_request = Instant::now();
         if let (_, Some(floor)) = group.log.floor() {
             group.log.set_floor(bounds.raise(floor));
         }
@@ -143,18 +143,18 @@ impl<'a> Rebuilding<'a> {
             let (term, applied_end) = (group.term(), group.machine.applied_end());
             // A leader has applied all committed entries when it is ready.
             if barrier.is_passed(bounds, term, applied_end) || group.is_ready_leader() {
-                group.guard.enter(crate::group::guard::Phase::Whole);
+                group.guard.enter(crate::group::guard::Phase::Member);
                 tracing::info!(group = group.id.0, "rebuilt from the other replicas");
-                return shared.unsettle();
+                return shared.request_election_check();
             }
-            let refresh = asked.elapsed() >= REFRESH_INTERVAL;
+            let refresh = last_request.elapsed() >= REFRESH_INTERVAL;
             if refresh {
-                asked = Instant::now();
+                last_request = Instant::now();
             }
             if refresh
-                && (term < bounds.term || !leader_lives(shared, group))
+                && (term < bounds.term || !is_leader_alive(shared, group))
                 && let Some(crate::group::survey::Conclusion::Bounded(fresh)) =
-                    self.ask_members(false).await
+                    self.survey_members(false).await
             {
                 bounds = bounds.lowest(fresh);
                 group
@@ -162,7 +162,7 @@ impl<'a> Rebuilding<'a> {
                     .enter(crate::group::guard::Phase::CatchingUp(bounds));
             }
             if refresh || !barrier.is_known() {
-                match ask_leader(shared, group, &self.possible_leaders()).await {
+                match find_leader(shared, group, &self.possible_leaders()).await {
                     Ok((_, index)) => barrier.record(index),
                     Err(reason) => self.reporter.report(&reason),
                 }

@@ -1,6 +1,6 @@
 //! The requests that a replica without state sends to the others.
 
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::group::survey::ReplicaState;
 use crate::ids::BrokerId;
 use crate::registry::NodeShared;
@@ -9,18 +9,18 @@ use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tidelog_storage::ids::GroupId;
 use tokio::time::Instant;
 
-const REQUEST_LIMIT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Requests the state of the replica on `broker`. If that replica leads, it discards this replica's
 /// acknowledgements and probes it again.
-pub async fn ask_state(
+pub async fn request_state(
     shared: &NodeShared,
-    group: &Group,
+    group: &RaftGroup,
     broker: BrokerId,
 ) -> Result<ReplicaState, String> {
     let request = Body::RebuildState(wire::RebuildState { accepts_lost: true });
-    match ask(shared, group, broker, request).await? {
+    match send_request(shared, group, broker, request).await? {
         Body::RebuildStateReply(reply) => Ok(ReplicaState::from_wire(&reply)),
         _ => Err(format!("broker {broker} sent an unexpected response")),
     }
@@ -28,14 +28,14 @@ pub async fn ask_state(
 
 /// Finds among `others` the leader, which confirms its leadership with a majority. Returns it with
 /// the last index of its log. An idle leader sends nothing unless it is asked.
-pub async fn ask_leader(
+pub async fn find_leader(
     shared: &NodeShared,
-    group: &Group,
+    group: &RaftGroup,
     others: &[BrokerId],
 ) -> Result<(BrokerId, u64), String> {
     let mut error = "no other replica is known".to_owned();
     for other in others {
-        match ask(shared, group, *other, Body::Barrier(wire::Barrier {})).await {
+        match send_request(shared, group, *other, Body::Barrier(wire::Barrier {})).await {
             Ok(Body::BarrierReply(reply)) => return Ok((*other, reply.index)),
             Ok(_) => {}
             Err(reason) => error = reason,
@@ -44,15 +44,15 @@ pub async fn ask_leader(
     Err(error)
 }
 
-async fn ask(
+async fn send_request(
     shared: &NodeShared,
-    group: &Group,
+    group: &RaftGroup,
     broker: BrokerId,
     request: Body,
 ) -> Result<Body, String> {
     let peer = shared.transport.peer(broker);
     let peer = peer.ok_or_else(|| format!("broker {broker} has not connected yet"))?;
-    let reply = peer.request(group.id.0, request, REQUEST_LIMIT).await;
+    let reply = peer.request(group.id.0, request, REQUEST_TIMEOUT).await;
     reply.map_err(|error| error.to_string())
 }
 
@@ -64,7 +64,7 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    pub fn new(group: &Group, state: &'static str) -> Reporter {
+    pub fn new(group: &RaftGroup, state: &'static str) -> Reporter {
         Reporter {
             group: group.id,
             state,

@@ -3,15 +3,15 @@
 use super::NodeShared;
 use crate::group::checkpoint::checkpoint_group;
 use tidelog_storage::journal::{Checkpointer, Journal};
-use tidelog_storage::log::in_turn_to_sync;
+use tidelog_storage::log::with_batched_writeback;
 
 /// Target journal bytes per group between two checkpoints, since each checkpoint syncs one file per
 /// group.
-const BYTES_APART: u64 = 128 * 1024;
+const CHECKPOINT_BYTES_PER_GROUP: u64 = 128 * 1024;
 
 impl Checkpointer for NodeShared {
-    fn bytes_apart(&self) -> u64 {
-        BYTES_APART * self.logs.read().len() as u64
+    fn checkpoint_interval_bytes(&self) -> u64 {
+        CHECKPOINT_BYTES_PER_GROUP * self.logs.read().len() as u64
     }
 
     fn checkpoint(&self, journal: &Journal) -> bool {
@@ -29,7 +29,8 @@ impl Checkpointer for NodeShared {
         // order.
         logs.sort_unstable_by_key(|(id, _)| *id);
         let mut complete = true;
-        for (_, (log, machine)) in in_turn_to_sync(&logs, |(_, (_, machine))| machine.log()) {
+        for (_, (log, machine)) in with_batched_writeback(&logs, |(_, (_, machine))| machine.log())
+        {
             complete &= checkpoint_group(log, machine).is_ok();
         }
         complete

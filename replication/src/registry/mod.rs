@@ -1,19 +1,19 @@
 //! State shared by a node's tasks and its message handler.
 
 pub(crate) mod checkpoints;
+pub mod idle;
 pub(crate) mod load;
-pub mod log_keeper;
+pub mod log_purge;
 pub(crate) mod rebuild_marker;
-pub mod rests;
 
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::group::leaders::LeaderTable;
 use crate::group::log_bytes::LogBytes;
-use crate::group::log_store::{GroupLog, WriteAhead};
+use crate::group::log_store::{GroupLog, SpeculativeWrites};
 use crate::group::state_machine::GroupMachine;
 use crate::ids::BrokerId;
 use crate::partition::Partition;
-use crate::transport::Calls;
+use crate::transport::RpcHandler;
 use crate::transport::Transport;
 use load::JournalLoad;
 use parking_lot::{Mutex, RwLock};
@@ -33,29 +33,29 @@ pub struct NodeShared {
     pub transport: Arc<Transport>,
     pub leaders: Arc<LeaderTable>,
     pub journal: Journal,
-    pub(super) groups: RwLock<HashMap<GroupId, Arc<Group>>>,
+    pub(super) groups: RwLock<HashMap<GroupId, Arc<RaftGroup>>>,
     /// Logs and state machines that checkpoints cover; a group is here before its Raft starts.
     pub(super) logs: RwLock<HashMap<GroupId, LogAndMachine>>,
     pub(super) partitions: RwLock<HashMap<GroupId, Arc<Partition>>>,
     /// Groups in the journal that are not open yet; checkpoints carry them over.
     pub(super) recovered: Mutex<BTreeMap<GroupId, RecoveredGroup>>,
     pub log_bytes: Arc<LogBytes>,
-    pub write_ahead: Arc<WriteAhead>,
+    pub speculative_writes: Arc<SpeculativeWrites>,
     pub journal_load: JournalLoad,
     /// Number of elections started on this broker.
     pub elections: AtomicU64,
     /// Woken when elections may be due.
-    pub unsettled: Notify,
-    unsettled_flag: AtomicBool,
+    pub election_wakeup: Notify,
+    election_check_requested: AtomicBool,
     pub(super) stopping: AtomicBool,
     /// Leader transfers in progress, with their epoch and start time. Raft accepts no more writes
     /// in that epoch.
-    pub handed: Mutex<HashMap<GroupId, (i32, Instant)>>,
+    pub transfers: Mutex<HashMap<GroupId, (i32, Instant)>>,
     /// Brokers that the metadata marks as in maintenance.
     pub maintenance: watch::Sender<BTreeSet<BrokerId>>,
     pub rebuild: Rebuild,
     /// The RPC handler, set once the broker is constructed.
-    pub calls: OnceLock<Arc<dyn Calls>>,
+    pub rpc_handler: OnceLock<Arc<dyn RpcHandler>>,
 }
 
 impl NodeShared {
@@ -65,7 +65,7 @@ impl NodeShared {
         journal: &Journal,
         recovered: BTreeMap<GroupId, RecoveredGroup>,
         rebuild: Rebuild,
-        write_ahead: WriteAhead,
+        speculative_writes: SpeculativeWrites,
     ) -> Arc<NodeShared> {
         Arc::new(NodeShared {
             transport: transport.clone(),
@@ -76,32 +76,32 @@ impl NodeShared {
             partitions: RwLock::default(),
             recovered: Mutex::new(recovered),
             log_bytes: Arc::default(),
-            write_ahead: Arc::new(write_ahead),
+            speculative_writes: Arc::new(speculative_writes),
             journal_load: JournalLoad::default(),
             elections: AtomicU64::new(0),
-            unsettled: Notify::new(),
-            unsettled_flag: AtomicBool::new(true),
+            election_wakeup: Notify::new(),
+            election_check_requested: AtomicBool::new(true),
             stopping: AtomicBool::new(false),
-            handed: Mutex::default(),
+            transfers: Mutex::default(),
             maintenance: watch::Sender::default(),
             rebuild,
-            calls: OnceLock::new(),
+            rpc_handler: OnceLock::new(),
         })
     }
 
-    pub fn group(&self, id: GroupId) -> Option<Arc<Group>> {
+    pub fn group(&self, id: GroupId) -> Option<Arc<RaftGroup>> {
         self.groups.read().get(&id).cloned()
     }
 
-    pub fn groups(&self) -> Vec<Arc<Group>> {
+    pub fn groups(&self) -> Vec<Arc<RaftGroup>> {
         self.groups.read().values().cloned().collect()
     }
 
     /// The groups that match `predicate`, which runs under the lock.
-    pub fn groups_that(&self, wanted: impl Fn(&Group) -> bool) -> Vec<Arc<Group>> {
+    pub fn filter_groups(&self, predicate: impl Fn(&RaftGroup) -> bool) -> Vec<Arc<RaftGroup>> {
         let groups = self.groups.read();
-        let wanted = groups.values().filter(|group| wanted(group));
-        wanted.cloned().collect()
+        let predicate = groups.values().filter(|group| predicate(group));
+        predicate.cloned().collect()
     }
 
     pub fn partition(&self, id: GroupId) -> Option<Arc<Partition>> {
@@ -109,7 +109,7 @@ impl NodeShared {
     }
 
     /// Number of partitions with a local replica.
-    pub fn replicas(&self) -> usize {
+    pub fn replica_count(&self) -> usize {
         self.partitions.read().len()
     }
 
@@ -120,17 +120,17 @@ impl NodeShared {
     pub fn peer_suspected(&self, peer: BrokerId) {
         tracing::debug!("starting elections for Raft groups led by broker {peer}");
         self.leaders.in_sync_checks.add_all();
-        self.unsettle();
+        self.request_election_check();
     }
 
-    pub fn unsettle(&self) {
-        self.unsettled_flag.store(true, Ordering::Release);
-        self.unsettled.notify_one();
+    pub fn request_election_check(&self) {
+        self.election_check_requested.store(true, Ordering::Release);
+        self.election_wakeup.notify_one();
     }
 
     /// Whether elections may be due since the last call.
-    pub fn take_unsettled(&self) -> bool {
-        self.unsettled_flag.swap(false, Ordering::AcqRel)
+    pub fn take_election_check(&self) -> bool {
+        self.election_check_requested.swap(false, Ordering::AcqRel)
     }
 
     /// Whether the broker is in maintenance, and so leads only partitions that no other broker can.

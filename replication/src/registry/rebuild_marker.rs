@@ -58,7 +58,7 @@ impl Rebuild {
         }
         match log.floor() {
             (_, Some(floor)) => Phase::Joining(floor),
-            _ if !members.founders.is_empty() => Phase::Whole,
+            _ if !members.initial_voters.is_empty() => Phase::Member,
             // A broker never deletes its replica of the metadata group, so it has had no other.
             (false, None) if group != METADATA_GROUP => Phase::New,
             _ => Phase::FIRST_JOIN,
@@ -79,28 +79,28 @@ impl Rebuild {
 ///
 /// # Errors
 /// Fails if the data directory cannot be written.
-pub fn begin(data_dir: &Path, damage: &str) -> Result<(), ReplicationError> {
-    let aside = data_dir.join(format!("journal.damaged-{}", std::process::id()));
+pub fn begin(data_dir: &Path, corruption: &str) -> Result<(), ReplicationError> {
+    let moved_to = data_dir.join(format!("journal.damaged-{}", std::process::id()));
     let write = || -> io::Result<()> {
         let mut marker = File::create(data_dir.join(MARKER))?;
         writeln!(
             marker,
             "This broker's journal was damaged; its replicas are being rebuilt from their peers.\n\
-             The damaged journal is in {}. Removing this file can lose acknowledged records.\n{damage}",
-            aside.display()
+             The damaged journal is in {}. Removing this file can lose acknowledged records.\n{corruption}",
+            moved_to.display()
         )?;
         marker.sync_all()?;
         File::open(data_dir)?.sync_all()?;
-        std::fs::rename(data_dir.join("journal"), &aside)?;
+        std::fs::rename(data_dir.join("journal"), &moved_to)?;
         File::open(data_dir)?.sync_all()
     };
     write().map_err(|e| {
-        ReplicationError::Refused(format!("cannot move the corrupt journal aside: {e}"))
+        ReplicationError::Rejected(format!("cannot move the corrupt journal aside: {e}"))
     })?;
     tracing::error!(
-        "the journal is corrupt ({damage}): it was moved to {}, and every replica on this \
+        "the journal is corrupt ({corruption}): it was moved to {}, and every replica on this \
          broker will be rebuilt from its peers, all of which must be running",
-        aside.display()
+        moved_to.display()
     );
     Ok(())
 }
@@ -121,7 +121,7 @@ pub async fn watch_end(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>)
         let journal = shared.journal.clone();
         let host = &shared.transport.host;
         if !matches!(
-            host.disk_work(move || journal.sync_barrier()).await,
+            host.spawn_blocking(move || journal.sync_barrier()).await,
             Ok(true)
         ) {
             return;
@@ -157,16 +157,23 @@ mod tests {
         };
         let (journal, mut recovered) = Journal::open(config).expect("a journal");
         let found = recovered.groups.remove(&PARTITION);
-        let (bytes, ahead) = (Arc::default(), Arc::default());
-        let log = GroupLog::new(PARTITION, journal.clone(), bytes, found, None, ahead);
+        let (bytes, speculative_writes) = (Arc::default(), Arc::default());
+        let log = GroupLog::new(
+            PARTITION,
+            journal.clone(),
+            bytes,
+            found,
+            None,
+            speculative_writes,
+        );
         (journal, log.expect("a log"))
     }
 
-    fn members(replicas: &[i32], founders: &[i32]) -> GroupReplicas {
+    fn members(replicas: &[i32], initial_voters: &[i32]) -> GroupReplicas {
         let brokers = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
         GroupReplicas {
             replicas: brokers(replicas),
-            founders: brokers(founders),
+            initial_voters: brokers(initial_voters),
         }
     }
 
@@ -180,7 +187,7 @@ mod tests {
         assert!(!dir.path().join("journal").exists());
         let rebuild = Rebuild::of(dir.path());
         let phase = |members| rebuild.phase(METADATA_GROUP, ME, &members, &log);
-        assert_eq!(phase(members(&[1], &[1])), Phase::Whole);
+        assert_eq!(phase(members(&[1], &[1])), Phase::Member);
         assert_eq!(phase(members(&[1, 2, 3], &[1, 2, 3])), Phase::Lost);
         // A broker that joined through a single seed.
         assert_eq!(phase(members(&[2], &[])), Phase::Lost);
@@ -209,7 +216,7 @@ mod tests {
             let (journal, log) = open(dir.path());
             let phase = rebuild.phase(PARTITION, ME, &members, &log);
             assert_eq!(phase, Phase::Joining(log_id(3, 17)));
-            assert_eq!(log.found().0, Some(vote));
+            assert_eq!(log.recovered_state().0, Some(vote));
             assert!(log.checkpoint(None, bytes::Bytes::new()) && log.sync());
             journal.close();
         }

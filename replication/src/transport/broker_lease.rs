@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Older builds never respond. No second request goes to a peer within this time.
-const RENEWAL_LIMIT: Duration = Duration::from_secs(1);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The leases that this broker grants and holds.
 pub struct BrokerLeases {
@@ -106,10 +106,10 @@ impl BrokerLeases {
     /// The function holds a lock.
     pub fn extender(&self) -> impl Fn(BrokerId, Instant) -> Instant {
         let held = self.held.lock();
-        move |follower, heard| {
+        move |follower, acked_at| {
             let period = held.get(&follower).and_then(|held| held.period);
-            let covering = period.filter(|period| period.since < heard);
-            covering.map_or(heard, |period| period.until.max(heard))
+            let covering = period.filter(|period| period.since < acked_at);
+            covering.map_or(acked_at, |period| period.until.max(acked_at))
         }
     }
 
@@ -146,7 +146,7 @@ impl Transport {
         tokio::spawn(async move {
             let sent = Instant::now();
             let request = Body::RenewLease(wire::RenewLease {});
-            let reply = peer.request(0, request, RENEWAL_LIMIT).await;
+            let reply = peer.request(0, request, RENEWAL_TIMEOUT).await;
             let leases = &transport.leases;
             if let Ok(Body::RenewLeaseReply(reply)) = &reply {
                 leases.record(follower, reply.generation, sent, Instant::now());

@@ -181,12 +181,12 @@ pub async fn send_all(
     to: &mut (impl AsyncWrite + Unpin),
     outbox: &Outbox,
     transport: &Arc<Transport>,
-    has_room: impl Fn(Vec<u64>),
+    on_queue_space: impl Fn(Vec<u64>),
 ) -> io::Result<()> {
     while let Some(envelope) = outbox.next().await {
-        let groups = outbox.room();
+        let groups = outbox.take_unblocked();
         if !groups.is_empty() {
-            has_room(groups);
+            on_queue_space(groups);
         }
         let bytes = write_frame(to, envelope).await?;
         transport.count_out(bytes);
@@ -195,7 +195,7 @@ pub async fn send_all(
 }
 
 /// An envelope with one connection-level message.
-pub fn alone(body: Body) -> Envelope {
+pub fn single_message(body: Body) -> Envelope {
     Envelope {
         messages: vec![Message {
             group: 0,
@@ -267,7 +267,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn envelopes_come_through_unchanged(messages in prop::collection::vec(message(), 0..5)) {
+        fn envelopes_round_trip(messages in prop::collection::vec(message(), 0..5)) {
             let envelope = Envelope { messages };
             let frame = written(&envelope);
             let (back, bytes) = read(&frame).expect("read").expect("a frame");
@@ -276,7 +276,7 @@ mod tests {
         }
 
         #[test]
-        fn cut_and_changed_frames_never_panic(
+        fn truncated_and_corrupt_frames_never_panic(
             messages in prop::collection::vec(message(), 1..4),
             at in any::<prop::sample::Index>(),
             flip in 1..=255_u8,
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_alone_takes_no_memory() {
+    fn a_length_header_alone_allocates_little_memory() {
         let mut frame = Vec::new();
         frame.extend(10_u32.to_le_bytes());
         frame.extend((MESSAGE_BYTES_MAX as u32).to_le_bytes());

@@ -8,22 +8,22 @@
 
 pub mod broker_lease;
 mod bulk;
-mod calls;
 pub mod interruptions;
 mod outbox;
 mod peer;
-mod refusals;
+mod rejections;
 mod reply;
-mod secure;
+mod rpc;
 pub mod server;
 pub mod throttle;
+mod tls;
 
-pub use calls::Calls;
 pub use peer::{Peer, RequestError};
-use refusals::Refusals;
+use rejections::Rejections;
 pub use reply::ReplyTo;
-use secure::Door;
-pub use secure::{PeerKeys, PeerTls};
+pub use rpc::RpcHandler;
+use tls::PeerSecurity;
+pub use tls::{PeerKeys, PeerTls};
 
 use crate::host::Host;
 use crate::ids::BrokerId;
@@ -53,9 +53,9 @@ pub trait Handler: Send + Sync + 'static {
     /// Called in the order in which the peer sent the messages. Must not block.
     fn handle(&self, from: BrokerId, group: u64, body: Body, to: ReplyTo);
     /// Receives the response to a request sent with [`Peer::send_raft`]. Must not block.
-    fn answered(&self, from: BrokerId, group: u64, request: u64, body: &Body);
+    fn on_response(&self, from: BrokerId, group: u64, request: u64, body: &Body);
     /// The send queue to the peer has space again for these groups, which found it full.
-    fn has_room(&self, peer: BrokerId, groups: Vec<u64>);
+    fn on_queue_space(&self, peer: BrokerId, groups: Vec<u64>);
     /// A stream to the peer is open for writing.
     fn connected(&self, peer: BrokerId);
     /// The peer is suspected dead: it has been unresponsive for too long, or refuses connections.
@@ -76,7 +76,7 @@ pub struct Identity {
 
 /// Why a hello is rejected.
 #[derive(Debug)]
-pub struct HelloRefused {
+pub struct HelloRejection {
     pub kind: Kind,
     pub reason: String,
 }
@@ -102,11 +102,11 @@ pub struct Transport {
     unregistered: RwLock<BTreeSet<BrokerId>>,
     /// The cluster that this broker's data belongs to; empty until it has joined one.
     cluster: RwLock<String>,
-    elsewhere: AtomicBool,
+    has_seen_cluster: AtomicBool,
     /// The active `metadata.version`.
     required_version: AtomicU32,
-    refusals: Refusals,
-    door: Door,
+    rejections: Rejections,
+    security: PeerSecurity,
     /// Limits the replication rate of learners.
     pub throttle: Throttle,
     pub leases: BrokerLeases,
@@ -116,13 +116,15 @@ pub struct Transport {
 }
 
 /// Whether the list `ID@HOST:PORT,...` includes the broker.
-fn is_named(id: BrokerId, seeds: &str) -> bool {
-    let named = seeds.split(',').filter_map(|seed| seed.split_once('@'));
-    named.into_iter().any(|(named, _)| named == id.to_string())
+fn is_listed(id: BrokerId, seeds: &str) -> bool {
+    let listed = seeds.split(',').filter_map(|seed| seed.split_once('@'));
+    listed
+        .into_iter()
+        .any(|(listed, _)| listed == id.to_string())
 }
 
 /// Newest `metadata.version` that a peer supports. The earliest builds do not report it.
-pub(crate) fn known_version(hello: &wire::Hello) -> u32 {
+pub(crate) fn supported_metadata_version(hello: &wire::Hello) -> u32 {
     hello.metadata_version.max(1)
 }
 
@@ -137,11 +139,11 @@ impl Transport {
         Arc::new(Transport {
             leases: BrokerLeases::new(started_at.as_nanos() as u64),
             interruptions: Interruptions::new(&host, timing.heartbeat),
-            refusals: Refusals::new(&identity),
-            door: Door::new(tls),
+            rejections: Rejections::new(&identity),
+            security: PeerSecurity::new(tls),
             identity,
             cluster: RwLock::default(),
-            elsewhere: AtomicBool::new(false),
+            has_seen_cluster: AtomicBool::new(false),
             required_version: AtomicU32::new(0),
             timing,
             host,
@@ -185,15 +187,15 @@ impl Transport {
     }
 
     /// Rejects these brokers from now on.
-    pub fn refuse(&self, unregistered: &BTreeSet<BrokerId>) {
+    pub fn set_unregistered(&self, unregistered: &BTreeSet<BrokerId>) {
         if *self.unregistered.read() != *unregistered {
             self.unregistered.write().clone_from(unregistered);
         }
     }
 
     /// Sets the hosts from which brokers may join. `*.DOMAIN` matches the hosts of a domain.
-    pub fn set_joining(&self, hosts: Vec<String>) {
-        self.door.set_joining(hosts);
+    pub fn set_joining_hosts(&self, hosts: Vec<String>) {
+        self.security.set_joining_hosts(hosts);
     }
 
     /// Rejects brokers that do not support this `metadata.version` from now on.
@@ -207,13 +209,13 @@ impl Transport {
     }
 
     /// Whether this broker has not joined a cluster yet.
-    pub fn belongs_to_none(&self) -> bool {
+    pub fn has_no_cluster(&self) -> bool {
         self.cluster.read().is_empty()
     }
 
     /// Set once so many peers reject this broker that the fault must be its own.
-    pub fn unwelcome(&self) -> watch::Receiver<Option<String>> {
-        self.refusals.verdict()
+    pub fn watch_rejection(&self) -> watch::Receiver<Option<String>> {
+        self.rejections.fatal_error()
     }
 
     pub(crate) fn hello(&self) -> wire::Hello {
@@ -229,9 +231,9 @@ impl Transport {
     }
 
     /// Validates a peer's hello and returns its broker id.
-    pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<BrokerId, HelloRefused> {
+    pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<BrokerId, HelloRejection> {
         let id = BrokerId(hello.broker);
-        let other = |reason: String| HelloRefused {
+        let other = |reason: String| HelloRejection {
             kind: Kind::Other,
             reason,
         };
@@ -248,7 +250,7 @@ impl Transport {
         }
         let cluster = self.cluster.read();
         if !hello.cluster.is_empty() && !cluster.is_empty() && hello.cluster != *cluster {
-            return Err(HelloRefused {
+            return Err(HelloRejection {
                 kind: Kind::OtherCluster,
                 reason: format!(
                     "the data of broker {id} belongs to cluster {}, but the data of broker {} \
@@ -259,27 +261,32 @@ impl Transport {
         }
         // The lists must agree, or a cluster could be bootstrapped twice. A broker that is not in
         // its own list only joins, so its list may differ.
-        let (ours, theirs) = (&self.identity.seeds, &hello.seeds);
-        let settled = !is_named(id, theirs) || !is_named(self.identity.broker, ours);
-        if !settled && !theirs.is_empty() && !ours.is_empty() && theirs != ours {
+        let (local_seeds, peer_seeds) = (&self.identity.seeds, &hello.seeds);
+        let is_joining =
+            !is_listed(id, peer_seeds) || !is_listed(self.identity.broker, local_seeds);
+        if !is_joining
+            && !peer_seeds.is_empty()
+            && !local_seeds.is_empty()
+            && peer_seeds != local_seeds
+        {
             return Err(other(format!(
-                "seed.brokers differ: broker {id} has \"{theirs}\", broker {} has \"{ours}\"; \
+                "seed.brokers differ: broker {id} has \"{peer_seeds}\", broker {} has \"{local_seeds}\"; \
                  a broker that joins an existing cluster must not list itself",
                 self.identity.broker
             )));
         }
         if self.unregistered.read().contains(&id) {
-            return Err(HelloRefused {
+            return Err(HelloRejection {
                 kind: Kind::Unregistered,
                 reason: format!("broker {id} was unregistered"),
             });
         }
         let (known, required) = (
-            known_version(hello),
+            supported_metadata_version(hello),
             self.required_version.load(Ordering::Acquire),
         );
         if known < required {
-            return Err(HelloRefused {
+            return Err(HelloRejection {
                 kind: Kind::TooOld,
                 reason: format!(
                     "broker {id} runs a build that supports metadata.version {known} at most, \
@@ -292,7 +299,7 @@ impl Transport {
         if let Some(expected) = expected
             && hello.incarnation[..] != expected.to_be_bytes()
         {
-            return Err(HelloRefused {
+            return Err(HelloRejection {
                 kind: Kind::LostData,
                 reason: format!(
                     "broker {id} has lost its data directory since it registered; it cannot \
@@ -301,11 +308,11 @@ impl Transport {
             });
         }
         if cluster.is_empty() && !hello.cluster.is_empty() {
-            self.elsewhere.store(true, Ordering::Release);
+            self.has_seen_cluster.store(true, Ordering::Release);
         }
-        self.refusals.welcomed(id);
+        self.rejections.record_accepted(id);
         if let Some(peer) = self.peer(id) {
-            peer.set_known_metadata_version(known_version(hello));
+            peer.set_supported_metadata_version(supported_metadata_version(hello));
         }
         Ok(id)
     }
@@ -313,13 +320,13 @@ impl Transport {
     /// Whether a peer already belonged to a cluster while this broker did not, so that it must not
     /// bootstrap one.
     pub fn cluster_exists(&self) -> bool {
-        self.elsewhere.load(Ordering::Acquire)
+        self.has_seen_cluster.load(Ordering::Acquire)
     }
 
     /// The next tick of a task that runs every `period`. Aligned ticks wake the process only once,
     /// and wake-ups are most of an idle broker's cost. Ticks are aligned to the wall clock, so that
     /// peers' messages arrive while the broker is awake; nothing else depends on that.
-    pub(crate) fn next_beat(&self, period: Duration) -> Instant {
+    pub(crate) fn next_tick(&self, period: Duration) -> Instant {
         let now = Instant::now();
         let wall_clock = self.started_at + (now - self.started);
         let period = period.as_nanos().max(1);
@@ -338,9 +345,9 @@ impl Transport {
     }
 
     /// Records that a message arrived from `id`.
-    pub(crate) fn heard(&self, id: BrokerId) {
+    pub(crate) fn record_contact(&self, id: BrokerId) {
         if let Some(peer) = self.peers.read().get(&id) {
-            peer.heard(self.now_ms());
+            peer.record_contact(self.now_ms());
         }
     }
 
@@ -355,17 +362,17 @@ impl Transport {
 
     /// Waits until there is a connection to a broker, which need not be known yet.
     pub async fn connected(&self, id: BrokerId) {
-        const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+        const POLL_INTERVAL: Duration = Duration::from_secs(1);
         loop {
             if let Some(peer) = self.peer(id) {
                 return peer.connected().await;
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Whether the broker is alive and not shutting down.
-    pub fn is_staying(&self, id: BrokerId) -> bool {
+    pub fn is_available(&self, id: BrokerId) -> bool {
         self.is_alive(id) && !self.peers.read().get(&id).is_some_and(|p| p.is_stopping())
     }
 
@@ -405,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn builds_that_do_not_know_the_version_in_use_are_refused() {
+    fn builds_without_the_active_metadata_version_are_rejected() {
         let here = transport(1, 3);
         let older = transport(2, 2).hello();
         // A build from before hellos carried the version.
@@ -421,32 +428,32 @@ mod tests {
         }
         here.require_metadata_version(2);
         assert!(here.check_hello(&older).is_ok());
-        let refused = here.check_hello(&oldest).expect_err("too old");
-        assert_eq!(refused.kind, Kind::TooOld);
+        let rejection = here.check_hello(&oldest).expect_err("too old");
+        assert_eq!(rejection.kind, Kind::TooOld);
         here.require_metadata_version(3);
         // The required version never decreases.
         here.require_metadata_version(1);
-        let refused = here.check_hello(&older).expect_err("too old");
-        assert_eq!(refused.kind, Kind::TooOld);
+        let rejection = here.check_hello(&older).expect_err("too old");
+        assert_eq!(rejection.kind, Kind::TooOld);
         assert!(
-            refused.reason.contains("metadata.version 2 at most"),
+            rejection.reason.contains("metadata.version 2 at most"),
             "{}",
-            refused.reason
+            rejection.reason
         );
     }
 
     #[test]
-    fn another_version_of_the_protocol_is_refused() {
+    fn another_protocol_version_is_rejected() {
         let here = transport(1, 1);
         let hello = wire::Hello {
             version: PROTOCOL_VERSION + 1,
             ..transport(2, 1).hello()
         };
-        let refused = here.check_hello(&hello).expect_err("an unknown version");
+        let rejection = here.check_hello(&hello).expect_err("an unknown version");
         assert!(
-            refused.reason.contains("peer protocol"),
+            rejection.reason.contains("peer protocol"),
             "{}",
-            refused.reason
+            rejection.reason
         );
     }
 }

@@ -1,7 +1,7 @@
 //! Messages waiting to be sent on one stream, coalesced into envelopes.
 
 use super::ENVELOPE_BYTES;
-use crate::raft::Sent;
+use crate::raft::SendResult;
 use futures_util::Stream;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -17,7 +17,7 @@ struct Queue {
     messages: VecDeque<(Message, u32)>,
     closed: bool,
     /// Groups that found the queue full and must be notified when it has space.
-    refused: Vec<u64>,
+    blocked_groups: Vec<u64>,
 }
 
 /// A queue between many writers and the one stream that drains it.
@@ -34,7 +34,7 @@ impl Outbox {
             queue: Mutex::new(Queue {
                 messages: VecDeque::new(),
                 closed: false,
-                refused: Vec::new(),
+                blocked_groups: Vec::new(),
             }),
             filled: Notify::new(),
             budget: Semaphore::new(BUDGET_KIB),
@@ -46,37 +46,37 @@ impl Outbox {
         self.push_charged(message, 0)
     }
 
-    /// Queues a group's message with `bytes` of payload. After [`Sent::NoRoom`],
+    /// Queues a group's message with `bytes` of payload. After [`Sent::QueueFull`],
     /// [`Outbox::take_unblocked`] returns the group once the queue has space.
-    pub fn push_if_room(&self, message: Message, bytes: usize) -> Sent {
+    pub fn try_push(&self, message: Message, bytes: usize) -> SendResult {
         let kib = match bytes {
             0 => 0,
             _ => (bytes / 1024).clamp(1, BUDGET_KIB / 2) as u32,
         };
         let mut taken = self.budget.try_acquire_many(kib);
         if let Err(TryAcquireError::NoPermits) = taken {
-            self.queue.lock().refused.push(message.group);
+            self.queue.lock().blocked_groups.push(message.group);
             // Try again: the queue may have drained just now, and then nothing would notify the
             // group.
             taken = self.budget.try_acquire_many(kib);
         }
         match taken {
             Ok(permit) => permit.forget(),
-            Err(TryAcquireError::NoPermits) => return Sent::NoRoom,
-            Err(TryAcquireError::Closed) => return Sent::Away,
+            Err(TryAcquireError::NoPermits) => return SendResult::QueueFull,
+            Err(TryAcquireError::Closed) => return SendResult::Disconnected,
         }
         match self.push_charged(message, kib) {
-            true => Sent::Now,
-            false => Sent::Away,
+            true => SendResult::Sent,
+            false => SendResult::Disconnected,
         }
     }
 
     /// Takes the groups that found the queue full, once it has space again.
-    pub fn room(&self) -> Vec<u64> {
+    pub fn take_unblocked(&self) -> Vec<u64> {
         if self.budget.available_permits() < BUDGET_KIB / 2 {
             return Vec::new();
         }
-        std::mem::take(&mut self.queue.lock().refused)
+        std::mem::take(&mut self.queue.lock().blocked_groups)
     }
 
     fn push_charged(&self, message: Message, kib: u32) -> bool {
@@ -154,24 +154,24 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_group_that_was_refused_room_is_named_once_there_is_some() {
+    async fn a_blocked_group_is_reported_once_the_queue_has_space() {
         let outbox = Outbox::new();
         let send = |group| {
             let message = Message {
                 group,
                 ..Default::default()
             };
-            outbox.push_if_room(message, BUDGET_KIB / 2 * 1024)
+            outbox.try_push(message, BUDGET_KIB / 2 * 1024)
         };
         assert_eq!(
             [send(1), send(2), send(3)],
-            [Sent::Now, Sent::Now, Sent::NoRoom]
+            [SendResult::Sent, SendResult::Sent, SendResult::QueueFull]
         );
-        assert_eq!(outbox.room(), [0; 0]);
+        assert_eq!(outbox.take_unblocked(), [0; 0]);
         assert_eq!(outbox.next().await.map(|sent| sent.messages.len()), Some(2));
-        assert_eq!(outbox.room(), [3]);
-        assert_eq!(outbox.room(), [0; 0]);
+        assert_eq!(outbox.take_unblocked(), [3]);
+        assert_eq!(outbox.take_unblocked(), [0; 0]);
         outbox.close();
-        assert_eq!(send(4), Sent::Away);
+        assert_eq!(send(4), SendResult::Disconnected);
     }
 }

@@ -3,7 +3,7 @@
 use super::outbox::Outbox;
 use super::{Handler, MESSAGE_BYTES_MAX, Transport, WINDOW_BYTES, bulk};
 use crate::ids::BrokerId;
-use crate::raft::Sent;
+use crate::raft::SendResult;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -23,12 +23,12 @@ use tonic::transport::Endpoint;
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_MAX: Duration = Duration::from_millis(250);
 /// Connect timeout. It is short because a new attempt notices a recovered network sooner.
-pub const CONNECT_LIMIT: Duration = Duration::from_millis(500);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a broker that accepted the connection may take to send its hello. It may be overloaded.
-pub const HELLO_LIMIT: Duration = Duration::from_secs(5);
+pub const HELLO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Heartbeats use the bulk connection once it has been idle for this long. Otherwise they could be
 /// delayed behind batches on a slow link.
-const BULK_QUIET: Duration = Duration::from_secs(10);
+const BULK_IDLE_TIME: Duration = Duration::from_secs(10);
 /// Even then, one in this many heartbeats uses gRPC, so that no middlebox drops that connection as
 /// idle.
 const GRPC_EVERY: u64 = 32;
@@ -45,7 +45,7 @@ pub enum RequestError {
     #[error("the connection to broker {0} was lost before it responded")]
     ConnectionLost(BrokerId),
     #[error("broker {peer} rejected the request: {reason}")]
-    Refused { peer: BrokerId, reason: String },
+    Rejected { peer: BrokerId, reason: String },
     #[error("broker {0} did not respond in time")]
     Timeout(BrokerId),
     #[error("broker {0} sent an unexpected response")]
@@ -59,7 +59,7 @@ struct Connection {
     opened: Instant,
     bulk_used: Instant,
     /// Heartbeats sent since `bulk` became idle.
-    quiet_beats: u64,
+    idle_heartbeats: u64,
     pending: HashMap<u64, oneshot::Sender<Body>>,
 }
 
@@ -70,25 +70,25 @@ impl Connection {
             bulk,
             opened: Instant::now(),
             bulk_used: Instant::now(),
-            quiet_beats: 0,
+            idle_heartbeats: 0,
             pending: HashMap::new(),
         }
     }
 
     fn use_bulk(&mut self) -> &Arc<Outbox> {
         self.bulk_used = Instant::now();
-        self.quiet_beats = 0;
+        self.idle_heartbeats = 0;
         &self.bulk
     }
 
     /// The connection for the next heartbeat. A gRPC message costs several times as much as a bulk
     /// frame, and heartbeats are most of the traffic between idle brokers.
     fn for_heartbeat(&mut self) -> &Outbox {
-        if self.bulk_used.elapsed() < BULK_QUIET {
+        if self.bulk_used.elapsed() < BULK_IDLE_TIME {
             return &self.outbox;
         }
-        self.quiet_beats += 1;
-        if self.quiet_beats.is_multiple_of(GRPC_EVERY) {
+        self.idle_heartbeats += 1;
+        if self.idle_heartbeats.is_multiple_of(GRPC_EVERY) {
             &self.outbox
         } else {
             &self.bulk
@@ -103,14 +103,14 @@ pub struct Peer {
     /// `Some` while a stream is up.
     connection: Mutex<Option<Connection>>,
     /// Notified when a connection is established.
-    back: Notify,
+    on_connect: Notify,
     /// Why the last stream ended or failed to open.
-    trouble: Mutex<String>,
+    last_error: Mutex<String>,
     next_request: AtomicU64,
-    heard_ms: AtomicU64,
+    last_contact_ms: AtomicU64,
     /// How long the peer has been unresponsive, counting only time in which this process was
     /// running.
-    silent_ms: AtomicU64,
+    unresponsive_ms: AtomicU64,
     alive: AtomicBool,
     /// The peer has announced that it is shutting down.
     stopping: AtomicBool,
@@ -118,7 +118,7 @@ pub struct Peer {
     /// Newest `metadata.version` that the peer supports, from its last hello; 0 before the first.
     metadata_version: AtomicU32,
     /// Interrupts the current stream, or the backoff before the next attempt.
-    kick: Notify,
+    interrupt: Notify,
 }
 
 impl Peer {
@@ -132,16 +132,16 @@ impl Peer {
             id,
             address: Mutex::new(address.to_owned()),
             connection: Mutex::new(None),
-            back: Notify::new(),
-            trouble: Mutex::default(),
+            on_connect: Notify::new(),
+            last_error: Mutex::default(),
             next_request: AtomicU64::new(2),
-            heard_ms: AtomicU64::new(0),
-            silent_ms: AtomicU64::new(0),
+            last_contact_ms: AtomicU64::new(0),
+            unresponsive_ms: AtomicU64::new(0),
             alive: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             metadata_version: AtomicU32::new(0),
-            kick: Notify::new(),
+            interrupt: Notify::new(),
         });
         tokio::spawn(keep_connected(
             peer.clone(),
@@ -156,7 +156,7 @@ impl Peer {
         if *current != address {
             *current = address.to_owned();
             drop(current);
-            self.kick.notify_one();
+            self.interrupt.notify_one();
         }
     }
 
@@ -178,12 +178,12 @@ impl Peer {
     }
 
     /// `None` until the peer has sent a hello.
-    pub fn known_metadata_version(&self) -> Option<u32> {
+    pub fn supported_metadata_version(&self) -> Option<u32> {
         let version = self.metadata_version.load(Ordering::Acquire);
         (version > 0).then_some(version)
     }
 
-    pub(super) fn set_known_metadata_version(&self, version: u32) {
+    pub(super) fn set_supported_metadata_version(&self, version: u32) {
         self.metadata_version.store(version, Ordering::Release);
     }
 
@@ -200,63 +200,64 @@ impl Peer {
     /// Waits until there is a connection.
     pub async fn connected(&self) {
         loop {
-            let back = self.back.notified();
+            let connected = self.on_connect.notified();
             if self.is_connected() {
                 return;
             }
-            back.await;
+            connected.await;
         }
     }
 
     /// A human-readable reason why the peer is unreachable; `None` if it is reachable.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn last_error(&self) -> Option<String> {
         if self.is_alive() && self.is_connected() {
             return None;
         }
-        let trouble = self.trouble.lock().clone();
-        if trouble.is_empty() {
+        let last_error = self.last_error.lock().clone();
+        if last_error.is_empty() {
             return Some(format!("no response from {} yet", self.address.lock()));
         }
-        Some(trouble)
+        Some(last_error)
     }
 
-    pub(super) fn heard(&self, now_ms: u64) {
-        self.heard_ms.store(now_ms, Ordering::Release);
+    pub(super) fn record_contact(&self, now_ms: u64) {
+        self.last_contact_ms.store(now_ms, Ordering::Release);
         self.alive.store(true, Ordering::Release);
     }
 
     /// Marks the peer as dead if it has been unresponsive for longer than `suspicion`. `counted` is
     /// the time to add since the last check at `last_ms`. Returns true if the peer is newly
     /// suspected.
-    pub(crate) fn check_silence(
+    pub(crate) fn check_liveness(
         &self,
         last_ms: u64,
         counted: Duration,
         suspicion: Duration,
     ) -> bool {
-        if self.heard_ms.load(Ordering::Acquire) >= last_ms {
-            self.silent_ms.store(0, Ordering::Release);
+        if self.last_contact_ms.load(Ordering::Acquire) >= last_ms {
+            self.unresponsive_ms.store(0, Ordering::Release);
             return false;
         }
         let counted_ms = counted.as_millis() as u64;
-        let silent_ms = self.silent_ms.fetch_add(counted_ms, Ordering::AcqRel) + counted_ms;
-        silent_ms > suspicion.as_millis() as u64 && self.suspect()
+        let unresponsive_ms =
+            self.unresponsive_ms.fetch_add(counted_ms, Ordering::AcqRel) + counted_ms;
+        unresponsive_ms > suspicion.as_millis() as u64 && self.suspect()
     }
 
     fn suspect(&self) -> bool {
-        let news = self.alive.swap(false, Ordering::AcqRel);
-        if news {
+        let was_alive = self.alive.swap(false, Ordering::AcqRel);
+        if was_alive {
             // In-flight requests to a hung peer would otherwise wait forever.
             self.disconnect();
-            self.kick.notify_one();
+            self.interrupt.notify_one();
         }
-        news
+        was_alive
     }
 
     pub(super) fn close(&self) {
         self.closed.store(true, Ordering::Release);
         self.disconnect();
-        self.kick.notify_one();
+        self.interrupt.notify_one();
     }
 
     fn disconnect(&self) {
@@ -303,25 +304,25 @@ impl Peer {
         Some((request, outbox, receiver))
     }
 
-    fn forget(&self, request: u64) {
+    fn cancel_request(&self, request: u64) {
         if let Some(connection) = self.connection.lock().as_mut() {
             connection.pending.remove(&request);
         }
     }
 
-    /// Sends a Raft message of a group; the reply goes to [`Handler::answered`]. `request` is an
+    /// Sends a Raft message of a group; the reply goes to [`Handler::on_response`]. `request` is an
     /// odd id, or 0 if no reply is expected.
-    pub fn send_raft(&self, group: u64, request: u64, body: Body, bytes: usize) -> Sent {
+    pub fn send_raft(&self, group: u64, request: u64, body: Body, bytes: usize) -> SendResult {
         let outbox = match &mut *self.connection.lock() {
             Some(connection) => connection.use_bulk().clone(),
-            None => return Sent::Away,
+            None => return SendResult::Disconnected,
         };
         let message = Message {
             group,
             request,
             body: Some(body),
         };
-        outbox.push_if_room(message, bytes)
+        outbox.try_push(message, bytes)
     }
 
     /// Sends a request and waits for its reply.
@@ -345,14 +346,14 @@ impl Peer {
             body: Some(body),
         });
         match timeout(limit, receiver).await {
-            Ok(Ok(Body::Refused(refused))) => Err(RequestError::Refused {
+            Ok(Ok(Body::Refused(refused))) => Err(RequestError::Rejected {
                 peer: self.id,
                 reason: refused.reason,
             }),
             Ok(Ok(body)) => Ok(body),
             Ok(Err(_)) => Err(RequestError::ConnectionLost(self.id)),
             Err(_) => {
-                self.forget(request);
+                self.cancel_request(request);
                 Err(RequestError::Timeout(self.id))
             }
         }
@@ -385,7 +386,7 @@ async fn keep_connected(peer: Arc<Peer>, transport: Weak<Transport>, handler: Ar
             Err(error) => {
                 // Connection refused means that the process is gone, so do not wait for the
                 // suspicion timeout.
-                if error.refused && peer.suspect() {
+                if error.is_connection_refused && peer.suspect() {
                     handler.suspected(peer.id);
                 }
                 error.reason
@@ -393,14 +394,14 @@ async fn keep_connected(peer: Arc<Peer>, transport: Weak<Transport>, handler: Ar
         };
         peer.disconnect();
         drop(transport);
-        let is_news = *peer.trouble.lock() != error;
-        if is_news {
+        let is_new_error = *peer.last_error.lock() != error;
+        if is_new_error {
             tracing::info!(peer = peer.id.0, "peer stream: {error}");
-            *peer.trouble.lock() = error;
+            *peer.last_error.lock() = error;
         }
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
-            () = peer.kick.notified() => {}
+            () = peer.interrupt.notified() => {}
         }
         pause = (pause * 2).min(RECONNECT_MAX);
     }
@@ -410,14 +411,14 @@ async fn keep_connected(peer: Arc<Peer>, transport: Weak<Transport>, handler: Ar
 struct StreamError {
     reason: String,
     /// The TCP connection was refused.
-    refused: bool,
+    is_connection_refused: bool,
 }
 
 impl From<String> for StreamError {
     fn from(reason: String) -> StreamError {
         StreamError {
             reason,
-            refused: false,
+            is_connection_refused: false,
         }
     }
 }
@@ -432,11 +433,11 @@ async fn run_stream(
         .map_err(|e| format!("address {address}: {e}"))?
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES * 2);
-    let stream = transport.call(&address).await.map_err(|e| StreamError {
-        refused: e.kind() == std::io::ErrorKind::ConnectionRefused,
+    let stream = transport.connect(&address).await.map_err(|e| StreamError {
+        is_connection_refused: e.kind() == std::io::ErrorKind::ConnectionRefused,
         reason: format!("connect to {address}: {e}"),
     })?;
-    let channel = timeout(HELLO_LIMIT, stream.grpc(endpoint)).await;
+    let channel = timeout(HELLO_RESPONSE_TIMEOUT, stream.grpc(endpoint)).await;
     let channel = channel.map_err(|_| format!("connect to {address}: timed out"))?;
     let channel = channel.map_err(|e| format!("connect to {address}: {}", root_cause(&e)))?;
     let mut client = PeerClient::new(channel)
@@ -456,36 +457,42 @@ async fn run_stream(
             .inspect(move |e| transport.count_out(e.encoded_len()))
     };
     // A peer that accepts connections but does not serve them must not block this task.
-    let response = timeout(HELLO_LIMIT, client.exchange(counted))
+    let response = timeout(HELLO_RESPONSE_TIMEOUT, client.exchange(counted))
         .await
         .map_err(|_| "open stream: timed out".to_owned())?
         .map_err(|e| match e.source() {
             // Omit the cause: it varies between attempts, so each would be logged as a new error.
-            Some(_) => format!("{address} has closed the connection{}", transport.remedy()),
+            Some(_) => format!(
+                "{address} has closed the connection{}",
+                transport.tls_hint()
+            ),
             None => format!("open stream to {address}: {}", e.message()),
         })?;
     let mut replies = response.into_inner();
     let result = async {
-        let first = timeout(HELLO_LIMIT, replies.message())
+        let first = timeout(HELLO_RESPONSE_TIMEOUT, replies.message())
             .await
             .map_err(|_| "hello: timed out".to_owned())?
             .map_err(|e| format!("stream: {}", e.message()))?;
-        introduced(peer, transport, first)?;
-        let bulk = timeout(HELLO_LIMIT, Bulk::open(peer, transport, handler, &address))
-            .await
-            .map_err(|_| "bulk connection: timed out".to_owned())??;
+        check_peer_hello(peer, transport, first)?;
+        let bulk = timeout(
+            HELLO_RESPONSE_TIMEOUT,
+            Bulk::open(peer, transport, handler, &address),
+        )
+        .await
+        .map_err(|_| "bulk connection: timed out".to_owned())??;
         *peer.connection.lock() = Some(Connection::new(outbox.clone(), bulk.outbox.clone()));
-        peer.back.notify_waiters();
+        peer.on_connect.notify_waiters();
         handler.connected(peer.id);
         loop {
             let envelope = tokio::select! {
                 envelope = replies.message() => envelope,
-                () = peer.kick.notified() => return Ok(()),
+                () = peer.interrupt.notified() => return Ok(()),
             };
             match envelope {
                 Ok(Some(envelope)) => {
                     transport.count_in(envelope.encoded_len());
-                    received(peer, transport, &**handler, envelope);
+                    dispatch_responses(peer, transport, &**handler, envelope);
                 }
                 Ok(None) => return Ok(()),
                 Err(status) => return Err(format!("stream: {}", status.message()).into()),
@@ -498,7 +505,7 @@ async fn run_stream(
 }
 
 /// Validates the hello that a peer responds with.
-fn introduced(
+fn check_peer_hello(
     peer: &Peer,
     transport: &Transport,
     envelope: Option<wire::Envelope>,
@@ -507,12 +514,12 @@ fn introduced(
     match first.and_then(|m| m.body) {
         Some(Body::Hello(hello)) => {
             let id = transport.check_hello(&hello).map_err(|refused| {
-                let refusals = &transport.refusals;
-                refusals.refusing(peer.id, refused.kind, &refused.reason);
+                let rejections = &transport.rejections;
+                rejections.record_rejecting(peer.id, refused.kind, &refused.reason);
                 refused.reason
             })?;
             if id == peer.id {
-                peer.heard(transport.now_ms());
+                peer.record_contact(transport.now_ms());
                 return Ok(());
             }
             let expected = peer.id;
@@ -522,22 +529,29 @@ fn introduced(
         }
         Some(Body::Refused(refused)) => {
             let (kind, reason) = (refused.kind(), refused.reason);
-            transport.refusals.refused_by(peer.id, kind, &reason);
+            transport
+                .rejections
+                .record_rejected_by(peer.id, kind, &reason);
             Err(reason)
         }
         _ => Err("no hello received".to_owned()),
     }
 }
 
-fn received(peer: &Peer, transport: &Transport, handler: &dyn Handler, envelope: wire::Envelope) {
-    peer.heard(transport.now_ms());
+fn dispatch_responses(
+    peer: &Peer,
+    transport: &Transport,
+    handler: &dyn Handler,
+    envelope: wire::Envelope,
+) {
+    peer.record_contact(transport.now_ms());
     for message in envelope.messages {
         match message.body {
             Some(Body::Refused(refused)) if message.request == 0 => {
                 tracing::debug!(peer = peer.id.0, "rejected: {}", refused.reason);
             }
             Some(body) if message.request % 2 == 1 => {
-                handler.answered(peer.id, message.group, message.request, &body);
+                handler.on_response(peer.id, message.group, message.request, &body);
             }
             Some(body) => peer.complete(message.request, body),
             None => {}
@@ -559,26 +573,26 @@ impl Bulk {
         address: &str,
     ) -> Result<Bulk, String> {
         let failed = |e: std::io::Error| format!("bulk connection to {address}: {e}");
-        let stream = transport.call(address).await.map_err(failed)?;
+        let stream = transport.connect(address).await.map_err(failed)?;
         let (from, mut to) = stream.into_split();
         let mut from = bulk::buffered(from);
         to.write_all(bulk::MAGIC).await.map_err(failed)?;
-        let hello = bulk::alone(Body::Hello(transport.hello()));
+        let hello = bulk::single_message(Body::Hello(transport.hello()));
         bulk::write_frame(&mut to, hello).await.map_err(failed)?;
-        let answer = bulk::read_frame(&mut from).await.map_err(failed)?;
-        introduced(peer, transport, answer.map(|(envelope, _)| envelope))?;
+        let response = bulk::read_frame(&mut from).await.map_err(failed)?;
+        check_peer_hello(peer, transport, response.map(|(envelope, _)| envelope))?;
 
         let outbox = Outbox::new();
         let sender = {
             let (outbox, transport, peer) = (outbox.clone(), transport.clone(), peer.clone());
             let handler = handler.clone();
             tokio::spawn(async move {
-                let has_room = |groups| handler.has_room(peer.id, groups);
-                let sent = bulk::send_all(&mut to, &outbox, &transport, has_room);
+                let on_queue_space = |groups| handler.on_queue_space(peer.id, groups);
+                let sent = bulk::send_all(&mut to, &outbox, &transport, on_queue_space);
                 if let Err(error) = sent.await {
                     tracing::debug!(peer = peer.id.0, "bulk connection: {error}");
                 }
-                peer.kick.notify_one();
+                peer.interrupt.notify_one();
             })
         };
         let reader = {
@@ -589,7 +603,7 @@ impl Bulk {
                     match bulk::read_frame(&mut from).await {
                         Ok(Some((envelope, bytes))) => {
                             transport.count_in(bytes);
-                            received(&peer, &transport, &*handler, envelope);
+                            dispatch_responses(&peer, &transport, &*handler, envelope);
                         }
                         Ok(None) => break,
                         Err(error) => {
@@ -598,7 +612,7 @@ impl Bulk {
                         }
                     }
                 }
-                peer.kick.notify_one();
+                peer.interrupt.notify_one();
             })
         };
         let tasks = [sender, reader];
@@ -634,55 +648,56 @@ mod tests {
             id: BrokerId(2),
             address: Mutex::default(),
             connection: Mutex::default(),
-            trouble: Mutex::default(),
+            last_error: Mutex::default(),
             next_request: AtomicU64::new(2),
-            back: Notify::new(),
-            heard_ms: AtomicU64::new(0),
-            silent_ms: AtomicU64::new(0),
+            on_connect: Notify::new(),
+            last_contact_ms: AtomicU64::new(0),
+            unresponsive_ms: AtomicU64::new(0),
             alive: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             metadata_version: AtomicU32::new(0),
-            kick: Notify::new(),
+            interrupt: Notify::new(),
         }
     }
 
     #[test]
-    fn only_time_in_which_it_could_have_been_heard_makes_a_peer_suspect() {
+    fn local_pauses_do_not_make_a_peer_suspect() {
         let suspicion = Duration::from_millis(500);
-        let beat = Duration::from_millis(100);
+        let interval = Duration::from_millis(100);
         let peer = peer();
-        peer.heard(1_000);
-        assert!(!peer.check_silence(1_000, beat, suspicion));
+        peer.record_contact(1_000);
+        assert!(!peer.check_liveness(1_000, interval, suspicion));
         // This process was paused for a minute, of which two heartbeat intervals count.
-        assert!(!peer.check_silence(61_000, 2 * beat, suspicion));
+        assert!(!peer.check_liveness(61_000, 2 * interval, suspicion));
         for last_ms in [61_100, 61_200, 61_300] {
-            assert!(!peer.check_silence(last_ms, beat, suspicion));
+            assert!(!peer.check_liveness(last_ms, interval, suspicion));
         }
-        peer.heard(61_400);
-        assert!(!peer.check_silence(61_400, beat, suspicion) && peer.is_alive());
-        let suspected = (1..9).position(|n| peer.check_silence(61_400 + n * 100, beat, suspicion));
+        peer.record_contact(61_400);
+        assert!(!peer.check_liveness(61_400, interval, suspicion) && peer.is_alive());
+        let suspected =
+            (1..9).position(|n| peer.check_liveness(61_400 + n * 100, interval, suspicion));
         assert_eq!((suspected, peer.is_alive()), (Some(5), false));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn heartbeats_go_where_they_are_cheap_unless_batches_do() {
+    async fn heartbeats_use_the_bulk_connection_only_while_it_is_idle() {
         let mut connection = Connection::new(Outbox::new(), Outbox::new());
         let (grpc, bulk) = (connection.outbox.clone(), connection.bulk.clone());
-        let ways = |times: u64, connection: &mut Connection| {
+        let count_grpc = |times: u64, connection: &mut Connection| {
             let mut over_grpc = 0;
             for _ in 0..times {
-                let way = connection.for_heartbeat();
-                assert!(std::ptr::eq(way, &*grpc) || std::ptr::eq(way, &*bulk));
-                over_grpc += u64::from(std::ptr::eq(way, &*grpc));
+                let outbox = connection.for_heartbeat();
+                assert!(std::ptr::eq(outbox, &*grpc) || std::ptr::eq(outbox, &*bulk));
+                over_grpc += u64::from(std::ptr::eq(outbox, &*grpc));
             }
             over_grpc
         };
         for _ in 0..2 {
-            assert_eq!(ways(3, &mut connection), 3);
-            tokio::time::advance(BULK_QUIET).await;
-            assert_eq!(ways(GRPC_EVERY - 1, &mut connection), 0);
-            assert_eq!(ways(1 + 2 * GRPC_EVERY, &mut connection), 3);
+            assert_eq!(count_grpc(3, &mut connection), 3);
+            tokio::time::advance(BULK_IDLE_TIME).await;
+            assert_eq!(count_grpc(GRPC_EVERY - 1, &mut connection), 0);
+            assert_eq!(count_grpc(1 + 2 * GRPC_EVERY, &mut connection), 3);
             connection.use_bulk();
         }
     }

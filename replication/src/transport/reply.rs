@@ -23,7 +23,7 @@ impl ReplyTo {
 
     /// A handle that discards its reply.
     #[cfg(debug_assertions)]
-    pub fn nobody() -> ReplyTo {
+    pub fn discard() -> ReplyTo {
         ReplyTo {
             outbox: None,
             group: 0,
@@ -40,7 +40,7 @@ impl ReplyTo {
         tokio::spawn(async move { self.send(reply.await) });
     }
 
-    pub fn refuse(self, reason: &str) {
+    pub fn reject(self, reason: &str) {
         self.send(Body::Refused(Refused {
             reason: reason.to_owned(),
             ..Default::default()
@@ -48,7 +48,7 @@ impl ReplyTo {
     }
 
     /// Replies to a leader transfer request.
-    pub fn hand_over(self, accepted: bool, reason: &str) {
+    pub fn send_transfer_reply(self, accepted: bool, reason: &str) {
         self.send(Body::TransferLeaderReply(TransferLeaderReply {
             accepted,
             reason: reason.to_owned(),
@@ -83,15 +83,15 @@ mod tests {
     use tidelog_proto_peer::peer::BarrierReply;
 
     #[tokio::test]
-    async fn every_question_gets_one_answer() {
+    async fn every_request_gets_exactly_one_reply() {
         let outbox = Outbox::new();
-        ReplyTo::new(&outbox, 7, 0).refuse("nobody listens");
+        ReplyTo::new(&outbox, 7, 0).reject("nobody listens");
         drop(ReplyTo::new(&outbox, 7, 0));
         drop(ReplyTo::new(&outbox, 7, 3));
         ReplyTo::new(&outbox, 8, 4).send(Body::BarrierReply(BarrierReply { index: 9 }));
         let sent = outbox.next().await.expect("open").messages;
-        let asked: Vec<_> = sent.iter().map(|m| (m.group, m.request)).collect();
-        assert_eq!(asked, [(7, 3), (8, 4)]);
+        let replied_to: Vec<_> = sent.iter().map(|m| (m.group, m.request)).collect();
+        assert_eq!(replied_to, [(7, 3), (8, 4)]);
         assert!(matches!(sent[0].body, Some(Body::Refused(_))));
         assert!(matches!(sent[1].body, Some(Body::BarrierReply(_))));
     }

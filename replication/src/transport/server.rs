@@ -2,7 +2,7 @@
 //! The messages of each are handled in order, and replies are coalesced.
 
 use super::outbox::Outbox;
-use super::{Handler, HelloRefused, MESSAGE_BYTES_MAX, ReplyTo, Transport, WINDOW_BYTES, bulk};
+use super::{Handler, HelloRejection, MESSAGE_BYTES_MAX, ReplyTo, Transport, WINDOW_BYTES, bulk};
 use crate::error::ReplicationError;
 use crate::host::Host;
 use crate::ids::BrokerId;
@@ -25,7 +25,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// Maximum accepted connections waiting for the gRPC server.
 const ACCEPTED_MAX: usize = 16;
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Time from the start of a connection to an accepted hello, including the TLS handshake.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(15);
 /// The port accepts this many connections, plus [`CONNECTIONS_PER_PEER`] for each known broker.
@@ -110,7 +110,7 @@ async fn accept(
             Err(error) => {
                 // Most likely out of file descriptors: others may become free.
                 tracing::warn!("peer listener: {error}");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -265,7 +265,7 @@ impl Session {
     /// Returns false if the peer is rejected.
     fn receive_all(&mut self, envelope: Envelope) -> bool {
         if let Some(from) = self.from {
-            self.transport.heard(from);
+            self.transport.record_contact(from);
         }
         envelope.messages.into_iter().all(|m| self.receive(m))
     }
@@ -276,17 +276,17 @@ impl Session {
             return true;
         };
         let Some(from) = self.from else {
-            return self.introduce(body);
+            return self.handle_hello(body);
         };
         let to = ReplyTo::new(&self.outbox, message.group, message.request);
         self.handler.handle(from, message.group, body, to);
         true
     }
 
-    fn introduce(&mut self, body: Body) -> bool {
+    fn handle_hello(&mut self, body: Body) -> bool {
         let verdict = match &body {
             Body::Hello(hello) => self.transport.check_hello(hello),
-            _ => Err(HelloRefused {
+            _ => Err(HelloRejection {
                 kind: Kind::Other,
                 reason: "the first message must be a hello".to_owned(),
             }),
@@ -302,17 +302,17 @@ impl Session {
                     // A joining broker also needs a connection from this one.
                     self.transport.set_peer(id, &hello.address, &self.handler);
                 }
-                self.transport.heard(id);
+                self.transport.record_contact(id);
                 (true, Body::Hello(self.transport.hello()))
             }
-            Err(HelloRefused { kind, reason }) => {
+            Err(HelloRejection { kind, reason }) => {
                 let peer = match &body {
                     Body::Hello(hello) => hello.broker,
                     _ => -1,
                 };
-                let refusals = &self.transport.refusals;
-                refusals.refusing(BrokerId(peer), kind, &reason);
-                if self.transport.refusals.is_news(peer, &reason) {
+                let rejections = &self.transport.rejections;
+                rejections.record_rejecting(BrokerId(peer), kind, &reason);
+                if self.transport.rejections.should_log(peer, &reason) {
                     tracing::error!("rejected a peer: {reason}");
                 }
                 let kind = kind.into();

@@ -17,7 +17,7 @@ pub struct Throttle {
     /// Bytes per second; 0 means unlimited.
     rate: AtomicU64,
     /// The time at which all bytes so far conform to the rate.
-    paid: Mutex<Option<Instant>>,
+    busy_until: Mutex<Option<Instant>>,
 }
 
 impl Throttle {
@@ -27,28 +27,28 @@ impl Throttle {
             .store(bytes_per_second.unwrap_or(0), Ordering::Relaxed);
     }
 
-    pub fn is_on(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.rate.load(Ordering::Relaxed) > 0
     }
 
     /// Accounts for `bytes`, and waits until they conform to the rate.
-    pub async fn take(&self, bytes: usize) {
-        if let Some(due) = self.due(bytes, Instant::now()) {
+    pub async fn acquire(&self, bytes: usize) {
+        if let Some(due) = self.reserve(bytes, Instant::now()) {
             tokio::time::sleep_until(due).await;
         }
     }
 
     /// Accounts for `bytes` at `now`. Returns when they conform to the rate, or `None` if they
     /// already do.
-    pub fn due(&self, bytes: usize, now: Instant) -> Option<Instant> {
+    pub fn reserve(&self, bytes: usize, now: Instant) -> Option<Instant> {
         let rate = self.rate.load(Ordering::Relaxed);
         if rate == 0 || bytes == 0 {
             return None;
         }
         let cost = Duration::from_secs_f64(bytes as f64 / rate as f64);
-        let mut paid = self.paid.lock();
-        let until = paid.map_or(now, |paid| paid.max(now)) + cost;
-        *paid = Some(until);
+        let mut busy_until = self.busy_until.lock();
+        let until = busy_until.map_or(now, |busy_until| busy_until.max(now)) + cost;
+        *busy_until = Some(until);
         until.checked_sub(BURST).filter(|due| *due > now)
     }
 }
@@ -58,21 +58,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_comes_keeps_to_the_rate() {
+    fn transfers_are_limited_to_the_rate() {
         let throttle = Throttle::default();
         let start = Instant::now();
         let after = |ms: u64| start + Duration::from_millis(ms);
-        assert_eq!(throttle.due(1 << 30, start), None, "no rate, no wait");
+        assert_eq!(throttle.reserve(1 << 30, start), None, "no rate, no wait");
         throttle.set_rate(Some(1_000_000));
-        assert_eq!(throttle.due(100_000, start), None, "a burst");
+        assert_eq!(throttle.reserve(100_000, start), None, "a burst");
         // Concurrent transfers share the rate.
-        assert_eq!(throttle.due(100_000, start), Some(after(100)));
-        assert_eq!(throttle.due(1_000_000, start), Some(after(1100)));
-        assert_eq!(throttle.due(100_000, after(1150)), Some(after(1200)));
+        assert_eq!(throttle.reserve(100_000, start), Some(after(100)));
+        assert_eq!(throttle.reserve(1_000_000, start), Some(after(1100)));
+        assert_eq!(throttle.reserve(100_000, after(1150)), Some(after(1200)));
         // Idle time earns no credit.
-        assert_eq!(throttle.due(100_000, after(60_000)), None);
-        assert_eq!(throttle.due(1_000_000, after(60_000)), Some(after(61_000)));
+        assert_eq!(throttle.reserve(100_000, after(60_000)), None);
+        assert_eq!(
+            throttle.reserve(1_000_000, after(60_000)),
+            Some(after(61_000))
+        );
         throttle.set_rate(None);
-        assert_eq!(throttle.due(1_000_000, after(60_000)), None);
+        assert_eq!(throttle.reserve(1_000_000, after(60_000)), None);
     }
 }

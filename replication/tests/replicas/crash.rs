@@ -1,6 +1,6 @@
 //! Nodes that crash and recover from their journals.
 
-use super::room::{Member, leader, rebuilds, seeds, until, write};
+use super::harness::{Member, leader, mark_rebuilding, seeds, until, write};
 use tidelog_replication::Role;
 
 fn start(dir: &tempfile::TempDir, seeds: &[tidelog_replication::PeerAddress]) -> Vec<Member> {
@@ -11,7 +11,7 @@ fn start(dir: &tempfile::TempDir, seeds: &[tidelog_replication::PeerAddress]) ->
 
 /// Nothing is written after the crash, but the follower must still learn the commit index.
 #[test]
-fn a_follower_that_comes_back_applies_what_is_committed_without_a_write() {
+fn a_restarted_follower_applies_committed_entries_without_a_new_write() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let mut members = start(&dir, &seeds);
@@ -24,11 +24,11 @@ fn a_follower_that_comes_back_applies_what_is_committed_without_a_write() {
     leader(&members);
     let at = members.iter().position(|m| !m.leads()).expect("a follower");
     members.remove(at).crash();
-    let back = Member::start(dir.path(), at as i32 + 1, &seeds);
+    let restarted = Member::start(dir.path(), at as i32 + 1, &seeds);
     until("the restarted follower has all records", || {
-        back.end() == 20
+        restarted.end() == 20
     });
-    members.push(back);
+    members.push(restarted);
     assert_eq!(write(&members), 20);
     for member in members {
         member.stop();
@@ -36,7 +36,7 @@ fn a_follower_that_comes_back_applies_what_is_committed_without_a_write() {
 }
 
 #[test]
-fn all_at_once_lose_nothing_and_write_nothing_twice() {
+fn a_full_cluster_crash_loses_and_duplicates_nothing() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let mut next = 0;
@@ -70,12 +70,12 @@ fn all_at_once_lose_nothing_and_write_nothing_twice() {
 
 /// Records copied before the stop must not be applied again from another replica's Raft log.
 #[test]
-fn a_copy_that_a_stop_interrupts_is_not_written_twice() {
+fn an_interrupted_snapshot_transfer_duplicates_nothing() {
     const LARGE: usize = 140 << 10;
     let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
-    let again = |id: i32| Member::start(dir.path(), id, &seeds);
-    let (first, second, third) = (again(1), again(2), again(3));
+    let start_broker = |id: i32| Member::start(dir.path(), id, &seeds);
+    let (first, second, third) = (start_broker(1), start_broker(2), start_broker(3));
     // Leadership returns to the preferred replica whenever it loses it.
     let write_first = |bytes: usize, offset: i64| {
         let mut written = None;
@@ -94,15 +94,15 @@ fn a_copy_that_a_stop_interrupts_is_not_written_twice() {
         write_first(LARGE, offset);
     }
     until("idle logs are purged", || first.log_bytes() == 0);
-    let third = again(3);
+    let third = start_broker(3);
     until("the snapshot transfer is in progress", || third.end() > 25);
     third.stop();
     // Broker 2 recovers its whole Raft log from the journal, and becomes the leader.
     second.crash();
-    let second = again(2);
+    let second = start_broker(2);
     until("broker 2 has all records", || second.end() == 170);
     first.crash();
-    let members = [second, again(3)];
+    let members = [second, start_broker(3)];
     assert_eq!(write(&members), 170);
     until("both replicas have all records", || {
         members.iter().all(|m| m.end() >= 171)
@@ -117,7 +117,7 @@ fn a_copy_that_a_stop_interrupts_is_not_written_twice() {
 /// Followers may commit a leader's last entries before they are durable on the leader. After all
 /// crash, the old leader cannot win an election, and the others must not wait for it.
 #[test]
-fn a_leader_that_comes_back_without_its_last_entries_is_replaced() {
+fn a_leader_that_restarts_without_its_last_entries_is_replaced() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let members = start(&dir, &seeds);
@@ -129,14 +129,14 @@ fn a_leader_that_comes_back_without_its_last_entries_is_replaced() {
     let mut members = members.into_iter();
     members.next().expect("the leader").crash();
     let kept = dir.path().join("kept");
-    copy_folder(&first(), &kept);
+    copy_dir(&first(), &kept);
     let others: Vec<Member> = members.collect();
-    let back = Member::start(dir.path(), 1, &seeds);
-    until("leadership returns to broker 1", || back.leads());
+    let restarted = Member::start(dir.path(), 1, &seeds);
+    until("leadership returns to broker 1", || restarted.leads());
     for offset in 5..10 {
-        until("a write", || back.write(9) == Some(offset));
+        until("a write", || restarted.write(9) == Some(offset));
     }
-    back.crash();
+    restarted.crash();
     for member in others {
         member.crash();
     }
@@ -157,11 +157,11 @@ fn a_leader_that_comes_back_without_its_last_entries_is_replaced() {
 /// acknowledge.
 #[cfg(debug_assertions)]
 #[test]
-fn a_lost_hand_over_is_made_up_for_by_followers_that_were_restarted() {
+fn a_lost_leader_transfer_completes_with_restarted_followers() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
-    let again = |id: i32| Member::start(dir.path(), id, &seeds);
-    let (first, second, third) = (again(1), again(2), again(3));
+    let start_broker = |id: i32| Member::start(dir.path(), id, &seeds);
+    let (first, second, third) = (start_broker(1), start_broker(2), start_broker(3));
     until("the preferred replica leads", || first.leads());
     until("a write", || first.write(9) == Some(0));
     let followers = [second, third];
@@ -171,11 +171,11 @@ fn a_lost_hand_over_is_made_up_for_by_followers_that_were_restarted() {
     for follower in followers {
         follower.stop();
     }
-    first.lose_hand_over(2);
-    let (second, third) = (again(2), again(3));
+    first.begin_lost_transfer(2);
+    let (second, third) = (start_broker(2), start_broker(3));
     until("broker 2 leads", || {
         // Broker 3 may have won first, and leadership may have returned to broker 1 since.
-        first.may_hand_to(2);
+        first.try_transfer_to(2);
         second.leads()
     });
     for member in [first, second, third] {
@@ -183,13 +183,13 @@ fn a_lost_hand_over_is_made_up_for_by_followers_that_were_restarted() {
     }
 }
 
-fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
+fn copy_dir(from: &std::path::Path, to: &std::path::Path) {
     std::fs::create_dir_all(to).expect("a directory");
     for entry in std::fs::read_dir(from).expect("a directory") {
         let path = entry.expect("an entry").path();
         let target = to.join(path.file_name().expect("a name"));
         if path.is_dir() {
-            copy_folder(&path, &target);
+            copy_dir(&path, &target);
         } else {
             std::fs::copy(&path, &target).expect("copied");
         }
@@ -199,13 +199,13 @@ fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
 /// Found by jepsen, seed 202: a rebuild could not finish, because the group had been bootstrapped
 /// only on this replica.
 #[test]
-fn a_group_that_was_being_formed_in_a_rebuild_is_formed_after_a_crash() {
+fn a_bootstrap_interrupted_by_a_rebuild_is_repeated() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let first = Member::start(dir.path(), 1, &seeds);
     // The replica bootstraps the group when it is opened.
     first.crash();
-    rebuilds(dir.path(), 1);
+    mark_rebuilding(dir.path(), 1);
     let members = start(&dir, &seeds);
     until("the preferred replica leads", || members[0].leads());
     assert_eq!(write(&members), 0);
@@ -218,11 +218,11 @@ fn a_group_that_was_being_formed_in_a_rebuild_is_formed_after_a_crash() {
 /// and a restart repeats its rebuild because another partition's is still in progress. It cannot
 /// vote for the other replica, so it must campaign.
 #[test]
-fn a_rebuilt_replica_that_has_more_than_the_others_leads_after_a_crash() {
+fn a_rebuilt_replica_with_the_longest_log_leads_after_a_crash() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(2);
-    let again = |id: i32| Member::start(dir.path(), id, &seeds);
-    let (first, second) = (again(1), again(2));
+    let start_broker = |id: i32| Member::start(dir.path(), id, &seeds);
+    let (first, second) = (start_broker(1), start_broker(2));
     until("the preferred replica leads", || first.leads());
     until("a write", || first.write(9) == Some(0));
     until("the follower has the record", || second.end() == 1);
@@ -238,8 +238,8 @@ fn a_rebuilt_replica_that_has_more_than_the_others_leads_after_a_crash() {
         first.log_bytes() > before.0 && first.journaled() > before.1
     });
     first.crash();
-    rebuilds(dir.path(), 1);
-    let members = [again(1), again(2)];
+    mark_rebuilding(dir.path(), 1);
+    let members = [start_broker(1), start_broker(2)];
     let next = write(&members);
     assert!((1..=2).contains(&next), "{next}");
     for member in members {

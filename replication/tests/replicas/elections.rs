@@ -1,6 +1,6 @@
 //! Many partitions that lose their leader at once.
 
-use super::room::{Member, seeds, until};
+use super::harness::{Member, seeds, until};
 
 /// Found with 10,000 partitions: each retried its election before the responses arrived, and the
 /// resulting storm prevented any from finishing for a minute.
@@ -16,15 +16,25 @@ fn hundreds_of_partitions_elect_without_a_storm() {
     for member in &members {
         member.open_more(dir.path(), PARTITIONS, &seeds);
     }
-    let led = |members: &[Member]| members.iter().map(|m| m.led_and_stood().0).sum::<u64>();
+    let led = |members: &[Member]| {
+        members
+            .iter()
+            .map(|m| m.leaders_and_elections().0)
+            .sum::<u64>()
+    };
     // Plus the metadata group and the partition that every member starts with.
     let all = PARTITIONS as u64 + 2;
     until("all groups have a leader", || led(&members) == all);
-    let stood = |members: &[Member]| members.iter().map(|m| m.led_and_stood().1).sum::<u64>();
-    let before = stood(&members[1..]);
+    let campaigns = |members: &[Member]| {
+        members
+            .iter()
+            .map(|m| m.leaders_and_elections().1)
+            .sum::<u64>()
+    };
+    let before = campaigns(&members[1..]);
     members.remove(0).crash();
     until("all groups have a leader again", || led(&members) == all);
-    let elections = stood(&members) - before;
+    let elections = campaigns(&members) - before;
     assert!(
         elections <= 5 * all,
         "{elections} elections for {all} groups"

@@ -1,6 +1,6 @@
 //! Fenced batches, which take effect only at one offset and epoch.
 
-use super::room::{Member, leader, seeds, until, write};
+use super::harness::{Member, leader, seeds, until, write};
 use bytes::Bytes;
 use tidelog_replication::{ProposeError, Role};
 use tidelog_storage::batch::BatchBuilder;
@@ -12,7 +12,7 @@ pub fn batch(offset: i64, epoch: i32) -> Bytes {
 }
 
 #[test]
-fn a_fenced_batch_waits_for_no_other_place() {
+fn a_fenced_batch_is_appended_only_at_its_offset_and_epoch() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let members: Vec<Member> = (1..=3)
@@ -29,10 +29,10 @@ fn a_fenced_batch_waits_for_no_other_place() {
     assert!(written.iter().all(Result::is_ok), "{written:?}");
     // A stale batch also fails those after it, and the log is unchanged.
     let late = [batch(5, epoch), batch(21, epoch), batch(20, epoch - 1)];
-    for refused in leading.propose_fenced(late.to_vec()) {
+    for result in leading.propose_fenced(late.to_vec()) {
         assert!(
-            matches!(refused, Err(ProposeError::NotLeader { .. })),
-            "{refused:?}"
+            matches!(result, Err(ProposeError::NotLeader { .. })),
+            "{result:?}"
         );
     }
     assert_eq!(write(&members), 20);

@@ -1,24 +1,24 @@
 //! The leader lease: for a short time after a follower's response, no other leader can be elected.
 
 use super::fencing::batch;
-use super::room::{Member, seeds, until};
+use super::harness::{Member, seeds, until};
 use std::time::{Duration, Instant};
 use tidelog_replication::Role;
 
 /// A leader may have received a response just before the responding process ended.
 #[test]
-fn a_replica_that_is_started_again_votes_for_nobody_at_first() {
+fn a_restarted_replica_does_not_vote_until_the_lease_expires() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(2);
-    let again = |id: i32| Member::start(dir.path(), id, &seeds);
-    let members = [again(1), again(2)];
+    let start_broker = |id: i32| Member::start(dir.path(), id, &seeds);
+    let members = [start_broker(1), start_broker(2)];
     until("the preferred replica leads", || members[0].leads());
     for member in members {
         member.crash();
     }
-    let first = again(1);
+    let first = start_broker(1);
     let began = Instant::now();
-    let members = [first, again(2)];
+    let members = [first, start_broker(2)];
     until("a replica leads again", || {
         members.iter().any(Member::leads)
     });
@@ -31,7 +31,7 @@ fn a_replica_that_is_started_again_votes_for_nobody_at_first() {
 
 /// Under CPU starvation, followers respond later than the leader's lease allows.
 #[test]
-fn a_leader_keeps_writes_in_order_until_its_followers_answer_again() {
+fn a_leader_keeps_writes_in_order_while_its_followers_stall() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let members = [1, 2, 3].map(|id| Member::start(dir.path(), id, &seeds));
@@ -41,7 +41,7 @@ fn a_leader_keeps_writes_in_order_until_its_followers_answer_again() {
         panic!("expected the leader");
     };
     for follower in &members[1..] {
-        follower.hold_up(Duration::from_millis(1_300));
+        follower.stall(Duration::from_millis(1_300));
     }
     std::thread::sleep(Duration::from_millis(600));
     // Each batch takes effect only directly after the previous one.
@@ -58,7 +58,7 @@ fn a_leader_keeps_writes_in_order_until_its_followers_answer_again() {
 /// leader's first commits were acknowledged while the old lease was still valid.
 #[cfg(debug_assertions)]
 #[test]
-fn a_leader_that_hands_over_counts_on_no_answer_from_before() {
+fn a_leader_transfer_ends_the_lease() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let members = [1, 2, 3].map(|id| Member::start(dir.path(), id, &seeds));
@@ -71,7 +71,7 @@ fn a_leader_that_hands_over_counts_on_no_answer_from_before() {
         panic!("expected the leader");
     };
     assert!(members[0].confirm_leader(epoch));
-    members[0].lose_hand_over(2);
+    members[0].begin_lost_transfer(2);
     assert!(!members[0].confirm_leader(epoch));
     // The transferee need not keep leadership: it returns to the preferred replica at any moment.
     let leads_later = |m: &Member| matches!(m.replica.role(), Role::Leader { epoch: later, ready: true } if later > epoch);
@@ -94,7 +94,7 @@ fn a_consumer_that_polls_an_idle_partition_does_not_wake_its_replicas() {
         panic!("expected the leader");
     };
     until("the followers are idle under a valid lease", || {
-        first.confirm_end(epoch) && second.rests() && third.rests()
+        first.confirm_end(epoch) && second.is_idle() && third.is_idle()
     });
     second.crash();
     third.crash();

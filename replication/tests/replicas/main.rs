@@ -1,15 +1,15 @@
 //! Tests with several nodes in one process. Each node has its own runtime, so that it can be killed
 //! at any point.
 
-mod coming;
+mod bootstrap;
 mod crash;
 mod elections;
-mod ended;
-mod far;
+mod failed_replica;
 mod fencing;
-mod forming;
+mod follower_reads;
+mod harness;
+mod idle;
+mod latency;
 mod lease;
-mod moving;
-mod reading;
-mod resting;
-mod room;
+mod offset_prediction;
+mod reassignment;

@@ -16,9 +16,9 @@ pub struct Backlog {
     /// In submission order, not yet distributed to the per-group queues.
     arrived: Vec<Submission>,
     bytes: usize,
-    groups: HashMap<GroupId, Waiting>,
+    groups: HashMap<GroupId, GroupQueue>,
     /// Groups with queued submissions; the first is served next.
-    turns: VecDeque<GroupId>,
+    round_robin: VecDeque<GroupId>,
     barriers: Vec<Barrier>,
     next_number: u64,
     /// Bytes superseded since the last call to `take_superseded`.
@@ -27,7 +27,7 @@ pub struct Backlog {
 
 /// One group's queue.
 #[derive(Default)]
-struct Waiting {
+struct GroupQueue {
     /// Each with its global sequence number.
     submissions: VecDeque<(u64, Submission)>,
     /// Bytes that the group may write, as in deficit round robin: credit accumulates for a
@@ -35,7 +35,7 @@ struct Waiting {
     credit: usize,
 }
 
-impl Waiting {
+impl GroupQueue {
     /// Queues a checkpoint with the entries after `applied`, or a removal. Either holds the group's
     /// full state, so nothing queued has to be written before it. New entries at the tail of the
     /// queue follow the checkpoint and are removed from it, so that they are not written twice. The
@@ -72,17 +72,17 @@ impl Waiting {
         // Keep the order of completions: those of superseded submissions run with the checkpoint,
         // and the checkpoint's own runs last.
         let own = checkpoint.done.take();
-        checkpoint.done = all(before.into_iter().filter_map(|(_, s)| s.done));
+        checkpoint.done = combine(before.into_iter().filter_map(|(_, s)| s.done));
         self.submissions.push_front((number, checkpoint));
         if let Some((_, last)) = self.submissions.back_mut() {
-            last.done = all(last.done.take().into_iter().chain(own));
+            last.done = combine(last.done.take().into_iter().chain(own));
         }
         saved
     }
 }
 
 /// Combines completions into one.
-fn all(completions: impl Iterator<Item = Completion>) -> Option<Completion> {
+fn combine(completions: impl Iterator<Item = Completion>) -> Option<Completion> {
     let completions: Vec<Completion> = completions.collect();
     if completions.is_empty() {
         return None;
@@ -96,7 +96,7 @@ fn all(completions: impl Iterator<Item = Completion>) -> Option<Completion> {
 /// only the checkpoints.
 struct Barrier {
     number: u64,
-    of_checkpoints: bool,
+    checkpoints_only: bool,
     done: Completion,
 }
 
@@ -107,60 +107,60 @@ impl Backlog {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.arrived.is_empty() && self.turns.is_empty()
+        self.arrived.is_empty() && self.round_robin.is_empty()
     }
 
     /// Takes the next batch: everything if it fits in `bytes_max`, otherwise each group's share. A
     /// single larger submission forms its own batch.
     pub fn take(&mut self, bytes_max: usize) -> Vec<Submission> {
-        if self.turns.is_empty() && self.bytes <= bytes_max {
+        if self.round_robin.is_empty() && self.bytes <= bytes_max {
             self.bytes = 0;
             return std::mem::take(&mut self.arrived);
         }
-        self.give_to_groups();
-        let share = (bytes_max / self.turns.len().max(1)).max(SHARE_BYTES_MIN);
+        self.distribute();
+        let share = (bytes_max / self.round_robin.len().max(1)).max(SHARE_BYTES_MIN);
         let mut batch = Vec::new();
         let mut bytes = 0;
-        while let Some(group) = self.turns.front() {
-            let Some(waiting) = self.groups.get_mut(group) else {
-                self.turns.pop_front();
+        while let Some(group) = self.round_robin.front() {
+            let Some(queue) = self.groups.get_mut(group) else {
+                self.round_robin.pop_front();
                 continue;
             };
-            waiting.credit += share;
-            while let Some((_, next)) = waiting.submissions.front()
-                && next.bytes <= waiting.credit
+            queue.credit += share;
+            while let Some((_, next)) = queue.submissions.front()
+                && next.bytes <= queue.credit
             {
                 if bytes > 0 && bytes + next.bytes > bytes_max {
                     self.bytes -= bytes;
                     return batch;
                 }
                 bytes += next.bytes;
-                waiting.credit -= next.bytes;
-                batch.extend(waiting.submissions.pop_front().map(|(_, next)| next));
+                queue.credit -= next.bytes;
+                batch.extend(queue.submissions.pop_front().map(|(_, next)| next));
             }
-            if waiting.submissions.is_empty() {
+            if queue.submissions.is_empty() {
                 self.groups.remove(group);
-                self.turns.pop_front();
+                self.round_robin.pop_front();
             } else {
-                self.turns.rotate_left(1);
+                self.round_robin.rotate_left(1);
             }
         }
         self.bytes -= bytes;
         batch
     }
 
-    fn give_to_groups(&mut self) {
+    fn distribute(&mut self) {
         for submission in std::mem::take(&mut self.arrived) {
             let Some(record) = submission.records.first() else {
-                self.wait_for_all(submission);
+                self.push_barrier(submission);
                 continue;
             };
             let number = self.next_number;
             self.next_number += 1;
             let group = record.group();
-            let waiting = self.groups.entry(group).or_default();
-            if waiting.submissions.is_empty() {
-                self.turns.push_back(group);
+            let queue = self.groups.entry(group).or_default();
+            if queue.submissions.is_empty() {
+                self.round_robin.push_back(group);
             }
             let applied = match record {
                 Record::Checkpoint { applied, .. } => Some(applied.map(|(index, _)| index)),
@@ -169,11 +169,11 @@ impl Backlog {
                 _ => None,
             };
             if let Some(applied) = applied {
-                let superseded = waiting.checkpoint(number, submission, applied);
+                let superseded = queue.checkpoint(number, submission, applied);
                 self.superseded += superseded;
                 self.bytes -= superseded;
             } else {
-                waiting.submissions.push_back((number, submission));
+                queue.submissions.push_back((number, submission));
             }
         }
     }
@@ -186,34 +186,34 @@ impl Backlog {
     /// Requeues a batch that could not be written.
     pub fn put_back(&mut self, batch: Vec<Submission>) {
         self.bytes += batch.iter().map(|s| s.bytes).sum::<usize>();
-        if self.turns.is_empty() && self.barriers.is_empty() {
+        if self.round_robin.is_empty() && self.barriers.is_empty() {
             // Requeue it as if it had just arrived.
             self.arrived.splice(..0, batch);
             return;
         }
         for submission in batch.into_iter().rev() {
             let Some(group) = submission.records.first().map(Record::group) else {
-                self.wait_for_all(submission);
+                self.push_barrier(submission);
                 continue;
             };
-            let waiting = self.groups.entry(group).or_default();
-            if waiting.submissions.is_empty() {
-                self.turns.push_front(group);
+            let queue = self.groups.entry(group).or_default();
+            if queue.submissions.is_empty() {
+                self.round_robin.push_front(group);
             }
             // Number 0 is older than any barrier, so all barriers wait for it, even those that need
             // not.
-            waiting.submissions.push_front((0, submission));
+            queue.submissions.push_front((0, submission));
         }
     }
 
     /// Queues a barrier behind all current submissions.
-    fn wait_for_all(&mut self, barrier: Submission) {
+    fn push_barrier(&mut self, barrier: Submission) {
         let number = self.next_number;
         self.next_number += 1;
-        let of_checkpoints = barrier.of_checkpoints;
+        let checkpoints_only = barrier.checkpoints_only;
         self.barriers.extend(barrier.done.map(|done| Barrier {
             number,
-            of_checkpoints,
+            checkpoints_only,
             done,
         }));
     }
@@ -221,35 +221,35 @@ impl Backlog {
     /// Takes the queued checkpoints that fit in `bytes_max`. They depend on no earlier record of
     /// their groups.
     pub fn take_checkpoints(&mut self, bytes_max: usize) -> Vec<Submission> {
-        self.give_to_groups();
+        self.distribute();
         let mut batch = Vec::new();
         let mut bytes = 0;
-        for group in &self.turns {
-            if let Some(waiting) = self.groups.get_mut(group)
-                && let Some((_, next)) = waiting.submissions.front()
+        for group in &self.round_robin {
+            if let Some(queue) = self.groups.get_mut(group)
+                && let Some((_, next)) = queue.submissions.front()
                 && next.is_checkpoint()
                 && bytes + next.bytes <= bytes_max
             {
                 bytes += next.bytes;
-                batch.extend(waiting.submissions.pop_front().map(|(_, next)| next));
+                batch.extend(queue.submissions.pop_front().map(|(_, next)| next));
             }
         }
-        self.groups
-            .retain(|_, waiting| !waiting.submissions.is_empty());
-        self.turns.retain(|group| self.groups.contains_key(group));
+        self.groups.retain(|_, queue| !queue.submissions.is_empty());
+        self.round_robin
+            .retain(|group| self.groups.contains_key(group));
         self.bytes -= bytes;
         batch
     }
 
     /// Takes the completions of the barriers that are satisfied.
-    pub fn passed(&mut self) -> Vec<Completion> {
+    pub fn take_passed_barriers(&mut self) -> Vec<Completion> {
         if self.barriers.is_empty() {
             return Vec::new();
         }
         let fronts = self.groups.values().filter_map(|w| w.submissions.front());
         let oldest = fronts.clone().map(|(number, _)| *number).min();
         let has_checkpoints = fronts.clone().any(|(_, next)| next.is_checkpoint());
-        let passes = |barrier: &mut Barrier| match barrier.of_checkpoints {
+        let passes = |barrier: &mut Barrier| match barrier.checkpoints_only {
             true => !has_checkpoints,
             false => oldest.is_none_or(|oldest| barrier.number < oldest),
         };

@@ -1,10 +1,10 @@
 //! Creates, prepares and recycles the journal's files.
 
-use super::format::{BLOCK, FileHead};
+use super::format::{BLOCK, FileHeader};
 use super::recovery::{Position, SUFFIX};
-use super::{Checkpointer, FILES_APART_MAX, Journal, JournalConfig, Rolled};
-use crate::blocks;
+use super::{Checkpointer, FILES_PER_CHECKPOINT_MAX, FileRequests, Journal, JournalConfig};
 use crate::defect::Defect;
+use crate::deferred_delete;
 use crate::error::{Shortage, StorageError};
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, OFlags};
@@ -16,15 +16,15 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 /// Maximum recycled files kept for reuse: as many as one checkpoint releases.
-const SPARES_MAX: usize = FILES_APART_MAX as usize;
+const SPARES_MAX: usize = FILES_PER_CHECKPOINT_MAX as usize;
 /// Size of the smallest file.
 const FILE_BYTES_MIN: u64 = 16 * BLOCK as u64;
 const ZEROS: usize = 256 * 1024;
 /// The pause between two writes of zeros, as a multiple of one write's duration. Journal writes
 /// compete for the same disk.
-const ZEROS_APART: u32 = 4;
+const ZERO_FILL_PAUSE_FACTOR: u32 = 4;
 /// Bytes of zeros written after a small batch, to initialize the blocks for the next ones.
-const AHEAD: u64 = 128 * 1024;
+const ZERO_AHEAD_BYTES: u64 = 128 * 1024;
 
 /// The file being written.
 pub struct ActiveFile {
@@ -37,24 +37,24 @@ pub struct ActiveFile {
     pub bytes: u64,
     /// End of the blocks that have been written at least once. They sync in a third of the time of
     /// fresh blocks, which each need a file system metadata update.
-    pub touched: u64,
+    pub initialized_end: u64,
     /// Every write is durable when it returns.
     pub synchronous: bool,
 }
 
 impl ActiveFile {
     /// Bytes remaining in the file.
-    pub fn left(&self) -> u64 {
+    pub fn remaining(&self) -> u64 {
         self.bytes - self.position
     }
 
     /// How many zeros to write after the next batch, which has `batch` bytes.
-    pub fn ahead(&self, batch: u64) -> u64 {
+    pub fn zeros_ahead(&self, batch: u64) -> u64 {
         let end = self.position + batch;
         // For large batches the zeros would cost more than they save.
-        match end > self.touched && batch <= AHEAD / 4 {
+        match end > self.initialized_end && batch <= ZERO_AHEAD_BYTES / 4 {
             // Direct I/O writes only whole blocks, and a file may end within one.
-            true => AHEAD.min((self.bytes - end) / BLOCK as u64 * BLOCK as u64),
+            true => ZERO_AHEAD_BYTES.min((self.bytes - end) / BLOCK as u64 * BLOCK as u64),
             false => 0,
         }
     }
@@ -79,7 +79,7 @@ pub struct FileSet {
     direct_io: bool,
     /// Held while a file is created. A writer that needs a file waits for the one in progress,
     /// because sequence numbers must increase in write order.
-    making: Mutex<()>,
+    create_lock: Mutex<()>,
     /// Never held during disk I/O, because every batch and every fetch takes it.
     state: Mutex<State>,
 }
@@ -95,7 +95,7 @@ impl FileSet {
             dir: config.dir.clone(),
             file_bytes: config.file_bytes.max(FILE_BYTES_MIN),
             direct_io: config.direct_io,
-            making: Mutex::default(),
+            create_lock: Mutex::default(),
             state: Mutex::new(State {
                 used: position.files.clone(),
                 next_sequence: position.next_file,
@@ -147,8 +147,8 @@ impl FileSet {
     fn create_small(&self, needed: u64) -> io::Result<ActiveFile> {
         let disk = rustix::fs::statvfs(&self.dir)?;
         let half = (disk.f_bavail * disk.f_frsize / 2).min(self.file_bytes);
-        let least = (needed + 4 * BLOCK as u64) * 3 / 2;
-        let bytes = half.max(least).max(FILE_BYTES_MIN);
+        let min_bytes = (needed + 4 * BLOCK as u64) * 3 / 2;
+        let bytes = half.max(min_bytes).max(FILE_BYTES_MIN);
         self.create_of(bytes.next_multiple_of(BLOCK as u64))
     }
 
@@ -170,22 +170,22 @@ impl FileSet {
         state.next_spare = last.map_or(0, |n| n + 1);
         let kept = state.spares.len().min(SPARES_MAX);
         for spare in state.spares.split_off(kept) {
-            let _ = blocks::remove_file(&spare);
+            let _ = deferred_delete::remove_file(&spare);
         }
         Ok(())
     }
 
     /// Number of full files, which a checkpoint would release.
-    fn full(&self) -> u64 {
+    fn full_count(&self) -> u64 {
         self.count().saturating_sub(1)
     }
 
     /// Whether a checkpoint is worthwhile, given the target interval in bytes. Never without a file
     /// to release, as when the previous checkpoint already released the file that triggered this
     /// one.
-    fn pays(&self, bytes_apart: u64) -> bool {
-        let full = self.full();
-        full > 0 && (full >= FILES_APART_MAX || full * self.file_bytes >= bytes_apart)
+    fn is_checkpoint_worthwhile(&self, interval_bytes: u64) -> bool {
+        let full = self.full_count();
+        full > 0 && (full >= FILES_PER_CHECKPOINT_MAX || full * self.file_bytes >= interval_bytes)
     }
 
     pub fn count(&self) -> u64 {
@@ -195,7 +195,7 @@ impl FileSet {
     /// The next file: the prepared one if it is large enough, otherwise a new one. `needed` is the
     /// size of the batch that did not fit in the current file.
     pub fn next(&self, needed: u64) -> io::Result<ActiveFile> {
-        let _making = self.making.lock();
+        let _guard = self.create_lock.lock();
         let prepared = self.state.lock().prepared.take();
         let next = match prepared {
             Some(file) if file.bytes - file.position >= needed => file,
@@ -236,7 +236,7 @@ impl FileSet {
 
     /// Creates the next file before it is needed.
     fn prepare(&self) -> io::Result<()> {
-        let _making = self.making.lock();
+        let _guard = self.create_lock.lock();
         if self.state.lock().prepared.is_some() {
             return Ok(());
         }
@@ -248,7 +248,7 @@ impl FileSet {
     /// Writes zeros to the prepared file. Returns false once the writer has taken it.
     fn write_zeros(&self, zeros: &Aligned, at: u64) -> io::Result<bool> {
         // Keeps the writer from taking the file during the write.
-        let _making = self.making.lock();
+        let _guard = self.create_lock.lock();
         let file = self
             .state
             .lock()
@@ -260,7 +260,7 @@ impl FileSet {
         };
         file.write_all_at(zeros.as_slice(), at)?;
         if let Some(prepared) = &mut self.state.lock().prepared {
-            prepared.touched = at + zeros.as_slice().len() as u64;
+            prepared.initialized_end = at + zeros.as_slice().len() as u64;
         }
         Ok(true)
     }
@@ -285,11 +285,14 @@ impl FileSet {
             (sequence, spare)
         };
         let path = self.dir.join(format!("{sequence:020}.{SUFFIX}"));
-        let touched = if spare.is_some() { bytes } else { BLOCK as u64 };
+        let initialized_end = if spare.is_some() { bytes } else { BLOCK as u64 };
         let working = spare.unwrap_or_else(|| path.with_extension("new"));
-        let made = self.fill(&working, &path, sequence, bytes);
-        let made = made.map(|file| ActiveFile { touched, ..file });
-        if made.is_err() {
+        let created = self.fill(&working, &path, sequence, bytes);
+        let created = created.map(|file| ActiveFile {
+            initialized_end,
+            ..file
+        });
+        if created.is_err() {
             let _ = std::fs::remove_file(&working);
             // Reuse the sequence number, so that there are no gaps.
             let mut state = self.state.lock();
@@ -297,7 +300,7 @@ impl FileSet {
                 state.next_sequence = sequence;
             }
         }
-        made
+        created
     }
 
     fn fill(
@@ -311,7 +314,7 @@ impl FileSet {
         let allocated = rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes);
         fill_if_unsupported(allocated, &file, bytes)?;
         let key = random_key()?;
-        let aligned = Aligned::copy_of(&FileHead { sequence, key }.block());
+        let aligned = Aligned::copy_of(&FileHeader { sequence, key }.block());
         file.write_all_at(aligned.as_slice(), 0)?;
         file.sync_data()?;
         std::fs::rename(working, path)?;
@@ -323,7 +326,7 @@ impl FileSet {
             key,
             position: BLOCK as u64,
             bytes,
-            touched: BLOCK as u64,
+            initialized_end: BLOCK as u64,
             synchronous,
         })
     }
@@ -337,8 +340,8 @@ impl FileSet {
     fn recycle(&self, sequence: u64) -> io::Result<()> {
         let old = {
             let mut state = self.state.lock();
-            let keep = state.used.partition_point(|(s, _)| *s < sequence);
-            state.used.drain(..keep).collect::<Vec<_>>()
+            let released = state.used.partition_point(|(s, _)| *s < sequence);
+            state.used.drain(..released).collect::<Vec<_>>()
         };
         for (_, path) in old {
             let size = std::fs::metadata(&path).map(|m| m.len()).unwrap_or(0);
@@ -352,7 +355,7 @@ impl FileSet {
                 std::fs::rename(&path, &spare)?;
                 self.state.lock().spares.push(spare);
             } else {
-                blocks::remove_file(&path)?;
+                deferred_delete::remove_file(&path)?;
             }
         }
         sync_dir(&self.dir)
@@ -442,20 +445,20 @@ impl Aligned {
 }
 
 /// The checkpoint thread: prepares files in advance, and checkpoints when enough are full.
-pub fn keep(journal: &Journal, checkpointer: &dyn Checkpointer) {
+pub fn run_checkpoint_thread(journal: &Journal, checkpointer: &dyn Checkpointer) {
     let shared = &journal.shared;
     loop {
-        let asked = {
-            let mut rolled = shared.rolled.lock();
-            while !rolled.due && !rolled.prepare && !rolled.closed {
-                shared.rolled_changed.wait(&mut rolled);
+        let requests = {
+            let mut pending = shared.file_requests.lock();
+            while !pending.checkpoint && !pending.prepare && !pending.closed {
+                shared.file_requests_changed.wait(&mut pending);
             }
-            if rolled.closed {
+            if pending.closed {
                 return;
             }
-            std::mem::take(&mut *rolled)
+            std::mem::take(&mut *pending)
         };
-        if !look_after(journal, checkpointer, &asked) {
+        if !maintain_files(journal, checkpointer, &requests) {
             return;
         }
     }
@@ -463,21 +466,28 @@ pub fn keep(journal: &Journal, checkpointer: &dyn Checkpointer) {
 
 /// Handles one round of requests: prepares a file and, if worthwhile, checkpoints and recycles the
 /// older files. Returns false once the journal is closed.
-pub fn look_after(journal: &Journal, checkpointer: &dyn Checkpointer, asked: &Rolled) -> bool {
+pub fn maintain_files(
+    journal: &Journal,
+    checkpointer: &dyn Checkpointer,
+    requests: &FileRequests,
+) -> bool {
     let shared = &journal.shared;
     // Queued entries are not applied yet, so a checkpoint would include some of them, and rewrite
     // those already written.
-    let bytes_apart = checkpointer.bytes_apart().max(4 * journal.queued_bytes());
-    let frees_space = shared.files.is_short_of_space() && shared.files.full() > 0;
-    let mut due = asked.due && (frees_space || shared.files.pays(bytes_apart));
-    if asked.prepare
+    let interval_bytes = checkpointer
+        .checkpoint_interval_bytes()
+        .max(4 * journal.queued_bytes());
+    let frees_space = shared.files.is_short_of_space() && shared.files.full_count() > 0;
+    let mut due = requests.checkpoint
+        && (frees_space || shared.files.is_checkpoint_worthwhile(interval_bytes));
+    if requests.prepare
         && let Err(error) = prepare_next(journal)
     {
         // The writer creates the file itself when it needs one, and waits for disk space.
         tracing::warn!("cannot prepare a journal file: {error}");
         // Checkpoint now, while the active file has space. Once it is full and there is no other,
         // no checkpoint could complete.
-        due |= shared.files.full() > 0;
+        due |= shared.files.full_count() > 0;
     }
     if due {
         let active = shared.files.active();
@@ -505,15 +515,15 @@ fn prepare_next(journal: &Journal) -> io::Result<()> {
     }
     let zeros = Aligned::copy_of(&vec![0; ZEROS]);
     let mut at = BLOCK as u64;
-    while at + ZEROS as u64 <= shared.files.file_bytes && !shared.rolled.lock().closed {
+    while at + ZEROS as u64 <= shared.files.file_bytes && !shared.file_requests.lock().closed {
         let began = Instant::now();
         if !shared.files.write_zeros(&zeros, at)? {
             return Ok(());
         }
         at += ZEROS as u64;
         // Without threads there are no concurrent writes to yield to.
-        if journal.turns.is_none() {
-            std::thread::sleep(began.elapsed() * ZEROS_APART);
+        if journal.stepper.is_none() {
+            std::thread::sleep(began.elapsed() * ZERO_FILL_PAUSE_FACTOR);
         }
     }
     Ok(())
@@ -538,29 +548,33 @@ mod tests {
     #[test]
     fn small_batches_have_zeros_written_ahead_of_them_in_a_fresh_file() {
         let file = tempfile::tempfile().expect("a file");
-        let at = |position, touched| ActiveFile {
+        let at = |position, initialized_end| ActiveFile {
             file: file.try_clone().expect("a file"),
             path: PathBuf::new(),
             sequence: 0,
             key: 0,
             position,
-            bytes: 10 * AHEAD + 100,
-            touched,
+            bytes: 10 * ZERO_AHEAD_BYTES + 100,
+            initialized_end,
             synchronous: false,
         };
-        assert_eq!(at(4096, 4096).ahead(4096), AHEAD);
+        assert_eq!(at(4096, 4096).zeros_ahead(4096), ZERO_AHEAD_BYTES);
         assert_eq!(
-            at(4096, 8192).ahead(4096),
+            at(4096, 8192).zeros_ahead(4096),
             0,
             "the blocks are already initialized"
         );
-        assert_eq!(at(4096, 4096).ahead(AHEAD), 0, "the batch is large");
-        let last = 10 * AHEAD - 8192;
         assert_eq!(
-            at(last, last).ahead(4096),
+            at(4096, 4096).zeros_ahead(ZERO_AHEAD_BYTES),
+            0,
+            "the batch is large"
+        );
+        let last = 10 * ZERO_AHEAD_BYTES - 8192;
+        assert_eq!(
+            at(last, last).zeros_ahead(4096),
             4096,
             "limited by the end of the file"
         );
-        assert_eq!(at(last, last).ahead(8192), 0);
+        assert_eq!(at(last, last).zeros_ahead(8192), 0);
     }
 }

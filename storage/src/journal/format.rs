@@ -16,7 +16,7 @@ pub const BATCH_HEADER: usize = 40;
 pub const FILE_HEADER: usize = 28;
 const FILE_MAGIC: [u8; 8] = *b"TIDEJRN1";
 /// Length of the magic prefix that all versions share.
-const FAMILY: usize = 7;
+const MAGIC_PREFIX_BYTES: usize = 7;
 const BATCH_MAGIC: u32 = 0x5444_4C42;
 /// A larger length means corruption: no record batch can be this long.
 const PAYLOAD_MAX: u64 = 1 << 31;
@@ -36,13 +36,13 @@ pub fn blocks(len: usize) -> usize {
 
 /// Header of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FileHead {
+pub struct FileHeader {
     pub sequence: u64,
     /// Random; every batch of the file repeats it.
     pub key: u64,
 }
 
-impl FileHead {
+impl FileHeader {
     /// The file's first block.
     pub fn block(&self) -> [u8; BLOCK] {
         let mut block = [0; BLOCK];
@@ -58,17 +58,19 @@ impl FileHead {
     pub fn other_version(block: &[u8]) -> Option<char> {
         let block = block.get(..FILE_HEADER)?;
         let crc = u32::from_le_bytes(block[24..].try_into().ok()?);
-        let other = block[..FAMILY] == FILE_MAGIC[..FAMILY] && block[..8] != FILE_MAGIC;
-        (other && crc == crc32fast::hash(&block[..24])).then_some(char::from(block[FAMILY]))
+        let other = block[..MAGIC_PREFIX_BYTES] == FILE_MAGIC[..MAGIC_PREFIX_BYTES]
+            && block[..8] != FILE_MAGIC;
+        (other && crc == crc32fast::hash(&block[..24]))
+            .then_some(char::from(block[MAGIC_PREFIX_BYTES]))
     }
 
-    pub fn parse(block: &[u8]) -> Option<FileHead> {
+    pub fn parse(block: &[u8]) -> Option<FileHeader> {
         let block = block.get(..FILE_HEADER)?;
         let crc = u32::from_le_bytes(block[24..].try_into().ok()?);
         if block[..8] != FILE_MAGIC || crc != crc32fast::hash(&block[..24]) {
             return None;
         }
-        Some(FileHead {
+        Some(FileHeader {
             sequence: u64::from_le_bytes(block[8..16].try_into().ok()?),
             key: u64::from_le_bytes(block[16..24].try_into().ok()?),
         })
@@ -77,7 +79,7 @@ impl FileHead {
 
 /// Header of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BatchHead {
+pub struct JournalBatchHeader {
     /// Key of the file.
     pub key: u64,
     pub batch: u64,
@@ -87,7 +89,7 @@ pub struct BatchHead {
     pub crc: u32,
 }
 
-impl BatchHead {
+impl JournalBatchHeader {
     pub fn write(&self, out: &mut [u8]) {
         out[0..4].copy_from_slice(&BATCH_MAGIC.to_le_bytes());
         out[4..12].copy_from_slice(&self.key.to_le_bytes());
@@ -99,14 +101,14 @@ impl BatchHead {
         out[36..40].copy_from_slice(&crc.to_le_bytes());
     }
 
-    pub fn parse(bytes: &[u8]) -> Option<BatchHead> {
+    pub fn parse(bytes: &[u8]) -> Option<JournalBatchHeader> {
         let bytes = bytes.get(..BATCH_HEADER)?;
         let u32_at = |i: usize| bytes[i..i + 4].try_into().map(u32::from_le_bytes).ok();
         let u64_at = |i: usize| bytes[i..i + 8].try_into().map(u64::from_le_bytes).ok();
         if u32_at(0)? != BATCH_MAGIC || u32_at(36)? != crc32fast::hash(&bytes[..36]) {
             return None;
         }
-        let head = BatchHead {
+        let head = JournalBatchHeader {
             key: u64_at(4)?,
             batch: u64_at(12)?,
             payload_bytes: u64_at(20)?,
@@ -117,12 +119,12 @@ impl BatchHead {
     }
 }
 
-impl BatchHead {
+impl JournalBatchHeader {
     /// Whether `bytes` were written as a batch header of the file with `key`, newer than `last`,
     /// even if they have been corrupted since. If the checksum fails, the magic and key (96 bits)
     /// must still match in all but one byte.
-    pub fn was_meant(bytes: &[u8], key: u64, last: u64) -> bool {
-        if let Some(head) = BatchHead::parse(bytes) {
+    pub fn resembles_header(bytes: &[u8], key: u64, last: u64) -> bool {
+        if let Some(head) = JournalBatchHeader::parse(bytes) {
             return head.key == key && head.batch > last;
         }
         let mut expected = [0; 12];
@@ -215,7 +217,7 @@ fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
 
 /// Why a record of a valid batch cannot be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unreadable {
+pub enum DecodeError {
     Malformed,
     /// A record kind that this build does not support. The checksum is valid, so a newer build
     /// wrote it.
@@ -255,12 +257,12 @@ impl<'a> RecordReader<'a> {
         Some(Bytes::copy_from_slice(self.take(len)?))
     }
 
-    pub fn next_record(&mut self) -> Result<Record, Unreadable> {
+    pub fn next_record(&mut self) -> Result<Record, DecodeError> {
         match self.bytes.first() {
             Some(&tag) if !(TAG_ENTRY..=TAG_REFERENCE).contains(&tag) => {
-                Err(Unreadable::Unknown(tag))
+                Err(DecodeError::Unknown(tag))
             }
-            _ => self.known_record().ok_or(Unreadable::Malformed),
+            _ => self.known_record().ok_or(DecodeError::Malformed),
         }
     }
 

@@ -1,8 +1,8 @@
 //! Read-only access to the journal's files for tools, whether or not a broker is running.
 
 use super::Record;
-use super::format::{BATCH_HEADER, BLOCK, FileHead, RecordReader, Unreadable, blocks};
-use super::recovery::{self, JournalDamage, Recovered, valid_batch};
+use super::format::{BATCH_HEADER, BLOCK, DecodeError, FileHeader, RecordReader, blocks};
+use super::recovery::{self, JournalCorruption, Recovered, valid_batch};
 use crate::error::StorageError;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -36,11 +36,11 @@ pub struct JournalFile {
 pub struct JournalState {
     pub recovered: Recovered,
     /// Incomplete batches at the end. They were never acknowledged, and recovery truncates them.
-    pub unfinished: Vec<JournalDamage>,
+    pub unfinished: Vec<JournalCorruption>,
     pub files: usize,
     /// The position of the first referenced batch in each segment, keyed by its path relative to
     /// the data directory. Recovery rewrites the segment from there.
-    pub referred: BTreeMap<Arc<str>, u64>,
+    pub referenced: BTreeMap<Arc<str>, u64>,
 }
 
 /// The journal files in a directory, oldest first.
@@ -59,14 +59,14 @@ pub fn files(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
 /// [`StorageError::Io`]. Corruption is reported in the result, not as an error.
 pub fn state(dir: &Path) -> Result<JournalState, StorageError> {
     let mut replayed = recovery::replay(dir)?;
-    let mut referred = BTreeMap::new();
+    let mut referenced = BTreeMap::new();
     for ((group, index), reference) in &replayed.references {
         let group = replayed.recovered.groups.get(group);
-        if group.and_then(|group| group.place_of(*index)).is_none() {
+        if group.and_then(|group| group.position_of(*index)).is_none() {
             // A checkpoint covers this entry, so recovery leaves its segment data alone.
             continue;
         }
-        let first = referred.entry(reference.segment.clone());
+        let first = referenced.entry(reference.segment.clone());
         let first = first.or_insert(reference.position);
         *first = reference.position.min(*first);
     }
@@ -75,7 +75,7 @@ pub fn state(dir: &Path) -> Result<JournalState, StorageError> {
         recovered: replayed.recovered,
         unfinished: replayed.unfinished,
         files: replayed.position.files.len(),
-        referred,
+        referenced,
     })
 }
 
@@ -88,13 +88,13 @@ pub fn state(dir: &Path) -> Result<JournalState, StorageError> {
 /// record.
 pub fn read_file(path: &Path) -> Result<JournalFile, StorageError> {
     let bytes = std::fs::read(path).map_err(|e| StorageError::io(path, e))?;
-    if let Some(version) = FileHead::other_version(&bytes) {
+    if let Some(version) = FileHeader::other_version(&bytes) {
         return Err(StorageError::newer(
             path,
             format!("journal version {version}"),
         ));
     }
-    let head = FileHead::parse(&bytes)
+    let head = FileHeader::parse(&bytes)
         .ok_or_else(|| StorageError::corrupt(path, "no valid journal file header"))?;
     let mut batches = Vec::new();
     let (mut at, mut last) = (BLOCK, 0);
@@ -105,10 +105,10 @@ pub fn read_file(path: &Path) -> Result<JournalFile, StorageError> {
             let record = reader
                 .next_record()
                 .map_err(|unreadable| match unreadable {
-                    Unreadable::Unknown(kind) => {
+                    DecodeError::Unknown(kind) => {
                         StorageError::newer(path, format!("record kind {kind}"))
                     }
-                    Unreadable::Malformed => StorageError::corrupt(
+                    DecodeError::Malformed => StorageError::corrupt(
                         path,
                         format!("malformed record in the batch at byte {at}"),
                     ),

@@ -14,7 +14,7 @@ pub struct JournalMetrics {
     /// Bytes written, padding included.
     pub bytes: u64,
     /// Bytes of records that were written to segments only.
-    pub referred_bytes: u64,
+    pub referenced_bytes: u64,
     /// Sync counts by latency: one bucket for each of [`JournalMetrics::bucket_bounds_us`], then
     /// the rest.
     pub sync_buckets: [u64; SYNC_BUCKETS_US.len() + 1],
@@ -37,14 +37,14 @@ pub struct Counters {
     syncs: AtomicU64,
     records: AtomicU64,
     bytes: AtomicU64,
-    referred_bytes: AtomicU64,
+    referenced_bytes: AtomicU64,
     sync_total_us: AtomicU64,
     buckets: [AtomicU64; SYNC_BUCKETS_US.len() + 1],
 }
 
 impl Counters {
-    pub fn synced(&self, records: u64, bytes: u64, took: Duration) {
-        let us = took.as_micros() as u64;
+    pub fn record_sync(&self, records: u64, bytes: u64, latency: Duration) {
+        let us = latency.as_micros() as u64;
         let bucket = SYNC_BUCKETS_US.partition_point(|bound| *bound < us);
         self.buckets[bucket].fetch_add(1, Ordering::Relaxed);
         self.syncs.fetch_add(1, Ordering::Relaxed);
@@ -53,8 +53,8 @@ impl Counters {
         self.sync_total_us.fetch_add(us, Ordering::Relaxed);
     }
 
-    pub fn referred(&self, bytes: u64) {
-        self.referred_bytes.fetch_add(bytes, Ordering::Relaxed);
+    pub fn add_referenced(&self, bytes: u64) {
+        self.referenced_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
     pub fn read(&self) -> JournalMetrics {
@@ -62,7 +62,7 @@ impl Counters {
             syncs: self.syncs.load(Ordering::Relaxed),
             records: self.records.load(Ordering::Relaxed),
             bytes: self.bytes.load(Ordering::Relaxed),
-            referred_bytes: self.referred_bytes.load(Ordering::Relaxed),
+            referenced_bytes: self.referenced_bytes.load(Ordering::Relaxed),
             sync_total_us: self.sync_total_us.load(Ordering::Relaxed),
             ..JournalMetrics::default()
         };

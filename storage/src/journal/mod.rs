@@ -12,28 +12,28 @@
 //! threads for the simulation.
 
 mod backlog;
-mod bodies;
 mod files;
 mod format;
-mod held;
 pub mod inspect;
 mod metrics;
 mod recovery;
-mod turns;
+mod references;
+mod segment_sync;
+mod stepped;
 mod writer;
 
 pub use metrics::JournalMetrics;
-pub use recovery::{JournalDamage, Recovered, RecoveredGroup, read_journal_bytes};
-pub use turns::Turns;
+pub use recovery::{JournalCorruption, Recovered, RecoveredGroup, read_journal_bytes};
+pub use stepped::JournalStepper;
 
 use crate::batch::{LENGTH_PREFIX_BYTES, UNCHECKED_BYTES};
 use crate::error::{Shortage, StorageError};
 use crate::ids::GroupId;
 use bytes::Bytes;
 use files::FileSet;
-use held::Held;
 use metrics::Counters;
 use parking_lot::{Condvar, Mutex};
+use segment_sync::SegmentSyncs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -43,9 +43,9 @@ use writer::Writer;
 /// Maximum files that a startup should have to replay.
 const FILES_TO_REPLAY: u64 = 2;
 /// Maximum full files between two checkpoints.
-const FILES_APART_MAX: u64 = 4;
+const FILES_PER_CHECKPOINT_MAX: u64 = 4;
 /// Deferred submissions are written once they reach this size, even if nothing waits for them.
-const WAITING_BYTES_MAX: u64 = 64 * 1024;
+const DEFERRED_BYTES_MAX: u64 = 64 * 1024;
 
 /// Journal settings.
 #[derive(Debug, Clone)]
@@ -168,7 +168,7 @@ impl Record {
     }
 
     /// The byte range of the referenced batch in its segment.
-    fn referred(&self) -> Option<Range<u64>> {
+    fn referenced_range(&self) -> Option<Range<u64>> {
         match self {
             Record::Reference { entry, .. } => {
                 Some(entry.position..entry.position + entry.body_bytes())
@@ -178,13 +178,14 @@ impl Record {
     }
 
     /// Segment bytes that recovery must read for this record.
-    fn referred_bytes(&self) -> u64 {
-        self.referred().map_or(0, |range| range.end - range.start)
+    fn referenced_bytes(&self) -> u64 {
+        self.referenced_range()
+            .map_or(0, |range| range.end - range.start)
     }
 }
 
 /// A file that journal records reference.
-pub trait Elsewhere: Send + Sync {
+pub trait ReferencedFile: Send + Sync {
     /// An id that is equal for handles to the same file.
     fn id(&self) -> usize;
 
@@ -207,7 +208,7 @@ pub trait Checkpointer: Send + Sync {
 
     /// Target bytes between two checkpoints, so that a checkpoint costs little compared with those
     /// writes. The journal checkpoints after one to four full files.
-    fn bytes_apart(&self) -> u64;
+    fn checkpoint_interval_bytes(&self) -> u64;
 }
 
 struct Submission {
@@ -215,9 +216,9 @@ struct Submission {
     bytes: usize,
     done: Option<Completion>,
     /// For a barrier without records: `done` waits only for earlier checkpoints and removals.
-    of_checkpoints: bool,
+    checkpoints_only: bool,
     /// The submission triggers no write of its own, and is written with the next one.
-    can_wait: bool,
+    is_deferred: bool,
 }
 
 impl Submission {
@@ -226,14 +227,14 @@ impl Submission {
             bytes: records.iter().map(format::record_bytes).sum(),
             records,
             done,
-            of_checkpoints: false,
-            can_wait: false,
+            checkpoints_only: false,
+            is_deferred: false,
         }
     }
 
     /// The segment range that covers all batches referenced by the records.
-    fn referred(&self) -> Range<u64> {
-        let all = self.records.iter().filter_map(Record::referred);
+    fn referenced_range(&self) -> Range<u64> {
+        let all = self.records.iter().filter_map(Record::referenced_range);
         let all = all.reduce(|all, next| all.start.min(next.start)..all.end.max(next.end));
         all.unwrap_or(0..0)
     }
@@ -256,7 +257,7 @@ struct Queue {
     is_due: bool,
     closed: bool,
     /// Close the journal on a full disk instead of waiting for space.
-    ends_when_full: bool,
+    closes_when_full: bool,
     /// The writer is asleep and must be woken.
     idle: bool,
 }
@@ -266,12 +267,12 @@ struct Shared {
     config: JournalConfig,
     queue: Mutex<Queue>,
     filled: Condvar,
-    held: Held,
+    segment_syncs: SegmentSyncs,
     files: FileSet,
     counters: Counters,
     /// Pending requests for the checkpoint thread.
-    rolled: Mutex<Rolled>,
-    rolled_changed: Condvar,
+    file_requests: Mutex<FileRequests>,
+    file_requests_changed: Condvar,
 }
 
 impl Shared {
@@ -283,7 +284,7 @@ impl Shared {
                 return;
             }
             queue.bytes += submission.bytes as u64;
-            queue.is_due |= !submission.can_wait || queue.bytes >= WAITING_BYTES_MAX;
+            queue.is_due |= !submission.is_deferred || queue.bytes >= DEFERRED_BYTES_MAX;
             queue.waiting.push(submission);
             queue.idle && queue.is_due
         };
@@ -294,8 +295,8 @@ impl Shared {
 }
 
 #[derive(Default)]
-struct Rolled {
-    due: bool,
+struct FileRequests {
+    checkpoint: bool,
     prepare: bool,
     closed: bool,
 }
@@ -306,7 +307,7 @@ pub struct Journal {
     shared: Arc<Shared>,
     threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
     /// `Some` if the journal runs without threads.
-    turns: Option<Turns>,
+    stepper: Option<JournalStepper>,
 }
 
 impl Journal {
@@ -314,13 +315,13 @@ impl Journal {
     ///
     /// # Errors
     /// Fails if the directory cannot be read or written. Corruption is not an error: see
-    /// [`Recovered::damage`].
+    /// [`Recovered::corruption`].
     pub fn open(config: JournalConfig) -> Result<(Journal, Recovered), StorageError> {
         let (shared, writer, recovered) = open(config)?;
         let journal = Journal {
             shared,
             threads: Arc::new(Mutex::new(vec![writer::start(writer)])),
-            turns: None,
+            stepper: None,
         };
         Ok((journal, recovered))
     }
@@ -333,15 +334,15 @@ impl Journal {
     pub fn open_without_threads(
         config: JournalConfig,
         filled: impl Fn() + Send + Sync + 'static,
-    ) -> Result<(Journal, Turns, Recovered), StorageError> {
+    ) -> Result<(Journal, JournalStepper, Recovered), StorageError> {
         let (shared, writer, recovered) = open(config)?;
-        let turns = Turns::new(shared.clone(), writer, Box::new(filled));
+        let stepper = JournalStepper::new(shared.clone(), writer, Box::new(filled));
         let journal = Journal {
             shared,
             threads: Arc::default(),
-            turns: Some(turns.clone()),
+            stepper: Some(stepper.clone()),
         };
-        Ok((journal, turns, recovered))
+        Ok((journal, stepper, recovered))
     }
 
     /// Queues records of one group. `done` runs once they and all of that group's earlier records
@@ -352,15 +353,15 @@ impl Journal {
 
     /// Like [`Journal::submit`], for records that are not worth their own sync. They are written
     /// with the next submission or barrier, or when the journal is closed.
-    pub fn submit_with_next(&self, records: Vec<Record>, done: Option<Completion>) {
+    pub fn submit_deferred(&self, records: Vec<Record>, done: Option<Completion>) {
         self.submit_in_order(Submission {
-            can_wait: true,
+            is_deferred: true,
             ..Submission::new(records, done)
         });
     }
 
     fn submit_in_order(&self, submission: Submission) {
-        if let Some(submission) = self.shared.held.follow(submission) {
+        if let Some(submission) = self.shared.segment_syncs.enqueue_if_waiting(submission) {
             self.push(submission);
         }
     }
@@ -369,30 +370,30 @@ impl Journal {
     /// The group's later submissions wait for that too.
     pub fn submit_after(
         &self,
-        elsewhere: Arc<dyn Elsewhere>,
+        referenced_file: Arc<dyn ReferencedFile>,
         records: Vec<Record>,
         done: Option<Completion>,
     ) {
         let submission = Submission::new(records, done);
-        if self.turns.is_some() {
-            held::sync(&*elsewhere, submission.referred());
+        if self.stepper.is_some() {
+            segment_sync::sync(&*referenced_file, submission.referenced_range());
             self.push(submission);
         } else {
-            held::hold(&self.shared, submission, elsewhere);
+            segment_sync::enqueue(&self.shared, submission, referenced_file);
         }
     }
 
     fn push(&self, submission: Submission) {
         self.shared.push(submission);
-        if let Some(turns) = &self.turns {
-            turns.filled();
+        if let Some(stepper) = &self.stepper {
+            stepper.filled();
         }
     }
 
     /// Whether so many groups are waiting for segment syncs that others should avoid
     /// [`Journal::submit_after`].
-    pub fn is_crowded(&self) -> bool {
-        self.shared.held.is_crowded()
+    pub fn is_sync_queue_full(&self) -> bool {
+        self.shared.segment_syncs.is_full()
     }
 
     /// The data directory, which holds the journal's and the partitions' directories.
@@ -407,15 +408,15 @@ impl Journal {
         // Each startup begins a new file, so recycle those left by many short runs.
         let files = &self.shared.files;
         let due = files.count() > FILES_TO_REPLAY || files.is_short_of_space();
-        self.shared.rolled.lock().due |= due;
-        if let Some(turns) = &self.turns {
-            turns.set_checkpointer(&checkpointer);
+        self.shared.file_requests.lock().checkpoint |= due;
+        if let Some(stepper) = &self.stepper {
+            stepper.set_checkpointer(&checkpointer);
             return;
         }
         let journal = self.clone();
         let thread = std::thread::Builder::new()
             .name("journal-files".to_owned())
-            .spawn(move || files::keep(&journal, &*checkpointer));
+            .spawn(move || files::run_checkpoint_thread(&journal, &*checkpointer));
         match thread {
             Ok(thread) => self.threads.lock().push(thread),
             Err(error) => {
@@ -436,7 +437,7 @@ impl Journal {
         self.barrier(true)
     }
 
-    fn barrier(&self, of_checkpoints: bool) -> bool {
+    fn barrier(&self, checkpoints_only: bool) -> bool {
         let (done, durable) = std::sync::mpsc::channel::<()>();
         let barrier = || {
             let done = done.clone();
@@ -444,17 +445,17 @@ impl Journal {
                 let _ = done.send(());
             });
             Submission {
-                of_checkpoints,
+                checkpoints_only,
                 ..Submission::new(Vec::new(), Some(done))
             }
         };
         // One barrier behind each group that waits for a segment sync, and one behind everything
         // else.
-        let mut awaited = 1 + self.shared.held.follow_all(&barrier);
+        let mut awaited = 1 + self.shared.segment_syncs.enqueue_barriers(&barrier);
         self.push(barrier());
         drop(done);
-        if let Some(turns) = &self.turns {
-            turns.write_all();
+        if let Some(stepper) = &self.stepper {
+            stepper.write_all();
         }
         while awaited > 0 && durable.recv().is_ok() {
             awaited -= 1;
@@ -470,31 +471,31 @@ impl Journal {
     /// The current counters.
     pub fn metrics(&self) -> JournalMetrics {
         let mut metrics = self.shared.counters.read();
-        metrics.queued_bytes = self.queued_bytes() + self.shared.held.bytes();
+        metrics.queued_bytes = self.queued_bytes() + self.shared.segment_syncs.bytes();
         metrics.files = self.shared.files.count();
         metrics
     }
 
     /// Stops waiting for disk space: from now on a full disk closes the journal and drops the
     /// queued records, as in a crash. For use during shutdown.
-    pub fn end_when_full(&self) {
-        self.shared.queue.lock().ends_when_full = true;
+    pub fn close_when_full(&self) {
+        self.shared.queue.lock().closes_when_full = true;
     }
 
     /// Makes the queued records durable, as far as disk space allows, and stops the threads.
     pub fn close(&self) {
-        self.shared.held.close();
+        self.shared.segment_syncs.close();
         {
             let mut queue = self.shared.queue.lock();
             queue.closed = true;
-            queue.ends_when_full = true;
+            queue.closes_when_full = true;
         }
         self.shared.filled.notify_one();
-        if let Some(turns) = &self.turns {
-            turns.write_all();
+        if let Some(stepper) = &self.stepper {
+            stepper.write_all();
         }
-        self.shared.rolled.lock().closed = true;
-        self.shared.rolled_changed.notify_one();
+        self.shared.file_requests.lock().closed = true;
+        self.shared.file_requests_changed.notify_one();
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
             let _ = thread.join();
@@ -512,30 +513,30 @@ fn open(config: JournalConfig) -> Result<(Arc<Shared>, Writer, Recovered), Stora
         config,
         queue: Mutex::default(),
         filled: Condvar::new(),
-        held: Held::default(),
+        segment_syncs: SegmentSyncs::default(),
         files,
         counters: Counters::default(),
-        rolled: Mutex::default(),
-        rolled_changed: Condvar::new(),
+        file_requests: Mutex::default(),
+        file_requests_changed: Condvar::new(),
     });
     let mut writer = Writer::new(shared.clone(), active, position.next_batch);
-    bring_home(&shared, &mut writer, submissions)?;
+    inline_referenced_entries(&shared, &mut writer, submissions)?;
     Ok((shared, writer, recovered))
 }
 
 /// The full state of each group that has entries whose bodies were read from segments.
 fn entries_in_segments(recovered: &Recovered) -> Vec<Submission> {
-    if recovered.damage.is_some() {
+    if recovered.corruption.is_some() {
         return Vec::new();
     }
     let records = |group: &GroupId| Some(recovered.groups.get(group)?.records(*group));
-    let records = recovered.elsewhere.iter().filter_map(records);
+    let records = recovered.groups_with_references.iter().filter_map(records);
     records.map(|r| Submission::new(r, None)).collect()
 }
 
 /// Copies entries whose bodies were read from segments into the journal, because opening the
 /// partitions truncates the segments.
-fn bring_home(
+fn inline_referenced_entries(
     shared: &Shared,
     writer: &mut Writer,
     mut submissions: Vec<Submission>,
@@ -546,7 +547,7 @@ fn bring_home(
     {
         let mut queue = shared.queue.lock();
         queue.bytes = submissions.iter().map(|s| s.bytes as u64).sum();
-        queue.ends_when_full = true;
+        queue.closes_when_full = true;
     }
     if !writer.write_all(&mut submissions) {
         return Err(StorageError::DiskFull {
@@ -554,7 +555,7 @@ fn bring_home(
             cause: Shortage::DiskSpace,
         });
     }
-    shared.queue.lock().ends_when_full = false;
+    shared.queue.lock().closes_when_full = false;
     Ok(())
 }
 

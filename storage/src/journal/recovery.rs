@@ -6,8 +6,10 @@
 //! flipped bit in the very last acknowledged batch looks like a torn write; a single copy cannot
 //! distinguish the two.)
 
-use super::format::{BATCH_HEADER, BLOCK, BatchHead, FileHead, RecordReader, Unreadable, blocks};
-use super::{EntryRecord, EntryReference, Record, bodies};
+use super::format::{
+    BATCH_HEADER, BLOCK, DecodeError, FileHeader, JournalBatchHeader, RecordReader, blocks,
+};
+use super::{EntryRecord, EntryReference, Record, references};
 use crate::error::StorageError;
 use crate::ids::GroupId;
 use bytes::Bytes;
@@ -35,17 +37,17 @@ pub struct RecoveredGroup {
 pub struct Recovered {
     pub groups: BTreeMap<GroupId, RecoveredGroup>,
     /// Set when acknowledged bytes are unreadable.
-    pub damage: Option<JournalDamage>,
+    pub corruption: Option<JournalCorruption>,
     /// Groups with entries whose bodies were read from segments.
-    pub elsewhere: BTreeSet<GroupId>,
+    pub groups_with_references: BTreeSet<GroupId>,
 }
 
 impl RecoveredGroup {
     /// The position in `entries` of the entry with `index`, if present.
-    pub(super) fn place_of(&self, index: u64) -> Option<usize> {
+    pub(super) fn position_of(&self, index: u64) -> Option<usize> {
         let first = self.entries.first()?.index;
-        let place = usize::try_from(index.checked_sub(first)?).ok()?;
-        (place < self.entries.len()).then_some(place)
+        let position = usize::try_from(index.checked_sub(first)?).ok()?;
+        (position < self.entries.len()).then_some(position)
     }
 
     /// The group's full state as records, ready to be submitted.
@@ -64,13 +66,13 @@ impl RecoveredGroup {
 
 /// The location of unreadable data.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JournalDamage {
+pub struct JournalCorruption {
     pub file: PathBuf,
     pub position: u64,
     pub reason: String,
 }
 
-impl fmt::Display for JournalDamage {
+impl fmt::Display for JournalCorruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -144,13 +146,13 @@ pub fn recover(dir: &Path) -> Result<(Recovered, Position), StorageError> {
 
 /// Loads the entry bodies that are stored in segments, unless corruption was already found.
 pub fn read_bodies(dir: &Path, recovered: &mut Recovered, references: References) {
-    if recovered.damage.is_some() {
+    if recovered.corruption.is_some() {
         return;
     }
     let data_dir = dir.parent().unwrap_or(dir);
-    match bodies::read(data_dir, &mut recovered.groups, references) {
-        Ok(elsewhere) => recovered.elsewhere = elsewhere,
-        Err(damage) => recovered.damage = Some(damage),
+    match references::read(data_dir, &mut recovered.groups, references) {
+        Ok(groups) => recovered.groups_with_references = groups,
+        Err(corruption) => recovered.corruption = Some(corruption),
     }
 }
 
@@ -160,7 +162,7 @@ pub struct Replayed {
     pub recovered: Recovered,
     pub position: Position,
     /// The torn batches that recovery will truncate; empty if there is corruption.
-    pub unfinished: Vec<JournalDamage>,
+    pub unfinished: Vec<JournalCorruption>,
     /// References to bodies in segments, including some for entries that no longer exist.
     pub references: References,
 }
@@ -179,10 +181,10 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
         used_bytes: Vec::new(),
     };
     // Positions from which a file is unreadable, with no valid batch found after any of them yet.
-    let mut broken: Vec<JournalDamage> = Vec::new();
+    let mut broken: Vec<JournalCorruption> = Vec::new();
     for (sequence, path) in files {
         let bytes = std::fs::read(&path).map_err(|e| StorageError::io(&path, e))?;
-        if let Some(version) = FileHead::other_version(&bytes) {
+        if let Some(version) = FileHeader::other_version(&bytes) {
             return Err(StorageError::newer(
                 &path,
                 format!("journal version {version}"),
@@ -194,21 +196,21 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
             path: &path,
             sequence,
         };
-        let look_only = !broken.is_empty();
-        let scan = scan(source, replay.last_batch, &mut replay, look_only);
+        let scan_only = !broken.is_empty();
+        let scan = scan(source, replay.last_batch, &mut replay, scan_only);
         if let Some(kind) = replay.unknown {
             return Err(StorageError::newer(&path, format!("record kind {kind}")));
         }
-        if scan.found_after_break || (look_only && scan.batches > 0) {
+        if scan.found_after_break || (scan_only && scan.batches > 0) {
             // Valid batches follow an unreadable position in this file or an earlier one.
-            let damage = broken.drain(..).next().unwrap_or(JournalDamage {
+            let corruption = broken.drain(..).next().unwrap_or(JournalCorruption {
                 file: path.clone(),
                 position: scan.broken_at.unwrap_or(0),
                 reason: "a batch is unreadable, valid ones follow it".to_owned(),
             });
-            replay.damage.get_or_insert(damage);
+            replay.corruption.get_or_insert(corruption);
         } else if let Some(at) = scan.broken_at {
-            broken.push(JournalDamage {
+            broken.push(JournalCorruption {
                 file: path.clone(),
                 position: at,
                 reason: "a batch is unreadable, a later file has valid ones".to_owned(),
@@ -221,14 +223,14 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
     }
     replay.end();
     position.next_batch = replay.last_batch + RESTART_GAP;
-    if replay.damage.is_some() {
+    if replay.corruption.is_some() {
         broken.clear();
         position.used_bytes.clear();
     }
     Ok(Replayed {
         recovered: Recovered {
             groups: replay.groups,
-            damage: replay.damage,
+            corruption: replay.corruption,
             ..Recovered::default()
         },
         position,
@@ -240,7 +242,7 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
 /// Zeroes the header of a torn batch, so that it is not mistaken for corruption once later files
 /// exist. Its block never held acknowledged data. A file without a valid header holds none at all
 /// and is deleted.
-fn wipe(torn: &JournalDamage) -> Result<(), StorageError> {
+fn wipe(torn: &JournalCorruption) -> Result<(), StorageError> {
     let clear = || -> std::io::Result<()> {
         if torn.position == 0 {
             return std::fs::remove_file(&torn.file);
@@ -255,7 +257,7 @@ fn wipe(torn: &JournalDamage) -> Result<(), StorageError> {
 /// Replays the bytes of one journal file, for fuzzing and offline inspection.
 pub fn read_journal_bytes(bytes: &[u8]) -> Recovered {
     let mut replay = Replay::default();
-    let sequence = FileHead::parse(bytes).map_or(0, |head| head.sequence);
+    let sequence = FileHeader::parse(bytes).map_or(0, |head| head.sequence);
     let source = Source {
         bytes,
         path: Path::new(""),
@@ -264,7 +266,7 @@ pub fn read_journal_bytes(bytes: &[u8]) -> Recovered {
     let scan = scan(source, 0, &mut replay, false);
     replay.end();
     if scan.found_after_break {
-        replay.damage.get_or_insert(JournalDamage {
+        replay.corruption.get_or_insert(JournalCorruption {
             file: PathBuf::new(),
             position: scan.broken_at.unwrap_or(0),
             reason: "a batch is unreadable, valid ones follow it".to_owned(),
@@ -272,7 +274,7 @@ pub fn read_journal_bytes(bytes: &[u8]) -> Recovered {
     }
     Recovered {
         groups: replay.groups,
-        damage: replay.damage,
+        corruption: replay.corruption,
         ..Recovered::default()
     }
 }
@@ -296,8 +298,8 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
-    fn damage(&self, at: usize, reason: String) -> JournalDamage {
-        JournalDamage {
+    fn corruption(&self, at: usize, reason: String) -> JournalCorruption {
+        JournalCorruption {
             file: self.path.to_owned(),
             position: at as u64,
             reason,
@@ -306,11 +308,11 @@ impl Source<'_> {
 }
 
 /// Replays one file's batches into `replay`, or only counts them with `scan_only`.
-fn scan(source: Source<'_>, last_batch: u64, replay: &mut Replay, look_only: bool) -> Scan {
+fn scan(source: Source<'_>, last_batch: u64, replay: &mut Replay, scan_only: bool) -> Scan {
     let (bytes, sequence) = (source.bytes, source.sequence);
     let mut result = Scan::default();
-    let head = FileHead::parse(bytes).filter(|head| head.sequence == sequence);
-    let Some(FileHead { key, .. }) = head else {
+    let head = FileHeader::parse(bytes).filter(|head| head.sequence == sequence);
+    let Some(FileHeader { key, .. }) = head else {
         // The key is unknown, so any newer batch counts: a header is durable before its first
         // batch.
         result.broken_at = Some(0);
@@ -322,11 +324,11 @@ fn scan(source: Source<'_>, last_batch: u64, replay: &mut Replay, look_only: boo
     while let Some((head, payload)) = valid_batch(bytes, at, Some(key), last) {
         result.batches += 1;
         last = head.batch;
-        if !look_only {
+        if !scan_only {
             if last_batch_missing(replay.last_batch, head.batch) {
                 let (from, to) = (replay.last_batch, head.batch);
-                replay.damage.get_or_insert_with(|| {
-                    source.damage(at, format!("batches between {from} and {to} are missing"))
+                replay.corruption.get_or_insert_with(|| {
+                    source.corruption(at, format!("batches between {from} and {to} are missing"))
                 });
             }
             replay.last_batch = head.batch;
@@ -338,7 +340,8 @@ fn scan(source: Source<'_>, last_batch: u64, replay: &mut Replay, look_only: boo
     if at < bytes.len() {
         // The rest is stale data of a recycled file, zeros, or a torn batch.
         result.found_after_break = later_batch(bytes, at, Some(key), last);
-        if result.found_after_break || BatchHead::was_meant(&bytes[at..], key, last) {
+        if result.found_after_break || JournalBatchHeader::resembles_header(&bytes[at..], key, last)
+        {
             result.broken_at = Some(at as u64);
         }
     }
@@ -357,8 +360,8 @@ pub(super) fn valid_batch(
     at: usize,
     key: Option<u64>,
     last: u64,
-) -> Option<(BatchHead, &[u8])> {
-    let head = BatchHead::parse(bytes.get(at..)?)?;
+) -> Option<(JournalBatchHeader, &[u8])> {
+    let head = JournalBatchHeader::parse(bytes.get(at..)?)?;
     if key.is_some_and(|key| key != head.key) || head.batch <= last {
         return None;
     }
@@ -379,13 +382,13 @@ fn later_batch(bytes: &[u8], from: usize, key: Option<u64>, last: u64) -> bool {
 #[derive(Default)]
 struct Replay {
     groups: BTreeMap<GroupId, RecoveredGroup>,
-    damage: Option<JournalDamage>,
+    corruption: Option<JournalCorruption>,
     /// The kind of a record that this build does not support.
     unknown: Option<u8>,
     last_batch: u64,
     /// Groups whose first entries were in recycled files, and where that was detected. Files are
     /// recycled only once every group has a checkpoint, so one must follow for each of these.
-    headless: BTreeMap<GroupId, JournalDamage>,
+    missing_prefix: BTreeMap<GroupId, JournalCorruption>,
     references: References,
 }
 
@@ -395,15 +398,16 @@ impl Replay {
         while !reader.is_empty() {
             let applied = match reader.next_record() {
                 Ok(record) => self.apply_record(record, source, at),
-                Err(unreadable) => {
-                    if let Unreadable::Unknown(kind) = unreadable {
+                Err(error) => {
+                    if let DecodeError::Unknown(kind) = error {
                         self.unknown.get_or_insert(kind);
                     }
                     Err("a record in a valid batch is malformed".to_owned())
                 }
             };
             if let Err(reason) = applied {
-                self.damage.get_or_insert_with(|| source.damage(at, reason));
+                self.corruption
+                    .get_or_insert_with(|| source.corruption(at, reason));
                 return;
             }
         }
@@ -412,8 +416,8 @@ impl Replay {
     /// Called after the last file. A group that still has neither its first entries nor a
     /// checkpoint is corrupt.
     fn end(&mut self) {
-        if let Some((_, damage)) = self.headless.pop_first() {
-            self.damage.get_or_insert(damage);
+        if let Some((_, corruption)) = self.missing_prefix.pop_first() {
+            self.corruption.get_or_insert(corruption);
         }
     }
 
@@ -443,14 +447,14 @@ impl Replay {
             Record::Entry { group, entry } => {
                 self.references.remove(&(group, entry.index));
                 let state = self.groups.entry(group).or_default();
-                if state.is_headless_with(&entry) {
+                if state.lacks_prefix_before(&entry) {
                     let reason = format!(
                         "group {} begins with entry {} and has no checkpoint",
                         group.0, entry.index
                     );
-                    self.headless
+                    self.missing_prefix
                         .entry(group)
-                        .or_insert_with(|| source.damage(at, reason));
+                        .or_insert_with(|| source.corruption(at, reason));
                 }
                 state.push(group, entry)
             }
@@ -471,7 +475,7 @@ impl Replay {
                 applied,
                 state,
             } => {
-                self.headless.remove(&group);
+                self.missing_prefix.remove(&group);
                 let group = self.groups.entry(group).or_default();
                 *group = RecoveredGroup {
                     vote,
@@ -488,7 +492,7 @@ impl Replay {
                 Ok(())
             }
             Record::Remove { group } => {
-                self.headless.remove(&group);
+                self.missing_prefix.remove(&group);
                 self.groups.remove(&group);
                 Ok(())
             }
@@ -499,18 +503,18 @@ impl Replay {
 impl RecoveredGroup {
     /// Whether `entry` is the first one found of a log that starts earlier. Raft indices start at
     /// 0.
-    fn is_headless_with(&self, entry: &EntryRecord) -> bool {
+    fn lacks_prefix_before(&self, entry: &EntryRecord) -> bool {
         self.entries.is_empty() && self.applied.is_none() && entry.index > 0
     }
 
     fn push(&mut self, group: GroupId, entry: EntryRecord) -> Result<(), String> {
         let last = self.entries.last().map(|e| e.index);
-        let due = last.or(self.applied.map(|(index, _)| index));
-        if let Some(due) = due
-            && due.checked_add(1) != Some(entry.index)
+        let previous = last.or(self.applied.map(|(index, _)| index));
+        if let Some(previous) = previous
+            && previous.checked_add(1) != Some(entry.index)
         {
             return Err(format!(
-                "group {} has entry {} after entry {due}",
+                "group {} has entry {} after entry {previous}",
                 group.0, entry.index
             ));
         }

@@ -3,10 +3,10 @@
 
 use super::backlog::Backlog;
 use super::files::{ActiveFile, Aligned};
-use super::format::{BATCH_HEADER, BatchHead, blocks, write_record};
+use super::format::{BATCH_HEADER, JournalBatchHeader, blocks, write_record};
 use super::{Record, Shared, Submission};
 use crate::defect::Defect;
-use crate::error::is_for_want_of_room;
+use crate::error::is_resource_shortage;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const FULL_RETRY: Duration = Duration::from_millis(500);
 /// A write that takes this long is logged, because clients notice it and nothing else explains the
 /// delay.
-const SLOW: Duration = Duration::from_secs(1);
+const SLOW_WRITE: Duration = Duration::from_secs(1);
 /// Staging memory kept between batches.
 const STAGING_KEPT: usize = 5 * 1024 * 1024;
 
@@ -25,13 +25,13 @@ pub struct Writer {
     active: ActiveFile,
     next_batch: u64,
     /// Segment bytes that the records in `active` reference.
-    referred: u64,
+    referenced_bytes: u64,
     staging: Aligned,
     backlog: Backlog,
     /// Whether the file after `active` has been requested.
-    prepare_asked: bool,
+    is_next_file_requested: bool,
     /// Consecutive waits for disk space.
-    full: u32,
+    disk_full_waits: u32,
 }
 
 /// Starts the thread.
@@ -54,11 +54,11 @@ impl Writer {
             shared,
             active,
             next_batch,
-            referred: 0,
+            referenced_bytes: 0,
             staging: Aligned::default(),
             backlog: Backlog::default(),
-            prepare_asked: false,
-            full: 0,
+            is_next_file_requested: false,
+            disk_full_waits: 0,
         }
     }
 
@@ -101,8 +101,8 @@ impl Writer {
     fn write_next(&mut self) -> bool {
         let batch = self.backlog.take(self.shared.config.max_batch_bytes);
         let bytes = batch.iter().map(|s| s.bytes).sum();
-        if bytes == 0 || self.make_room(bytes) {
-            self.settle(batch, bytes);
+        if bytes == 0 || self.roll_if_needed(bytes) {
+            self.commit_batch(batch, bytes);
             return true;
         }
         self.backlog.put_back(batch);
@@ -112,26 +112,26 @@ impl Writer {
     /// On a full disk, writes checkpoints, which release files, or else sleeps. Other records are
     /// delayed but not lost. Returns false if the journal is set to close on a full disk.
     fn write_checkpoints(&mut self) -> bool {
-        if self.shared.queue.lock().ends_when_full {
-            self.give_up();
+        if self.shared.queue.lock().closes_when_full {
+            self.abandon();
             return false;
         }
-        let room = (self.active.left() as usize).saturating_sub(BATCH_HEADER);
-        let batch = self.backlog.take_checkpoints(room);
+        let space = (self.active.remaining() as usize).saturating_sub(BATCH_HEADER);
+        let batch = self.backlog.take_checkpoints(space);
         if batch.is_empty() {
-            if self.full.is_multiple_of(20) {
+            if self.disk_full_waits.is_multiple_of(20) {
                 tracing::warn!("disk full: the journal is waiting for free space");
             }
-            self.full += 1;
+            self.disk_full_waits += 1;
             std::thread::sleep(FULL_RETRY);
         }
         let bytes = batch.iter().map(|s| s.bytes).sum();
-        self.settle(batch, bytes);
+        self.commit_batch(batch, bytes);
         true
     }
 
     /// Makes a batch durable, then runs its completions and the barriers that waited for it.
-    fn settle(&mut self, mut batch: Vec<Submission>, bytes: usize) {
+    fn commit_batch(&mut self, mut batch: Vec<Submission>, bytes: usize) {
         if Defect::AckBeforeWrite.is_on() {
             acknowledge_early(&mut batch);
         }
@@ -143,13 +143,13 @@ impl Writer {
         for completion in batch.into_iter().filter_map(|s| s.done) {
             completion();
         }
-        for completion in self.backlog.passed() {
+        for completion in self.backlog.take_passed_barriers() {
             completion();
         }
     }
 
     /// Closes the journal and drops the queued submissions.
-    fn give_up(&mut self) {
+    fn abandon(&mut self) {
         self.backlog = Backlog::default();
         let mut queue = self.shared.queue.lock();
         queue.closed = true;
@@ -179,8 +179,8 @@ impl Writer {
     fn write(&mut self, batch: &[Submission], bytes: usize) {
         let total = blocks(BATCH_HEADER + bytes);
         let records = batch.iter().map(|s| s.records.len()).sum::<usize>();
-        let ahead = self.active.ahead(total as u64);
-        self.assemble(batch, bytes, total + ahead as usize, records);
+        let zeros_ahead = self.active.zeros_ahead(total as u64);
+        self.assemble(batch, bytes, total + zeros_ahead as usize, records);
         let started = Instant::now();
         let written = self
             .active
@@ -203,7 +203,7 @@ impl Writer {
             std::process::abort();
         }
         let took = started.elapsed();
-        if took >= SLOW {
+        if took >= SLOW_WRITE {
             let took = took.as_secs_f64();
             tracing::warn!(
                 "slow disk: a journal write took {took:.1} s, during which nothing was \
@@ -212,19 +212,24 @@ impl Writer {
         }
         self.shared
             .counters
-            .synced(records as u64, total as u64, took);
+            .record_sync(records as u64, total as u64, took);
         self.active.position += total as u64;
-        self.active.touched = self.active.touched.max(self.active.position + ahead);
+        self.active.initialized_end = self
+            .active
+            .initialized_end
+            .max(self.active.position + zeros_ahead);
         self.next_batch += 1;
         let written = batch.iter().flat_map(|s| &s.records);
-        let referred = written.map(Record::referred_bytes).sum::<u64>();
-        self.referred += referred;
-        self.shared.counters.referred(referred);
+        let referenced = written.map(Record::referenced_bytes).sum::<u64>();
+        self.referenced_bytes += referenced;
+        self.shared.counters.add_referenced(referenced);
         self.staging.shrink(STAGING_KEPT);
-        if !self.prepare_asked && self.active.position + self.referred > self.active.bytes / 4 {
-            self.prepare_asked = true;
-            self.shared.rolled.lock().prepare = true;
-            self.shared.rolled_changed.notify_one();
+        if !self.is_next_file_requested
+            && self.active.position + self.referenced_bytes > self.active.bytes / 4
+        {
+            self.is_next_file_requested = true;
+            self.shared.file_requests.lock().prepare = true;
+            self.shared.file_requests_changed.notify_one();
         }
     }
 
@@ -237,7 +242,7 @@ impl Writer {
         }
         let payload = &out[start + BATCH_HEADER..];
         debug_assert_eq!(payload.len(), bytes, "records match their computed size");
-        let head = BatchHead {
+        let head = JournalBatchHeader {
             key: self.active.key,
             batch: self.next_batch,
             payload_bytes: payload.len() as u64,
@@ -251,29 +256,30 @@ impl Writer {
     /// Rolls to the next file if a batch of `bytes` does not fit. While no next file exists, the
     /// last quarter of the active file is reserved for checkpoints; otherwise no file could ever be
     /// released. Returns false if the disk is full.
-    fn make_room(&mut self, bytes: usize) -> bool {
+    fn roll_if_needed(&mut self, bytes: usize) -> bool {
         let total = blocks(BATCH_HEADER + bytes) as u64;
-        let left = self.active.left();
+        let left = self.active.remaining();
         let fits_beside_checkpoints = total + self.active.bytes / 4 <= left;
         // Referenced bytes count towards the file's size, because recovery has to read them.
         let has_next = self.shared.files.has_next();
-        let is_spent = has_next && self.active.position + self.referred >= self.active.bytes;
+        let is_spent =
+            has_next && self.active.position + self.referenced_bytes >= self.active.bytes;
         if !is_spent && (fits_beside_checkpoints || total <= left && has_next) {
             return true;
         }
         match self.shared.files.next(total) {
             Ok(file) => self.active = file,
-            Err(error) if is_for_want_of_room(&error) => return false,
+            Err(error) if is_resource_shortage(&error) => return false,
             Err(error) => {
                 tracing::error!("cannot create a journal file: {error}; stopping");
                 std::process::abort();
             }
         }
-        self.full = 0;
-        self.referred = 0;
-        self.prepare_asked = false;
-        self.shared.rolled.lock().due = true;
-        self.shared.rolled_changed.notify_one();
+        self.disk_full_waits = 0;
+        self.referenced_bytes = 0;
+        self.is_next_file_requested = false;
+        self.shared.file_requests.lock().checkpoint = true;
+        self.shared.file_requests_changed.notify_one();
         true
     }
 }

@@ -2,7 +2,7 @@
 
 use super::producers::{BatchOrigin, ProducerCheck, ProducerRejection, ProducerState};
 use super::segment::Segment;
-use super::transactions::{TxnStep, follow};
+use super::transactions::{TxnStep, track_batch};
 use super::write::Caching;
 use super::{PartitionLog, Writer};
 use crate::batch::{BatchHeader, EndTxnMarker, HEADER_BYTES};
@@ -66,7 +66,7 @@ impl PartitionLog {
     /// After [`StorageError::DiskFull`] nothing was applied and the call may be retried. Any other
     /// error is fatal for this replica.
     pub fn append(&self, batches: &[AppendBatch]) -> Result<Vec<AppendOutcome>, StorageError> {
-        let _there = self.presence.hold()?;
+        let _guard = self.dir_guard.hold()?;
         let mut writer = self.writer.lock();
         let mut undo = Vec::new();
         let mut outcomes = Vec::with_capacity(batches.len());
@@ -89,14 +89,14 @@ impl PartitionLog {
                         let before = writer.producers.get(header.producer_id).cloned();
                         undo.push((position, header.producer_id, before));
                     }
-                    let mut placed = place(
+                    let mut placed = assign_offset(
                         &header,
                         &batch.bytes,
                         batch.index,
                         next_offset,
                         batch.leader_epoch,
                     );
-                    placed.step = follow(&mut writer.producers, &placed.header, marker);
+                    placed.step = track_batch(&mut writer.producers, &placed.header, marker);
                     let base_offset = next_offset;
                     next_offset = placed.header.last_offset() + 1;
                     accepted.push(placed);
@@ -110,7 +110,7 @@ impl PartitionLog {
                     base_offset: first.base_offset,
                     last_offset: first.last_offset,
                 },
-                ProducerCheck::MarkerRepeated(offset) => AppendOutcome::Duplicate {
+                ProducerCheck::DuplicateMarker(offset) => AppendOutcome::Duplicate {
                     base_offset: offset,
                     last_offset: offset,
                 },
@@ -121,16 +121,16 @@ impl PartitionLog {
         match self.write_accepted(&mut writer, &accepted) {
             Ok(()) => {
                 let last = batches.last().map_or(0, |batch| batch.index);
-                writer.ahead.note_applied(last);
+                writer.speculative.note_applied(last);
                 Ok(outcomes)
             }
             // Batches written to an earlier segment are already visible and count as applied.
             Err((written, error)) => {
                 let applied = positions[written];
-                take_back(&mut writer, undo, applied);
+                revert_producers(&mut writer, undo, applied);
                 outcomes.truncate(applied);
                 let last = batches[..applied].last().map_or(0, |batch| batch.index);
-                writer.ahead.note_applied(last);
+                writer.speculative.note_applied(last);
                 match error {
                     StorageError::DiskFull { .. } if written > 0 => Ok(outcomes),
                     error => Err(error),
@@ -165,22 +165,24 @@ impl PartitionLog {
         let mut done = 0;
         while done < accepted.len() {
             let segment = self.segment_for(&accepted[done].header);
-            let there = writer.ahead.count_there(&segment, &accepted[done..]);
-            let count = if there > 0 {
-                there
+            let in_place = writer
+                .speculative
+                .count_in_place(&segment, &accepted[done..]);
+            let count = if in_place > 0 {
+                in_place
             } else {
                 let next = &accepted[done..];
-                let next = &next[..writer.ahead.count_before(next).max(1)];
-                let room = segment.capacity() - segment.bytes();
+                let next = &next[..writer.speculative.count_before(next).max(1)];
+                let free_bytes = segment.capacity() - segment.bytes();
                 let mut bytes = 0;
                 let run = next.iter().take_while(|a| {
                     let position = segment.bytes() + bytes;
                     bytes += a.header.size_in_bytes() as u64;
-                    bytes <= room && fits_offsets(&segment, position, &a.header)
+                    bytes <= free_bytes && fits_offsets(&segment, position, &a.header)
                 });
                 let run = &next[..run.count()];
                 let bytes = run.iter().map(|a| a.header.size_in_bytes() as u64).sum();
-                if !writer.ahead.leaves_room(&segment, bytes) {
+                if !writer.speculative.can_append(&segment, bytes) {
                     self.roll(accepted[done].header.size_in_bytes() as u64);
                     continue;
                 }
@@ -234,11 +236,11 @@ impl PartitionLog {
 
     /// Writes batches from another replica that already carry offsets and epochs. Batches written
     /// before an error are readable.
-    pub(super) fn append_placed(
+    pub(super) fn append_with_offsets(
         &self,
         batches: &[(BatchHeader, Cow<'_, [u8]>)],
     ) -> Result<(), StorageError> {
-        let _there = self.presence.hold()?;
+        let _guard = self.dir_guard.hold()?;
         let mut writer = self.writer.lock();
         let mut undo = Vec::new();
         let mut accepted = Vec::with_capacity(batches.len());
@@ -258,19 +260,19 @@ impl PartitionLog {
                 header: *header,
                 patched,
                 rest: &bytes[HEADER_BYTES..],
-                step: follow(&mut writer.producers, header, marker),
+                step: track_batch(&mut writer.producers, header, marker),
             });
         }
         self.write_accepted(&mut writer, &accepted)
             .map_err(|(written, error)| {
-                take_back(&mut writer, undo, written);
+                revert_producers(&mut writer, undo, written);
                 error
             })
     }
 }
 
 /// Sets the batch's base offset and leader epoch, which the checksum does not cover.
-pub(super) fn place<'a>(
+pub(super) fn assign_offset<'a>(
     header: &BatchHeader,
     bytes: &'a Bytes,
     index: u64,
@@ -310,7 +312,7 @@ pub(super) fn fits_offsets(segment: &Segment, position: u64, header: &BatchHeade
 }
 
 /// Reverts the producer state changes of the batches from index `from` on.
-fn take_back(
+fn revert_producers(
     writer: &mut Writer,
     undo: Vec<(usize, ProducerId, Option<ProducerState>)>,
     from: usize,

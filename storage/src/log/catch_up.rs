@@ -44,14 +44,14 @@ impl PartitionLog {
     /// catch-up. The batches of an incomplete copy correspond to no applied index and would
     /// otherwise be applied twice.
     pub fn begin_catch_up(&self, manifest: &[u8]) -> Result<(Offset, Offset), StorageError> {
-        let _there = self.presence.hold()?;
+        let _guard = self.dir_guard.hold()?;
         let state = LogState::read(manifest, &self.dir)?;
-        self.note_gone(state.gone_below)?;
+        self.advance_gone_below(state.gone_below)?;
         let _swap = self.swap_lock.lock();
         let mut writer = self.writer.lock();
-        if writer.before_copy.is_none() {
+        if writer.before_catch_up.is_none() {
             let active = self.segments.read().last().cloned();
-            writer.before_copy = Some(self.state(&writer, active.as_deref()));
+            writer.before_catch_up = Some(self.state(&writer, active.as_deref()));
         }
         if self.log_end_offset() < state.start_offset {
             self.restart_at(&mut writer, state.start_offset)?;
@@ -69,7 +69,7 @@ impl PartitionLog {
         if offset <= self.log_end_offset() {
             self.set_log_start_offset(offset)?;
         } else {
-            let _there = self.presence.hold()?;
+            let _guard = self.dir_guard.hold()?;
             let _swap = self.swap_lock.lock();
             self.restart_at(&mut self.writer.lock(), offset)?;
         }
@@ -102,14 +102,14 @@ impl PartitionLog {
     /// Drops all data and restarts the log at `offset`.
     fn restart_at(&self, writer: &mut Writer, offset: Offset) -> Result<(), StorageError> {
         self.mark_start(offset)?;
-        self.dir_sync.need();
-        if let Some(before) = &mut writer.before_copy {
-            before.forget_segments();
+        self.dir_sync.mark_dirty();
+        if let Some(before) = &mut writer.before_catch_up {
+            before.clear_segments();
         }
-        super::compaction::forget(&self.dir)?;
+        super::compaction::remove_temp_files(&self.dir)?;
         let old = std::mem::take(&mut *self.segments.write());
         for segment in old {
-            self.give_up(writer, segment)?;
+            self.retire_segment(writer, segment)?;
         }
         writer.epochs.entries.clear();
         // Transactions that began earlier are restored from the manifest when the catch-up
@@ -147,8 +147,8 @@ impl PartitionLog {
     ) -> Result<(), StorageError> {
         // Replicas that copy from this log will miss those tombstones too.
         {
-            let _there = self.presence.hold()?;
-            self.note_gone(gone_below)?;
+            let _guard = self.dir_guard.hold()?;
+            self.advance_gone_below(gone_below)?;
         }
         self.append_copy(bytes, Some(until))
     }
@@ -188,8 +188,8 @@ impl PartitionLog {
                 next = header.base_offset;
             }
             // An empty log starts at its first batch, even if that is below the log start offset.
-            let begins = batches.is_empty() && self.segments.read().is_empty();
-            if header.base_offset != next && !begins {
+            let is_first = batches.is_empty() && self.segments.read().is_empty();
+            if header.base_offset != next && !is_first {
                 return Err(StorageError::corrupt(
                     &self.dir,
                     format!(
@@ -210,7 +210,7 @@ impl PartitionLog {
         {
             self.end.store(first.base_offset, Ordering::Release);
         }
-        self.append_placed(&batches)
+        self.append_with_offsets(&batches)
     }
 
     /// Adopts the manifest's producer and epoch state once all batches are copied.
@@ -246,7 +246,7 @@ impl PartitionLog {
 
     /// Resumes checkpointing the current state, now that the applied index of the copy is known.
     pub fn end_catch_up(&self) {
-        self.writer.lock().before_copy = None;
+        self.writer.lock().before_catch_up = None;
     }
 }
 

@@ -32,12 +32,12 @@ pub struct LogState {
     /// Manifests only: tombstones and markers below this offset may have been compacted away.
     #[prost(int64, tag = "8")]
     pub gone_below: i64,
-    /// See [`Producers::forgotten_below`].
+    /// See [`Producers::expired_below`].
     #[prost(int64, tag = "9")]
     pub producers_forgotten_below: i64,
     /// Closed segments whose files extend beyond their valid length.
     #[prost(message, repeated, tag = "10")]
-    pub cuts: Vec<Cut>,
+    pub segment_lengths: Vec<SegmentLength>,
     /// Share group progress. Present from `metadata.version` 6.
     #[prost(message, repeated, tag = "11")]
     pub shares: Vec<ProgressRecord>,
@@ -46,7 +46,7 @@ pub struct LogState {
 /// The valid length of a closed segment. Data beyond it was written speculatively and is no longer
 /// needed.
 #[derive(Clone, PartialEq, Message)]
-pub struct Cut {
+pub struct SegmentLength {
     #[prost(int64, tag = "1")]
     pub segment_base: i64,
     #[prost(uint64, tag = "2")]
@@ -122,15 +122,18 @@ impl LogState {
                 .map(|(id, state)| producer(id, state))
                 .collect(),
             gone_below: 0,
-            producers_forgotten_below: producers.forgotten_below(),
-            cuts: Vec::new(),
+            producers_forgotten_below: producers.expired_below(),
+            segment_lengths: Vec::new(),
             shares: shares.to_records(),
         }
     }
 
     /// The valid length of a closed segment whose file may be longer.
-    pub fn cut_of(&self, segment_base: Offset) -> Option<u64> {
-        let cut = self.cuts.iter().find(|c| c.segment_base == segment_base);
+    pub fn valid_length(&self, segment_base: Offset) -> Option<u64> {
+        let cut = self
+            .segment_lengths
+            .iter()
+            .find(|c| c.segment_base == segment_base);
         cut.map(|cut| cut.segment_bytes)
     }
 
@@ -148,10 +151,10 @@ impl LogState {
     }
 
     /// Drops all segments, leaving an empty log at the same end offset.
-    pub fn forget_segments(&mut self) {
+    pub fn clear_segments(&mut self) {
         if self.segment_bytes > 0 {
             // The segment's file may not be removed immediately.
-            self.cuts.push(Cut {
+            self.segment_lengths.push(SegmentLength {
                 segment_base: self.segment_base,
                 segment_bytes: self.segment_bytes,
             });
@@ -177,7 +180,7 @@ impl LogState {
 
     pub fn producers(&self) -> Producers {
         let mut producers = Producers::default();
-        producers.restore_forgotten(self.producers_forgotten_below);
+        producers.restore_expired_below(self.producers_forgotten_below);
         for p in &self.producers {
             let state = ProducerState {
                 epoch: p.epoch as i16,

@@ -37,20 +37,22 @@ impl LeaderEpochs {
     /// epoch, which may have no records yet.
     pub fn end_offset(
         &self,
-        asked: LeaderEpoch,
+        requested: LeaderEpoch,
         current: LeaderEpoch,
         end: Offset,
     ) -> Option<(LeaderEpoch, Offset)> {
-        if asked == current {
-            return Some((asked, end));
+        if requested == current {
+            return Some((requested, end));
         }
-        if asked > current {
+        if requested > current {
             return None;
         }
-        let next = self.entries.partition_point(|(epoch, _)| *epoch <= asked);
+        let next = self
+            .entries
+            .partition_point(|(epoch, _)| *epoch <= requested);
         let epoch = match next.checked_sub(1) {
             Some(known) => self.entries[known].0,
-            None => asked,
+            None => requested,
         };
         let end = self.entries.get(next).map_or(end, |(_, start)| *start);
         Some((epoch, end))

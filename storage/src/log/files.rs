@@ -18,7 +18,7 @@ pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
 /// Makes a file's bytes durable.
 pub fn sync_data(file: &File) -> std::io::Result<()> {
     #[cfg(test)]
-    crate::test_disk::wait_for_disk()?;
+    crate::test_disk::before_sync()?;
     file.sync_data()
 }
 
@@ -44,13 +44,13 @@ fn replace_after(
 }
 
 /// Creates the directory of a partition. Returns false if it already existed.
-pub fn make_dir(dir: &Path) -> Result<bool, StorageError> {
-    let made = match std::fs::create_dir(dir) {
+pub fn create_dir(dir: &Path) -> Result<bool, StorageError> {
+    let created = match std::fs::create_dir(dir) {
         Err(e) if e.kind() == ErrorKind::AlreadyExists => return Ok(false),
         Err(e) if e.kind() == ErrorKind::NotFound => std::fs::create_dir_all(dir),
-        made => made,
+        created => created,
     };
-    made.map_err(|e| StorageError::io(dir, e)).map(|()| true)
+    created.map_err(|e| StorageError::io(dir, e)).map(|()| true)
 }
 
 const PARTITION_METADATA: &str = "partition.metadata";
@@ -60,7 +60,7 @@ const PARTITION_METADATA: &str = "partition.metadata";
 pub fn write_partition_metadata(dir: &Path, topic_id: [u8; 16]) -> Result<(), StorageError> {
     let path = dir.join(PARTITION_METADATA);
     let text = format!("version: 0\ntopic_id: {}", URL_SAFE_NO_PAD.encode(topic_id));
-    if std::fs::read(&path).is_ok_and(|there| there == text.as_bytes()) {
+    if std::fs::read(&path).is_ok_and(|existing| existing == text.as_bytes()) {
         return Ok(());
     }
     std::fs::write(&path, text).map_err(|e| StorageError::io(&path, e))
@@ -137,7 +137,7 @@ pub fn named_by_offset(dir: &Path, suffix: &str) -> Result<Vec<(Offset, PathBuf)
 /// Makes the creation and removal of directory entries durable.
 pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
     #[cfg(test)]
-    crate::test_disk::wait_for_disk().map_err(|e| StorageError::io(dir, e))?;
+    crate::test_disk::before_sync().map_err(|e| StorageError::io(dir, e))?;
     File::open(dir)
         .and_then(|d| d.sync_all())
         .map_err(|e| StorageError::io(dir, e))
@@ -159,7 +159,7 @@ impl DirSync {
         }
     }
 
-    pub fn need(&self) {
+    pub fn mark_dirty(&self) {
         self.needed.store(true, Ordering::Release);
     }
 
@@ -169,14 +169,14 @@ impl DirSync {
         if !self.needed.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
-        sync_dir(&self.dir).inspect_err(|_| self.need())
+        sync_dir(&self.dir).inspect_err(|_| self.mark_dirty())
     }
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_torn_partition_metadata_is_written_again() {
+    fn torn_partition_metadata_is_rewritten() {
         let dir = tempfile::tempdir().expect("create a temporary directory");
         let path = dir.path().join("partition.metadata");
         std::fs::write(&path, "version: 0").expect("write a partial file");

@@ -1,9 +1,9 @@
 //! Makes the log durable up to a point.
 
-use super::checkpoint::{Cut, LogState};
+use super::checkpoint::{LogState, SegmentLength};
+use super::dir_guard::DirGuard;
 use super::epochs::LeaderEpochs;
 use super::files::{self, DirSync};
-use super::presence::Presence;
 use super::segment::Segment;
 use super::write::Caching;
 use super::{PartitionLog, Writer};
@@ -28,7 +28,7 @@ pub struct FlushTicket {
     epochs: Option<(LeaderEpochs, Arc<AtomicBool>)>,
     dir: PathBuf,
     topic_id: [u8; 16],
-    presence: Arc<Presence>,
+    dir_guard: Arc<DirGuard>,
     dir_sync: Arc<DirSync>,
 }
 
@@ -40,13 +40,13 @@ impl PartitionLog {
     pub fn begin_flush(&self) -> Result<FlushTicket, StorageError> {
         self.check_open()?;
         let writer = self.writer.lock();
-        let caching = self.caching_of_all();
+        let caching = self.caching_for_full_sync();
         let segments = self.segments.read();
         let active = segments.last().cloned();
         // A partial catch-up has no applied index, so a checkpoint records the state from before
         // it.
         let state = writer
-            .before_copy
+            .before_catch_up
             .clone()
             .unwrap_or_else(|| self.state(&writer, active.as_deref()));
         Ok(FlushTicket {
@@ -65,7 +65,7 @@ impl PartitionLog {
                 .then(|| (writer.epochs.clone(), writer.epochs_dirty.clone())),
             dir: self.dir.clone(),
             topic_id: self.topic_id,
-            presence: self.presence.clone(),
+            dir_guard: self.dir_guard.clone(),
             dir_sync: self.dir_sync.clone(),
         })
     }
@@ -78,11 +78,11 @@ impl PartitionLog {
         let segments = self.segments.read_recursive();
         let closed = segments.iter().rev().skip(1);
         let longer = closed.filter(|s| s.written_end() > s.bytes());
-        let cuts = longer.map(|s| Cut {
+        let segment_lengths = longer.map(|s| SegmentLength {
             segment_base: s.base_offset,
             segment_bytes: s.bytes(),
         });
-        let cuts = cuts.collect();
+        let segment_lengths = segment_lengths.collect();
         let state = LogState::new(
             self.log_start_offset(),
             end,
@@ -91,7 +91,10 @@ impl PartitionLog {
             &writer.producers,
             &writer.shares,
         );
-        LogState { cuts, ..state }
+        LogState {
+            segment_lengths,
+            ..state
+        }
     }
 }
 
@@ -113,14 +116,14 @@ impl FlushTicket {
     }
 
     fn sync(&self) -> Result<(), StorageError> {
-        let _there = self.presence.hold()?;
+        let _guard = self.dir_guard.hold()?;
         for segment in &self.segments {
             segment.sync(self.caching)?;
-            let written = self
+            let is_active = self
                 .active
                 .as_ref()
                 .is_some_and(|a| Arc::ptr_eq(a, segment));
-            if !written {
+            if !is_active {
                 segment.close_file();
             }
         }

@@ -25,12 +25,12 @@ pub(super) const TIME_ENTRY_BYTES: usize = 12;
 pub(super) const UNINDEXED_MAX: u64 = 1 << 20;
 
 /// One offset entry stays in memory per this many segment bytes.
-const OFFSETS_APART: u64 = 64 << 10;
+const OFFSET_SAMPLE_BYTES: u64 = 64 << 10;
 /// One time entry stays in memory per this many segment bytes. Time lookups are rare.
-const TIMES_APART: u64 = 1 << 20;
+const TIME_SAMPLE_BYTES: u64 = 1 << 20;
 /// Maximum distance from an index position to the requested batch, unless batches or
 /// `index.interval.bytes` are large.
-pub const INDEX_STEP_MAX: u64 = 2 * OFFSETS_APART;
+pub const INDEX_STEP_MAX: u64 = 2 * OFFSET_SAMPLE_BYTES;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OffsetEntry {
@@ -102,7 +102,7 @@ impl SegmentIndex {
         let mut index = SegmentIndex::empty(dir, base_offset);
         let offsets = read_file(&index.offset_path)?;
         let times = read_file(&index.time_path)?;
-        if !index.take_offsets(&offsets, bytes, closed) || !index.take_times(&times, closed) {
+        if !index.parse_offsets(&offsets, bytes, closed) || !index.parse_times(&times, closed) {
             return Ok(None);
         }
         index.latest = index.times.last().copied();
@@ -112,9 +112,9 @@ impl SegmentIndex {
         index.persisted_offsets = index.offsets.len();
         index.persisted_times = index.times.len();
         let kept = index.persisted_offsets * OFFSET_ENTRY_BYTES;
-        cut(&index.offset_path, offsets.len(), kept)?;
+        truncate(&index.offset_path, offsets.len(), kept)?;
         let kept = index.persisted_times * TIME_ENTRY_BYTES;
-        cut(&index.time_path, times.len(), kept)?;
+        truncate(&index.time_path, times.len(), kept)?;
         index.thin_out();
         Ok(Some(index))
     }
@@ -124,16 +124,16 @@ impl SegmentIndex {
         if self.last_position() < UNINDEXED_MAX {
             return;
         }
-        let stretch = |e: &OffsetEntry| u64::from(e.position) / OFFSETS_APART;
-        self.dropped_offsets += keep_last(&mut self.offsets, &mut self.persisted_offsets, stretch);
+        let bucket = |e: &OffsetEntry| u64::from(e.position) / OFFSET_SAMPLE_BYTES;
+        self.dropped_offsets += keep_last(&mut self.offsets, &mut self.persisted_offsets, bucket);
         let mut offsets = self.offsets.iter().peekable();
-        let stretch = |time: &TimeEntry| {
+        let bucket = |time: &TimeEntry| {
             while offsets.next_if(|e| e.relative < time.relative).is_some() {}
             offsets
                 .peek()
-                .map_or(u64::MAX, |e| u64::from(e.position) / TIMES_APART)
+                .map_or(u64::MAX, |e| u64::from(e.position) / TIME_SAMPLE_BYTES)
         };
-        self.dropped_times += keep_last(&mut self.times, &mut self.persisted_times, stretch);
+        self.dropped_times += keep_last(&mut self.times, &mut self.persisted_times, bucket);
     }
 
     /// Loads the full offset index, to narrow down a corrupt batch. Returns `None` if all entries
@@ -146,7 +146,8 @@ impl SegmentIndex {
         let file = file.get(..self.offset_file_bytes())?;
         let (persisted, newer) = self.offsets.split_at(self.persisted_offsets);
         let mut all = self.emptied();
-        let fits = all.take_offsets(file, u64::MAX, true) && all.offsets.last() == persisted.last();
+        let fits =
+            all.parse_offsets(file, u64::MAX, true) && all.offsets.last() == persisted.last();
         all.offsets.extend(newer);
         fits.then_some(all)
     }
@@ -161,9 +162,9 @@ impl SegmentIndex {
             + self.times.capacity() * size_of::<TimeEntry>()
     }
 
-    fn take_offsets(&mut self, file: &[u8], bytes: u64, closed: bool) -> bool {
+    fn parse_offsets(&mut self, file: &[u8], bytes: u64, closed: bool) -> bool {
         let entries = file.chunks_exact(OFFSET_ENTRY_BYTES);
-        let whole = entries.remainder().is_empty();
+        let complete = entries.remainder().is_empty();
         for entry in entries {
             let entry = OffsetEntry {
                 relative: be_u32(&entry[..4]),
@@ -184,13 +185,13 @@ impl SegmentIndex {
             self.offsets.push(entry);
         }
         // A closed segment without entries is short and cheap to scan again.
-        whole && !(closed && self.offsets.is_empty())
+        complete && !(closed && self.offsets.is_empty())
     }
 
-    fn take_times(&mut self, file: &[u8], closed: bool) -> bool {
+    fn parse_times(&mut self, file: &[u8], closed: bool) -> bool {
         let last = self.offsets.last().map_or(0, |l| l.relative);
         let entries = file.chunks_exact(TIME_ENTRY_BYTES);
-        let whole = entries.remainder().is_empty();
+        let complete = entries.remainder().is_empty();
         for entry in entries {
             let mut timestamp = [0; 8];
             timestamp.copy_from_slice(&entry[..8]);
@@ -211,7 +212,7 @@ impl SegmentIndex {
             }
             self.times.push(entry);
         }
-        whole && (self.offsets.is_empty() || !self.times.is_empty())
+        complete && (self.offsets.is_empty() || !self.times.is_empty())
     }
 
     /// Records a batch, and adds entries once `interval` bytes have passed since the previous ones.
@@ -230,7 +231,7 @@ impl SegmentIndex {
     /// An index with offset entries always has time entries, so that a lost time index is detected.
     /// −1 stands for records without a timestamp.
     fn push_latest(&mut self) {
-        let without = self.offsets.last().map(|last| TimeEntry {
+        let placeholder = self.offsets.last().map(|last| TimeEntry {
             timestamp: -1,
             relative: last.relative,
         });
@@ -238,7 +239,7 @@ impl SegmentIndex {
             let last = self.times.last();
             last.is_none_or(|l| l.timestamp < latest.timestamp)
         };
-        if let Some(latest) = self.latest.or(without).filter(is_newer) {
+        if let Some(latest) = self.latest.or(placeholder).filter(is_newer) {
             self.times.push(latest);
         }
     }
@@ -377,7 +378,7 @@ impl SegmentIndex {
 impl SegmentIndex {
     /// Writes the index files of a closed segment atomically: after a crash each is complete or
     /// absent. The index stays readable meanwhile.
-    pub fn write_whole(index: &RwLock<SegmentIndex>) -> Result<(), StorageError> {
+    pub fn write_atomically(index: &RwLock<SegmentIndex>) -> Result<(), StorageError> {
         let index = index.upgradable_read();
         index.replace_files()?;
         let mut index = RwLockUpgradableReadGuard::upgrade(index);
@@ -409,11 +410,11 @@ impl SegmentIndex {
 fn keep_last<T: Copy>(
     entries: &mut Vec<T>,
     count: &mut usize,
-    mut stretch: impl FnMut(&T) -> u64,
+    mut bucket: impl FnMut(&T) -> u64,
 ) -> usize {
     let (mut kept, mut last) = (Vec::new(), None);
     for entry in &entries[..*count] {
-        let this = stretch(entry);
+        let this = bucket(entry);
         if last.replace(this) == Some(this) {
             kept.pop();
         }
@@ -434,15 +435,15 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, StorageError> {
     }
 }
 
-fn cut(path: &Path, bytes: usize, kept: usize) -> Result<(), StorageError> {
+fn truncate(path: &Path, bytes: usize, kept: usize) -> Result<(), StorageError> {
     if bytes == kept {
         return Ok(());
     }
-    let cut = || -> std::io::Result<()> {
+    let truncate = || -> std::io::Result<()> {
         let file = OpenOptions::new().write(true).open(path)?;
         file.set_len(kept as u64)
     };
-    cut().map_err(|e| StorageError::io(path, e))
+    truncate().map_err(|e| StorageError::io(path, e))
 }
 
 /// Writes at position `at`. At position 0 the file is recreated.

@@ -182,11 +182,11 @@ impl SegmentReader {
                 if window[start + 16] != 2 {
                     continue;
                 }
-                let place = at + start as u64;
+                let candidate = at + start as u64;
                 let header = BatchHeader::parse(&window[start..]);
-                let plausible = header.is_ok_and(|h| self.plausible(&h, place).is_ok());
-                if plausible && self.batch_at(place)?.is_ok() {
-                    return Ok(Some(place));
+                let plausible = header.is_ok_and(|h| self.plausible(&h, candidate).is_ok());
+                if plausible && self.batch_at(candidate)?.is_ok() {
+                    return Ok(Some(candidate));
                 }
             }
             at += SEARCH_BYTES as u64;
@@ -221,14 +221,14 @@ fn check(header: &BatchHeader, bytes: &[u8]) -> Result<(), String> {
     }
     let mut last = header.base_offset - 1;
     let mut misplaced = None;
-    let walked = for_each_record(bytes, |record| {
+    let iterated = for_each_record(bytes, |record| {
         if record.offset <= last || record.offset > header.last_offset() {
             misplaced = Some(record.offset);
         }
         last = record.offset;
         misplaced.is_none()
     });
-    walked.map_err(|error| error.to_string())?;
+    iterated.map_err(|error| error.to_string())?;
     match misplaced {
         Some(offset) => Err(format!("a record has offset {offset}, out of order")),
         None => Ok(()),
@@ -263,9 +263,9 @@ pub fn offset_index(path: &Path) -> Result<Vec<IndexedOffset>, StorageError> {
         offset: base + i64::from(be_u32(&entry[..4])),
         position: u64::from(be_u32(&entry[4..])),
     };
-    let grows =
+    let is_increasing =
         |a: &IndexedOffset, b: &IndexedOffset| a.offset < b.offset && a.position < b.position;
-    entries(path, OFFSET_ENTRY_BYTES, entry, grows)
+    entries(path, OFFSET_ENTRY_BYTES, entry, is_increasing)
 }
 
 /// Reads a segment's `.timeindex` file. A missing file has no entries.
@@ -282,9 +282,9 @@ pub fn time_index(path: &Path) -> Result<Vec<IndexedTime>, StorageError> {
             offset: base + i64::from(be_u32(&entry[8..])),
         }
     };
-    let grows =
+    let is_increasing =
         |a: &IndexedTime, b: &IndexedTime| a.timestamp_ms < b.timestamp_ms && a.offset <= b.offset;
-    entries(path, TIME_ENTRY_BYTES, entry, grows)
+    entries(path, TIME_ENTRY_BYTES, entry, is_increasing)
 }
 
 /// Reads the aborted transactions in a segment's `.txnindex` file. A missing file has none.
@@ -294,15 +294,20 @@ pub fn time_index(path: &Path) -> Result<Vec<IndexedTime>, StorageError> {
 /// or their markers are out of order.
 pub fn aborted_transactions(path: &Path) -> Result<Vec<AbortedTransaction>, StorageError> {
     let base = base_of(path)?;
-    let grows = |a: &Option<AbortedTransaction>, b: &Option<AbortedTransaction>| {
+    let is_increasing = |a: &Option<AbortedTransaction>, b: &Option<AbortedTransaction>| {
         a.zip(*b)
             .is_some_and(|(a, b)| a.last_offset < b.last_offset)
     };
-    let entries = entries(path, TXN_ENTRY_BYTES, AbortedTransaction::parse, grows)?;
-    let whole: Option<Vec<_>> = entries.into_iter().collect();
+    let entries = entries(
+        path,
+        TXN_ENTRY_BYTES,
+        AbortedTransaction::parse,
+        is_increasing,
+    )?;
+    let valid: Option<Vec<_>> = entries.into_iter().collect();
     // The entries are increasing, so checking the first is enough.
-    let whole = whole.filter(|all| all.first().is_none_or(|first| first.last_offset >= base));
-    whole.ok_or_else(|| StorageError::corrupt(path, "entry 0 is corrupt"))
+    let valid = valid.filter(|all| all.first().is_none_or(|first| first.last_offset >= base));
+    valid.ok_or_else(|| StorageError::corrupt(path, "entry 0 is corrupt"))
 }
 
 fn base_of(path: &Path) -> Result<Offset, StorageError> {
@@ -316,7 +321,7 @@ fn entries<T>(
     path: &Path,
     entry_bytes: usize,
     entry: impl Fn(&[u8]) -> T,
-    grows: impl Fn(&T, &T) -> bool,
+    is_increasing: impl Fn(&T, &T) -> bool,
 ) -> Result<Vec<T>, StorageError> {
     let file = read_file(path)?;
     let chunks = file.chunks_exact(entry_bytes);
@@ -324,7 +329,7 @@ fn entries<T>(
     let entries: Vec<T> = chunks.map(entry).collect();
     if let Some(n) = entries
         .windows(2)
-        .position(|pair| !grows(&pair[0], &pair[1]))
+        .position(|pair| !is_increasing(&pair[0], &pair[1]))
     {
         let reason = format!("entry {} is not greater than the one before it", n + 1);
         return Err(StorageError::corrupt(path, reason));

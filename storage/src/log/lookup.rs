@@ -47,12 +47,12 @@ impl PartitionLog {
         let segments: Vec<Arc<Segment>> = self.segments.read().clone();
         let mut max = None;
         for segment in segments.iter().filter(|s| s.bytes() > 0) {
-            let here = if segment.base_offset < start {
+            let segment_max = if segment.base_offset < start {
                 max_timestamp_from(segment, start)?
             } else {
                 Some(segment.max_timestamp())
             };
-            max = max.max(here);
+            max = max.max(segment_max);
         }
         match max {
             Some(max) => self.offset_for_timestamp(max),
@@ -64,7 +64,7 @@ impl PartitionLog {
 /// The largest timestamp at or after `start`, which lies within `segment`.
 fn max_timestamp_from(segment: &Segment, start: Offset) -> Result<Option<i64>, StorageError> {
     let mut max = None;
-    let look = scan(
+    let visit = scan(
         segment,
         start,
         |_| true,
@@ -75,7 +75,7 @@ fn max_timestamp_from(segment: &Segment, start: Offset) -> Result<Option<i64>, S
             false
         },
     );
-    look.map(|_| max)
+    visit.map(|_| max)
 }
 
 /// Finds the first record at or after `from` for which `matches(timestamp, offset)` holds. Scans
@@ -83,7 +83,7 @@ fn max_timestamp_from(segment: &Segment, start: Offset) -> Result<Option<i64>, S
 fn scan(
     segment: &Segment,
     from: Offset,
-    interesting: impl Fn(i64) -> bool,
+    batch_filter: impl Fn(i64) -> bool,
     mut matches: impl FnMut(i64, Offset) -> bool,
 ) -> Result<Option<TimestampedOffset>, StorageError> {
     let Some(mut position) = segment.position_of(from)? else {
@@ -92,22 +92,22 @@ fn scan(
     while position < segment.bytes() {
         let (header, _) = segment.header_at(position)?;
         let end = position + header.size_in_bytes() as u64;
-        if interesting(header.max_timestamp) {
+        if batch_filter(header.max_timestamp) {
             let mut found = None;
             let batch = segment.view(position, end)?.slice(position, end);
-            let mut look = |timestamp, offset| {
+            let mut visit = |timestamp, offset| {
                 if matches(timestamp, offset) {
                     found = Some((timestamp, offset, header.leader_epoch));
                 }
                 found.is_none()
             };
-            if let Err(error) = for_each_record(&batch, |r| look(r.timestamp, r.offset)) {
+            if let Err(error) = for_each_record(&batch, |r| visit(r.timestamp, r.offset)) {
                 if batch_crc(&batch) != header.crc {
                     return Err(error.into());
                 }
                 // The producer sent undecodable records. Fall back to the timestamp in the header.
                 let first = from.min(header.last_offset()).max(header.base_offset);
-                look(header.max_timestamp, first);
+                visit(header.max_timestamp, first);
             }
             if found.is_some() {
                 return Ok(found);

@@ -13,75 +13,75 @@
 //!   data.
 //! - Cleanup: `start` deletes old records and `compaction` removes superseded ones.
 
-mod ahead;
 mod append;
+mod batch_flush;
 mod catch_up;
 mod checkpoint;
 mod compaction;
 mod config;
-mod copied;
-mod ends;
+mod copy_buffer;
+mod dir_guard;
 mod epochs;
 mod files;
 mod flush;
 mod index;
 pub mod inspect;
+mod length_check;
 mod lookup;
-mod mend;
-mod presence;
 mod producers;
 mod read;
-mod readable;
-mod readers;
+mod read_activity;
+mod repair;
 mod roll;
 mod seek;
 mod segment;
 mod shares;
 mod slice;
+mod speculative;
 mod start;
 mod synced;
-mod together;
 mod transactions;
 mod txn_index;
+mod watermarks;
 mod window;
 mod write;
 mod write_back;
 
-pub use ahead::{AheadBatch, Pending, WrittenAhead};
 pub use append::{AppendBatch, AppendOutcome};
+pub use batch_flush::with_batched_writeback;
 pub use compaction::{
-    CompactionNeed, CompactionReport, CompactionRun, ForeignBatches, Pace, Refresh,
+    CompactionNeed, CompactionReport, CompactionRun, RemoteBatches, SegmentRefresh, Throttle,
 };
 pub use config::LogConfig;
 pub use flush::FlushTicket;
 pub use index::INDEX_STEP_MAX;
-pub use mend::Stretch;
 pub use producers::{BatchOrigin, ProducedBatch, ProducerExpiry, ProducerRejection};
 pub use read::LogRead;
-pub use readable::ReadableEnds;
+pub use repair::ByteRange;
 pub use shares::{
-    Counts, GivenUp, Run, ShareChange, ShareProgress, ShareState, ShareStep, ShareVersion, Span,
-    Spans, Tally,
+    ArchiveReason, Run, ShareChange, ShareProgress, ShareState, ShareStep, ShareTotals,
+    ShareVersion, Span, Spans, StateCounts,
 };
 pub use slice::Slice;
-pub use together::in_turn_to_sync;
-pub use transactions::TxnStanding;
+pub use speculative::{PendingBatch, SpeculativeBatch, SpeculativeWrite};
+pub use transactions::TxnStatus;
 pub use txn_index::AbortedTransaction;
+pub use watermarks::Watermarks;
 
-use crate::blocks;
+use crate::deferred_delete;
 use crate::error::StorageError;
 use crate::ids::{LeaderEpoch, Offset, ProducerId};
-use ahead::Ahead;
 use checkpoint::LogState;
 use compaction::CompactionState;
+use dir_guard::DirGuard;
 use epochs::LeaderEpochs;
 use files::DirSync;
 use parking_lot::{Mutex, RwLock};
-use presence::Presence;
 use producers::Producers;
-use readers::Readers;
+use read_activity::ReadActivity;
 use segment::Segment;
 use shares::Shares;
+use speculative::SpeculativeState;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -99,10 +99,10 @@ struct Writer {
     epochs_dirty: Arc<AtomicBool>,
     /// The state before the catch-up in progress. Checkpoints taken during the catch-up record this
     /// state.
-    before_copy: Option<LogState>,
+    before_catch_up: Option<LogState>,
     /// Set while compaction replaces segments. No files may be removed meanwhile.
     swapping: bool,
-    ahead: Ahead,
+    speculative: SpeculativeState,
 }
 
 /// The log of one partition. Allows one writer at a time and any number of readers.
@@ -121,9 +121,9 @@ pub struct PartitionLog {
     end: AtomicI64,
     /// First offset of the earliest open transaction, or [`NONE_OPEN`].
     first_open: AtomicI64,
-    presence: Arc<Presence>,
+    dir_guard: Arc<DirGuard>,
     /// Tracks whether consumers read this replica.
-    readers: Readers,
+    read_activity: ReadActivity,
     /// Data below this offset may have been dropped from the page cache.
     dropped_below: AtomicI64,
     /// One past the last Raft entry that the journal no longer references.
@@ -171,7 +171,7 @@ impl PartitionLog {
         config: LogConfig,
         checkpoint: Option<&[u8]>,
     ) -> Result<PartitionLog, StorageError> {
-        let is_new = files::make_dir(dir)?;
+        let is_new = files::create_dir(dir)?;
         if !is_new {
             files::correct_partition_metadata(dir, topic_id)?;
         }
@@ -181,7 +181,7 @@ impl PartitionLog {
         let (segments, compaction) = match &mut state {
             Some(state) => {
                 compaction::recover(dir)?;
-                take_over_log_start(dir, state)?;
+                apply_marked_log_start(dir, state)?;
                 let compaction = CompactionState::read(dir)?;
                 (open_segments(dir, &config, state, &compaction)?, compaction)
             }
@@ -212,9 +212,9 @@ impl PartitionLog {
                 shares: shares.unwrap_or_default(),
                 // The previously written file may have been lost in a power failure.
                 epochs_dirty: Arc::new(AtomicBool::new(state.is_some())),
-                before_copy: None,
+                before_catch_up: None,
                 swapping: false,
-                ahead: Ahead::default(),
+                speculative: SpeculativeState::default(),
             }),
             dir_sync: Arc::new(DirSync::needed(dir)),
             segments: RwLock::new(segments),
@@ -222,8 +222,8 @@ impl PartitionLog {
             marked_start: Mutex::new(0),
             end: AtomicI64::new(end),
             config: RwLock::new(config),
-            presence: Arc::new(Presence::new(dir)),
-            readers: Readers::default(),
+            dir_guard: Arc::new(DirGuard::new(dir)),
+            read_activity: ReadActivity::default(),
             dropped_below: AtomicI64::new(0),
             settled: AtomicU64::new(0),
             compaction: Mutex::new(compaction),
@@ -289,8 +289,8 @@ impl PartitionLog {
     }
 
     /// Whether the leader should propose `expiry` now.
-    pub fn wants_expiry(&self, expiry: &ProducerExpiry) -> bool {
-        self.writer.lock().producers.wants_expiry(expiry)
+    pub fn needs_expiry(&self, expiry: &ProducerExpiry) -> bool {
+        self.writer.lock().producers.needs_expiry(expiry)
     }
 
     /// Requires a producer that has never written to this log to start at sequence 0; by default
@@ -349,7 +349,7 @@ impl PartitionLog {
                 .collect()
         };
         for segment in &open {
-            segment.sync(self.caching_of_all())?;
+            segment.sync(self.caching_for_full_sync())?;
             segment.close_file();
         }
         Ok(!open.is_empty())
@@ -358,7 +358,7 @@ impl PartitionLog {
     /// Unmaps windows that were not used recently, so that an idle partition costs no address space
     /// and no resident pages. Also ages the record of consumer reads.
     pub fn release_idle(&self) {
-        self.readers.pass();
+        self.read_activity.tick();
         for segment in self.segments.read().iter() {
             segment.windows.release_idle();
         }
@@ -367,11 +367,11 @@ impl PartitionLog {
     /// Removes the log's directory. Reads in flight keep their data.
     pub fn delete(&self) -> Result<(), StorageError> {
         // A running compaction notices this and stops.
-        self.presence.end();
+        self.dir_guard.mark_deleted();
         let _writer = self.writer.lock();
         let segments = std::mem::take(&mut *self.segments.write());
         let large = segments.iter().filter(|s| !s.is_small());
-        for segment in large.take(blocks::FILES_MAX) {
+        for segment in large.take(deferred_delete::FILES_MAX) {
             // Keeping the file open lets its blocks be freed gradually.
             let _ = segment.pin();
         }
@@ -384,7 +384,7 @@ impl PartitionLog {
     }
 
     fn check_open(&self) -> Result<(), StorageError> {
-        self.presence.check()
+        self.dir_guard.check()
     }
 
     /// Leader epoch of the record at `offset`.
@@ -395,13 +395,13 @@ impl PartitionLog {
     /// Returns the largest epoch not above `requested`, and its end offset (KIP-320).
     pub fn epoch_end_offset(
         &self,
-        asked: LeaderEpoch,
+        requested: LeaderEpoch,
         current: LeaderEpoch,
     ) -> Option<(LeaderEpoch, Offset)> {
         let writer = self.writer.lock();
         writer
             .epochs
-            .end_offset(asked, current, self.log_end_offset())
+            .end_offset(requested, current, self.log_end_offset())
     }
 }
 
@@ -416,7 +416,7 @@ fn list_segments(dir: &Path) -> Result<Vec<Offset>, StorageError> {
 /// Removes the files that an earlier log left in the directory. That log belonged to a topic of the
 /// same name, or to this partition before it had any journal entries.
 fn clear(dir: &Path) -> Result<(), StorageError> {
-    compaction::forget(dir)?;
+    compaction::remove_temp_files(dir)?;
     CompactionState::clear(dir)?;
     remove_segments(dir, |_| true)?;
     files::clear_log_start(dir)
@@ -433,7 +433,7 @@ fn remove_segments(dir: &Path, which: impl Fn(Offset) -> bool) -> Result<(), Sto
 
 /// Advances `state` to the persisted log start offset. All data that `state` describes may have
 /// been deleted since. The log is then empty at its end offset, and replay continues from there.
-fn take_over_log_start(dir: &Path, state: &mut LogState) -> Result<(), StorageError> {
+fn apply_marked_log_start(dir: &Path, state: &mut LogState) -> Result<(), StorageError> {
     let Some(marked) = files::marked_log_start(dir)? else {
         return Ok(());
     };
@@ -462,7 +462,7 @@ fn open_segments(
     })?;
     let bases = list_segments(dir)?;
     let mut segments = Vec::with_capacity(bases.len() + 1);
-    let mut damaged = Vec::new();
+    let mut corrupt_indexes = Vec::new();
     for (i, base) in bases.iter().copied().enumerate() {
         // The segment is entirely below the log start offset, so its removal was interrupted.
         if bases
@@ -477,8 +477,8 @@ fn open_segments(
             state.segment_bytes
         } else {
             let path = dir.join(segment::file_name(base, "log"));
-            let there = std::fs::metadata(&path).map_err(|e| StorageError::io(&path, e))?;
-            state.cut_of(base).unwrap_or(there.len())
+            let metadata = std::fs::metadata(&path).map_err(|e| StorageError::io(&path, e))?;
+            state.valid_length(base).unwrap_or(metadata.len())
         };
         let capacity = if active { config.segment_bytes } else { bytes };
         let end = bases.get(i + 1).copied().unwrap_or(state.end_offset);
@@ -494,7 +494,7 @@ fn open_segments(
         )?;
         match TxnIndex::load(dir, base, end, !active)? {
             Some(index) => *segment.txn_index.write() = index,
-            None => damaged.push(segments.len()),
+            None => corrupt_indexes.push(segments.len()),
         }
         segments.push(Arc::new(segment));
     }
@@ -511,14 +511,14 @@ fn open_segments(
             ),
         ));
     }
-    for which in damaged {
+    for which in corrupt_indexes {
         tracing::warn!(
             "{}: rebuilding the aborted transaction index",
             dir.display()
         );
         transactions::rebuild_index(&segments, which)?;
     }
-    ends::check(&segments, state.end_offset)?;
+    length_check::check(&segments, state.end_offset)?;
     let start_found = state.start_offset == state.end_offset
         || segments
             .first()

@@ -82,7 +82,7 @@ pub enum ProducerCheck {
     Append,
     Duplicate(ProducedBatch),
     /// The marker was already written.
-    MarkerRepeated(Offset),
+    DuplicateMarker(Offset),
     Reject(ProducerRejection),
 }
 
@@ -104,7 +104,7 @@ pub struct Producers {
     states: HashMap<ProducerId, ProducerState>,
     /// A producer with this ID or higher that is not in `states` has never written to this
     /// partition. Lower IDs may have expired.
-    forgotten_below: ProducerId,
+    expired_below: ProducerId,
     /// See [`Producers::require_first_sequences`].
     requires_first: bool,
 }
@@ -162,23 +162,23 @@ impl Producers {
 
     /// Whether an unknown producer has certainly never written to this partition.
     fn is_new(&self, id: ProducerId) -> bool {
-        self.requires_first && id >= self.forgotten_below
+        self.requires_first && id >= self.expired_below
     }
 
     /// One past the highest expired producer ID.
-    pub fn forgotten_below(&self) -> ProducerId {
-        self.forgotten_below
+    pub fn expired_below(&self) -> ProducerId {
+        self.expired_below
     }
 
     /// Records a batch appended at `base_offset`. Returns `Some` if it started a transaction.
-    pub fn appended(&mut self, header: &BatchHeader, base_offset: Offset) -> Option<Offset> {
+    pub fn record_batch(&mut self, header: &BatchHeader, base_offset: Offset) -> Option<Offset> {
         if !header.is_idempotent() {
             return None;
         }
         let state = self.entry(header);
         // A coordinator's own batches have no sequence.
         if header.base_sequence >= 0 {
-            state.remember(ProducedBatch {
+            state.push_batch(ProducedBatch {
                 base_sequence: header.base_sequence,
                 last_sequence: header.last_sequence(),
                 base_offset,
@@ -194,7 +194,7 @@ impl Producers {
 
     /// Records a marker appended at `offset`. Returns the first offset of the transaction that it
     /// ended.
-    pub fn marked(
+    pub fn record_marker(
         &mut self,
         header: &BatchHeader,
         marker: EndTxnMarker,
@@ -230,8 +230,8 @@ impl Producers {
     }
 
     /// Restores the expiry bound from a checkpoint. [`Producers::restore`] restores the producers.
-    pub fn restore_forgotten(&mut self, below: ProducerId) {
-        self.forgotten_below = below;
+    pub fn restore_expired_below(&mut self, below: ProducerId) {
+        self.expired_below = below;
     }
 
     /// Replaces the state with that of another replica.
@@ -256,7 +256,7 @@ impl Producers {
 
     /// Whether an expiry proposed now would have an effect: a producer has written since the last
     /// one, a producer has been idle long enough, or there are too many.
-    pub fn wants_expiry(&self, expiry: &ProducerExpiry) -> bool {
+    pub fn needs_expiry(&self, expiry: &ProducerExpiry) -> bool {
         self.states.len() as u64 > expiry.keep_max
             || self.states.values().any(|s| match s.idle_since_ms {
                 None => true,
@@ -269,13 +269,13 @@ impl Producers {
         for state in self.states.values_mut() {
             state.idle_since_ms.get_or_insert(expiry.now_ms);
         }
-        let mut forgotten_below = self.forgotten_below;
+        let mut expired_below = self.expired_below;
         self.states.retain(|id, state| {
-            let stays = !state.is_expired(expiry);
-            if !stays {
-                forgotten_below = forgotten_below.max(id.saturating_add(1));
+            let keep = !state.is_expired(expiry);
+            if !keep {
+                expired_below = expired_below.max(id.saturating_add(1));
             }
-            stays
+            keep
         });
         let keep_max = usize::try_from(expiry.keep_max).unwrap_or(usize::MAX);
         let excess = self.states.len().saturating_sub(keep_max);
@@ -289,10 +289,10 @@ impl Producers {
             idle.sort_unstable();
             for (_, _, id) in idle.into_iter().take(excess) {
                 self.states.remove(&id);
-                forgotten_below = forgotten_below.max(id.saturating_add(1));
+                expired_below = expired_below.max(id.saturating_add(1));
             }
         }
-        self.forgotten_below = forgotten_below;
+        self.expired_below = expired_below;
         self.states.shrink_to_fit();
     }
 
@@ -317,7 +317,7 @@ impl ProducerState {
         }
     }
 
-    fn remember(&mut self, batch: ProducedBatch) {
+    fn push_batch(&mut self, batch: ProducedBatch) {
         if self.batches.len() == BATCHES_KEPT {
             self.batches.remove(0);
         } else {
@@ -364,7 +364,7 @@ impl ProducerState {
                 // The next transaction has started, so this marker was written earlier.
                 (Some(_), _) => stale,
                 (None, Some(offset)) if self.batches.is_empty() => {
-                    ProducerCheck::MarkerRepeated(offset)
+                    ProducerCheck::DuplicateMarker(offset)
                 }
                 (None, _) => stale,
             };
@@ -381,7 +381,7 @@ impl ProducerState {
         }
         let same_epoch = header.producer_epoch == self.epoch;
         // Check this first: a duplicate may arrive after its transaction has ended.
-        if same_epoch && let Some(known) = self.repetition(header) {
+        if same_epoch && let Some(known) = self.find_duplicate(header) {
             if Defect::NoDedupe.is_on() {
                 return ProducerCheck::Append;
             }
@@ -400,7 +400,7 @@ impl ProducerState {
         self.check_sequence(header, newest)
     }
 
-    fn repetition(&self, header: &BatchHeader) -> Option<ProducedBatch> {
+    fn find_duplicate(&self, header: &BatchHeader) -> Option<ProducedBatch> {
         let last = header.last_sequence();
         self.batches
             .iter()

@@ -1,7 +1,7 @@
 //! Reads committed batches without copying them.
 
 use super::PartitionLog;
-use super::copied::Copied;
+use super::copy_buffer::CopyBuffer;
 use super::segment::Segment;
 use super::slice::Slice;
 use super::window::View;
@@ -12,7 +12,7 @@ use std::io::IoSliceMut;
 use std::sync::Arc;
 
 /// Sampling interval of the page cache probe. Pages written together are usually evicted together.
-const LOOK_EVERY_BYTES: usize = 128 * 1024;
+const PROBE_INTERVAL_BYTES: usize = 128 * 1024;
 
 /// The complete batches returned by one read.
 #[derive(Debug, Clone, Default)]
@@ -72,8 +72,8 @@ impl PartitionLog {
         read.is_behind = segments.get(1).is_some_and(|next| next.base_offset < upper);
         for segment in segments {
             let left = max_bytes.saturating_sub(read.bytes);
-            let first_free = min_one_batch && read.bytes == 0;
-            match read_segment(&segment, upper, left, first_free, &mut read) {
+            let allow_oversized = min_one_batch && read.bytes == 0;
+            match read_segment(&segment, upper, left, allow_oversized, &mut read) {
                 Ok(true) => {}
                 Ok(false) => break,
                 // Serve the data before the corrupt batch. The next read reports the error.
@@ -148,7 +148,7 @@ fn read_segment(
     segment: &Segment,
     upper: Offset,
     max_bytes: usize,
-    mut first_free: bool,
+    mut allow_oversized: bool,
     read: &mut LogRead,
 ) -> Result<bool, StorageError> {
     if segment.bytes() == 0 {
@@ -163,9 +163,9 @@ fn read_segment(
     let mut more = true;
     // The mapping of the last batch, and the position of the first batch read from that mapping.
     let mut part: Option<(View, u64)> = None;
-    let mut copied = Copied::new(segment, position.saturating_add(max_bytes as u64))?;
+    let mut buffer = CopyBuffer::new(segment, position.saturating_add(max_bytes as u64))?;
     while to < end {
-        let header = match copied.header_at(to) {
+        let header = match buffer.header_at(to) {
             Ok(header) => header,
             Err(_) if to > position => {
                 more = false;
@@ -179,7 +179,7 @@ fn read_segment(
             // Offsets that compaction removed below `upper` count as read.
             read.next_offset = read.next_offset.max(upper);
         }
-        if header.base_offset >= upper || !(within || first_free) {
+        if header.base_offset >= upper || !(within || allow_oversized) {
             more = false;
             break;
         }
@@ -188,13 +188,13 @@ fn read_segment(
             && read.next_offset <= header.last_offset();
         let in_place = holds_first || segment.follows(&header, read.next_offset);
         // Never serve a corrupt batch, but do serve the batches before it.
-        match copied.is_intact(&header, to) {
+        match buffer.is_intact(&header, to) {
             Ok(true) if in_place => {}
             _ if to > position => {
                 more = false;
                 break;
             }
-            Ok(_) => return Err(segment.damaged(to, "invalid checksum or offset")),
+            Ok(_) => return Err(segment.corrupt_batch(to, "invalid checksum or offset")),
             Err(error) => return Err(error),
         }
         if let Some((last, from)) = part.take_if(|(last, _)| batch_end > last.end()) {
@@ -203,7 +203,7 @@ fn read_segment(
         if part.is_none() {
             part = Some((segment.view(to, batch_end)?, to));
         }
-        first_free = false;
+        allow_oversized = false;
         to = batch_end;
         read.next_offset = header.last_offset() + 1;
     }
@@ -216,13 +216,13 @@ fn read_segment(
 /// Whether `[from, to)` of `file` appears to be in the page cache. False if unknown.
 fn is_in_page_cache(file: &File, from: u64, to: u64) -> bool {
     use rustix::io::{ReadWriteFlags, preadv2};
-    let mut places = (from..to).step_by(LOOK_EVERY_BYTES);
-    places.all(|place| {
+    let mut positions = (from..to).step_by(PROBE_INTERVAL_BYTES);
+    positions.all(|position| {
         let mut byte = [0];
         let read = preadv2(
             file,
             &mut [IoSliceMut::new(&mut byte)],
-            place,
+            position,
             ReadWriteFlags::NOWAIT,
         );
         read == Ok(1)

@@ -12,7 +12,7 @@ impl PartitionLog {
     /// Rolls the active segment if it is older than `segment.ms` minus its share of
     /// `segment.jitter.ms`. A compacted log also rolls in time to meet `max.compaction.lag.ms`.
     pub fn maybe_roll(&self, now_ms: i64) {
-        let Ok(_there) = self.presence.hold() else {
+        let Ok(_guard) = self.dir_guard.hold() else {
             return;
         };
         let _writer = self.writer.lock();
@@ -57,7 +57,7 @@ impl PartitionLog {
         }
         let next = Arc::new(Segment::create(&self.dir, base, capacity));
         segments.push(next.clone());
-        self.dir_sync.need();
+        self.dir_sync.mark_dirty();
         next
     }
 }
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_segments_do_not_all_end_at_once() {
+    fn large_segments_roll_at_different_sizes() {
         const GIB: u64 = 1 << 30;
         let size = |bytes, partition: u32, base| {
             let dir = format!("/data/topic-{partition}");

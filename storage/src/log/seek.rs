@@ -9,7 +9,7 @@ use crate::error::StorageError;
 use crate::ids::Offset;
 
 /// Entry interval of a rebuilt index: the default of `index.interval.bytes`.
-const INTERVAL_OF_REMADE: u32 = 4096;
+const REBUILD_INTERVAL_BYTES: u32 = 4096;
 
 impl Segment {
     /// Iterates from the last indexed batch to the end of the segment or the first corrupt batch.
@@ -24,7 +24,7 @@ impl Segment {
             if failed || position >= self.bytes() {
                 return None;
             }
-            let header = match self.whole_batch_at(position) {
+            let header = match self.verified_header_at(position) {
                 Ok(header) => header,
                 Err(error) => {
                     failed = true;
@@ -38,7 +38,7 @@ impl Segment {
             };
             if !in_place {
                 failed = true;
-                return Some(Err(self.damaged(position, "unexpected offset")));
+                return Some(Err(self.corrupt_batch(position, "unexpected offset")));
             }
             let batch = (position, header, was_indexed);
             next = header.last_offset() + 1;
@@ -73,14 +73,14 @@ impl Segment {
     }
 
     /// The header of the batch at `position`, after verifying its checksum.
-    fn whole_batch_at(&self, position: u64) -> Result<BatchHeader, StorageError> {
+    fn verified_header_at(&self, position: u64) -> Result<BatchHeader, StorageError> {
         let (header, _) = self.header_at(position)?;
         let end = position + header.size_in_bytes() as u64;
         let batch = self.view(position, end)?.slice(position, end);
         if batch_crc(&batch) == header.crc {
             Ok(header)
         } else {
-            Err(self.damaged(position, "checksum mismatch"))
+            Err(self.corrupt_batch(position, "checksum mismatch"))
         }
     }
 
@@ -97,7 +97,7 @@ impl Segment {
         if entry.is_some()
             && let Ok(position) = self.position_from(None, offset)
         {
-            self.make_index_again(error)?;
+            self.rebuild_index(error)?;
             return Ok(position);
         }
         // The offset may lie beyond the corrupt batch.
@@ -134,7 +134,7 @@ impl Segment {
                 None => self.follows(&header, next),
             };
             if !in_place {
-                return Err(self.damaged(position, "unexpected offset"));
+                return Err(self.corrupt_batch(position, "unexpected offset"));
             }
             if header.last_offset() >= offset {
                 return Ok(Some(position));
@@ -152,7 +152,7 @@ impl Segment {
         };
         let (mut position, mut next) = (0, self.base_offset);
         while position < u64::from(entry.position) {
-            match self.whole_batch_at(position) {
+            match self.verified_header_at(position) {
                 Ok(header) if self.follows(&header, next) => {
                     next = header.last_offset() + 1;
                     position += header.size_in_bytes() as u64;
@@ -160,25 +160,25 @@ impl Segment {
                 _ => return false,
             }
         }
-        let there = self.whole_batch_at(position);
-        let misses = position > u64::from(entry.position);
+        let target = self.verified_header_at(position);
+        let misaligned = position > u64::from(entry.position);
         let last = self.base_offset + i64::from(entry.relative);
-        misses || there.is_ok_and(|h| self.follows(&h, next) && h.last_offset() != last)
+        misaligned || target.is_ok_and(|h| self.follows(&h, next) && h.last_offset() != last)
     }
 
     /// Rebuilds an incorrect index from the batches, up to the first corrupt one.
     ///
     /// # Errors
     /// Fails if the index cannot be written.
-    pub fn make_index_again(&self, error: &StorageError) -> Result<(), StorageError> {
+    pub fn rebuild_index(&self, error: &StorageError) -> Result<(), StorageError> {
         tracing::warn!("rebuilding the index: {error}");
         let mut index = self.index.write();
         let sealed = index.is_sealed();
-        let mut made = index.emptied();
+        let mut rebuilt = index.emptied();
         let mut position = 0;
         let mut latest = -1;
         while position < self.bytes() {
-            let Ok(header) = self.whole_batch_at(position) else {
+            let Ok(header) = self.verified_header_at(position) else {
                 break;
             };
             let offset = OffsetEntry {
@@ -192,14 +192,14 @@ impl Segment {
                 relative: offset.relative,
             });
             let bytes = header.size_in_bytes() as u64;
-            made.add(offset, time, bytes, INTERVAL_OF_REMADE);
+            rebuilt.add(offset, time, bytes, REBUILD_INTERVAL_BYTES);
             position += bytes;
         }
         if sealed {
-            made.seal();
+            rebuilt.seal();
         }
         self.mark_written();
-        *index = made;
+        *index = rebuilt;
         index.persist()
     }
 }

@@ -5,13 +5,13 @@
 //! the end of the file. [`super::seek`] finds the batches.
 
 use super::index::{OffsetEntry, SegmentIndex, TimeEntry, UNINDEXED_MAX};
-use super::synced::Synced;
+use super::synced::SyncState;
 use super::txn_index::TxnIndex;
 use super::window::{View, Windows};
-use super::write::{Caching, forget, page_of, sync_range, write_all};
-use super::write_back::{WriteBack, send, send_soon};
+use super::write::{Caching, evict_pages, page_start, sync_range, write_all};
+use super::write_back::{WriteBack, queue_write_back, start_write_back};
 use crate::batch::BatchHeader;
-use crate::blocks::SharedFile;
+use crate::deferred_delete::SharedFile;
 use crate::error::StorageError;
 use crate::ids::Offset;
 use parking_lot::{Mutex, RwLock};
@@ -41,13 +41,13 @@ struct OpenFile {
 /// Data written speculatively beyond the published end, which may never be published
 /// ([`super::speculative`]).
 #[derive(Default)]
-struct Behind {
+struct SpeculativeTail {
     /// End position of the data in the file.
     end: AtomicU64,
     /// One past the last Raft entry that the journal may reference in this file.
-    referred_until: AtomicU64,
+    referenced_until: AtomicU64,
     /// Set when it is unknown which of the data is still needed, so its bytes must not change.
-    spoilt: AtomicBool,
+    frozen: AtomicBool,
 }
 
 pub struct Segment {
@@ -71,8 +71,8 @@ pub struct Segment {
     removed: AtomicBool,
     /// Held during a sync.
     syncing: Mutex<()>,
-    synced: Mutex<Synced>,
-    behind: Behind,
+    synced: Mutex<SyncState>,
+    tail_state: SpeculativeTail,
     write_back: WriteBack,
     /// Creation time or, after a restart, the time of the last write.
     pub created_ms: i64,
@@ -99,7 +99,7 @@ impl Segment {
             removed: AtomicBool::new(false),
             syncing: Mutex::new(()),
             synced: Mutex::default(),
-            behind: Behind::default(),
+            tail_state: SpeculativeTail::default(),
             write_back: WriteBack::default(),
             created_ms,
             written_ms: AtomicI64::new(created_ms),
@@ -134,7 +134,8 @@ impl Segment {
             ));
         }
         if length > bytes {
-            keeping_age(&file, || file.set_len(bytes)).map_err(|e| StorageError::io(&path, e))?;
+            preserving_mtime(&file, || file.set_len(bytes))
+                .map_err(|e| StorageError::io(&path, e))?;
         }
         let loaded = SegmentIndex::load(dir, base_offset, bytes, closed)?;
         let intact = loaded.is_some();
@@ -155,7 +156,7 @@ impl Segment {
             removed: AtomicBool::new(false),
             syncing: Mutex::new(()),
             synced: Mutex::default(),
-            behind: Behind::default(),
+            tail_state: SpeculativeTail::default(),
             write_back: WriteBack::default(),
             created_ms,
             written_ms: AtomicI64::new(created_ms),
@@ -251,7 +252,7 @@ impl Segment {
     /// Keeps the file open before it is unlinked or replaced, so that remaining readers of this
     /// segment do not reopen its path.
     pub fn pin(&self) -> Result<(), StorageError> {
-        self.txn_index.write().hold()?;
+        self.txn_index.write().pin()?;
         let mut file = self.file.lock();
         self.open_file(&mut file)?;
         file.pinned = true;
@@ -282,9 +283,9 @@ impl Segment {
         let written = self.write_at(slices, self.bytes());
         match written {
             Ok(end) => {
-                self.synced.lock().note_appended(end);
+                self.synced.lock().record_append(end);
                 if let Some(part) = self.write_back.written(end - self.bytes(), end) {
-                    send_soon(&self.file()?, part);
+                    queue_write_back(&self.file()?, part);
                 }
             }
             Err(_) if self.written_end() <= self.bytes() => {
@@ -309,37 +310,37 @@ impl Segment {
 
     /// Records that a speculative write is about to extend the file to `end`, with Raft entry
     /// `index` last.
-    pub fn write_behind_end(&self, end: u64, index: u64) {
-        self.behind.end.fetch_max(end, Ordering::AcqRel);
-        self.behind
-            .referred_until
+    pub fn reserve_speculative(&self, end: u64, index: u64) {
+        self.tail_state.end.fetch_max(end, Ordering::AcqRel);
+        self.tail_state
+            .referenced_until
             .fetch_max(index + 1, Ordering::AcqRel);
     }
 
     /// End position of the speculative data. Does not exceed the published end if there is none.
     pub fn written_end(&self) -> u64 {
-        self.behind.end.load(Ordering::Acquire)
+        self.tail_state.end.load(Ordering::Acquire)
     }
 
-    pub fn referred_until(&self) -> u64 {
-        self.behind.referred_until.load(Ordering::Acquire)
+    pub fn referenced_until(&self) -> u64 {
+        self.tail_state.referenced_until.load(Ordering::Acquire)
     }
 
-    pub fn spoil(&self) {
-        self.behind.spoilt.store(true, Ordering::Release);
+    pub fn freeze_tail(&self) {
+        self.tail_state.frozen.store(true, Ordering::Release);
     }
 
-    pub fn is_spoilt(&self) -> bool {
-        self.behind.spoilt.load(Ordering::Acquire)
+    pub fn is_tail_frozen(&self) -> bool {
+        self.tail_state.frozen.load(Ordering::Acquire)
     }
 
     /// Durably truncates the file of a closed segment to its published length.
-    pub fn cut(&self) -> Result<(), StorageError> {
+    pub fn truncate_to_published(&self) -> Result<(), StorageError> {
         let file = self.file()?;
-        keeping_age(&file, || file.set_len(self.bytes()))
+        preserving_mtime(&file, || file.set_len(self.bytes()))
             .and_then(|()| file.sync_all())
             .map_err(|e| StorageError::io(&self.path, e))?;
-        self.behind.end.store(0, Ordering::Release);
+        self.tail_state.end.store(0, Ordering::Release);
         Ok(())
     }
 
@@ -348,13 +349,13 @@ impl Segment {
     pub fn overwrite(&self, position: u64, bytes: &[u8]) -> Result<(), StorageError> {
         let file = self.file()?;
         let write = || write_all(&file, &[IoSlice::new(bytes)], position);
-        keeping_age(&file, write)
+        preserving_mtime(&file, write)
             .and_then(|_| file.sync_data())
             .map_err(|e| StorageError::io(&self.path, e))
     }
 
     /// The error for a corrupt batch at `position`.
-    pub fn damaged(&self, position: u64, reason: &str) -> StorageError {
+    pub fn corrupt_batch(&self, position: u64, reason: &str) -> StorageError {
         StorageError::corrupt(&self.path, format!("batch at byte {position}: {reason}"))
     }
 
@@ -425,7 +426,7 @@ impl Segment {
 
     /// A view that covers `[from, to)`. Readers may access it up to `bytes()`.
     pub fn view(&self, from: u64, to: u64) -> Result<View, StorageError> {
-        if let Some(view) = self.windows.present(from, to) {
+        if let Some(view) = self.windows.cached(from, to) {
             return Ok(view);
         }
         let mapped = self.windows.map(self.file()?, from, to, self.capacity);
@@ -445,24 +446,24 @@ impl Segment {
     }
 
     /// Makes the speculative write to `part` of the segment's `file` durable.
-    pub fn sync_ahead(
+    pub fn sync_speculative(
         &self,
         file: &File,
         part: Range<u64>,
         caching: Caching,
     ) -> Result<(), StorageError> {
-        let follows = part.start <= self.bytes() || self.synced.lock().goes_on_at(part.start);
+        let follows = part.start <= self.bytes() || self.synced.lock().is_contiguous_at(part.start);
         self.sync_part(file, part.clone())?;
         if caching == Caching::Drop {
             // Otherwise an earlier batch has yet to be written to the first page.
             let from = if follows {
-                page_of(part.start)
+                page_start(part.start)
             } else {
                 part.start
             };
-            forget(file, from..part.end);
+            evict_pages(file, from..part.end);
         }
-        self.synced.lock().note_ahead(part);
+        self.synced.lock().record_speculative_sync(part);
         Ok(())
     }
 
@@ -472,15 +473,15 @@ impl Segment {
     }
 
     /// Starts writeback of the data that a sync would write. Returns an upper bound on its size.
-    pub fn send_unsynced(&self) -> u64 {
+    pub fn start_writeback(&self) -> u64 {
         // A closed file is already synced.
         let Some(file) = self.file.lock().handle.clone() else {
             return 0;
         };
-        let missing = self.synced.lock().missing(self.bytes());
+        let missing = self.synced.lock().unsynced_range(self.bytes());
         let part = self.write_back.unsent(missing);
         let bytes = part.end - part.start;
-        send(&file, part);
+        start_write_back(&file, part);
         bytes
     }
 
@@ -503,12 +504,12 @@ impl Segment {
     fn sync_batches(&self, caching: Caching) -> Result<(), StorageError> {
         // Data beyond the published end is synced when the journal is about to reference it.
         let (file, end) = (self.file()?, self.bytes());
-        let missing = self.synced.lock().missing(end);
+        let missing = self.synced.lock().unsynced_range(end);
         self.sync_part(&file, missing.clone())?;
         if caching == Caching::Drop {
-            forget(&file, page_of(missing.start)..end);
+            evict_pages(&file, page_start(missing.start)..end);
         }
-        self.synced.lock().note_all(end);
+        self.synced.lock().record_full_sync(end);
         self.write_back.synced(end);
         Ok(())
     }
@@ -517,7 +518,7 @@ impl Segment {
     /// writes the index files for external tools. They are synced with the segment.
     pub fn seal(&self) {
         if self.written_end() > self.bytes() {
-            self.spoil();
+            self.freeze_tail();
         }
         self.txn_index.write().close();
         let mut index = self.index.write();
@@ -557,7 +558,7 @@ pub fn remove_files(path: &Path, suffixes: &[&str]) -> io::Result<()> {
 
 /// Runs `change`, which adds no newer records, and preserves the file's modification time. That
 /// time is the age of records without timestamps, also after a restart.
-fn keeping_age<T>(file: &File, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+fn preserving_mtime<T>(file: &File, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let modified = file.metadata()?.modified()?;
     let changed = change()?;
     file.set_modified(modified)?;

@@ -1,6 +1,6 @@
 //! Log bytes that can be sent without copying them through this process.
 
-use crate::blocks::SharedFile;
+use crate::deferred_delete::SharedFile;
 use bytes::{Buf, Bytes};
 use std::borrow::Borrow;
 use std::ops::Deref;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub struct Slice {
     bytes: Bytes,
-    place: Option<(Arc<SharedFile>, u64)>,
+    location: Option<(Arc<SharedFile>, u64)>,
 }
 
 impl Slice {
@@ -19,13 +19,13 @@ impl Slice {
     pub fn in_file(bytes: Bytes, file: Arc<SharedFile>, position: u64) -> Slice {
         Slice {
             bytes,
-            place: Some((file, position)),
+            location: Some((file, position)),
         }
     }
 
     /// The file that holds these bytes, and their position in it.
-    pub fn place(&self) -> Option<(&Arc<SharedFile>, u64)> {
-        self.place.as_ref().map(|(file, at)| (file, *at))
+    pub fn location(&self) -> Option<(&Arc<SharedFile>, u64)> {
+        self.location.as_ref().map(|(file, at)| (file, *at))
     }
 
     pub fn bytes(&self) -> &Bytes {
@@ -35,17 +35,17 @@ impl Slice {
     /// The bytes from `from` to `to`.
     #[must_use]
     pub fn part(&self, from: usize, to: usize) -> Slice {
-        let place = self.place.as_ref();
+        let location = self.location.as_ref();
         Slice {
             bytes: self.bytes.slice(from..to),
-            place: place.map(|(file, position)| (file.clone(), position + from as u64)),
+            location: location.map(|(file, position)| (file.clone(), position + from as u64)),
         }
     }
 
     /// Skips the first `count` bytes.
     pub fn advance(&mut self, count: usize) {
         self.bytes.advance(count);
-        if let Some((_, position)) = &mut self.place {
+        if let Some((_, position)) = &mut self.location {
             *position += count as u64;
         }
     }
@@ -53,7 +53,10 @@ impl Slice {
 
 impl From<Bytes> for Slice {
     fn from(bytes: Bytes) -> Slice {
-        Slice { bytes, place: None }
+        Slice {
+            bytes,
+            location: None,
+        }
     }
 }
 

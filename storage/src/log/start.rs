@@ -24,7 +24,7 @@ impl PartitionLog {
     /// # Errors
     /// Returns [`StorageError::Closed`] if the log is deleted, or an I/O error.
     pub fn prepare_start(&self, offset: Offset) -> Result<(), StorageError> {
-        let _there = self.presence.hold()?;
+        let _guard = self.dir_guard.hold()?;
         match self.start_waits_for_disk(offset) {
             true => self.mark_start(offset),
             false => Ok(()),
@@ -46,7 +46,7 @@ impl PartitionLog {
     /// the end is ignored. Removed data stays removed after a crash, and an older checkpoint can
     /// still be opened.
     pub fn set_log_start_offset(&self, offset: Offset) -> Result<(), StorageError> {
-        let _there = self.presence.hold()?;
+        let _guard = self.dir_guard.hold()?;
         let mut writer = self.writer.lock();
         if offset <= self.log_start_offset() || offset > self.log_end_offset() {
             return Ok(());
@@ -87,10 +87,10 @@ impl PartitionLog {
             return Ok(());
         }
         self.mark_start(start)?;
-        self.dir_sync.need();
+        self.dir_sync.mark_dirty();
         let removed: Vec<Arc<Segment>> = self.segments.write().drain(..count).collect();
         for segment in removed {
-            self.give_up(writer, segment)?;
+            self.retire_segment(writer, segment)?;
         }
         Ok(())
     }
@@ -118,8 +118,8 @@ impl PartitionLog {
         for (segment, end) in segments.iter().zip(ends.chain([self.log_end_offset()])) {
             let age_ms = now_ms.saturating_sub(segment.retention_timestamp());
             let too_old = retention_ms >= 0 && age_ms > retention_ms;
-            let too_much = excess >= segment.bytes() && excess > 0;
-            if !segment.is_on_disk() || !(too_old || too_much) {
+            let over_size = excess >= segment.bytes() && excess > 0;
+            if !segment.is_on_disk() || !(too_old || over_size) {
                 break;
             }
             excess = excess.saturating_sub(segment.bytes());

@@ -76,13 +76,13 @@ impl OpenTransactions {
 
 /// Updates the producer state for a committed batch, whose offset is assigned, without validating
 /// it.
-pub(super) fn follow(
+pub(super) fn track_batch(
     producers: &mut Producers,
     header: &BatchHeader,
     marker: Option<EndTxnMarker>,
 ) -> TxnStep {
     match marker {
-        Some(marker) => match producers.marked(header, marker, header.base_offset) {
+        Some(marker) => match producers.record_marker(header, marker, header.base_offset) {
             Some(first_offset) => TxnStep::Ends {
                 first_offset,
                 commit: marker.commit,
@@ -90,7 +90,7 @@ pub(super) fn follow(
             None => TxnStep::Nothing,
         },
         None if header.is_control() => TxnStep::Nothing,
-        None => match producers.appended(header, header.base_offset) {
+        None => match producers.record_batch(header, header.base_offset) {
             Some(_) => TxnStep::Begins,
             None => TxnStep::Nothing,
         },
@@ -99,7 +99,7 @@ pub(super) fn follow(
 
 /// The status of a producer's transaction in this partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TxnStanding {
+pub enum TxnStatus {
     /// The transaction is open, so its batches need no verification.
     Open,
     /// The coordinator must verify the transaction. `last_marker` goes into the proposal.
@@ -108,13 +108,13 @@ pub enum TxnStanding {
 
 impl PartitionLog {
     /// Whether `producer_id` has an open transaction in this partition in `epoch`.
-    pub fn transaction_standing(&self, producer_id: ProducerId, epoch: i16) -> TxnStanding {
+    pub fn transaction_status(&self, producer_id: ProducerId, epoch: i16) -> TxnStatus {
         let writer = self.writer.lock();
         match writer.producers.get(producer_id) {
             Some(state) if state.txn_first_offset.is_some() && state.epoch == epoch => {
-                TxnStanding::Open
+                TxnStatus::Open
             }
-            state => TxnStanding::Unverified {
+            state => TxnStatus::Unverified {
                 last_marker: state.and_then(|s| s.last_marker),
             },
         }
@@ -174,7 +174,7 @@ pub(super) fn rebuild_index(segments: &[Arc<Segment>], which: usize) -> Result<(
             } else {
                 None
             };
-            let step = follow(&mut producers, &header, marker);
+            let step = track_batch(&mut producers, &header, marker);
             entries.extend(open.step(&header, step));
             position += size;
         }

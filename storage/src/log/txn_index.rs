@@ -47,8 +47,8 @@ impl AbortedTransaction {
             last_offset: field(18)?,
             last_stable_offset: field(26)?,
         };
-        let sound = entry[..2] == [0, 0] && parsed.first_offset <= parsed.last_offset;
-        sound.then_some(parsed)
+        let valid = entry[..2] == [0, 0] && parsed.first_offset <= parsed.last_offset;
+        valid.then_some(parsed)
     }
 }
 
@@ -61,7 +61,7 @@ pub struct TxnIndex {
     persisted: usize,
     closed: bool,
     /// Set when the entries can no longer be reloaded from the file.
-    held: bool,
+    pinned: bool,
 }
 
 impl TxnIndex {
@@ -72,7 +72,7 @@ impl TxnIndex {
             count: 0,
             persisted: 0,
             closed: false,
-            held: false,
+            pinned: false,
         }
     }
 
@@ -94,7 +94,7 @@ impl TxnIndex {
         };
         let mut entries: Vec<AbortedTransaction> = Vec::new();
         let chunks = bytes.chunks_exact(ENTRY_BYTES);
-        let whole = chunks.remainder().is_empty();
+        let complete = chunks.remainder().is_empty();
         for chunk in chunks {
             let entry = AbortedTransaction::parse(chunk);
             let after = entries.last().map_or(base_offset - 1, |e| e.last_offset);
@@ -109,7 +109,7 @@ impl TxnIndex {
                 _ => return Ok(None),
             }
         }
-        if closed && !whole {
+        if closed && !complete {
             return Ok(None);
         }
         index.count = entries.len();
@@ -135,7 +135,7 @@ impl TxnIndex {
             count: entries.len(),
             persisted: entries.len(),
             closed: true,
-            held: false,
+            pinned: false,
             entries: entries.is_empty().then(Arc::default),
         };
         (index, bytes)
@@ -174,21 +174,21 @@ impl TxnIndex {
     }
 
     /// Keeps the entries in memory, because the file is about to be removed or replaced.
-    pub fn hold(&mut self) -> Result<(), StorageError> {
+    pub fn pin(&mut self) -> Result<(), StorageError> {
         let entries = self.entries()?;
         self.entries = Some(entries);
-        self.held = true;
+        self.pinned = true;
         Ok(())
     }
 
     /// Marks the index complete. Its memory is freed once the entries are on disk.
     pub fn close(&mut self) {
         self.closed = true;
-        self.forget_persisted();
+        self.evict_persisted();
     }
 
-    fn forget_persisted(&mut self) {
-        if self.closed && !self.held && self.persisted == self.count && self.count > 0 {
+    fn evict_persisted(&mut self) {
+        if self.closed && !self.pinned && self.persisted == self.count && self.count > 0 {
             self.entries = None;
         }
     }
@@ -210,7 +210,7 @@ impl TxnIndex {
         let mut index = index.write();
         synced.map_err(|e| StorageError::io(&index.path, e))?;
         index.persisted = count;
-        index.forget_persisted();
+        index.evict_persisted();
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 //! Windows are small, so that a broker's memory does not grow with the amount that consumers read.
 
 use super::slice::Slice;
-use crate::blocks::SharedFile;
+use crate::deferred_delete::SharedFile;
 use bytes::Bytes;
 use memmap2::{Advice, Mmap, MmapOptions};
 use parking_lot::RwLock;
@@ -89,7 +89,7 @@ pub struct Windows {
 
 impl Windows {
     /// The cached window, if it covers `[from, to)`.
-    pub fn present(&self, from: u64, to: u64) -> Option<View> {
+    pub fn cached(&self, from: u64, to: u64) -> Option<View> {
         self.used.store(true, Ordering::Relaxed);
         let last = self.last.read();
         last.as_ref().filter(|view| view.covers(from, to)).cloned()

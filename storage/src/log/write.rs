@@ -59,9 +59,9 @@ pub fn sync_range(file: &File, range: Range<u64>, is_last: bool) -> io::Result<(
         return Ok(());
     }
     #[cfg(test)]
-    crate::test_disk::wait_for_disk()?;
+    crate::test_disk::before_sync()?;
     #[cfg(test)]
-    crate::test_disk::note_synced(file, range.clone());
+    crate::test_disk::record_sync(file, range.clone());
     if is_last {
         return file.sync_data();
     }
@@ -78,14 +78,14 @@ pub fn sync_range(file: &File, range: Range<u64>, is_last: bool) -> io::Result<(
 }
 
 /// The start of the page that holds `position`.
-pub fn page_of(position: u64) -> u64 {
+pub fn page_start(position: u64) -> u64 {
     position - position % rustix::param::page_size() as u64
 }
 
 /// Evicts the pages that lie entirely within a synced range of a file. Partial pages are kept,
 /// because an adjacent write would have to read them back.
-pub fn forget(file: &File, range: Range<u64>) {
-    let (start, end) = (range.start.max(DROP_FROM), page_of(range.end));
+pub fn evict_pages(file: &File, range: Range<u64>) {
+    let (start, end) = (range.start.max(DROP_FROM), page_start(range.end));
     if let Some(length) = end.checked_sub(start).and_then(NonZeroU64::new) {
         // This is only a hint, so errors are ignored.
         let _ = fadvise(file, start, Some(length), Advice::DontNeed);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_on_the_disk_while_the_rest_waits() {
+    fn sync_range_leaves_other_pages_dirty() {
         let Some(dir) = on_disk() else {
             return;
         };
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_last_part_is_on_the_disk() {
+    fn sync_range_writes_the_last_range() {
         let Some(dir) = on_disk() else {
             return;
         };

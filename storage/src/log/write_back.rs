@@ -3,8 +3,8 @@
 //! By default the kernel keeps dirty pages in memory until a sync, or for 30 seconds. It then
 //! writes them all at once, and every journal on the same disk waits for all of them.
 
-use super::write::page_of;
-use crate::blocks::SharedFile;
+use super::write::page_start;
+use crate::deferred_delete::SharedFile;
 use std::ffi::{c_int, c_uint};
 use std::fs::File;
 use std::ops::Range;
@@ -45,7 +45,7 @@ static PARTS: LazyLock<SyncSender<Part>> = LazyLock::new(|| {
     let _ = thread.spawn(move || {
         for (file, part) in waiting {
             if let Some(file) = file.upgrade() {
-                send(&file, part);
+                start_write_back(&file, part);
             }
         }
     });
@@ -53,7 +53,7 @@ static PARTS: LazyLock<SyncSender<Part>> = LazyLock::new(|| {
 });
 
 /// Starts writeback of a range of a file. May block.
-pub fn send(file: &File, part: Range<u64>) {
+pub fn start_write_back(file: &File, part: Range<u64>) {
     // The kernel interprets a length of 0 as the rest of the file.
     if !part.is_empty() {
         let (from, bytes) = (part.start as i64, (part.end - part.start) as i64);
@@ -62,7 +62,7 @@ pub fn send(file: &File, part: Range<u64>) {
 }
 
 /// Queues writeback of a range of a file without blocking.
-pub fn send_soon(file: &Arc<SharedFile>, part: Range<u64>) {
+pub fn queue_write_back(file: &Arc<SharedFile>, part: Range<u64>) {
     let _ = PARTS.try_send((Arc::downgrade(file), part));
 }
 
@@ -73,7 +73,7 @@ pub struct WriteBack {
     sent: AtomicU64,
     /// Bytes accumulated towards the next request. Speculative writes do not count, because they
     /// are synced.
-    gathered: AtomicU64,
+    pending_bytes: AtomicU64,
 }
 
 impl Default for WriteBack {
@@ -82,7 +82,7 @@ impl Default for WriteBack {
         WriteBack {
             phase,
             sent: AtomicU64::new(0),
-            gathered: AtomicU64::new(phase),
+            pending_bytes: AtomicU64::new(phase),
         }
     }
 }
@@ -91,12 +91,12 @@ impl WriteBack {
     /// Records that `bytes` were appended, up to `end`. Returns the range that is due for
     /// writeback, if any.
     pub fn written(&self, bytes: u64, end: u64) -> Option<Range<u64>> {
-        if self.gathered.fetch_add(bytes, Ordering::Relaxed) + bytes < BYTES {
+        if self.pending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes < BYTES {
             return None;
         }
-        self.gathered.store(0, Ordering::Relaxed);
+        self.pending_bytes.store(0, Ordering::Relaxed);
         // Skip the last page, which is about to be written again.
-        let whole = page_of(end);
+        let whole = page_start(end);
         let sent = self.sent.swap(whole, Ordering::Relaxed);
         (sent < whole).then_some(sent..whole)
     }
@@ -110,7 +110,7 @@ impl WriteBack {
     /// Records that the file is synced up to `end`.
     pub fn synced(&self, end: u64) {
         self.sent.store(end, Ordering::Relaxed);
-        self.gathered.store(self.phase, Ordering::Relaxed);
+        self.pending_bytes.store(self.phase, Ordering::Relaxed);
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_pages_leave_for_the_disk_before_a_sync() {
+    fn full_pages_are_written_back_before_a_sync() {
         let Some(dir) = crate::test_disk::on_disk() else {
             return;
         };
@@ -141,7 +141,7 @@ mod tests {
             file.write_all_at(&[7; 10_001], end).expect("written");
             end += 10_001;
             if let Some(part) = write_back.written(10_001, end) {
-                send_soon(&file, part);
+                queue_write_back(&file, part);
             }
         }
         let Some(mut left) = dirty(&file) else {

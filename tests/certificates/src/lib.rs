@@ -10,43 +10,40 @@ use std::ops::Range;
 
 /// The default validity period, from January 1 of one year to January 1 of another. It includes the
 /// present.
-const GOOD: Range<i32> = 2020..2090;
+const VALID_YEARS: Range<i32> = 2020..2090;
 
 /// The host names under which test servers are reached.
-const HERE: [&str; 3] = ["localhost", "127.0.0.1", "127.0.0.2"];
+const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "127.0.0.2"];
 
 /// A CA that signs certificates.
-pub struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub struct TestCa(CertifiedIssuer<'static, KeyPair>);
 
 /// A certificate and its key, both in PEM format.
 #[derive(Debug, Clone)]
-pub struct Certified {
+pub struct CertifiedKeyPem {
     /// The certificate without its chain, since clients already trust the CA.
     pub certificate: String,
     pub key: String,
 }
 
-impl Authority {
+impl TestCa {
     /// # Errors
     /// Fails if the system has no source of randomness.
-    pub fn new(name: &str) -> Result<Authority, Error> {
-        Authority::with(name, |_| {})
+    pub fn new(name: &str) -> Result<TestCa, Error> {
+        TestCa::with(name, |_| {})
     }
 
-    /// Like [`Authority::new`], with modified parameters. The result signs certificates even if it
+    /// Like [`TestCa::new`], with modified parameters. The result signs certificates even if it
     /// is no longer a CA.
     ///
     /// # Errors
     /// Fails if the system has no source of randomness.
-    pub fn with(
-        name: &str,
-        change: impl FnOnce(&mut CertificateParams),
-    ) -> Result<Authority, Error> {
-        let mut params = params(name, GOOD, &HERE)?;
+    pub fn with(name: &str, change: impl FnOnce(&mut CertificateParams)) -> Result<TestCa, Error> {
+        let mut params = params(name, VALID_YEARS, &LOCAL_HOSTS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         change(&mut params);
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate()?);
-        Ok(Authority(issuer?))
+        Ok(TestCa(issuer?))
     }
 
     /// Issues an intermediate CA, valid from January 1 of `years.start` to January 1 of
@@ -54,16 +51,16 @@ impl Authority {
     ///
     /// # Errors
     /// Fails if the system has no source of randomness.
-    pub fn intermediate(&self, name: &str, years: Range<i32>) -> Result<Authority, Error> {
+    pub fn intermediate(&self, name: &str, years: Range<i32>) -> Result<TestCa, Error> {
         let mut params = params(name, years, &[])?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let issuer = CertifiedIssuer::signed_by(params, KeyPair::generate()?, &self.0);
-        Ok(Authority(issuer?))
+        Ok(TestCa(issuer?))
     }
 
     /// The CA's own certificate and key.
-    pub fn own(&self) -> Certified {
-        Certified {
+    pub fn own(&self) -> CertifiedKeyPem {
+        CertifiedKeyPem {
             certificate: self.pem(),
             key: self.0.key().serialize_pem(),
         }
@@ -79,20 +76,20 @@ impl Authority {
     ///
     /// # Errors
     /// Fails if the system has no source of randomness.
-    pub fn certify(&self, name: &str) -> Result<Certified, Error> {
-        self.certify_for(name, GOOD)
+    pub fn certify(&self, name: &str) -> Result<CertifiedKeyPem, Error> {
+        self.certify_for(name, VALID_YEARS)
     }
 
-    /// Like [`Authority::certify`], valid from January 1 of `years.start` to January 1 of
+    /// Like [`TestCa::certify`], valid from January 1 of `years.start` to January 1 of
     /// `years.end`.
     ///
     /// # Errors
     /// Fails if the system has no source of randomness.
-    pub fn certify_for(&self, name: &str, years: Range<i32>) -> Result<Certified, Error> {
-        self.certify_hosts(name, years, &HERE)
+    pub fn certify_for(&self, name: &str, years: Range<i32>) -> Result<CertifiedKeyPem, Error> {
+        self.certify_hosts(name, years, &LOCAL_HOSTS)
     }
 
-    /// Like [`Authority::certify_for`], for a server on `hosts`, which may be empty.
+    /// Like [`TestCa::certify_for`], for a server on `hosts`, which may be empty.
     ///
     /// # Errors
     /// Fails if the system has no source of randomness.
@@ -101,11 +98,11 @@ impl Authority {
         name: &str,
         years: Range<i32>,
         hosts: &[&str],
-    ) -> Result<Certified, Error> {
+    ) -> Result<CertifiedKeyPem, Error> {
         self.sign(leaf_params(name, years, hosts)?, &KeyPair::generate()?)
     }
 
-    /// Like [`Authority::certify`], with modified parameters.
+    /// Like [`TestCa::certify`], with modified parameters.
     ///
     /// # Errors
     /// Fails if the system has no source of randomness.
@@ -113,29 +110,37 @@ impl Authority {
         &self,
         name: &str,
         change: impl FnOnce(&mut CertificateParams),
-    ) -> Result<Certified, Error> {
-        let mut params = leaf_params(name, GOOD, &HERE)?;
+    ) -> Result<CertifiedKeyPem, Error> {
+        let mut params = leaf_params(name, VALID_YEARS, &LOCAL_HOSTS)?;
         change(&mut params);
         self.sign(params, &KeyPair::generate()?)
     }
 
-    /// Like [`Authority::certify_for`], reusing the key of an existing certificate.
+    /// Like [`TestCa::certify_for`], reusing the key of an existing certificate.
     ///
     /// # Errors
     /// Fails if the key cannot be parsed.
-    pub fn renew(&self, name: &str, years: Range<i32>, key: &str) -> Result<Certified, Error> {
-        self.sign(leaf_params(name, years, &HERE)?, &KeyPair::from_pem(key)?)
+    pub fn renew(
+        &self,
+        name: &str,
+        years: Range<i32>,
+        key: &str,
+    ) -> Result<CertifiedKeyPem, Error> {
+        self.sign(
+            leaf_params(name, years, &LOCAL_HOSTS)?,
+            &KeyPair::from_pem(key)?,
+        )
     }
 
-    fn sign(&self, params: CertificateParams, key: &KeyPair) -> Result<Certified, Error> {
-        Ok(Certified {
+    fn sign(&self, params: CertificateParams, key: &KeyPair) -> Result<CertifiedKeyPem, Error> {
+        Ok(CertifiedKeyPem {
             certificate: params.signed_by(key, &self.0)?.pem(),
             key: key.serialize_pem(),
         })
     }
 }
 
-impl Certified {
+impl CertifiedKeyPem {
     /// The key and the certificate concatenated, as in an Apache Kafka PEM keystore.
     pub fn keystore(&self) -> String {
         format!("{}{}", self.key, self.certificate)

@@ -6,11 +6,11 @@ use crate::world::{CLIENTS, name};
 use std::time::Duration;
 
 /// The action that ends a fault.
-enum End {
+enum Recovery {
     /// Restores all links of a broker, or the links between two hosts.
-    Mend(usize, Option<usize>),
+    RestoreLinks(usize, Option<usize>),
     Start(usize),
-    Fast(usize),
+    RestoreDiskSpeed(usize),
     Latency,
     Members,
 }
@@ -18,7 +18,7 @@ enum End {
 pub struct Faults {
     random: Random,
     next: Duration,
-    ends: Vec<(Duration, End)>,
+    ends: Vec<(Duration, Recovery)>,
     /// Brokers that are down.
     down: Vec<usize>,
     /// The maximum message latency without a fault.
@@ -41,7 +41,7 @@ impl Faults {
     }
 
     /// Starts and ends the faults that are due.
-    pub fn at<C: Cluster>(&mut self, run: &mut Run<'_, C>) {
+    pub fn tick<C: Cluster>(&mut self, run: &mut Run<'_, C>) {
         let now = run.hosts.sim.elapsed();
         let (due, later) = std::mem::take(&mut self.ends)
             .into_iter()
@@ -73,22 +73,22 @@ impl Faults {
         }
     }
 
-    fn finish<C: Cluster>(&mut self, run: &mut Run<'_, C>, end: &End) {
+    fn finish<C: Cluster>(&mut self, run: &mut Run<'_, C>, end: &Recovery) {
         match end {
-            End::Mend(broker, other) => {
+            Recovery::RestoreLinks(broker, other) => {
                 run.note(&format!("links restored: {broker} and {other:?}"));
-                run.hosts.links.mend(|from, to| {
+                run.hosts.links.heal(|from, to| {
                     let with = |b| from == b || to == b;
                     with(*broker) && other.is_none_or(with)
                 });
             }
-            End::Start(broker) => {
+            Recovery::Start(broker) => {
                 self.down.retain(|b| b != broker);
                 run.start(*broker);
             }
-            End::Fast(broker) => run.hosts.machines[broker].set_slowness(1),
-            End::Members => run.cluster.restore_members(),
-            End::Latency => {
+            Recovery::RestoreDiskSpeed(broker) => run.hosts.machines[broker].set_slowness(1),
+            Recovery::Members => run.cluster.restore_members(),
+            Recovery::Latency => {
                 let latency = self.latency;
                 run.hosts.sim.set_max_message_latency(latency);
             }
@@ -108,30 +108,32 @@ impl Faults {
             0 => {
                 run.note(&format!("link cut from {one} to {other}"));
                 run.hosts.links.cut(one, other);
-                self.ends.push((until, End::Mend(one, Some(other))));
+                self.ends
+                    .push((until, Recovery::RestoreLinks(one, Some(other))));
             }
             1 => {
                 run.note(&format!("links cut between {one} and {other}"));
                 run.hosts.links.cut(one, other);
                 run.hosts.links.cut(other, one);
-                self.ends.push((until, End::Mend(one, Some(other))));
+                self.ends
+                    .push((until, Recovery::RestoreLinks(one, Some(other))));
             }
             2 | 3 => {
                 let from_clients = C::HAS_CLIENTS && self.random.one_in(2);
                 isolate(run, one, from_clients);
-                self.ends.push((until, End::Mend(one, None)));
+                self.ends.push((until, Recovery::RestoreLinks(one, None)));
             }
             4 => {
                 let times = self.random.between(5, 200);
                 run.note(&format!("the disk of {one} is {times} times slower"));
                 run.hosts.machines[&one].set_slowness(times);
-                self.ends.push((until, End::Fast(one)));
+                self.ends.push((until, Recovery::RestoreDiskSpeed(one)));
             }
             5 => {
                 let latency = self.random.millis(10, 150);
                 run.note(&format!("messages take up to {latency:?}"));
                 run.hosts.sim.set_max_message_latency(latency);
-                self.ends.push((until, End::Latency));
+                self.ends.push((until, Recovery::Latency));
             }
             6 => {
                 for broker in 1..=brokers {
@@ -140,14 +142,14 @@ impl Faults {
             }
             7 | 8 if brokers == 5 => {
                 run.cluster.change_members(&mut self.random);
-                self.ends.push((until, End::Members));
+                self.ends.push((until, Recovery::Members));
                 if self.random.one_in(2) {
                     self.ambush_until = now + Duration::from_secs(3);
                 }
             }
             9 => {
                 self.crash(run, one);
-                if run.cluster.damage_journal(one) {
+                if run.cluster.corrupt_journal(one) {
                     run.note(&format!("the journal of {one} is corrupt"));
                 }
             }
@@ -164,11 +166,12 @@ impl Faults {
         let until = run.hosts.sim.elapsed() + self.random.millis(10, 2_500);
         if self.random.one_in(2) {
             isolate(run, broker, C::HAS_CLIENTS);
-            self.ends.push((until, End::Mend(broker, None)));
+            self.ends
+                .push((until, Recovery::RestoreLinks(broker, None)));
         }
         self.down.push(broker);
         run.crash(broker);
-        self.ends.push((until, End::Start(broker)));
+        self.ends.push((until, Recovery::Start(broker)));
     }
 }
 

@@ -12,7 +12,7 @@ pub enum Outcome {
     /// The value may or may not be in the log.
     Unknown,
     /// The value was never appended to the log.
-    Refused,
+    Rejected,
     Acknowledged {
         offset: i64,
     },
@@ -20,7 +20,7 @@ pub enum Outcome {
 
 /// One batch of a replica's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Stored {
+pub struct StoredBatch {
     pub value: u64,
     pub epoch: i32,
     pub records: i32,
@@ -32,7 +32,7 @@ pub struct Stored {
 pub struct GroupHistory {
     pub sent: BTreeMap<u64, Outcome>,
     /// The batch observed at each offset, on any replica.
-    pub seen: BTreeMap<i64, Stored>,
+    pub seen: BTreeMap<i64, StoredBatch>,
     leaders: BTreeMap<i32, BrokerId>,
     /// The end of each running replica's log.
     ends: BTreeMap<BrokerId, i64>,
@@ -83,9 +83,9 @@ impl History {
         }
     }
 
-    fn violated(&mut self, what: String) {
-        self.note(&format!("VIOLATED: {what}"));
-        self.violations.push(what);
+    fn violated(&mut self, message: String) {
+        self.note(&format!("VIOLATED: {message}"));
+        self.violations.push(message);
     }
 
     pub fn group(&mut self, group: GroupId) -> &mut GroupHistory {
@@ -101,7 +101,7 @@ impl History {
     }
 
     /// Records the outcome of a value. A retry of an acknowledged value may have any outcome.
-    pub fn settle(&mut self, group: GroupId, value: u64, outcome: Outcome) {
+    pub fn record_outcome(&mut self, group: GroupId, value: u64, outcome: Outcome) {
         let before = self.group(group).sent.insert(value, outcome);
         self.note(&format!("{}: {value} {outcome:?}", group.0));
         let Outcome::Acknowledged { offset } = outcome else {
@@ -132,7 +132,7 @@ impl History {
     }
 
     /// Records that `broker` claims leadership in `epoch`.
-    pub fn leads(&mut self, group: GroupId, epoch: i32, broker: BrokerId) {
+    pub fn record_leader(&mut self, group: GroupId, epoch: i32, broker: BrokerId) {
         match self.group(group).leaders.insert(epoch, broker) {
             None => self.note(&format!("{}: {broker} leads in {epoch}", group.0)),
             Some(other) if other != broker => self.violated(format!(
@@ -144,7 +144,12 @@ impl History {
     }
 
     /// Records the end offset of a replica's log. Returns the newly visible range, if any.
-    pub fn ends(&mut self, group: GroupId, broker: BrokerId, end: i64) -> Option<(i64, i64)> {
+    pub fn record_log_end(
+        &mut self,
+        group: GroupId,
+        broker: BrokerId,
+        end: i64,
+    ) -> Option<(i64, i64)> {
         let before = self.group(group).ends.insert(broker, end);
         let before = before.unwrap_or(0);
         if end < before {
@@ -157,20 +162,26 @@ impl History {
     }
 
     /// Records a broker crash. The broker's logs may be shorter after the restart.
-    pub fn gone(&mut self, broker: BrokerId) {
+    pub fn record_crash(&mut self, broker: BrokerId) {
         for group in self.groups.values_mut() {
             group.ends.remove(&broker);
         }
     }
 
     /// Records the removal of the broker's replica. The broker may get a new one later.
-    pub fn removed(&mut self, group: GroupId, broker: BrokerId) {
+    pub fn record_removal(&mut self, group: GroupId, broker: BrokerId) {
         self.note(&format!("{}: removed from {broker}", group.0));
         self.group(group).ends.remove(&broker);
     }
 
     /// Records a batch observed on a replica of the group.
-    pub fn shows(&mut self, group: GroupId, broker: BrokerId, offset: i64, stored: Stored) {
+    pub fn record_batch(
+        &mut self,
+        group: GroupId,
+        broker: BrokerId,
+        offset: i64,
+        stored: StoredBatch,
+    ) {
         (group.0, broker.0, offset, stored).hash(&mut self.trace);
         let seen = self.group(group).seen.entry(offset).or_insert(stored);
         if *seen != stored {
@@ -184,7 +195,11 @@ impl History {
 
     /// Checks the invariants at the end of a run. `logs` are the complete logs of the group's
     /// replicas.
-    pub fn check_logs(&mut self, group: GroupId, logs: &BTreeMap<BrokerId, Vec<(i64, Stored)>>) {
+    pub fn check_logs(
+        &mut self,
+        group: GroupId,
+        logs: &BTreeMap<BrokerId, Vec<(i64, StoredBatch)>>,
+    ) {
         let Some((first, log)) = logs.first_key_value() else {
             return self.violated(format!("{}: no replica is left", group.0));
         };
@@ -196,11 +211,14 @@ impl History {
                 ));
             }
         }
-        let mut places: BTreeMap<u64, Vec<i64>> = BTreeMap::new();
+        let mut offsets_by_value: BTreeMap<u64, Vec<i64>> = BTreeMap::new();
         let mut next = 0;
         let mut epoch = 0;
         for (offset, stored) in log {
-            places.entry(stored.value).or_default().push(*offset);
+            offsets_by_value
+                .entry(stored.value)
+                .or_default()
+                .push(*offset);
             if *offset != next || stored.epoch < epoch {
                 self.violated(format!(
                     "{}: {stored:?} at {offset}, after epoch {epoch} and offset {next}",
@@ -211,14 +229,14 @@ impl History {
             epoch = stored.epoch;
         }
         let sent = std::mem::take(&mut self.group(group).sent);
-        for value in places.keys().filter(|v| !sent.contains_key(v)) {
+        for value in offsets_by_value.keys().filter(|v| !sent.contains_key(v)) {
             self.violated(format!("{}: no client sent {value}", group.0));
         }
         for (value, outcome) in &sent {
-            let at = places.get(value).map_or(&[][..], |at| at);
+            let at = offsets_by_value.get(value).map_or(&[][..], |at| at);
             let holds = match outcome {
                 Outcome::Acknowledged { offset } => at == [*offset],
-                Outcome::Refused => at.is_empty(),
+                Outcome::Rejected => at.is_empty(),
                 Outcome::Unknown => at.len() <= 1,
             };
             if !holds {
@@ -252,8 +270,8 @@ impl History {
         }
     }
 
-    pub fn fail(&mut self, what: String) {
-        self.violated(what);
+    pub fn fail(&mut self, message: String) {
+        self.violated(message);
     }
 }
 
@@ -263,8 +281,8 @@ mod tests {
 
     const GROUP: GroupId = GroupId(1000);
 
-    fn stored(value: u64) -> Stored {
-        Stored {
+    fn stored(value: u64) -> StoredBatch {
+        StoredBatch {
             value,
             epoch: 1,
             records: 1,
@@ -273,36 +291,36 @@ mod tests {
     }
 
     /// Three values, all in the log. The outcome of the second is unknown.
-    fn history() -> (History, Vec<(i64, Stored)>) {
+    fn history() -> (History, Vec<(i64, StoredBatch)>) {
         let mut history = History::new(false);
         let mut log = Vec::new();
         for offset in 0..3 {
             let value = history.send(GROUP);
             log.push((offset, stored(value)));
             if value != 2 {
-                history.settle(GROUP, value, Outcome::Acknowledged { offset });
+                history.record_outcome(GROUP, value, Outcome::Acknowledged { offset });
             }
         }
         (history, log)
     }
 
-    fn check(history: &mut History, logs: &[Vec<(i64, Stored)>]) -> String {
+    fn check(history: &mut History, logs: &[Vec<(i64, StoredBatch)>]) -> String {
         let logs = (1..).map(BrokerId).zip(logs.iter().cloned()).collect();
         history.check_logs(GROUP, &logs);
         history.violations.join("\n")
     }
 
     #[test]
-    fn what_is_right_is_not_complained_about() {
+    fn a_correct_history_has_no_violations() {
         let (mut history, log) = history();
         assert_eq!(check(&mut history, &[log.clone(), log]), "");
     }
 
     #[test]
-    fn spoiled_histories_are_noticed() {
+    fn corrupt_histories_are_detected() {
         // Each case corrupts the log of all replicas and names the expected violation.
-        type Spoil = fn(&mut Vec<(i64, Stored)>);
-        let ways: [(Spoil, &str); 6] = [
+        type Corruption = fn(&mut Vec<(i64, StoredBatch)>);
+        let cases: [(Corruption, &str); 6] = [
             (
                 |log| log.truncate(2),
                 "3, Acknowledged { offset: 2 }, is at []",
@@ -316,11 +334,11 @@ mod tests {
             (|log| log[2].1.epoch = 0, "after epoch 1"),
             (|log| log[2].0 = 3, "after epoch 1 and offset 2"),
         ];
-        for (spoil, said) in ways {
+        for (corrupt, expected) in cases {
             let (mut history, mut log) = history();
-            spoil(&mut log);
+            corrupt(&mut log);
             let found = check(&mut history, &[log.clone(), log]);
-            assert!(found.contains(said), "{said:?} not in {found:?}");
+            assert!(found.contains(expected), "{expected:?} not in {found:?}");
         }
         let (mut history, log) = history();
         let mut other = log.clone();
@@ -330,29 +348,29 @@ mod tests {
     }
 
     #[test]
-    fn what_must_not_be_is_noticed_while_it_runs() {
+    fn violations_are_detected_during_the_run() {
         let (mut history, _) = history();
         let one = BrokerId(1);
-        history.leads(GROUP, 1, one);
-        history.leads(GROUP, 1, one);
-        assert_eq!(history.ends(GROUP, one, 3), Some((0, 3)));
-        history.shows(GROUP, one, 0, stored(1));
-        history.shows(GROUP, BrokerId(2), 0, stored(1));
-        history.settle(GROUP, 1, Outcome::Acknowledged { offset: 0 });
-        history.gone(one);
-        assert_eq!(history.ends(GROUP, one, 1), Some((0, 1)));
+        history.record_leader(GROUP, 1, one);
+        history.record_leader(GROUP, 1, one);
+        assert_eq!(history.record_log_end(GROUP, one, 3), Some((0, 3)));
+        history.record_batch(GROUP, one, 0, stored(1));
+        history.record_batch(GROUP, BrokerId(2), 0, stored(1));
+        history.record_outcome(GROUP, 1, Outcome::Acknowledged { offset: 0 });
+        history.record_crash(one);
+        assert_eq!(history.record_log_end(GROUP, one, 1), Some((0, 1)));
         history.check_metadata(&BTreeMap::from([(one, vec![7]), (BrokerId(2), vec![7])]));
         assert!(history.violations.is_empty(), "{:?}", history.violations);
 
-        history.leads(GROUP, 1, BrokerId(2));
-        history.ends(GROUP, one, 0);
-        history.shows(GROUP, one, 0, stored(2));
-        history.settle(GROUP, 1, Outcome::Acknowledged { offset: 1 });
-        history.settle(GROUP, 9, Outcome::Acknowledged { offset: 0 });
+        history.record_leader(GROUP, 1, BrokerId(2));
+        history.record_log_end(GROUP, one, 0);
+        history.record_batch(GROUP, one, 0, stored(2));
+        history.record_outcome(GROUP, 1, Outcome::Acknowledged { offset: 1 });
+        history.record_outcome(GROUP, 9, Outcome::Acknowledged { offset: 0 });
         history.metadata_acknowledged(8);
         history.check_metadata(&BTreeMap::from([(one, vec![7, 7]), (BrokerId(2), vec![])]));
         let found = history.violations.join("\n");
-        for said in [
+        for expected in [
             "2 and 1 both lead in epoch 1",
             "went back from 1 to 0",
             "where Stored { value: 1",
@@ -362,7 +380,7 @@ mod tests {
             "metadata command 7 was applied twice",
             "metadata command 8 was acknowledged but is missing",
         ] {
-            assert!(found.contains(said), "{said:?} not in {found}");
+            assert!(found.contains(expected), "{expected:?} not in {found}");
         }
     }
 }

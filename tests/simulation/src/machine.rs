@@ -15,7 +15,7 @@ use std::time::Duration;
 use tidelog_net::{SimulatedListener, SimulatedNetwork, SimulatedStream};
 use tidelog_replication::host::SimulatedHost;
 use tidelog_storage::error::StorageError;
-use tidelog_storage::journal::{Journal, JournalConfig, Recovered, Turns};
+use tidelog_storage::journal::{Journal, JournalConfig, JournalStepper, Recovered};
 use tokio::sync::Notify;
 
 /// The machine state that survives a broker crash.
@@ -41,20 +41,20 @@ impl Machine {
         })
     }
 
-    pub fn set_slowness(&self, times: u64) {
-        self.slowness.store(times, Ordering::Relaxed);
+    pub fn set_slowness(&self, factor: u64) {
+        self.slowness.store(factor, Ordering::Relaxed);
     }
 
-    fn takes(&self, low_us: u64, high_us: u64) -> Duration {
+    fn latency(&self, low_us: u64, high_us: u64) -> Duration {
         let usual = self.random.lock().micros(low_us, high_us);
         usual * self.slowness.load(Ordering::Relaxed) as u32
     }
 }
 
 /// The broker's machine as seen by its node.
-pub struct Running(pub Arc<Machine>);
+pub struct MachineHost(pub Arc<Machine>);
 
-impl SimulatedNetwork for Running {
+impl SimulatedNetwork for MachineHost {
     fn bind(&self, address: String) -> BoxFuture<'static, io::Result<Box<dyn SimulatedListener>>> {
         let (links, me) = (self.0.links.clone(), self.0.broker);
         Box::pin(async move {
@@ -77,35 +77,35 @@ impl SimulatedNetwork for Running {
     }
 }
 
-impl SimulatedHost for Running {
+impl SimulatedHost for MachineHost {
     fn open_journal(&self, config: JournalConfig) -> Result<(Journal, Recovered), StorageError> {
         let filled = Arc::new(Notify::new());
         let fill = {
             let filled = filled.clone();
             move || filled.notify_one()
         };
-        let (journal, turns, recovered) = Journal::open_without_threads(config, fill)?;
-        let power = Power {
-            turns: turns.clone(),
+        let (journal, stepper, recovered) = Journal::open_without_threads(config, fill)?;
+        let power = PowerLossGuard {
+            stepper: stepper.clone(),
             machine: self.0.clone(),
         };
         tokio::spawn(write_and_sync(power, filled));
-        tokio::spawn(look_after_files(journal.clone(), turns, self.0.clone()));
+        tokio::spawn(maintain_files(journal.clone(), stepper, self.0.clone()));
         Ok((journal, recovered))
     }
 
-    fn disk_time(&self) -> Duration {
-        self.0.takes(20, 3_000)
+    fn disk_latency(&self) -> Duration {
+        self.0.latency(20, 3_000)
     }
 }
 
 /// Simulates a power loss when dropped: the write in progress is left unsynced.
-struct Power {
-    turns: Turns,
+struct PowerLossGuard {
+    stepper: JournalStepper,
     machine: Arc<Machine>,
 }
 
-impl Drop for Power {
+impl Drop for PowerLossGuard {
     fn drop(&mut self) {
         let mut random = self.machine.random.lock();
         let kept = match random.below(3) {
@@ -114,34 +114,34 @@ impl Drop for Power {
             _ => random.below(16 * 1024),
         };
         drop(random);
-        self.turns
+        self.stepper
             .tear(kept)
             .expect("the test disk accepts the torn write");
     }
 }
 
-async fn write_and_sync(power: Power, filled: Arc<Notify>) {
+async fn write_and_sync(power: PowerLossGuard, filled: Arc<Notify>) {
     loop {
         filled.notified().await;
-        while power.turns.begin() {
+        while power.stepper.begin() {
             let rare = power.machine.random.lock().one_in(50);
-            let takes = if rare || power.machine.lies {
-                power.machine.takes(10_000, 80_000)
+            let latency = if rare || power.machine.lies {
+                power.machine.latency(10_000, 80_000)
             } else {
-                power.machine.takes(100, 2_000)
+                power.machine.latency(100, 2_000)
             };
             if power.machine.lies {
-                power.turns.complete_early();
+                power.stepper.complete_early();
             }
-            tokio::time::sleep(takes).await;
-            power.turns.finish();
+            tokio::time::sleep(latency).await;
+            power.stepper.finish();
         }
     }
 }
 
-async fn look_after_files(journal: Journal, turns: Turns, machine: Arc<Machine>) {
+async fn maintain_files(journal: Journal, stepper: JournalStepper, machine: Arc<Machine>) {
     loop {
-        tokio::time::sleep(machine.takes(1_000, 60_000)).await;
-        turns.look_after_files(&journal);
+        tokio::time::sleep(machine.latency(1_000, 60_000)).await;
+        stepper.maintain_files(&journal);
     }
 }

@@ -19,41 +19,41 @@ mod replication;
 mod run;
 mod world;
 
-use processes::{Ended, Environment, Of, number, run_in_process, run_many};
+use processes::{Environment, RunOutcome, SimulationKind, env_number, run_in_process, run_many};
 
 /// Runs `SIMULATION_SEEDS` seeds, starting at `SIMULATION_SEED`.
 #[test]
 fn seeds_hold() {
-    many_hold(Of::Replication, 6);
+    assert_seeds_pass(SimulationKind::Replication, 6);
 }
 
 /// Like [`seeds_hold`], with whole brokers.
 #[test]
 fn seeds_of_brokers_hold() {
-    many_hold(Of::Brokers, 2);
+    assert_seeds_pass(SimulationKind::Brokers, 2);
 }
 
-fn many_hold(of: Of, usually: u64) {
-    let first = number("SIMULATION_SEED").unwrap_or(1);
-    let seeds = number("SIMULATION_SEEDS").unwrap_or(usually);
-    let failed = run_many(of, first, seeds);
+fn assert_seeds_pass(kind: SimulationKind, default_seeds: u64) {
+    let first = env_number("SIMULATION_SEED").unwrap_or(1);
+    let seeds = env_number("SIMULATION_SEEDS").unwrap_or(default_seeds);
+    let failed = run_many(kind, first, seeds);
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
 }
 
 #[test]
 fn a_seed_replays_exactly() {
-    replays_exactly(Of::Replication);
+    replays_exactly(SimulationKind::Replication);
 }
 
 #[test]
 fn a_seed_of_brokers_replays_exactly() {
-    replays_exactly(Of::Brokers);
+    replays_exactly(SimulationKind::Brokers);
 }
 
-fn replays_exactly(of: Of) {
-    let run = |seed| match run_in_process(of, seed, &Environment::default()) {
-        Ended::Well(report) => report,
-        Ended::Badly(output) => panic!("seed {seed}: {output}"),
+fn replays_exactly(kind: SimulationKind) {
+    let run = |seed| match run_in_process(kind, seed, &Environment::default()) {
+        RunOutcome::Passed(report) => report,
+        RunOutcome::Failed(output) => panic!("seed {seed}: {output}"),
     };
     let first = run(1);
     assert_eq!(first, run(1));
@@ -65,24 +65,24 @@ fn replays_exactly(of: Of) {
 fn disks_that_lie_about_their_syncs_are_noticed() {
     let lying = Environment { lying_disks: true };
     // Violations that report the loss of an observed or acknowledged record.
-    let told = ["was seen", "was acknowledged at", "Acknowledged"];
-    let noticed = |seed| match run_in_process(Of::Replication, seed, &lying) {
-        Ended::Well(_) => false,
-        Ended::Badly(output) => told.iter().any(|told| output.contains(told)),
+    let markers = ["was seen", "was acknowledged at", "Acknowledged"];
+    let detected = |seed| match run_in_process(SimulationKind::Replication, seed, &lying) {
+        RunOutcome::Passed(_) => false,
+        RunOutcome::Failed(output) => markers.iter().any(|markers| output.contains(markers)),
     };
-    assert!((1..=20).any(noticed), "no data loss detected in 20 seeds");
+    assert!((1..=20).any(detected), "no data loss detected in 20 seeds");
 }
 
 /// Clients that read back acknowledged records must detect the loss too.
 #[test]
 fn clients_notice_disks_that_lie_about_their_syncs() {
     let lying = Environment { lying_disks: true };
-    let told = ["was seen", "LostWrite", "Unseen", "InconsistentOffsets"];
-    let noticed = |seed| match run_in_process(Of::Brokers, seed, &lying) {
-        Ended::Well(_) => false,
-        Ended::Badly(output) => told.iter().any(|told| output.contains(told)),
+    let markers = ["was seen", "LostWrite", "Unseen", "InconsistentOffsets"];
+    let detected = |seed| match run_in_process(SimulationKind::Brokers, seed, &lying) {
+        RunOutcome::Passed(_) => false,
+        RunOutcome::Failed(output) => markers.iter().any(|markers| output.contains(markers)),
     };
-    assert!((1..=20).any(noticed), "no data loss detected in 20 seeds");
+    assert!((1..=20).any(detected), "no data loss detected in 20 seeds");
 }
 
 /// The entry point of one run's process, started by [`processes`].

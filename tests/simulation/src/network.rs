@@ -35,7 +35,7 @@ impl Links {
     }
 
     /// Restores the links that `which` selects.
-    pub fn mend(&self, which: impl Fn(usize, usize) -> bool) {
+    pub fn heal(&self, which: impl Fn(usize, usize) -> bool) {
         let woken = {
             let mut state = self.0.lock();
             state.cut.retain(|(from, to)| !which(*from, *to));

@@ -12,40 +12,40 @@ use std::time::{Duration, Instant};
 
 /// Wall-clock timeout of a run, which normally takes seconds (longer in a debug build). Tasks that
 /// wake each other forever stop simulated time from advancing.
-const LIMIT: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 const REPORT: &str = "simulation report: ";
 
 /// The kind of simulation.
 #[derive(Clone, Copy)]
-pub enum Of {
+pub enum SimulationKind {
     Replication,
     Brokers,
 }
 
-impl Of {
-    const ALL: [Of; 2] = [Of::Replication, Of::Brokers];
+impl SimulationKind {
+    const ALL: [SimulationKind; 2] = [SimulationKind::Replication, SimulationKind::Brokers];
 
     fn name(self) -> &'static str {
         match self {
-            Of::Replication => "replication",
-            Of::Brokers => "brokers",
+            SimulationKind::Replication => "replication",
+            SimulationKind::Brokers => "brokers",
         }
     }
 
     /// The test that runs many seeds.
     fn test(self) -> &'static str {
         match self {
-            Of::Replication => "seeds_hold",
-            Of::Brokers => "seeds_of_brokers_hold",
+            SimulationKind::Replication => "seeds_hold",
+            SimulationKind::Brokers => "seeds_of_brokers_hold",
         }
     }
 }
 
 /// How a run ended.
-pub enum Ended {
-    Well(Report),
+pub enum RunOutcome {
+    Passed(Report),
     /// Contains the output of the process.
-    Badly(String),
+    Failed(String),
 }
 
 /// The parameters of a run other than its seed.
@@ -55,7 +55,7 @@ pub struct Environment {
 }
 
 /// Reads a number from an environment variable.
-pub fn number(name: &str) -> Option<u64> {
+pub fn env_number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     Some(
         text.parse()
@@ -64,28 +64,28 @@ pub fn number(name: &str) -> Option<u64> {
 }
 
 /// Runs seeds in parallel on all cores and returns those that failed.
-pub fn run_many(of: Of, first: u64, seeds: u64) -> Vec<u64> {
+pub fn run_many(kind: SimulationKind, first: u64, seeds: u64) -> Vec<u64> {
     let next = AtomicU64::new(first);
     let failed = Mutex::new(Vec::new());
     let totals = Mutex::new((0, Duration::ZERO));
-    let began = Instant::now();
+    let started = Instant::now();
     let work = || {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= first + seeds {
                 return;
             }
-            match run_in_process(of, seed, &Environment::default()) {
-                Ended::Well(report) => {
+            match run_in_process(kind, seed, &Environment::default()) {
+                RunOutcome::Passed(report) => {
                     let mut totals = totals.lock().expect("the lock is not poisoned");
                     totals.0 += report.acknowledged;
                     totals.1 += report.simulated;
                 }
-                Ended::Badly(output) => {
+                RunOutcome::Failed(output) => {
                     println!(
                         "seed {seed} failed:\n{output}\nReplay: SIMULATION_SEED={seed} SIMULATION_SEEDS=1 \
                          SIMULATION_SHOW=1 cargo test --workspace --test simulation {} -- --exact --nocapture",
-                        of.test()
+                        kind.test()
                     );
                     failed.lock().expect("the lock is not poisoned").push(seed);
                 }
@@ -99,11 +99,11 @@ pub fn run_many(of: Of, first: u64, seeds: u64) -> Vec<u64> {
         }
     });
     let (acknowledged, simulated) = *totals.lock().expect("the lock is not poisoned");
-    let took = began.elapsed();
+    let took = started.elapsed();
     println!(
         "{}: {seeds} runs starting at seed {first}: {acknowledged} acknowledged, {:.0} s \
          simulated in {:.1} s, {:.0} runs an hour",
-        of.name(),
+        kind.name(),
         simulated.as_secs_f64(),
         took.as_secs_f64(),
         seeds as f64 * 3600.0 / took.as_secs_f64()
@@ -112,11 +112,11 @@ pub fn run_many(of: Of, first: u64, seeds: u64) -> Vec<u64> {
 }
 
 /// Runs one seed in a child process.
-pub fn run_in_process(of: Of, seed: u64, environment: &Environment) -> Ended {
+pub fn run_in_process(kind: SimulationKind, seed: u64, environment: &Environment) -> RunOutcome {
     let program = std::env::current_exe().expect("the path of this program");
     let output = Command::new(program)
         .args(["--exact", "one_run", "--ignored", "--nocapture"])
-        .env("SIMULATION_OF", of.name())
+        .env("SIMULATION_OF", kind.name())
         .env("SIMULATION_SEED", seed.to_string())
         .env(
             "SIMULATION_LYING_DISKS",
@@ -126,13 +126,13 @@ pub fn run_in_process(of: Of, seed: u64, environment: &Environment) -> Ended {
         .output()
         .expect("the child process starts");
     let text = String::from_utf8_lossy(&output.stdout);
-    if number("SIMULATION_SHOW").is_some() {
+    if env_number("SIMULATION_SHOW").is_some() {
         println!("{text}");
     }
     let report = text.lines().find_map(|l| l.split(REPORT).nth(1));
     match report.and_then(parse) {
-        Some(report) if output.status.success() => Ended::Well(report),
-        _ => Ended::Badly(format!("{text}{}", output.status)),
+        Some(report) if output.status.success() => RunOutcome::Passed(report),
+        _ => RunOutcome::Failed(format!("{text}{}", output.status)),
     }
 }
 
@@ -157,15 +157,17 @@ pub fn run_here() {
     let dir = dir.expect("a temporary directory");
     let kept = std::env::var_os("SIMULATION_DIR").map(PathBuf::from);
     let options = Options {
-        seed: number("SIMULATION_SEED").expect("SIMULATION_SEED is set"),
+        seed: env_number("SIMULATION_SEED").expect("SIMULATION_SEED is set"),
         dir: kept.clone().unwrap_or_else(|| dir.path().to_owned()),
         keeps_history: kept.is_some(),
-        show: number("SIMULATION_SHOW").is_some(),
-        lying_disks: number("SIMULATION_LYING_DISKS") == Some(1),
+        show: env_number("SIMULATION_SHOW").is_some(),
+        lying_disks: env_number("SIMULATION_LYING_DISKS") == Some(1),
     };
-    let wanted = std::env::var("SIMULATION_OF").unwrap_or_default();
-    let of = Of::ALL.into_iter().find(|of| of.name() == wanted);
-    let of = of.expect("SIMULATION_OF is set");
+    let requested = std::env::var("SIMULATION_OF").unwrap_or_default();
+    let kind = SimulationKind::ALL
+        .into_iter()
+        .find(|kind| kind.name() == requested);
+    let kind = kind.expect("SIMULATION_OF is set");
     if let Ok(filter) = std::env::var("SIMULATION_LOG") {
         let filter = tracing_subscriber::EnvFilter::new(filter);
         tracing_subscriber::fmt()
@@ -178,16 +180,16 @@ pub fn run_here() {
         println!("{panic}\n{}", std::backtrace::Backtrace::force_capture());
     }));
     std::thread::spawn(|| {
-        std::thread::sleep(LIMIT);
-        println!("timed out after {LIMIT:?}: simulated time may have stopped advancing");
+        std::thread::sleep(TIMEOUT);
+        println!("timed out after {TIMEOUT:?}: simulated time may have stopped advancing");
         std::process::exit(1);
     });
     // A new thread has not drawn any random numbers yet.
     let thread = std::thread::spawn(move || {
         entropy::seed_thread(options.seed);
-        match of {
-            Of::Replication => replication::run(&options),
-            Of::Brokers => broker::run(&options),
+        match kind {
+            SimulationKind::Replication => replication::run(&options),
+            SimulationKind::Brokers => broker::run(&options),
         }
     });
     match thread.join() {

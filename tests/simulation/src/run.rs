@@ -26,14 +26,14 @@ pub trait Cluster {
     /// The number of values acknowledged to clients.
     fn acknowledged(&self) -> u64;
     /// Called when the broker has been crashed.
-    fn gone(&self, broker: usize);
+    fn on_crash(&self, broker: usize);
     /// Reassigns some replicas or changes the membership in another way.
     fn change_members(&self, random: &mut Random);
     /// Reverts the membership changes that need to be undone.
     fn restore_members(&self) {}
     /// Corrupts the journal of a broker that is down, unless the cluster could not recover from that.
     /// Returns whether it did.
-    fn damage_journal(&self, _broker: usize) -> bool {
+    fn corrupt_journal(&self, _broker: usize) -> bool {
         false
     }
 
@@ -97,7 +97,7 @@ impl<'a, C: Cluster> Run<'a, C> {
         }
     }
 
-    pub fn go_on(&mut self, until: Duration) -> Result<(), String> {
+    pub fn advance_to(&mut self, until: Duration) -> Result<(), String> {
         while self.hosts.sim.elapsed() < until {
             self.step()?;
         }
@@ -118,7 +118,7 @@ impl<'a, C: Cluster> Run<'a, C> {
                     "timed out after {limit:?} waiting until {what}\n{state}"
                 ));
             }
-            self.go_on(self.hosts.sim.elapsed() + TICK * 50)?;
+            self.advance_to(self.hosts.sim.elapsed() + TICK * 50)?;
         }
         self.note(what);
         Ok(())
@@ -172,9 +172,9 @@ impl<'a, C: Cluster> Run<'a, C> {
     /// Crashes a broker immediately.
     pub fn crash(&mut self, broker: usize) {
         self.note(&format!("{broker} crashes"));
-        self.cluster.gone(broker);
+        self.cluster.on_crash(broker);
         self.hosts.sim.crash(name(broker));
-        self.cluster.history().lock().gone(id(broker));
+        self.cluster.history().lock().record_crash(id(broker));
     }
 
     pub fn start(&mut self, broker: usize) {

@@ -2,7 +2,7 @@
 //! observation of replicas.
 
 use crate::entropy::Random;
-use crate::history::{History, Stored};
+use crate::history::{History, StoredBatch};
 use crate::machine::Machine;
 use crate::network::Links;
 use std::collections::BTreeMap;
@@ -106,23 +106,23 @@ pub fn observe(history: &mut History, broker: usize, node: &Node) {
     for partition in node.partitions() {
         let group = partition.spec().group;
         if let Role::Leader { epoch, .. } = partition.role() {
-            history.leads(group, epoch, id(broker));
+            history.record_leader(group, epoch, id(broker));
         }
         let log = partition.log();
         // Each replica compacts independently.
         if log.is_compacted() {
             continue;
         }
-        if let Some((from, end)) = history.ends(group, id(broker), log.log_end_offset()) {
+        if let Some((from, end)) = history.record_log_end(group, id(broker), log.log_end_offset()) {
             for (offset, stored) in read(&partition, from.max(log.log_start_offset()), end) {
-                history.shows(group, id(broker), offset, stored);
+                history.record_batch(group, id(broker), offset, stored);
             }
         }
     }
 }
 
 /// A replica's batches from `from` to `end`.
-pub fn read(partition: &Partition, from: i64, end: i64) -> Vec<(i64, Stored)> {
+pub fn read(partition: &Partition, from: i64, end: i64) -> Vec<(i64, StoredBatch)> {
     let mut bytes = Vec::new();
     let mut next = from;
     while next < end {
@@ -143,7 +143,7 @@ pub fn read(partition: &Partition, from: i64, end: i64) -> Vec<(i64, Stored)> {
             value = key(record.key).unwrap_or(0);
             false
         });
-        let stored = Stored {
+        let stored = StoredBatch {
             value,
             epoch: header.leader_epoch,
             records: header.record_count,

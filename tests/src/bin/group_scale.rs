@@ -27,13 +27,13 @@ const TOPIC: &str = "spread";
 
 /// The generation of each member of each group, or `None` while the member is not in a generation.
 #[derive(Default)]
-struct Board {
+struct Generations {
     groups: HashMap<usize, Vec<Option<i32>>>,
     /// When a member of any group first learned of a rebalance.
-    heard: Option<Instant>,
+    rebalance_seen_at: Option<Instant>,
 }
 
-type Shared = Arc<Mutex<Board>>;
+type Shared = Arc<Mutex<Generations>>;
 
 fn text(text: impl Into<String>) -> StrBytes {
     StrBytes::from_string(text.into())
@@ -42,9 +42,9 @@ fn text(text: impl Into<String>) -> StrBytes {
 struct Member {
     bootstrap: SocketAddr,
     group: usize,
-    place: usize,
+    index: usize,
     partitions: usize,
-    board: Shared,
+    state: Shared,
     id: String,
 }
 
@@ -53,19 +53,19 @@ impl Member {
         GroupId(text(format!("scale-{}", self.group)))
     }
 
-    fn note(&self, generation: Option<i32>) {
-        let mut board = self.board.lock().unwrap_or_else(PoisonError::into_inner);
+    fn record_generation(&self, generation: Option<i32>) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if generation.is_none() {
-            board.heard.get_or_insert_with(Instant::now);
+            state.rebalance_seen_at.get_or_insert_with(Instant::now);
         }
-        if let Some(places) = board.groups.get_mut(&self.group) {
-            places[self.place] = generation;
+        if let Some(member_generations) = state.groups.get_mut(&self.group) {
+            member_generations[self.index] = generation;
         }
     }
 
     async fn run(mut self) {
         loop {
-            if self.belong().await.is_err() {
+            if self.participate().await.is_err() {
                 tokio::time::sleep(RETRY).await;
             }
         }
@@ -88,11 +88,11 @@ impl Member {
     }
 
     /// Joins the group and sends heartbeats until the connection or the coordinator is lost.
-    async fn belong(&mut self) -> Result<()> {
+    async fn participate(&mut self) -> Result<()> {
         let mut wire = self.connect().await?;
         loop {
             let generation = self.join(&mut wire).await?;
-            self.note(Some(generation));
+            self.record_generation(Some(generation));
             loop {
                 tokio::time::sleep(HEARTBEAT).await;
                 let request = HeartbeatRequest::default()
@@ -104,7 +104,7 @@ impl Member {
                     self.id.clear();
                 }
                 if code != 0 {
-                    self.note(None);
+                    self.record_generation(None);
                     break;
                 }
             }
@@ -135,10 +135,10 @@ impl Member {
             self.id = joined.member_id.to_string();
             let count = joined.members.len();
             let assignments = joined.members.into_iter().enumerate().map(|(i, m)| {
-                let mine = (i..self.partitions).step_by(count.max(1));
+                let assigned = (i..self.partitions).step_by(count.max(1));
                 SyncGroupRequestAssignment::default()
                     .with_member_id(m.member_id)
-                    .with_assignment(assignment(mine))
+                    .with_assignment(assignment(assigned))
             });
             let request = SyncGroupRequest::default()
                 .with_group_id(self.group_id())
@@ -185,15 +185,22 @@ fn put_topic(bytes: &mut BytesMut) {
 }
 
 /// Waits until all live members of each group are in the same generation, greater than `above`.
-async fn settled(board: &Shared, above: i32, living: impl Fn(usize) -> bool) -> Result<()> {
+async fn wait_until_stable(
+    state: &Shared,
+    above: i32,
+    is_alive: impl Fn(usize) -> bool,
+) -> Result<()> {
     let end = Instant::now() + LIMIT;
     loop {
         let done = {
-            let board = board.lock().unwrap_or_else(PoisonError::into_inner);
-            board.groups.values().all(|places| {
-                let alive: Vec<_> = (0..places.len()).filter(|p| living(*p)).collect();
-                let first = alive.first().and_then(|p| places[*p]);
-                first.is_some_and(|g| g > above) && alive.iter().all(|p| places[*p] == first)
+            let state = state.lock().unwrap_or_else(PoisonError::into_inner);
+            state.groups.values().all(|member_generations| {
+                let alive: Vec<_> = (0..member_generations.len())
+                    .filter(|p| is_alive(*p))
+                    .collect();
+                let first = alive.first().and_then(|p| member_generations[*p]);
+                first.is_some_and(|g| g > above)
+                    && alive.iter().all(|p| member_generations[*p] == first)
             })
         };
         if done {
@@ -206,9 +213,9 @@ async fn settled(board: &Shared, above: i32, living: impl Fn(usize) -> bool) -> 
     }
 }
 
-fn newest(board: &Shared) -> i32 {
-    let board = board.lock().unwrap_or_else(PoisonError::into_inner);
-    let generations = board.groups.values().flatten().flatten();
+fn newest(state: &Shared) -> i32 {
+    let state = state.lock().unwrap_or_else(PoisonError::into_inner);
+    let generations = state.groups.values().flatten().flatten();
     generations.copied().max().unwrap_or(0)
 }
 
@@ -224,43 +231,49 @@ async fn main() -> Result<()> {
         .split(',')
         .map(str::parse)
         .collect::<Result<_, _>>()?;
-    let board: Shared = Arc::default();
-    let began = Instant::now();
+    let state: Shared = Arc::default();
+    let started = Instant::now();
     let mut tasks = Vec::new();
     for group in 0..groups {
-        let mut shared = board.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = state.lock().unwrap_or_else(PoisonError::into_inner);
         shared.groups.insert(group, vec![None; members]);
         drop(shared);
-        for place in 0..members {
+        for index in 0..members {
             let member = Member {
-                bootstrap: brokers[(group + place) % brokers.len()],
+                bootstrap: brokers[(group + index) % brokers.len()],
                 group,
-                place,
+                index,
                 partitions,
-                board: board.clone(),
+                state: state.clone(),
                 id: String::new(),
             };
-            tasks.push((place, tokio::spawn(member.run())));
+            tasks.push((index, tokio::spawn(member.run())));
         }
     }
-    settled(&board, 0, |_| true).await?;
-    println!("formed_ms {}", began.elapsed().as_millis());
+    wait_until_stable(&state, 0, |_| true).await?;
+    println!("formed_ms {}", started.elapsed().as_millis());
     tokio::time::sleep(QUIET).await;
-    settled(&board, 0, |_| true).await?;
+    wait_until_stable(&state, 0, |_| true).await?;
     println!("quiet_ms {}", QUIET.as_millis());
-    let before = newest(&board);
-    board.lock().unwrap_or_else(PoisonError::into_inner).heard = None;
+    let before = newest(&state);
+    state
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .rebalance_seen_at = None;
     let killed = Instant::now();
-    for (_, task) in tasks.iter().filter(|(place, _)| *place == 0) {
+    for (_, task) in tasks.iter().filter(|(index, _)| *index == 0) {
         task.abort();
     }
     // Different groups are in different generations, so a lower bound works only for a single
     // group.
     let above = if groups == 1 { before } else { 0 };
-    let heard = loop {
-        let heard = board.lock().unwrap_or_else(PoisonError::into_inner).heard;
-        if let Some(heard) = heard {
-            break heard;
+    let rebalance_seen_at = loop {
+        let rebalance_seen_at = state
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .rebalance_seen_at;
+        if let Some(rebalance_seen_at) = rebalance_seen_at {
+            break rebalance_seen_at;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
@@ -269,9 +282,12 @@ async fn main() -> Result<()> {
         let noticed = Duration::from_millis(SESSION_MS as u64) + HEARTBEAT;
         tokio::time::sleep(noticed.saturating_sub(killed.elapsed())).await;
     }
-    settled(&board, above, |place| place != 0).await?;
-    println!("first_heard_after_kill_ms {}", (heard - killed).as_millis());
+    wait_until_stable(&state, above, |index| index != 0).await?;
+    println!(
+        "first_heard_after_kill_ms {}",
+        (rebalance_seen_at - killed).as_millis()
+    );
     println!("settled_after_kill_ms {}", killed.elapsed().as_millis());
-    println!("rebalance_ms {}", heard.elapsed().as_millis());
+    println!("rebalance_ms {}", rebalance_seen_at.elapsed().as_millis());
     Ok(())
 }

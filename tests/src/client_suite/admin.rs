@@ -11,22 +11,22 @@ use tidelog_client::{
 };
 
 /// Paces retries until a deadline, because metadata takes a moment to reach every broker.
-struct Patience(Instant);
+struct RetryDeadline(Instant);
 
-impl Patience {
-    fn new() -> Patience {
-        Patience(Instant::now())
+impl RetryDeadline {
+    fn new() -> RetryDeadline {
+        RetryDeadline(Instant::now())
     }
 
-    async fn wait(&self, for_what: &str) -> Result<()> {
-        ensure!(self.0.elapsed() < Duration::from_secs(15), "{for_what}");
+    async fn wait(&self, message: &str) -> Result<()> {
+        ensure!(self.0.elapsed() < Duration::from_secs(15), "{message}");
         tokio::time::sleep(Duration::from_millis(20)).await;
         Ok(())
     }
 }
 
 /// Lists topics, brokers, and the groups that have config overrides.
-pub async fn what_has_settings_is_listed(bootstrap: &str) -> Result<()> {
+pub async fn config_resources_are_listed(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "listed", 1).await?;
     let admin = Admin::new(client(bootstrap)).await?;
     let broker = admin.describe_cluster().await?.brokers[0].id;
@@ -41,14 +41,14 @@ pub async fn what_has_settings_is_listed(bootstrap: &str) -> Result<()> {
         ConfigResource::Broker(broker),
         group.clone(),
     ];
-    let patience = Patience::new();
+    let deadline = RetryDeadline::new();
     loop {
         let listed = admin.list_config_resources().await?;
         ensure!(listed.is_sorted(), "{listed:?}");
         if expected.iter().all(|resource| listed.contains(resource)) {
             break;
         }
-        patience
+        deadline
             .wait("a topic, broker or group is not listed")
             .await?;
     }
@@ -63,17 +63,17 @@ pub async fn what_has_settings_is_listed(bootstrap: &str) -> Result<()> {
 
 /// A new topic is already led by its preferred leader, which is reported per partition. Unknown
 /// partitions are reported too.
-pub async fn leaders_are_elected_where_that_is_needed(bootstrap: &str) -> Result<()> {
+pub async fn leader_election_reports_a_result_per_partition(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "elect", 1).await?;
     let admin = Admin::new(client(bootstrap)).await?;
-    let place = TopicPartition::new(topic.as_str(), 0);
+    let topic_partition = TopicPartition::new(topic.as_str(), 0);
     let missing = TopicPartition::new(topic.as_str(), 7);
-    let asked = [place.clone(), missing.clone()];
-    let patience = Patience::new();
+    let request = [topic_partition.clone(), missing.clone()];
+    let deadline = RetryDeadline::new();
     loop {
-        let outcomes = admin.elect_leaders(Election::Preferred, Some(&asked));
+        let outcomes = admin.elect_leaders(Election::Preferred, Some(&request));
         let outcomes = outcomes.await?;
-        let code = |place| match outcomes.get(place) {
+        let code = |topic_partition| match outcomes.get(topic_partition) {
             Some(Err(error)) => error.code(),
             _ => None,
         };
@@ -82,10 +82,10 @@ pub async fn leaders_are_elected_where_that_is_needed(bootstrap: &str) -> Result
             unknown == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
             "{outcomes:?}"
         );
-        if code(&place) == Some(ErrorCode::ELECTION_NOT_NEEDED) {
+        if code(&topic_partition) == Some(ErrorCode::ELECTION_NOT_NEEDED) {
             break;
         }
-        patience
+        deadline
             .wait("the preferred leader was not elected")
             .await?;
     }
@@ -97,7 +97,7 @@ pub async fn leaders_are_elected_where_that_is_needed(bootstrap: &str) -> Result
 
 /// A partition is reassigned from one broker to two others, if available, and is then no longer
 /// listed. Invalid reassignments and unregistering an unknown broker return errors.
-pub async fn partitions_move_to_other_brokers(bootstrap: &str) -> Result<()> {
+pub async fn partitions_are_reassigned(bootstrap: &str) -> Result<()> {
     let admin = Admin::new(client(bootstrap)).await?;
     let brokers = admin.describe_cluster().await?.brokers;
     let ids: Vec<i32> = brokers.iter().map(|broker| broker.id).collect();
@@ -109,39 +109,45 @@ pub async fn partitions_move_to_other_brokers(bootstrap: &str) -> Result<()> {
     };
     admin.create_topic(&new, false).await?;
     write(bootstrap, &topic, 1, 0..100).await?;
-    let place = TopicPartition::new(topic.as_str(), 0);
-    let places = [place.clone()];
+    let topic_partition = TopicPartition::new(topic.as_str(), 0);
+    let topic_partitions = [topic_partition.clone()];
 
     // A single-broker cluster has no other target, but returns the same errors.
     let target: Vec<i32> = ids.iter().rev().take(2).copied().collect();
     let missing = TopicPartition::new(fresh("missing").as_str(), 0);
-    let asked = [
-        (place.clone(), Some(target.clone())),
+    let request = [
+        (topic_partition.clone(), Some(target.clone())),
         (missing.clone(), Some(target.clone())),
     ];
-    let outcomes = admin.alter_reassignments(&asked.into()).await?;
-    ensure!(matches!(outcomes.get(&place), Some(Ok(()))), "{outcomes:?}");
-    let code = |outcome: Option<&Result<(), Error>>| outcome?.as_ref().err()?.code();
-    let told = code(outcomes.get(&missing));
+    let outcomes = admin.alter_reassignments(&request.into()).await?;
     ensure!(
-        told == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-        "{told:?}"
+        matches!(outcomes.get(&topic_partition), Some(Ok(()))),
+        "{outcomes:?}"
     );
-    let patience = Patience::new();
+    let code = |outcome: Option<&Result<(), Error>>| outcome?.as_ref().err()?.code();
+    let error_code = code(outcomes.get(&missing));
+    ensure!(
+        error_code == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        "{error_code:?}"
+    );
+    let deadline = RetryDeadline::new();
     loop {
-        let moving = admin.list_reassignments(Some(&places)).await?;
+        let moving = admin.list_reassignments(Some(&topic_partitions)).await?;
         for one in &moving {
-            ensure!(one.partition == place && one.to() == target, "{one:?}");
+            ensure!(
+                one.partition == topic_partition && one.to() == target,
+                "{one:?}"
+            );
         }
         let all = admin.list_reassignments(None).await?;
-        let listed = all.iter().any(|one| one.partition == place);
+        let listed = all.iter().any(|one| one.partition == topic_partition);
         let replicas = admin.describe_topic(&topic).await?.partitions[0]
             .replicas
             .clone();
         if moving.is_empty() && !listed && replicas == target {
             break;
         }
-        patience.wait("the reassignment did not complete").await?;
+        deadline.wait("the reassignment did not complete").await?;
     }
     let config = ConsumerConfig::default().with_wait_max(Duration::from_millis(100));
     let mut consumer = Consumer::new(client(bootstrap), config).await?;
@@ -157,15 +163,15 @@ pub async fn partitions_move_to_other_brokers(bootstrap: &str) -> Result<()> {
         (None, ErrorCode::NO_REASSIGNMENT_IN_PROGRESS),
     ];
     for (target, expected) in cases {
-        let asked = [(place.clone(), target.clone())].into();
-        let outcomes = admin.alter_reassignments(&asked).await?;
-        let told = code(outcomes.get(&place));
-        ensure!(told == Some(expected), "{target:?}: {outcomes:?}");
+        let request = [(topic_partition.clone(), target.clone())].into();
+        let outcomes = admin.alter_reassignments(&request).await?;
+        let error_code = code(outcomes.get(&topic_partition));
+        ensure!(error_code == Some(expected), "{target:?}: {outcomes:?}");
     }
     let unknown = admin.unregister_broker(9_999).await;
-    let told = unknown.as_ref().err().and_then(Error::code);
+    let error_code = unknown.as_ref().err().and_then(Error::code);
     ensure!(
-        told == Some(ErrorCode::BROKER_ID_NOT_REGISTERED),
+        error_code == Some(ErrorCode::BROKER_ID_NOT_REGISTERED),
         "{unknown:?}"
     );
     Ok(())
@@ -173,7 +179,7 @@ pub async fn partitions_move_to_other_brokers(bootstrap: &str) -> Result<()> {
 
 /// Removed members, including static ones, leave the group immediately and are then reported as
 /// unknown.
-pub async fn members_are_taken_out_of_a_group(bootstrap: &str) -> Result<()> {
+pub async fn members_are_removed_from_a_group(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "taken-out", 2).await?;
     write(bootstrap, &topic, 2, 0..2).await?;
     let admin = Admin::new(client(bootstrap)).await?;
@@ -191,8 +197,8 @@ pub async fn members_are_taken_out_of_a_group(bootstrap: &str) -> Result<()> {
         before.len() == 1,
         "a static member left without being removed"
     );
-    let taken = admin.remove_group_members(&topic, &members, "moved");
-    taken.await?;
+    let removal = admin.remove_group_members(&topic, &members, "moved");
+    removal.await?;
     let after = admin.describe_group(&topic).await?;
     ensure!(
         after.members.is_empty() && after.state == "Empty",
@@ -235,8 +241,11 @@ pub async fn a_producer_is_fenced_by_an_operator(bootstrap: &str) -> Result<()> 
 }
 
 /// Returns the producer that has an open transaction in the partition.
-async fn open_in(admin: &Admin, place: &TopicPartition) -> Result<Option<PartitionProducer>> {
-    let producers = admin.describe_producers(place).await?;
+async fn open_transaction_producer(
+    admin: &Admin,
+    topic_partition: &TopicPartition,
+) -> Result<Option<PartitionProducer>> {
+    let producers = admin.describe_producers(topic_partition).await?;
     let mut open = producers
         .into_iter()
         .filter(|p| p.transaction_start.is_some());
@@ -247,7 +256,7 @@ async fn open_in(admin: &Admin, place: &TopicPartition) -> Result<Option<Partiti
 /// become visible.
 pub async fn a_hanging_transaction_is_aborted(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "hanging", 1).await?;
-    let place = TopicPartition::new(topic.as_str(), 0);
+    let topic_partition = TopicPartition::new(topic.as_str(), 0);
     let producer = open_transaction(bootstrap, &topic).await?;
     let transaction = producer.begin().await?;
     let hidden = Record::new(topic.as_str(), "hidden");
@@ -256,7 +265,7 @@ pub async fn a_hanging_transaction_is_aborted(bootstrap: &str) -> Result<()> {
     written.await?;
     write(bootstrap, &topic, 1, 5..6).await?;
     let admin = Admin::new(client(bootstrap)).await?;
-    let hanging = open_in(&admin, &place)
+    let hanging = open_transaction_producer(&admin, &topic_partition)
         .await?
         .context("a transaction is open")?;
     ensure!(hanging.transaction_start == Some(0), "{hanging:?}");
@@ -271,12 +280,14 @@ pub async fn a_hanging_transaction_is_aborted(bootstrap: &str) -> Result<()> {
         early.is_err(),
         "{early:?} is visible before the transaction has ended"
     );
-    let aborted = admin.abort_hanging(&place, 0).await?;
+    let aborted = admin.abort_hanging(&topic_partition, 0).await?;
     ensure!(aborted == hanging.producer_id, "{aborted}");
-    let again = admin.abort_hanging(&place, 0).await;
+    let again = admin.abort_hanging(&topic_partition, 0).await;
     ensure!(matches!(again, Err(Error::Config { .. })), "{again:?}");
     ensure!(
-        open_in(&admin, &place).await?.is_none(),
+        open_transaction_producer(&admin, &topic_partition)
+            .await?
+            .is_none(),
         "the transaction is still open"
     );
     let first = consumer.next_record().await?;

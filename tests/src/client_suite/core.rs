@@ -18,7 +18,7 @@ async fn reader(bootstrap: &str, config: ConsumerConfig) -> Result<Consumer> {
 
 /// Keys, values, nulls, ordered and repeated headers, and timestamps round-trip with every codec.
 /// So does a record that has none of them.
-pub async fn records_come_back_as_they_were_sent(bootstrap: &str) -> Result<()> {
+pub async fn records_round_trip(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "records", 1).await?;
     let mut sent = Vec::new();
     for compression in Compression::ALL {
@@ -82,8 +82,8 @@ pub async fn a_full_buffer_waits_and_close_loses_nothing(bootstrap: &str) -> Res
     producer.close().await?;
     let config = ConsumerConfig::default().with_prefetch_bytes_max(100_000);
     let mut consumer = reader(bootstrap, config).await?;
-    let places = (0..3).map(|p| (topic.as_str(), p, StartPosition::Earliest));
-    consumer.assign(places).await?;
+    let selected_partitions = (0..3).map(|p| (topic.as_str(), p, StartPosition::Earliest));
+    consumer.assign(selected_partitions).await?;
     let mut next = [0, 1, 2];
     let mut read = 0;
     let batches = consumer.batches();
@@ -109,33 +109,33 @@ pub async fn a_full_buffer_waits_and_close_loses_nothing(bootstrap: &str) -> Res
 }
 
 /// Partitions by key as Kafka does, round robin, or with a custom function.
-pub async fn each_partitioner_chooses_as_it_says(bootstrap: &str) -> Result<()> {
+pub async fn each_partitioner_chooses_the_expected_partitions(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "partitioner", 5).await?;
-    let place = async |partitioner: Partitioner, keys: &[&str]| -> Result<Vec<i32>> {
+    let target = async |partitioner: Partitioner, keys: &[&str]| -> Result<Vec<i32>> {
         let config = ProducerConfig::default().with_partitioner(partitioner);
         let producer = Producer::new(client(bootstrap), config).await?;
-        let mut places = Vec::new();
+        let mut selected_partitions = Vec::new();
         for key in keys {
             let record = Record::new(topic.as_str(), "v").with_key(key.to_string());
-            places.push(producer.send(record).await?.await?.partition);
+            selected_partitions.push(producer.send(record).await?.await?.partition);
         }
         producer.close().await?;
-        Ok(places)
+        Ok(selected_partitions)
     };
     let keys = ["a", "b", "c", "d", "e", "f"];
     let by_key: Vec<_> = keys
         .iter()
         .map(|k| partition_of_key(k.as_bytes(), 5))
         .collect();
-    ensure!(place(Partitioner::ByKey, &keys).await? == by_key);
-    ensure!(place(Partitioner::RoundRobin, &keys).await? == [0, 1, 2, 3, 4, 0]);
+    ensure!(target(Partitioner::ByKey, &keys).await? == by_key);
+    ensure!(target(Partitioner::RoundRobin, &keys).await? == [0, 1, 2, 3, 4, 0]);
     let last = Partitioner::own(|_, partitions| partitions as i32 - 1);
-    ensure!(place(last, &keys).await? == [4; 6]);
+    ensure!(target(last, &keys).await? == [4; 6]);
     Ok(())
 }
 
 /// Covers every `acks` setting, and topics and partitions that do not exist.
-pub async fn acks_and_errors_are_told(bootstrap: &str) -> Result<()> {
+pub async fn acks_and_errors_are_reported(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "acks", 1).await?;
     for acks in [Acks::None, Acks::Leader, Acks::All] {
         let config = ProducerConfig::default().with_acks(acks);
@@ -175,7 +175,7 @@ pub async fn acks_and_errors_are_told(bootstrap: &str) -> Result<()> {
 }
 
 /// Each offset reset policy handles an out-of-range offset as documented.
-pub async fn an_offset_out_of_range_is_reset_or_told(bootstrap: &str) -> Result<()> {
+pub async fn an_offset_out_of_range_is_reset_or_reported(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "reset", 1).await?;
     write(bootstrap, &topic, 1, 0..10).await?;
     let start = [(topic.as_str(), 0, StartPosition::Offset(1_000))];
@@ -214,19 +214,19 @@ pub async fn topics_are_administered(bootstrap: &str) -> Result<()> {
     let change = [ConfigChange::Set("retention.ms".into(), "123456".into())];
     admin.alter_configs(&resource, &change, false).await?;
     // The change takes a moment to reach the broker that serves the request.
-    let began = std::time::Instant::now();
+    let started = std::time::Instant::now();
     loop {
         let configs = admin.describe_configs(&resource).await?;
         let retention = configs.iter().find(|c| c.name == "retention.ms");
         if retention.and_then(|c| c.value.as_deref()) == Some("123456") {
             break;
         }
-        ensure!(began.elapsed() < Duration::from_secs(10), "{retention:?}");
+        ensure!(started.elapsed() < Duration::from_secs(10), "{retention:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     write(bootstrap, &name, 3, 0..9).await?;
-    let places = (0..3).map(|p| (name.clone(), p, StartPosition::Latest));
-    let ends = admin.offsets(places).await?;
+    let selected_partitions = (0..3).map(|p| (name.clone(), p, StartPosition::Latest));
+    let ends = admin.offsets(selected_partitions).await?;
     ensure!(
         ends.iter().map(|(_, _, end)| end).eq(&[3, 3, 3]),
         "{ends:?}"
@@ -244,22 +244,22 @@ pub async fn topics_are_administered(bootstrap: &str) -> Result<()> {
 
 /// A topic recreated under the same name is a different topic: records carry its ID, and deleting
 /// the old ID again does not affect it.
-pub async fn a_topic_is_told_from_an_earlier_one_of_its_name(bootstrap: &str) -> Result<()> {
+pub async fn a_recreated_topic_is_distinguished_by_its_id(bootstrap: &str) -> Result<()> {
     let name = topic(bootstrap, "again", 1).await?;
     let admin = Admin::new(client(bootstrap)).await?;
     let first = admin.describe_topic(&name).await?.id;
     ensure!(write_one(bootstrap, &name, "first").await? == first);
     admin.delete_topic_by_id(first).await?;
-    let began = std::time::Instant::now();
+    let started = std::time::Instant::now();
     // A Kafka broker may still have the deleted topic in its metadata.
     while let Err(error) = create(bootstrap, &name, 1).await {
-        ensure!(began.elapsed() < Duration::from_secs(15), "{error:#}");
+        ensure!(started.elapsed() < Duration::from_secs(15), "{error:#}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let second = loop {
         match admin.describe_topic(&name).await {
             Ok(topic) if topic.id != first => break topic.id,
-            other => ensure!(began.elapsed() < Duration::from_secs(15), "{other:?}"),
+            other => ensure!(started.elapsed() < Duration::from_secs(15), "{other:?}"),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
@@ -288,22 +288,22 @@ async fn write_one(bootstrap: &str, topic: &str, text: &'static str) -> Result<[
 }
 
 /// Deleting records advances the log start offset. Producers and replicas can be described.
-pub async fn records_are_deleted_and_replicas_shown(bootstrap: &str) -> Result<()> {
+pub async fn records_are_deleted_and_replicas_described(bootstrap: &str) -> Result<()> {
     let name = topic(bootstrap, "trimmed", 1).await?;
     write(bootstrap, &name, 1, 0..9).await?;
     let admin = Admin::new(client(bootstrap)).await?;
-    let place = TopicPartition::new(name.as_str(), 0);
-    let producers = admin.describe_producers(&place).await?;
+    let target = TopicPartition::new(name.as_str(), 0);
+    let producers = admin.describe_producers(&target).await?;
     ensure!(
         producers.len() == 1 && producers[0].last_sequence.is_some(),
         "{producers:?}"
     );
     let delete = async |before: Option<i64>| {
-        let asked = [(place.clone(), before)].into();
-        admin.delete_records(&asked).await
+        let request = [(target.clone(), before)].into();
+        admin.delete_records(&request).await
     };
     let starts = delete(Some(4)).await?;
-    ensure!(starts[&place] == 4, "{starts:?}");
+    ensure!(starts[&target] == 4, "{starts:?}");
     let error = delete(Some(10))
         .await
         .err()
@@ -312,30 +312,30 @@ pub async fn records_are_deleted_and_replicas_shown(bootstrap: &str) -> Result<(
     let first = admin.offsets([(name.clone(), 0, StartPosition::Earliest)]);
     ensure!(first.await?[0].2 == 4);
     let starts = delete(None).await?;
-    ensure!(starts[&place] == 9, "{starts:?}");
+    ensure!(starts[&target] == 9, "{starts:?}");
     let leader = admin.describe_topic(&name).await?.partitions[0].leader;
     let replicas = admin.describe_log_dirs(leader.context("a leader")?).await?;
     ensure!(
-        replicas.iter().any(|r| r.partition == place),
+        replicas.iter().any(|r| r.partition == target),
         "{replicas:?}"
     );
     Ok(())
 }
 
 /// A new assignment discards prefetched records, and lag decreases as records are read.
-pub async fn lag_and_positions_follow_what_is_handed_out(bootstrap: &str) -> Result<()> {
+pub async fn lag_and_positions_follow_delivered_records(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "lag", 2).await?;
     write(bootstrap, &topic, 2, 0..20).await?;
     let mut consumer = reader(bootstrap, ConsumerConfig::default()).await?;
     consumer
         .assign([(topic.as_str(), 0, StartPosition::Earliest)])
         .await?;
-    let place = TopicPartition::new(topic.as_str(), 0);
+    let target = TopicPartition::new(topic.as_str(), 0);
     for offset in 0..4 {
         ensure!(consumer.next_record().await?.offset == offset);
-        ensure!(consumer.position(&place) == Some(offset + 1));
+        ensure!(consumer.position(&target) == Some(offset + 1));
         ensure!(
-            consumer.lag().get(&place) == Some(&(9 - offset)),
+            consumer.lag().get(&target) == Some(&(9 - offset)),
             "{:?}",
             consumer.lag()
         );

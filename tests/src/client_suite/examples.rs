@@ -41,17 +41,17 @@ async fn run<T: Send + 'static>(
 ) -> Result<T> {
     let runtime = tokio::runtime::Handle::current();
     let running = tokio::task::spawn_blocking(move || {
-        let ended = runtime.block_on(example());
-        ended.map_err(|error| anyhow!("{error}"))
+        let result = runtime.block_on(example());
+        result.map_err(|error| anyhow!("{error}"))
     });
     running.await?
 }
 
 pub async fn example_produce_and_consume(bootstrap: &str) -> Result<()> {
-    let (at, topic) = (bootstrap.to_owned(), topic(bootstrap, "example", 3).await?);
+    let (servers, topic) = (bootstrap.to_owned(), topic(bootstrap, "example", 3).await?);
     let (written, mut read) = run(async move || {
-        let written = produce_example::run(&at, &topic, 200).await?;
-        Ok((written, consume_example::run(&at, &topic).await?))
+        let written = produce_example::run(&servers, &topic, 200).await?;
+        Ok((written, consume_example::run(&servers, &topic).await?))
     })
     .await?;
     read.sort_by_key(|value| value.parse::<u32>().unwrap_or(u32::MAX));
@@ -61,14 +61,14 @@ pub async fn example_produce_and_consume(bootstrap: &str) -> Result<()> {
 }
 
 pub async fn example_group(bootstrap: &str) -> Result<()> {
-    let (at, topic) = (
+    let (servers, topic) = (
         bootstrap.to_owned(),
         topic(bootstrap, "example-group", 2).await?,
     );
     write(bootstrap, &topic, 2, 0..20).await?;
     let mut read = run(async move || {
-        let first = group_example::run(&at, &topic, &topic, 12).await?;
-        let second = group_example::run(&at, &topic, &topic, 8).await?;
+        let first = group_example::run(&servers, &topic, &topic, 12).await?;
+        let second = group_example::run(&servers, &topic, &topic, 8).await?;
         Ok([first, second].concat())
     })
     .await?;
@@ -79,14 +79,14 @@ pub async fn example_group(bootstrap: &str) -> Result<()> {
 }
 
 pub async fn example_exactly_once(bootstrap: &str) -> Result<()> {
-    let _alone = DOUBLER.lock().await;
-    let at = bootstrap.to_owned();
+    let _guard = DOUBLER.lock().await;
+    let servers = bootstrap.to_owned();
     let input = topic(bootstrap, "example-once", 2).await?;
     let output = topic(bootstrap, "example-doubles", 2).await?;
     write(bootstrap, &input, 2, 0..40).await?;
     let mut read = run(async move || {
-        exactly_once_example::run(&at, &input, &output, 40).await?;
-        consume_example::run(&at, &output).await
+        exactly_once_example::run(&servers, &input, &output, 40).await?;
+        consume_example::run(&servers, &output).await
     })
     .await?;
     read.sort_by_key(|value| value.parse::<u32>().unwrap_or(u32::MAX));
@@ -96,21 +96,21 @@ pub async fn example_exactly_once(bootstrap: &str) -> Result<()> {
 }
 
 pub async fn example_outbox(bootstrap: &str) -> Result<()> {
-    let (at, topic) = (
+    let (servers, topic) = (
         bootstrap.to_owned(),
         topic(bootstrap, "example-outbox", 1).await?,
     );
-    let seen = run(async move || outbox_example::run(&at, &topic).await).await?;
+    let seen = run(async move || outbox_example::run(&servers, &topic).await).await?;
     ensure!(seen == ["created", "paid", "shipped"], "{seen:?}");
     Ok(())
 }
 
 pub async fn example_saga(bootstrap: &str) -> Result<()> {
-    let (at, topic) = (
+    let (servers, topic) = (
         bootstrap.to_owned(),
         topic(bootstrap, "example-saga", 2).await?,
     );
-    let [plain, rare] = run(async move || saga_example::run(&at, &topic).await).await?;
+    let [plain, rare] = run(async move || saga_example::run(&servers, &topic).await).await?;
     ensure!(plain == ["ordered", "paid", "reserved"], "{plain:?}");
     ensure!(
         rare == ["ordered", "paid", "out-of-stock", "refunded"],
@@ -120,18 +120,19 @@ pub async fn example_saga(bootstrap: &str) -> Result<()> {
 }
 
 pub async fn example_request_reply(bootstrap: &str) -> Result<()> {
-    let at = bootstrap.to_owned();
+    let servers = bootstrap.to_owned();
     let requests = topic(bootstrap, "example-requests", 2).await?;
     let replies = topic(bootstrap, "example-replies", 1).await?;
-    let answers = run(async move || request_reply_example::run(&at, &requests, &replies).await);
-    let answers = answers.await?;
-    ensure!(answers == ["TIDE", "LOG", "EBB"], "{answers:?}");
+    let responses =
+        run(async move || request_reply_example::run(&servers, &requests, &replies).await);
+    let responses = responses.await?;
+    ensure!(responses == ["TIDE", "LOG", "EBB"], "{responses:?}");
     Ok(())
 }
 
 pub async fn example_event_sourcing(bootstrap: &str) -> Result<()> {
-    let (at, topic) = (bootstrap.to_owned(), fresh("example-accounts"));
-    let accounts = run(async move || event_sourcing_example::run(&at, &topic).await).await?;
+    let (servers, topic) = (bootstrap.to_owned(), fresh("example-accounts"));
+    let accounts = run(async move || event_sourcing_example::run(&servers, &topic).await).await?;
     ensure!(
         accounts.balances["ann"] == 155 && accounts.balances["bob"] == -55,
         "{accounts:?}"
@@ -141,36 +142,40 @@ pub async fn example_event_sourcing(bootstrap: &str) -> Result<()> {
 }
 
 pub async fn example_retry_dlq(bootstrap: &str) -> Result<()> {
-    let (at, topic) = (
+    let (servers, topic) = (
         bootstrap.to_owned(),
         topic(bootstrap, "example-tasks", 1).await?,
     );
     create(bootstrap, &format!("{topic}.retry.1"), 1).await?;
     create(bootstrap, &format!("{topic}.dlq"), 1).await?;
     let name = topic.clone();
-    let (tries, letter) = run(async move || retry_dlq_example::run(&at, &topic).await).await?;
-    let tries: Vec<_> = tries.iter().map(|(name, n)| (name.as_str(), *n)).collect();
+    let (attempts, dead_letter) =
+        run(async move || retry_dlq_example::run(&servers, &topic).await).await?;
+    let attempts: Vec<_> = attempts
+        .iter()
+        .map(|(name, n)| (name.as_str(), *n))
+        .collect();
     ensure!(
-        tries == [("fourth", 4), ("good", 1), ("never", 6), ("second", 2)],
-        "{tries:?}"
+        attempts == [("fourth", 4), ("good", 1), ("never", 6), ("second", 2)],
+        "{attempts:?}"
     );
     ensure!(
-        letter["dlq.topic"] == name && letter["dlq.offset"] == "3",
-        "{letter:?}"
+        dead_letter["dlq.topic"] == name && dead_letter["dlq.offset"] == "3",
+        "{dead_letter:?}"
     );
     ensure!(
-        letter["dlq.reason"] == "never failed at try 6",
-        "{letter:?}"
+        dead_letter["dlq.reason"] == "never failed at try 6",
+        "{dead_letter:?}"
     );
     Ok(())
 }
 
 pub async fn example_queue(bootstrap: &str) -> Result<()> {
-    let (at, topic) = (
+    let (servers, topic) = (
         bootstrap.to_owned(),
         topic(bootstrap, "example-images", 2).await?,
     );
-    let outcome = run(async move || queue_example::run(&at, &topic).await).await?;
+    let outcome = run(async move || queue_example::run(&servers, &topic).await).await?;
     let outcome: Vec<_> = outcome.into_iter().collect();
     let expected = [
         ("large", (Verdict::Done, 2)),
@@ -178,14 +183,15 @@ pub async fn example_queue(bootstrap: &str) -> Result<()> {
         ("small", (Verdict::Done, 1)),
         ("tiny", (Verdict::Done, 1)),
     ];
-    let expected = expected.map(|(image, ended)| (image.to_owned(), ended));
+    let expected = expected.map(|(image, result)| (image.to_owned(), result));
     ensure!(outcome == expected, "{outcome:?}");
     Ok(())
 }
 
 pub async fn example_admin(bootstrap: &str) -> Result<()> {
-    let (at, topic) = (bootstrap.to_owned(), fresh("example-admin"));
-    let (partitions, retention) = run(async move || admin_example::run(&at, &topic).await).await?;
+    let (servers, topic) = (bootstrap.to_owned(), fresh("example-admin"));
+    let (partitions, retention) =
+        run(async move || admin_example::run(&servers, &topic).await).await?;
     ensure!(
         partitions == 4 && retention.as_deref() == Some("3600000"),
         "{retention:?}"

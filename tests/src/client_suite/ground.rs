@@ -104,9 +104,9 @@ pub async fn read_until(
     seen: &mut Seen,
     mut done: impl FnMut(&Seen, &[&mut Consumer]) -> bool,
 ) -> Result<()> {
-    let began = Instant::now();
+    let started = Instant::now();
     while !done(seen, members) {
-        if began.elapsed() > Duration::from_secs(30) {
+        if started.elapsed() > Duration::from_secs(30) {
             let assigned: Vec<_> = members.iter().map(|m| m.assignment()).collect();
             anyhow::bail!("read {} numbers; assigned: {assigned:?}", seen.len());
         }

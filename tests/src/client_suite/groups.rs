@@ -51,11 +51,11 @@ pub async fn a_group_reads_each_record_once(bootstrap: &str) -> Result<()> {
 
 /// A second member takes over half of the partitions while the first keeps reading. The partitions
 /// return to the first when the second leaves.
-pub async fn a_member_that_comes_takes_over_partitions(bootstrap: &str) -> Result<()> {
-    come_and_go(bootstrap, |id| GroupConfig::new(id)).await
+pub async fn a_joining_member_takes_over_partitions(bootstrap: &str) -> Result<()> {
+    join_and_leave(bootstrap, |id| GroupConfig::new(id)).await
 }
 
-async fn come_and_go(bootstrap: &str, group: impl Fn(&str) -> GroupConfig) -> Result<()> {
+async fn join_and_leave(bootstrap: &str, group: impl Fn(&str) -> GroupConfig) -> Result<()> {
     let topic = topic(bootstrap, "come", 6).await?;
     write(bootstrap, &topic, 6, 0..60).await?;
     let mut a = member(bootstrap, group(&topic)).await?;
@@ -89,7 +89,7 @@ async fn come_and_go(bootstrap: &str, group: impl Fn(&str) -> GroupConfig) -> Re
 }
 
 /// Two members with each assignor.
-pub async fn every_assignor_is_understood(bootstrap: &str) -> Result<()> {
+pub async fn every_assignor_works(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "assignors", 4).await?;
     write(bootstrap, &topic, 4, 0..40).await?;
     for assignor in Assignor::ALL {
@@ -112,17 +112,19 @@ pub async fn every_assignor_is_understood(bootstrap: &str) -> Result<()> {
 
 /// A manual commit covers exactly the delivered records. Auto-commit excludes the last delivered
 /// record, which may still be in processing when the consumer is dropped.
-pub async fn offsets_are_committed_up_to_what_was_dealt_with(bootstrap: &str) -> Result<()> {
+pub async fn commits_cover_only_processed_records(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "commits", 1).await?;
     write(bootstrap, &topic, 1, 0..20).await?;
-    let place = TopicPartition::new(topic.as_str(), 0);
+    let topic_partition = TopicPartition::new(topic.as_str(), 0);
     let committed = async |consumer: &mut Consumer| -> Result<Option<i64>> {
-        let committed = consumer.committed(std::slice::from_ref(&place)).await?;
-        Ok(committed.get(&place).map(|c| c.offset))
+        let committed = consumer
+            .committed(std::slice::from_ref(&topic_partition))
+            .await?;
+        Ok(committed.get(&topic_partition).map(|c| c.offset))
     };
 
-    let by_hand = GroupConfig::new(&topic).with_auto_commit(None);
-    let mut consumer = member(bootstrap, by_hand.clone()).await?;
+    let manual = GroupConfig::new(&topic).with_auto_commit(None);
+    let mut consumer = member(bootstrap, manual.clone()).await?;
     consumer.subscribe([topic.as_str()]).await?;
     for _ in 0..7 {
         consumer.next_record().await?;
@@ -136,7 +138,7 @@ pub async fn offsets_are_committed_up_to_what_was_dealt_with(bootstrap: &str) ->
     consumer.next_record().await?;
     consumer.close().await?;
 
-    let mut again = member(bootstrap, by_hand).await?;
+    let mut again = member(bootstrap, manual).await?;
     again.subscribe([topic.as_str()]).await?;
     ensure!(again.next_record().await?.offset == 7);
     again.close().await?;
@@ -146,25 +148,25 @@ pub async fn offsets_are_committed_up_to_what_was_dealt_with(bootstrap: &str) ->
     let mut consumer = member(bootstrap, automatic.clone()).await?;
     consumer.subscribe([topic.as_str()]).await?;
     let committer = consumer.committer()?;
-    let place_of = std::slice::from_ref(&place);
+    let queried = std::slice::from_ref(&topic_partition);
     let mut offset = 0;
     // A commit is skipped while the previous one is in flight, so commits may need more than five
     // records to catch up.
-    for in_hand in 0..20 {
+    for processing in 0..20 {
         consumer.next_record().await?;
-        let began = Instant::now();
+        let started = Instant::now();
         // Only one commit is in flight at a time, and a commit starts only when the application
         // polls.
-        while offset < in_hand - 1 && began.elapsed() < Duration::from_secs(10) {
-            let found = committer.committed(place_of).await?;
-            offset = found.get(&place).map_or(0, |found| found.offset);
+        while offset < processing - 1 && started.elapsed() < Duration::from_secs(10) {
+            let found = committer.committed(queried).await?;
+            offset = found.get(&topic_partition).map_or(0, |found| found.offset);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         ensure!(
-            offset <= in_hand,
-            "committed {offset} while processing record {in_hand}"
+            offset <= processing,
+            "committed {offset} while processing record {processing}"
         );
-        if in_hand >= 4 && offset >= in_hand - 1 {
+        if processing >= 4 && offset >= processing - 1 {
             return Ok(());
         }
         // The next commit becomes due.
@@ -175,7 +177,7 @@ pub async fn offsets_are_committed_up_to_what_was_dealt_with(bootstrap: &str) ->
 
 /// A restarted static member keeps its partitions and offsets, and the other members see no
 /// rebalance.
-pub async fn a_static_member_comes_back_without_a_rebalance(bootstrap: &str) -> Result<()> {
+pub async fn a_static_member_rejoins_without_a_rebalance(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "static", 4).await?;
     write(bootstrap, &topic, 4, 0..40).await?;
     let config = |instance: &str| {
@@ -192,8 +194,8 @@ pub async fn a_static_member_comes_back_without_a_rebalance(bootstrap: &str) -> 
     })
     .await?;
     let before = (assigned(&a), assigned(&b));
-    let heard = Heard::default();
-    b.set_rebalance_hook(heard.clone());
+    let calls = HookCalls::default();
+    b.set_rebalance_hook(calls.clone());
     a.close().await?;
     let mut a = member(bootstrap, config("a")).await?;
     a.subscribe([topic.as_str()]).await?;
@@ -205,9 +207,9 @@ pub async fn a_static_member_comes_back_without_a_rebalance(bootstrap: &str) -> 
     read_until(&mut [&mut a, &mut b], &mut seen, |seen, _| seen.len() == 80).await?;
     ensure!((assigned(&a), assigned(&b)) == before, "partitions moved");
     ensure!(
-        heard.all().is_empty(),
+        calls.all().is_empty(),
         "unexpected rebalance: {:?}",
-        heard.all()
+        calls.all()
     );
     ensure!(
         seen.values().all(|&times| times == 1),
@@ -218,7 +220,7 @@ pub async fn a_static_member_comes_back_without_a_rebalance(bootstrap: &str) -> 
 
 /// After the maximum poll interval another member gets the partitions. The first member rejoins
 /// when it polls again.
-pub async fn a_member_that_asks_no_more_loses_its_partitions(bootstrap: &str) -> Result<()> {
+pub async fn a_member_that_stops_polling_loses_its_partitions(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "idle", 2).await?;
     write(bootstrap, &topic, 2, 0..20).await?;
     let config = || {
@@ -227,8 +229,8 @@ pub async fn a_member_that_asks_no_more_loses_its_partitions(bootstrap: &str) ->
         group
     };
     let mut idle = member(bootstrap, config()).await?;
-    let heard = Heard::default();
-    idle.set_rebalance_hook(heard.clone());
+    let calls = HookCalls::default();
+    idle.set_rebalance_hook(calls.clone());
     idle.subscribe([topic.as_str()]).await?;
     let mut seen = Seen::new();
     read_until(&mut [&mut idle], &mut seen, |seen, _| seen.len() == 20).await?;
@@ -240,7 +242,7 @@ pub async fn a_member_that_asks_no_more_loses_its_partitions(bootstrap: &str) ->
     })
     .await?;
     // The hook has not been notified of the loss yet, because the member has not polled.
-    ensure!(heard.all().len() == 1, "{:?}", heard.all());
+    ensure!(calls.all().len() == 1, "{:?}", calls.all());
     read_until(&mut [&mut busy, &mut idle], &mut seen, |_, m| {
         m.iter().all(|m| m.assignment().len() == 1)
     })
@@ -249,31 +251,34 @@ pub async fn a_member_that_asks_no_more_loses_its_partitions(bootstrap: &str) ->
         seen.values().all(|&times| times == 1),
         "read twice: {seen:?}"
     );
-    let lost = heard.all().iter().any(|what| what.starts_with("lost"));
-    ensure!(lost, "{:?}", heard.all());
+    let lost = calls.all().iter().any(|event| event.starts_with("lost"));
+    ensure!(lost, "{:?}", calls.all());
     Ok(())
 }
 
 /// Records the calls to a rebalance hook.
 #[derive(Clone, Default)]
-struct Heard(Arc<Mutex<Vec<String>>>);
+struct HookCalls(Arc<Mutex<Vec<String>>>);
 
-impl Heard {
+impl HookCalls {
     fn all(&self) -> Vec<String> {
-        self.0.lock().map(|heard| heard.clone()).unwrap_or_default()
+        self.0.lock().map(|calls| calls.clone()).unwrap_or_default()
     }
 
-    fn note(&self, what: &str, places: &[TopicPartition]) {
-        let places: Vec<_> = places.iter().map(|p| p.partition.to_string()).collect();
-        if let Ok(mut heard) = self.0.lock() {
-            heard.push(format!("{what} {}", places.join(",")));
+    fn record(&self, event: &str, topic_partitions: &[TopicPartition]) {
+        let topic_partitions: Vec<_> = topic_partitions
+            .iter()
+            .map(|p| p.partition.to_string())
+            .collect();
+        if let Ok(mut calls) = self.0.lock() {
+            calls.push(format!("{event} {}", topic_partitions.join(",")));
         }
     }
 }
 
-impl RebalanceHook for Heard {
+impl RebalanceHook for HookCalls {
     fn assigned(&mut self, partitions: &[TopicPartition]) {
-        self.note("assigned", partitions);
+        self.record("assigned", partitions);
     }
 
     fn revoked<'a>(
@@ -284,18 +289,18 @@ impl RebalanceHook for Heard {
         Box::pin(async move {
             let offsets = partitions.iter().map(|p| (p.clone(), 1)).collect();
             let done = committer.commit(&offsets).await;
-            self.note(if done.is_ok() { "revoked" } else { "fenced" }, partitions);
+            self.record(if done.is_ok() { "revoked" } else { "fenced" }, partitions);
         })
     }
 
     fn lost(&mut self, partitions: &[TopicPartition]) {
-        self.note("lost", partitions);
+        self.record("lost", partitions);
     }
 }
 
 /// Cooperative assignors revoke only the partitions that move; eager assignors revoke all. In both
 /// cases the hook can still commit the final offsets.
-pub async fn hooks_hear_of_partitions(bootstrap: &str) -> Result<()> {
+pub async fn rebalance_hooks_are_called(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "hooks", 2).await?;
     for (assignor, expected) in [
         (
@@ -312,9 +317,9 @@ pub async fn hooks_hear_of_partitions(bootstrap: &str) -> Result<()> {
             let group = GroupConfig::new(&group).with_assignors([assignor]);
             group.with_auto_commit(None)
         };
-        let heard = Heard::default();
+        let calls = HookCalls::default();
         let mut a = member(bootstrap, config()).await?;
-        a.set_rebalance_hook(heard.clone());
+        a.set_rebalance_hook(calls.clone());
         a.subscribe([topic.as_str()]).await?;
         let mut seen = Seen::new();
         read_until(&mut [&mut a], &mut seen, |_, m| {
@@ -327,14 +332,14 @@ pub async fn hooks_hear_of_partitions(bootstrap: &str) -> Result<()> {
             m.iter().all(|m| m.assignment().len() == 1)
         })
         .await?;
-        let heard = heard.all();
-        let matching = heard
+        let calls = calls.all();
+        let matching = calls
             .iter()
             .zip(&expected)
             .filter(|(h, e)| h.starts_with(*e));
         ensure!(
-            heard.len() == expected.len() && matching.count() == expected.len(),
-            "{assignor}: {heard:?}"
+            calls.len() == expected.len() && matching.count() == expected.len(),
+            "{assignor}: {calls:?}"
         );
         let all = [0, 1].map(|p| TopicPartition::new(topic.as_str(), p));
         let moved = a.committed(&all).await?;
@@ -381,7 +386,7 @@ pub async fn seeking_by_offset_and_time(bootstrap: &str) -> Result<()> {
     consumer
         .assign([(topic.as_str(), 0, StartPosition::Earliest)])
         .await?;
-    let place = TopicPartition::new(topic.as_str(), 0);
+    let topic_partition = TopicPartition::new(topic.as_str(), 0);
     let tenth = async |consumer: &mut Consumer| -> Result<i64> {
         loop {
             let record = consumer.next_record().await?;
@@ -391,17 +396,17 @@ pub async fn seeking_by_offset_and_time(bootstrap: &str) -> Result<()> {
         }
     };
     let time = tenth(&mut consumer).await?;
-    consumer.seek(&place, StartPosition::Offset(3))?;
+    consumer.seek(&topic_partition, StartPosition::Offset(3))?;
     ensure!(consumer.next_record().await?.offset == 3);
-    consumer.seek(&place, StartPosition::Earliest)?;
+    consumer.seek(&topic_partition, StartPosition::Earliest)?;
     ensure!(consumer.next_record().await?.offset == 0);
-    consumer.seek(&place, StartPosition::Timestamp(time))?;
+    consumer.seek(&topic_partition, StartPosition::Timestamp(time))?;
     let found = consumer.next_record().await?;
     ensure!(
         found.timestamp_ms >= time && found.offset <= 10,
         "{found:?}"
     );
-    consumer.seek(&place, StartPosition::Latest)?;
+    consumer.seek(&topic_partition, StartPosition::Latest)?;
     let waiting = tokio::time::timeout(Duration::from_millis(500), consumer.next_record());
     ensure!(waiting.await.is_err(), "a record after the end");
     write(bootstrap, &topic, 1, 20..21).await?;
@@ -433,16 +438,21 @@ pub async fn a_new_topic_is_found(bootstrap: &str) -> Result<()> {
 pub async fn committed_offsets_are_deleted(bootstrap: &str) -> Result<()> {
     let name = topic(bootstrap, "forgotten", 2).await?;
     let admin = tidelog_client::Admin::new(super::ground::client(bootstrap)).await?;
-    let places = [0, 1].map(|p| TopicPartition::new(name.as_str(), p));
-    let offsets = places.iter().map(|place| (place.clone(), 0)).collect();
+    let topic_partitions = [0, 1].map(|p| TopicPartition::new(name.as_str(), p));
+    let offsets = topic_partitions
+        .iter()
+        .map(|topic_partition| (topic_partition.clone(), 0))
+        .collect();
     admin.alter_group_offsets(&name, &offsets).await?;
-    admin.delete_group_offsets(&name, &places[..1]).await?;
+    admin
+        .delete_group_offsets(&name, &topic_partitions[..1])
+        .await?;
     let left = admin.group_offsets(&name).await?;
-    ensure!(left.keys().eq(&places[1..]), "{left:?}");
+    ensure!(left.keys().eq(&topic_partitions[1..]), "{left:?}");
     Ok(())
 }
 
-pub async fn the_broker_assigns(bootstrap: &str) -> Result<()> {
+pub async fn the_broker_assigns_partitions(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "next", 4).await?;
     write(bootstrap, &topic, 4, 0..400).await?;
     let config = || GroupConfig::new(&topic).assigned_by_broker();
@@ -475,6 +485,6 @@ pub async fn the_broker_assigns(bootstrap: &str) -> Result<()> {
 }
 
 /// Like [`a_joining_member_takes_over_partitions`], with KIP-848.
-pub async fn the_broker_moves_partitions_to_who_comes(bootstrap: &str) -> Result<()> {
-    come_and_go(bootstrap, |id| GroupConfig::new(id).assigned_by_broker()).await
+pub async fn the_broker_moves_partitions_to_a_joining_member(bootstrap: &str) -> Result<()> {
+    join_and_leave(bootstrap, |id| GroupConfig::new(id).assigned_by_broker()).await
 }

@@ -51,9 +51,9 @@ use std::pin::Pin;
 use std::time::Duration;
 
 /// The timeout of one check, generous enough for a busy machine.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-type Running = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
+type CheckFuture = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 
 /// A test of one guarantee.
 pub struct Check {
@@ -61,7 +61,7 @@ pub struct Check {
     /// The broker feature that the check needs: `core`, `groups`, `nextgen`, `transactions`,
     /// `security` or `shares`.
     pub needs: &'static str,
-    run: fn(String) -> Running,
+    run: fn(String) -> CheckFuture,
 }
 
 impl Check {
@@ -71,8 +71,8 @@ impl Check {
     /// Fails if the check fails or times out.
     pub async fn run(&self, bootstrap: &str) -> Result<()> {
         let run = (self.run)(bootstrap.to_owned());
-        let ended = tokio::time::timeout(LIMIT, run).await;
-        ended.with_context(|| format!("timed out after {LIMIT:?}"))?
+        let result = tokio::time::timeout(TIMEOUT, run).await;
+        result.with_context(|| format!("timed out after {TIMEOUT:?}"))?
     }
 }
 
@@ -92,35 +92,35 @@ macro_rules! checks {
 
 checks! {
     "core": core {
-        records_come_back_as_they_were_sent,
+        records_round_trip,
         a_full_buffer_waits_and_close_loses_nothing,
-        each_partitioner_chooses_as_it_says,
-        acks_and_errors_are_told,
-        an_offset_out_of_range_is_reset_or_told,
+        each_partitioner_chooses_the_expected_partitions,
+        acks_and_errors_are_reported,
+        an_offset_out_of_range_is_reset_or_reported,
         topics_are_administered,
-        a_topic_is_told_from_an_earlier_one_of_its_name,
-        records_are_deleted_and_replicas_shown,
-        lag_and_positions_follow_what_is_handed_out,
+        a_recreated_topic_is_distinguished_by_its_id,
+        records_are_deleted_and_replicas_described,
+        lag_and_positions_follow_delivered_records,
     }
     "groups": groups {
         a_group_reads_each_record_once,
-        a_member_that_comes_takes_over_partitions,
-        every_assignor_is_understood,
-        offsets_are_committed_up_to_what_was_dealt_with,
-        a_static_member_comes_back_without_a_rebalance,
-        a_member_that_asks_no_more_loses_its_partitions,
-        hooks_hear_of_partitions,
+        a_joining_member_takes_over_partitions,
+        every_assignor_works,
+        commits_cover_only_processed_records,
+        a_static_member_rejoins_without_a_rebalance,
+        a_member_that_stops_polling_loses_its_partitions,
+        rebalance_hooks_are_called,
         a_paused_partition_waits,
         seeking_by_offset_and_time,
         a_new_topic_is_found,
         committed_offsets_are_deleted,
     }
     "transactions": transactions {
-        a_transaction_is_seen_whole_or_not_at_all,
-        an_empty_transaction_is_no_trouble,
+        a_transaction_is_visible_atomically,
+        an_empty_transaction_succeeds,
         a_newer_producer_fences_the_older,
         reading_and_writing_is_exactly_once,
-        an_open_transaction_hides_what_follows,
+        an_open_transaction_hides_later_records,
     }
     "groups": examples {
         example_produce_and_consume,
@@ -149,24 +149,24 @@ checks! {
         released_saga,
     }
     "core": admin {
-        what_has_settings_is_listed,
-        leaders_are_elected_where_that_is_needed,
-        partitions_move_to_other_brokers,
+        config_resources_are_listed,
+        leader_election_reports_a_result_per_partition,
+        partitions_are_reassigned,
     }
     "groups": admin {
-        members_are_taken_out_of_a_group,
+        members_are_removed_from_a_group,
     }
     "transactions": admin {
         a_producer_is_fenced_by_an_operator,
         a_hanging_transaction_is_aborted,
     }
     "security": security {
-        every_sasl_mechanism_is_taken,
-        a_wrong_password_is_told_at_once,
-        certificates_are_shown_and_checked,
+        every_sasl_mechanism_authenticates,
+        a_wrong_password_fails_immediately,
+        certificates_are_presented_and_verified,
     }
     "shares": shares {
-        each_word_on_a_job_has_its_effect,
+        each_acknowledgement_type_has_its_effect,
         workers_share_the_jobs,
     }
     "shares": examples {
@@ -176,8 +176,8 @@ checks! {
         released_queue,
     }
     "nextgen": groups {
-        the_broker_assigns,
-        the_broker_moves_partitions_to_who_comes,
+        the_broker_assigns_partitions,
+        the_broker_moves_partitions_to_a_joining_member,
     }
 }
 
@@ -185,14 +185,14 @@ checks! {
 /// the number of failures.
 pub async fn run(bootstrap: &str, needs: &[&str], only: &[String]) -> usize {
     use futures_util::{StreamExt, stream};
-    let wanted = all().into_iter().filter(|check| {
+    let selected = all().into_iter().filter(|check| {
         let named = only.is_empty() || only.iter().any(|name| check.name.contains(name.as_str()));
         named && needs.contains(&check.needs)
     });
-    let running = stream::iter(wanted).map(|check| async move {
-        let began = std::time::Instant::now();
+    let running = stream::iter(selected).map(|check| async move {
+        let started = std::time::Instant::now();
         let done = check.run(bootstrap).await;
-        let seconds = began.elapsed().as_secs_f64();
+        let seconds = started.elapsed().as_secs_f64();
         match &done {
             Ok(()) => println!("pass {} ({seconds:.1} s)", check.name),
             Err(error) => println!("FAIL {} ({seconds:.1} s): {error:#}", check.name),

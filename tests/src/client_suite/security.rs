@@ -13,23 +13,23 @@ use tidelog_client::{
     Record, Sasl, ScramHash, StartPosition, TlsConfig,
 };
 
-fn folder() -> Result<PathBuf> {
-    let folder = std::env::var_os("TIDELOG_TEST_CERTIFICATES");
-    Ok(folder
+fn certificate_dir() -> Result<PathBuf> {
+    let certificate_dir = std::env::var_os("TIDELOG_TEST_CERTIFICATES");
+    Ok(certificate_dir
         .context("TIDELOG_TEST_CERTIFICATES is not set")?
         .into())
 }
 
 /// The client configuration for the listener at the bootstrap port plus `port_offset`.
-fn listener(bootstrap: &str, after: u16) -> Result<ClientConfig> {
+fn listener(bootstrap: &str, port_offset: u16) -> Result<ClientConfig> {
     let (host, port) = bootstrap.rsplit_once(':').context("no port")?;
     let port: u16 = port.parse()?;
-    Ok(client(&format!("{host}:{}", port + after)))
+    Ok(client(&format!("{host}:{}", port + port_offset)))
 }
 
-fn trusting() -> Result<TlsConfig> {
-    let authority = std::fs::read(folder()?.join("ca.pem"))?;
-    Ok(TlsConfig::trusting(&authority)?)
+fn trusted_tls() -> Result<TlsConfig> {
+    let ca = std::fs::read(certificate_dir()?.join("ca.pem"))?;
+    Ok(TlsConfig::trusting(&ca)?)
 }
 
 async fn write_and_read(config: ClientConfig) -> Result<()> {
@@ -73,7 +73,7 @@ fn unsigned_token(user: &str) -> String {
 }
 
 /// Every mechanism, over TLS.
-pub async fn every_sasl_mechanism_is_taken(bootstrap: &str) -> Result<()> {
+pub async fn every_sasl_mechanism_authenticates(bootstrap: &str) -> Result<()> {
     for sasl in [
         Sasl::plain("ann", "secret"),
         Sasl::scram(ScramHash::Sha256, "ann", "secret"),
@@ -81,7 +81,7 @@ pub async fn every_sasl_mechanism_is_taken(bootstrap: &str) -> Result<()> {
         Sasl::oauth_bearer(async || Ok(unsigned_token("ann"))),
     ] {
         let config = listener(bootstrap, 1)?
-            .with_tls(trusting()?)
+            .with_tls(trusted_tls()?)
             .with_sasl(sasl.clone());
         write_and_read(config)
             .await
@@ -91,8 +91,8 @@ pub async fn every_sasl_mechanism_is_taken(bootstrap: &str) -> Result<()> {
 }
 
 /// The error is immediate and not retriable.
-pub async fn a_wrong_password_is_told_at_once(bootstrap: &str) -> Result<()> {
-    let began = std::time::Instant::now();
+pub async fn a_wrong_password_fails_immediately(bootstrap: &str) -> Result<()> {
+    let started = std::time::Instant::now();
     for sasl in [
         Sasl::plain("ann", "wrong"),
         Sasl::scram(ScramHash::Sha256, "ann", "wrong"),
@@ -100,7 +100,7 @@ pub async fn a_wrong_password_is_told_at_once(bootstrap: &str) -> Result<()> {
         Sasl::oauth_bearer(async || Ok("nonsense".to_owned())),
     ] {
         let config = listener(bootstrap, 1)?
-            .with_tls(trusting()?)
+            .with_tls(trusted_tls()?)
             .with_sasl(sasl.clone());
         let error = Admin::new(config)
             .await
@@ -112,20 +112,20 @@ pub async fn a_wrong_password_is_told_at_once(bootstrap: &str) -> Result<()> {
         );
     }
     ensure!(
-        began.elapsed() < Duration::from_secs(15),
+        started.elapsed() < Duration::from_secs(15),
         "{:?}",
-        began.elapsed()
+        started.elapsed()
     );
     Ok(())
 }
 
 /// The client presents a certificate when the broker requires one, and rejects a broker whose
 /// certificate has an unknown CA.
-pub async fn certificates_are_shown_and_checked(bootstrap: &str) -> Result<()> {
-    let folder = folder()?;
-    let read = |name: &str| std::fs::read(folder.join(name));
-    let (authority, chain, key) = (read("ca.pem")?, read("broker.crt")?, read("broker.key")?);
-    let identity = TlsConfig::with_identity(&authority, &chain, &key)?;
+pub async fn certificates_are_presented_and_verified(bootstrap: &str) -> Result<()> {
+    let certificate_dir = certificate_dir()?;
+    let read = |name: &str| std::fs::read(certificate_dir.join(name));
+    let (ca, chain, key) = (read("ca.pem")?, read("broker.crt")?, read("broker.key")?);
+    let identity = TlsConfig::with_identity(&ca, &chain, &key)?;
     write_and_read(listener(bootstrap, 2)?.with_tls(identity)).await?;
     // As in Java, a certificate that is itself in the truststore is trusted.
     let pinning = TlsConfig::with_identity(&chain, &chain, &key)?;

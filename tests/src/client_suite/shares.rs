@@ -26,16 +26,22 @@ fn number(job: &Job) -> String {
 
 /// # Errors
 /// Fails if an acknowledgement is rejected or does not have the expected effect.
-pub async fn each_word_on_a_job_has_its_effect(bootstrap: &str) -> Result<()> {
+pub async fn each_acknowledgement_type_has_its_effect(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "jobs", 1).await?;
     write(bootstrap, &topic, 1, 0..6).await?;
     let consumer = member(bootstrap, &topic).await?;
     let pause = Duration::from_millis(1_500);
-    let (mut tried, mut paused_at) = (BTreeMap::<String, u16>::new(), None);
-    while tried.len() < 6 || tried["1"] < 2 || tried["2"] < 2 || tried["3"] < 2 {
+    let (mut delivery_counts, mut paused_at) = (BTreeMap::<String, u16>::new(), None);
+    while delivery_counts.len() < 6
+        || delivery_counts["1"] < 2
+        || delivery_counts["2"] < 2
+        || delivery_counts["3"] < 2
+    {
         let job = consumer.next().await?;
         let (number, deliveries) = (number(&job), job.deliveries());
-        let before = tried.insert(number.clone(), deliveries).unwrap_or(0);
+        let before = delivery_counts
+            .insert(number.clone(), deliveries)
+            .unwrap_or(0);
         ensure!(
             deliveries == before + 1,
             "{number}: {deliveries} after {before}"
@@ -78,20 +84,20 @@ pub async fn workers_share_the_jobs(bootstrap: &str) -> Result<()> {
     let done: Arc<Mutex<BTreeMap<String, usize>>> = Arc::default();
     let all_done = Arc::new(Notify::new());
     let mut workers = Vec::new();
-    for who in 0..2 {
+    for worker_index in 0..2 {
         let consumer = member(bootstrap, &topic).await?;
-        let (done, told) = (done.clone(), all_done.clone());
+        let (done, finished) = (done.clone(), all_done.clone());
         let handler = move |job: Arc<Job>| {
-            let (done, told) = (done.clone(), told.clone());
+            let (done, finished) = (done.clone(), finished.clone());
             async move {
                 if job.offset % 50 == 7 && job.deliveries() == 1 {
                     return Err("the first delivery fails");
                 }
                 let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
-                done.insert(number(&job), who);
+                done.insert(number(&job), worker_index);
                 if done.len() == JOBS as usize {
-                    told.notify_waiters();
-                    told.notify_one();
+                    finished.notify_waiters();
+                    finished.notify_one();
                 }
                 Ok(Verdict::Done)
             }

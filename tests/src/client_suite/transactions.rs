@@ -24,8 +24,8 @@ async fn committed(bootstrap: &str, topic: &str, expected: usize) -> Result<Vec<
         .with_isolation(Isolation::ReadCommitted)
         .with_wait_max(Duration::from_millis(50));
     let mut consumer = Consumer::new(client(bootstrap), config).await?;
-    let places = [0, 1].map(|p| (topic, p, StartPosition::Earliest));
-    consumer.assign(places).await?;
+    let partitions = [0, 1].map(|p| (topic, p, StartPosition::Earliest));
+    consumer.assign(partitions).await?;
     let mut read = Vec::new();
     let mut ended = [false; 2];
     let reading = async {
@@ -52,7 +52,7 @@ async fn committed(bootstrap: &str, topic: &str, expected: usize) -> Result<Vec<
 
 /// Committed transactions are fully visible, in offset order. Aborted and dropped transactions are
 /// invisible.
-pub async fn a_transaction_is_seen_whole_or_not_at_all(bootstrap: &str) -> Result<()> {
+pub async fn a_transaction_is_visible_atomically(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "transaction", 2).await?;
     let producer = producer(bootstrap, &topic).await?;
     for (first, ending) in [
@@ -83,7 +83,7 @@ pub async fn a_transaction_is_seen_whole_or_not_at_all(bootstrap: &str) -> Resul
 }
 
 /// Empty transactions succeed and do not block later ones.
-pub async fn an_empty_transaction_is_no_trouble(bootstrap: &str) -> Result<()> {
+pub async fn an_empty_transaction_succeeds(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "empty", 2).await?;
     let producer = producer(bootstrap, &topic).await?;
     producer.begin().await?.commit().await?;
@@ -172,7 +172,7 @@ pub async fn reading_and_writing_is_exactly_once(bootstrap: &str) -> Result<()> 
 }
 
 /// A `read_uncommitted` consumer sees the records immediately; a `read_committed` consumer waits.
-pub async fn an_open_transaction_hides_what_follows(bootstrap: &str) -> Result<()> {
+pub async fn an_open_transaction_hides_later_records(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "open", 2).await?;
     let producer = producer(bootstrap, &topic).await?;
     let transaction = producer.begin().await?;
@@ -186,8 +186,8 @@ pub async fn an_open_transaction_hides_what_follows(bootstrap: &str) -> Result<(
         "records of an open transaction are visible"
     );
     let mut dirty = Consumer::new(client(bootstrap), ConsumerConfig::default()).await?;
-    let places = [0, 1].map(|p| (topic.as_str(), p, StartPosition::Earliest));
-    dirty.assign(places).await?;
+    let partitions = [0, 1].map(|p| (topic.as_str(), p, StartPosition::Earliest));
+    dirty.assign(partitions).await?;
     let mut seen = 0;
     while seen < 20 {
         seen += dirty.next().await?.records.len();

@@ -3,7 +3,7 @@
 //! In Tidelog the brokers also act as controllers. The controller listener of a combined node
 //! therefore becomes the peer listener, and the quorum voters become the seed brokers.
 
-use super::{Became, Values, parts};
+use super::{Translation, Values, parts};
 use crate::config::{Address, per_listener};
 
 const SEEDS: &str = "seed.brokers";
@@ -13,19 +13,19 @@ const PEERS: &str = "peer.listener";
 
 /// The role of the Kafka node that the file configures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Node {
+enum NodeRole {
     /// Broker and controller in one process; also assumed if no role is set.
     Combined,
     Broker,
     Controller,
     /// A broker in ZooKeeper mode.
-    OfZooKeeper,
+    ZooKeeperBroker,
     Unknown,
 }
 
 pub struct Members<'a> {
     values: &'a Values,
-    node: Node,
+    node: NodeRole,
 }
 
 /// One entry of `listeners`, as `NAME://HOST:PORT`.
@@ -49,34 +49,36 @@ fn listeners(list: &str) -> impl Iterator<Item = Listener<'_>> {
 
 impl<'a> Members<'a> {
     pub fn of(values: &'a Values) -> Members<'a> {
-        let roles: Vec<&str> = parts(values.of("process.roles")).collect();
+        let roles: Vec<&str> = parts(values.get("process.roles")).collect();
         let has = |role| roles.contains(&role);
         let node = match (has("broker"), has("controller")) {
-            (true, true) => Node::Combined,
-            (true, false) => Node::Broker,
-            (false, true) => Node::Controller,
-            _ if !roles.is_empty() => Node::Unknown,
-            _ if values.of("zookeeper.connect").is_empty() => Node::Combined,
-            _ => Node::OfZooKeeper,
+            (true, true) => NodeRole::Combined,
+            (true, false) => NodeRole::Broker,
+            (false, true) => NodeRole::Controller,
+            _ if !roles.is_empty() => NodeRole::Unknown,
+            _ if values.get("zookeeper.connect").is_empty() => NodeRole::Combined,
+            _ => NodeRole::ZooKeeperBroker,
         };
         Members { values, node }
     }
 
-    pub fn are_controllers_only(&self) -> bool {
-        self.node == Node::Controller
+    pub fn is_controller_only(&self) -> bool {
+        self.node == NodeRole::Controller
     }
 
     /// Translates a setting about cluster membership. Returns `None` for other settings.
-    pub fn became(&self, name: &str) -> Option<Became> {
+    pub fn translate(&self, name: &str) -> Option<Translation> {
         match name {
             "process.roles" => self.roles(),
-            "zookeeper.connect" if self.node == Node::OfZooKeeper => Some(self.names_nobody(
-                "Tidelog brokers discover each other through seed.brokers instead of ZooKeeper",
-            )),
+            "zookeeper.connect" if self.node == NodeRole::ZooKeeperBroker => {
+                Some(self.reject_without_seeds(
+                    "Tidelog brokers discover each other through seed.brokers instead of ZooKeeper",
+                ))
+            }
             "controller.quorum.voters" => self.voters(),
             "controller.quorum.bootstrap.servers" => Some(self.bootstrap()),
             "controller.listener.names" => self.controllers(),
-            _ if self.is_of_controllers(name) => Some(self.of_peers(name)),
+            _ if self.is_controller_listener_setting(name) => Some(self.to_peer_setting(name)),
             "broker.id" => self.broker_id(),
             LISTENERS => Some(self.listeners()),
             ADVERTISED => Some(self.advertised()),
@@ -84,26 +86,26 @@ impl<'a> Members<'a> {
         }
     }
 
-    fn roles(&self) -> Option<Became> {
+    fn roles(&self) -> Option<Translation> {
         match self.node {
-            Node::Controller => Some(Became::refused(
+            NodeRole::Controller => Some(Translation::rejected(
                 "Tidelog has no controller-only nodes, because the brokers store the metadata: \
                  start only the brokers, and omit this node",
                 None,
             )),
-            Node::Broker => Some(self.names_nobody(
+            NodeRole::Broker => Some(self.reject_without_seeds(
                 "Tidelog has no separate controllers, because the brokers store the metadata, \
                  so this file does not specify which brokers form the cluster",
             )),
-            Node::Unknown => Some(Became::refused("write broker,controller", None)),
-            Node::Combined | Node::OfZooKeeper => None,
+            NodeRole::Unknown => Some(Translation::rejected("write broker,controller", None)),
+            NodeRole::Combined | NodeRole::ZooKeeperBroker => None,
         }
     }
 
     /// Rejects a file that does not list the brokers. Otherwise each broker would silently form a
     /// cluster of its own.
-    fn names_nobody(&self, reason: &str) -> Became {
-        let id = [self.values.of("node.id"), self.values.of("broker.id")];
+    fn reject_without_seeds(&self, reason: &str) -> Translation {
+        let id = [self.values.get("node.id"), self.values.get("broker.id")];
         let id = id.into_iter().find(|id| id.parse::<u32>().is_ok());
         let id = id.unwrap_or("ID");
         let remedy = format!(
@@ -111,27 +113,27 @@ impl<'a> Members<'a> {
              --set {SEEDS}={id}@HOST:9192,…; or run this broker as a single-broker cluster: \
              --set {SEEDS}="
         );
-        Became::refused(remedy, Some(SEEDS))
+        Translation::rejected(remedy, Some(SEEDS))
     }
 
-    fn voters(&self) -> Option<Became> {
-        let has_voters = !self.values.of("controller.quorum.voters").is_empty();
-        let counts = has_voters && self.node == Node::Combined;
-        (!counts).then_some(Became::LeftOut)
+    fn voters(&self) -> Option<Translation> {
+        let has_voters = !self.values.get("controller.quorum.voters").is_empty();
+        let applies = has_voters && self.node == NodeRole::Combined;
+        (!applies).then_some(Translation::Ignored)
     }
 
-    fn bootstrap(&self) -> Became {
-        if self.node != Node::Combined {
-            return Became::LeftOut;
+    fn bootstrap(&self) -> Translation {
+        if self.node != NodeRole::Combined {
+            return Translation::Ignored;
         }
-        if !self.values.of("controller.quorum.voters").is_empty() {
-            return Became::Behind("controller.quorum.voters");
+        if !self.values.get("controller.quorum.voters").is_empty() {
+            return Translation::Overridden("controller.quorum.voters");
         }
-        let servers = self.values.of("controller.quorum.bootstrap.servers");
+        let servers = self.values.get("controller.quorum.bootstrap.servers");
         let servers: Vec<&str> = parts(servers).collect();
         match servers[..] {
-            [] => Became::LeftOut,
-            [one] if self.is_own(one) => Became::Met("this is a single-broker cluster"),
+            [] => Translation::Ignored,
+            [one] if self.is_own(one) => Translation::Satisfied("this is a single-broker cluster"),
             _ => {
                 let voters: Vec<String> = servers.iter().map(|at| format!("ID@{at}")).collect();
                 let reason = format!(
@@ -139,7 +141,7 @@ impl<'a> Members<'a> {
                      the node.id of each",
                     voters.join(",")
                 );
-                Became::refused(reason, Some(SEEDS))
+                Translation::rejected(reason, Some(SEEDS))
             }
         }
     }
@@ -149,27 +151,27 @@ impl<'a> Members<'a> {
         let Ok(server) = server.parse::<Address>() else {
             return false;
         };
-        let lists = [LISTENERS, ADVERTISED].map(|name| self.values.of(name));
+        let lists = [LISTENERS, ADVERTISED].map(|name| self.values.get(name));
         let own = || lists.iter().flat_map(|list| listeners(list));
-        let address = |l: Listener<'_>| Address::of_listener(l.address).ok();
-        let is_its_port = own()
+        let address = |l: Listener<'_>| Address::parse_listener(l.address).ok();
+        let port_matches = own()
             .filter(|l| self.is_for_controllers(*l))
             .filter_map(address)
             .any(|a| a.port == server.port);
-        let is_its_host = || own().filter_map(address).any(|a| a.host == server.host);
-        is_its_port && (server.is_loopback() || is_its_host())
+        let host_matches = || own().filter_map(address).any(|a| a.host == server.host);
+        port_matches && (server.is_loopback() || host_matches())
     }
 
     /// Older files have both `broker.id` and `node.id`, and may leave `broker.id` at -1.
-    fn broker_id(&self) -> Option<Became> {
-        let (old, new) = (self.values.of("broker.id"), self.values.of("node.id"));
+    fn broker_id(&self) -> Option<Translation> {
+        let (old, new) = (self.values.get("broker.id"), self.values.get("node.id"));
         if new.is_empty() {
             return None;
         }
         Some(if old == new || old == "-1" {
-            Became::Behind("node.id")
+            Translation::Overridden("node.id")
         } else {
-            Became::refused(
+            Translation::rejected(
                 format!("node.id is {new}: use the same value, or remove this setting"),
                 None,
             )
@@ -177,13 +179,13 @@ impl<'a> Members<'a> {
     }
 
     fn is_for_controllers(&self, listener: Listener<'_>) -> bool {
-        let mut names = parts(self.values.of("controller.listener.names"));
+        let mut names = parts(self.values.get("controller.listener.names"));
         names.any(|name| name.eq_ignore_ascii_case(listener.name))
     }
 
     /// The security protocol of a listener, in upper case.
     fn protocol(&self, listener: Listener<'_>) -> String {
-        let pairs = parts(self.values.of("listener.security.protocol.map"));
+        let pairs = parts(self.values.get("listener.security.protocol.map"));
         let mut pairs = pairs.filter_map(|pair| pair.split_once(':'));
         let mapped = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(listener.name));
         let protocol = mapped.map_or(listener.name, |(_, protocol)| protocol.trim());
@@ -191,29 +193,29 @@ impl<'a> Members<'a> {
     }
 
     /// Whether the listener uses SASL, which is not supported between brokers.
-    fn has_login(&self, listener: Listener<'_>) -> bool {
+    fn uses_sasl(&self, listener: Listener<'_>) -> bool {
         self.protocol(listener).starts_with("SASL")
     }
 
     /// The controller listener becomes the peer listener, with TLS if it uses TLS.
-    fn controllers(&self) -> Option<Became> {
-        let mut all = listeners(self.values.of(LISTENERS));
+    fn controllers(&self) -> Option<Translation> {
+        let mut all = listeners(self.values.get(LISTENERS));
         let controller = all.find(|l| self.is_for_controllers(*l))?;
-        if self.has_login(controller) {
+        if self.uses_sasl(controller) {
             let reason = format!(
                 "{}: brokers authenticate each other with TLS certificates, not SASL. Set the \
                  address with --set {PEERS}=HOST:PORT, and set peer.tls to require",
                 controller.text
             );
-            return Some(Became::refused(reason, Some(PEERS)));
+            return Some(Translation::rejected(reason, Some(PEERS)));
         }
         let has_tls = self.protocol(controller) == "SSL";
-        has_tls.then(|| Became::one("peer.tls", "require"))
+        has_tls.then(|| Translation::single("peer.tls", "require"))
     }
 
     /// Whether `name` is a per-listener setting of a controller listener.
-    fn is_of_controllers(&self, name: &str) -> bool {
-        let mut names = parts(self.values.of("controller.listener.names"));
+    fn is_controller_listener_setting(&self, name: &str) -> bool {
+        let mut names = parts(self.values.get("controller.listener.names"));
         names.any(|listener| {
             let prefix = format!("listener.name.{}.", listener.to_lowercase());
             name.to_lowercase().starts_with(&prefix)
@@ -221,32 +223,33 @@ impl<'a> Members<'a> {
     }
 
     /// Translates a per-listener setting of a controller listener to its `peer.` counterpart.
-    fn of_peers(&self, name: &str) -> Became {
-        let setting = per_listener::without_listener(name).map(|(_, setting)| setting);
-        let ours = setting.and_then(|setting| per_listener::find(&format!("peer.{setting}")));
-        ours.map_or(Became::LeftOut, |(ours, _)| {
-            Became::one(&ours, self.values.of(name))
+    fn to_peer_setting(&self, name: &str) -> Translation {
+        let setting = per_listener::split_listener(name).map(|(_, setting)| setting);
+        let tidelog_name =
+            setting.and_then(|setting| per_listener::find(&format!("peer.{setting}")));
+        tidelog_name.map_or(Translation::Ignored, |(tidelog_name, _)| {
+            Translation::single(&tidelog_name, self.values.get(name))
         })
     }
 
-    fn listeners(&self) -> Became {
-        let all = listeners(self.values.of(LISTENERS));
+    fn listeners(&self) -> Translation {
+        let all = listeners(self.values.get(LISTENERS));
         let (controllers, clients): (Vec<_>, Vec<_>) =
             all.partition(|l| self.is_for_controllers(*l));
         if clients.is_empty() {
             let reason = "there is no client listener: add PLAINTEXT://:9092";
-            return Became::refused(reason, Some(LISTENERS));
+            return Translation::rejected(reason, Some(LISTENERS));
         }
         let mut settings = vec![(LISTENERS.to_owned(), joined(&clients))];
-        let controller = controllers.first().filter(|l| !self.has_login(**l));
+        let controller = controllers.first().filter(|l| !self.uses_sasl(**l));
         settings.extend(controller.map(|l| (PEERS.to_owned(), l.address.to_owned())));
-        Became::Settings(settings)
+        Translation::Settings(settings)
     }
 
-    fn advertised(&self) -> Became {
-        let all = listeners(self.values.of(ADVERTISED));
+    fn advertised(&self) -> Translation {
+        let all = listeners(self.values.get(ADVERTISED));
         let clients: Vec<_> = all.filter(|l| !self.is_for_controllers(*l)).collect();
-        Became::one(ADVERTISED, &joined(&clients))
+        Translation::single(ADVERTISED, &joined(&clients))
     }
 }
 

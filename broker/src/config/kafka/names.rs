@@ -2,8 +2,8 @@
 //!
 //! Settings with the same name in both, and settings that are safe to ignore, need no entry.
 
-use crate::config::check::{broker_setting, nearest};
 use crate::config::table::BROKER;
+use crate::config::validate::{broker_setting, nearest};
 
 /// The Tidelog counterpart of a Kafka setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,12 +14,12 @@ pub enum Counterpart {
     Always(&'static str),
     /// Unsupported and dangerous to ignore, for the given reason, except with the listed values,
     /// which enable nothing.
-    Missing(&'static [&'static str], &'static str),
+    Unsupported(&'static [&'static str], &'static str),
 }
 
-use Counterpart::{Always, Missing, Named};
+use Counterpart::{Always, Named, Unsupported};
 
-const NO_PEER_LOGIN: &str =
+const NO_PEER_SASL: &str =
     "brokers do not use SASL with each other; they connect through peer.listener";
 const NO_KERBEROS: &str =
     "Kerberos is not supported: remove this setting, and see sasl.enabled.mechanisms";
@@ -35,17 +35,20 @@ const NO_CALLBACK: &str = "quota callback classes are not supported: remove this
      and client ids with kafka-configs";
 const NO_QUOTA: &str = "Kafka has removed this setting too: remove it, and set a quota for the default client id \
      with kafka-configs";
-const GONE: &str = "Kafka has removed this setting too: use listeners and advertised.listeners";
+const REMOVED: &str = "Kafka has removed this setting too: use listeners and advertised.listeners";
 const UNLIMITED: &str = "9223372036854775807";
 
 const NAMES: &[(&str, Counterpart)] = &[
-    ("advertised.host.name", Missing(&[""], GONE)),
-    ("advertised.port", Missing(&[""], GONE)),
+    ("advertised.host.name", Unsupported(&[""], REMOVED)),
+    ("advertised.port", Unsupported(&[""], REMOVED)),
     (
         "alter.config.policy.class.name",
-        Missing(&[""], NO_POLICIES),
+        Unsupported(&[""], NO_POLICIES),
     ),
-    ("client.quota.callback.class", Missing(&[""], NO_CALLBACK)),
+    (
+        "client.quota.callback.class",
+        Unsupported(&[""], NO_CALLBACK),
+    ),
     (
         "controller.listener.names",
         Always("brokers connect to each other through peer.listener"),
@@ -54,16 +57,16 @@ const NAMES: &[(&str, Counterpart)] = &[
     ("controller.quorum.voters", Named("seed.brokers")),
     (
         "create.topic.policy.class.name",
-        Missing(&[""], NO_POLICIES),
+        Unsupported(&[""], NO_POLICIES),
     ),
     (
         "delete.topic.enable",
-        Missing(
+        Unsupported(
             &["", "true"],
             "topic deletion is always enabled: remove this setting if that is acceptable",
         ),
     ),
-    ("host.name", Missing(&[""], GONE)),
+    ("host.name", Unsupported(&[""], REMOVED)),
     (
         "inter.broker.protocol.version",
         Always("brokers follow the cluster's metadata.version"),
@@ -75,32 +78,29 @@ const NAMES: &[(&str, Counterpart)] = &[
         "org.apache.kafka.sasl.oauthbearer.allowed.urls",
         Always("it applies only to Java; brokers contact only sasl.oauthbearer.jwks.endpoint.url"),
     ),
-    ("port", Missing(&[""], GONE)),
+    ("port", Unsupported(&[""], REMOVED)),
     (
         "process.roles",
         Always("every broker also acts as a controller"),
     ),
     (
         "quota.consumer.default",
-        Missing(&["", UNLIMITED], NO_QUOTA),
+        Unsupported(&["", UNLIMITED], NO_QUOTA),
     ),
     (
         "quota.producer.default",
-        Missing(&["", UNLIMITED], NO_QUOTA),
+        Unsupported(&["", UNLIMITED], NO_QUOTA),
     ),
     (
         "remote.log.storage.system.enable",
-        Missing(
+        Unsupported(
             &["", "false"],
             "tiered storage is not supported: records stay on the brokers' disks, so make sure \
              that these are large enough, and remove this setting",
         ),
     ),
-    ("sasl.mechanism.controller.protocol", Always(NO_PEER_LOGIN)),
-    (
-        "sasl.mechanism.inter.broker.protocol",
-        Always(NO_PEER_LOGIN),
-    ),
+    ("sasl.mechanism.controller.protocol", Always(NO_PEER_SASL)),
+    ("sasl.mechanism.inter.broker.protocol", Always(NO_PEER_SASL)),
     (
         "sasl.oauthbearer.scope.claim.name",
         Always("ACLs determine a user's permissions, not token scopes"),
@@ -119,16 +119,16 @@ pub fn counterpart(name: &str) -> Option<Counterpart> {
 
 /// The remedy for a Kafka-only setting in a source that accepts only Tidelog settings: TOML, the
 /// environment or the command line.
-pub fn instead_of(name: &str) -> Option<String> {
-    let begins = |beginnings: &[&str]| beginnings.iter().any(|b| name.starts_with(b));
+pub fn remedy_for(name: &str) -> Option<String> {
+    let starts_with_any = |prefixes: &[&str]| prefixes.iter().any(|b| name.starts_with(b));
     Some(match counterpart(name) {
-        Some(Named(ours)) => format!("use {ours} instead"),
+        Some(Named(tidelog_name)) => format!("use {tidelog_name} instead"),
         Some(Always(reason)) => format!("remove it: {reason}"),
-        Some(Missing(_, reason)) => reason.to_owned(),
+        Some(Unsupported(_, reason)) => reason.to_owned(),
         None if broker_setting(name).is_some() => return None,
         None if name.ends_with(JAAS) => USERS.to_owned(),
-        None if begins(&["sasl.kerberos."]) => NO_KERBEROS.to_owned(),
-        None if begins(&["controller.", "sasl.", "zookeeper."]) => {
+        None if starts_with_any(&["sasl.kerberos."]) => NO_KERBEROS.to_owned(),
+        None if starts_with_any(&["controller.", "sasl.", "zookeeper."]) => {
             "this Kafka setting is not needed: remove it".to_owned()
         }
         None => return None,
@@ -136,7 +136,7 @@ pub fn instead_of(name: &str) -> Option<String> {
 }
 
 /// The setting that was probably meant by a name that is unknown to both Kafka and Tidelog.
-pub fn misspelt(name: &str) -> Option<&'static str> {
+pub fn intended_name(name: &str) -> Option<&'static str> {
     let known = BROKER.iter().map(|s| s.name);
     let known = known.chain(NAMES.iter().map(|(name, _)| *name));
     // The threshold is tight because some valid Kafka names resemble Tidelog's.
@@ -148,20 +148,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_sorted_and_lead_to_settings_of_ours() {
+    fn names_are_sorted_and_map_to_existing_settings() {
         assert!(NAMES.is_sorted_by_key(|(name, _)| *name));
         for (name, counterpart) in NAMES {
-            if let Named(ours) = counterpart {
-                assert!(broker_setting(ours).is_some(), "{name}");
+            if let Named(tidelog_name) = counterpart {
+                assert!(broker_setting(tidelog_name).is_some(), "{name}");
             }
         }
         for setting in BROKER {
-            assert_eq!(instead_of(setting.name), None, "{}", setting.name);
+            assert_eq!(remedy_for(setting.name), None, "{}", setting.name);
         }
     }
 
     #[test]
-    fn only_a_slip_is_taken_for_another_name() {
+    fn only_a_typo_gets_a_suggestion() {
         for (name, meant) in [
             ("num.partition", Some("num.partitions")),
             ("log.dri", Some("log.dir")),
@@ -170,7 +170,7 @@ mod tests {
             ("offsets.topic.compression.codec", None),
             ("replica.fetch.max.bytes", None),
         ] {
-            assert_eq!(misspelt(name), meant, "{name}");
+            assert_eq!(intended_name(name), meant, "{name}");
         }
     }
 }

@@ -1,4 +1,4 @@
-use super::{left_out, slips};
+use super::{ignored_names, likely_mistakes};
 use crate::cluster::Settings;
 use crate::config::ports::PeerTls;
 use crate::config::{BrokerConfig, cluster};
@@ -76,7 +76,7 @@ fn load(text: &str, set: &[&str]) -> Result<BrokerConfig, String> {
 }
 
 #[test]
-fn the_file_of_a_combined_node_makes_a_cluster_of_one() {
+fn a_combined_node_forms_a_single_broker_cluster() {
     let config = load(COMBINED, &[]).expect("accepted");
     let fixed = &config.fixed;
     assert_eq!(fixed.listeners, "0.0.0.0:9092");
@@ -92,14 +92,14 @@ fn the_file_of_a_combined_node_makes_a_cluster_of_one() {
         "{source}"
     );
     assert_eq!(
-        left_out(&config.kafkas).as_deref(),
+        ignored_names(&config.kafka_lines).as_deref(),
         Some(
             "share.coordinator.state.topic.min.isr, \
              share.coordinator.state.topic.replication.factor, \
              socket.receive.buffer.bytes, socket.send.buffer.bytes"
         )
     );
-    assert_eq!(slips(&config.kafkas), None);
+    assert_eq!(likely_mistakes(&config.kafka_lines), None);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn combined_nodes_find_each_other_by_their_voters() {
         (format!("node-{id}"), load(&text, &[]).expect("accepted"))
     };
     let nodes = [1, 2, 3].map(node);
-    assert_eq!(cluster::disagreements(&nodes), Vec::<String>::new());
+    assert_eq!(cluster::conflicts(&nodes), Vec::<String>::new());
     let (_, second) = &nodes[1];
     assert_eq!(second.seeds().len(), 3);
     assert_eq!(second.peer_address(), "10.0.0.2:9093");
@@ -122,15 +122,15 @@ fn combined_nodes_find_each_other_by_their_voters() {
 }
 
 #[test]
-fn a_file_that_names_no_brokers_waits_for_their_names() {
+fn a_file_without_voters_requires_seed_brokers() {
     for (text, line) in [
         (BROKER, "line 1: process.roles"),
         (ZOOKEEPER, "line 6: zookeeper.connect"),
     ] {
-        let said = load(text, &[]).expect_err("no seed brokers");
-        assert!(said.starts_with(&format!("FILE: {line}")), "{said}");
-        assert!(said.contains("--set seed.brokers="), "{said}");
-        assert_eq!(said.lines().count(), 1, "{said}");
+        let error = load(text, &[]).expect_err("no seed brokers");
+        assert!(error.starts_with(&format!("FILE: {line}")), "{error}");
+        assert!(error.contains("--set seed.brokers="), "{error}");
+        assert_eq!(error.lines().count(), 1, "{error}");
         let alone = load(text, &["seed.brokers="]).expect("a cluster of its own");
         assert_eq!(alone.seeds(), []);
         let named = format!("{text}seed.brokers=7@10.0.0.7:9192\n");
@@ -143,17 +143,17 @@ fn a_file_that_names_no_brokers_waits_for_their_names() {
 }
 
 #[test]
-fn a_controller_alone_is_no_broker() {
-    let said = load(CONTROLLER, &["seed.brokers="]).expect_err("a controller");
+fn a_controller_only_file_is_rejected() {
+    let error = load(CONTROLLER, &["seed.brokers="]).expect_err("a controller");
     assert!(
-        said.starts_with("FILE: line 1: process.roles = controller: "),
-        "{said}"
+        error.starts_with("FILE: line 1: process.roles = controller: "),
+        "{error}"
     );
-    assert_eq!(said.lines().count(), 1, "{said}");
+    assert_eq!(error.lines().count(), 1, "{error}");
 }
 
 #[test]
-fn what_would_be_dangerous_to_leave_out_is_refused() {
+fn settings_that_are_dangerous_to_ignore_are_rejected() {
     for (line, reason) in [
         (
             "listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=GSSAPI",
@@ -199,26 +199,26 @@ fn what_would_be_dangerous_to_leave_out_is_refused() {
         ),
         ("log.dirs=C:\\users", "a backslash is \\\\"),
     ] {
-        let said = load(line, &[]).expect_err(line);
+        let error = load(line, &[]).expect_err(line);
         assert!(
-            said.contains("line ") && said.contains(reason),
-            "{line}: {said}"
+            error.contains("line ") && error.contains(reason),
+            "{line}: {error}"
         );
     }
     let all = "delete.topic.enable=false\nlog.dirs=/a,/b\nssl.keystore.password=secret\n";
-    let said = load(all, &[]).expect_err("two of them");
+    let error = load(all, &[]).expect_err("two of them");
     assert!(
-        said.contains("\n  line 1: ") && said.contains("\n  line 2: "),
-        "{said}"
+        error.contains("\n  line 1: ") && error.contains("\n  line 2: "),
+        "{error}"
     );
-    assert!(!said.contains("secret"), "{said}");
+    assert!(!error.contains("secret"), "{error}");
     let users = "sasl.jaas.config=x required user_ann=\"secret\";";
-    let said = load(users, &[]).expect_err("users");
-    assert!(!said.contains("secret"), "{said}");
+    let error = load(users, &[]).expect_err("users");
+    assert!(!error.contains("secret"), "{error}");
 }
 
 #[test]
-fn what_is_given_elsewhere_answers_a_refused_line() {
+fn a_setting_configured_elsewhere_lifts_the_rejection() {
     for (text, set) in [
         ("log.dirs=/disk1,/disk2", "data.dir=/disk1"),
         ("log.dirs=${env:DATA}", "data.dir=/disk1"),
@@ -237,7 +237,7 @@ fn what_is_given_elsewhere_answers_a_refused_line() {
 }
 
 #[test]
-fn harmless_values_of_dangerous_settings_ask_for_nothing() {
+fn harmless_values_of_dangerous_settings_are_accepted() {
     let text = "super.users=\ndelete.topic.enable=true\nsecurity.inter.broker.protocol=PLAINTEXT\n\
                 metric.reporters=\nbroker.id=-1\nnode.id=4\nlog.dir=/a\nlog.dirs=/b\n\
                 queued.max.request.bytes=-1\n\
@@ -246,13 +246,13 @@ fn harmless_values_of_dangerous_settings_ask_for_nothing() {
     assert_eq!(config.broker_id().0, 4);
     assert_eq!(config.fixed.data_dir, "/b");
     assert_eq!(
-        left_out(&config.kafkas).as_deref(),
+        ignored_names(&config.kafka_lines).as_deref(),
         Some("metric.reporters")
     );
 }
 
 #[test]
-fn hours_and_minutes_count_as_in_kafka() {
+fn retention_hours_and_minutes_apply_as_in_kafka() {
     let retention = |text: &str| {
         let config = load(text, &[]).expect(text);
         let settings = Settings::of(&config, &MetadataImage::default());
@@ -267,12 +267,12 @@ fn hours_and_minutes_count_as_in_kafka() {
 }
 
 #[test]
-fn slips_are_told_and_the_last_of_a_name_counts() {
+fn mistakes_are_reported_and_the_last_duplicate_wins() {
     let text = "num.partitions=2\nnum.partition=5\n\nnum.partitions : 3\n";
     let config = load(text, &[]).expect("accepted");
-    assert_eq!(config.given("num.partitions"), Some("3"));
+    assert_eq!(config.configured("num.partitions"), Some("3"));
     assert_eq!(
-        slips(&config.kafkas).as_deref(),
+        likely_mistakes(&config.kafka_lines).as_deref(),
         Some(
             "line 1: num.partitions: overridden by line 4; line 2: num.partition: ignored: did \
              you mean num.partitions?"
@@ -281,14 +281,14 @@ fn slips_are_told_and_the_last_of_a_name_counts() {
 }
 
 #[test]
-fn tls_of_the_controller_becomes_that_between_brokers() {
+fn controller_tls_becomes_peer_tls() {
     let file = "listeners=:9092,C://:9093\ncontroller.listener.names=C\n\
                 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,C:SSL\n\
                 listener.name.c.ssl.keystore.location=/a.p12\nssl.truststore.location=/b.p12\n";
     let config = load(file, &[]).expect("valid");
     assert_eq!(config.peer_tls(), PeerTls::Require);
     assert_eq!(config.fixed.peer_listener, "0.0.0.0:9093");
-    assert_eq!(config.given("ssl.keystore.location"), None);
+    assert_eq!(config.configured("ssl.keystore.location"), None);
     assert!(config.tls_of_peers().is_ok());
     let config = load(file, &["peer.tls=accept"]).expect("valid");
     assert_eq!(config.peer_tls(), PeerTls::Accept);

@@ -45,7 +45,7 @@ settings! {
 
     /// where the share group starts in a topic: latest, earliest, or by_duration:PT1H for the
     /// records of the last hour; in partitions added to the topic later, it starts at offset 0
-    share_auto_offset_reset: String = "latest", Kind::Beginning, "share.auto.offset.reset";
+    share_auto_offset_reset: String = "latest", Kind::OffsetReset, "share.auto.offset.reset";
 
     /// how many times a record is delivered before it is archived; -1: no limit
     share_delivery_count_limit: i32 = 5, DELIVERIES, "share.delivery.count.limit",

@@ -2,7 +2,7 @@
 
 use super::classic::{ClassicGroup, State};
 use super::offsets::Committed;
-use super::request::{Answer, CommitRequest, FetchRequest, Outcome, Outcomes};
+use super::request::{CommitRequest, FetchRequest, GroupResponse, Outcome, Outcomes};
 use super::{Effects, Group, GroupShard, Timer, Turn, records};
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeSet;
@@ -26,21 +26,21 @@ impl GroupShard {
         &mut self,
         turn: &Turn,
         request: &CommitRequest,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) -> Result<Outcomes, ResponseError> {
         self.check_commit(turn, request)?;
         let mut outcomes = Vec::with_capacity(request.topics.len());
         for (topic, partitions) in &request.topics {
             let mut results = Vec::with_capacity(partitions.len());
-            for asked in partitions {
-                if !self.config.takes_metadata(&asked.metadata) {
-                    results.push((asked.partition, Err(ResponseError::OffsetMetadataTooLarge)));
+            for commit in partitions {
+                if !self.config.accepts_metadata(&commit.metadata) {
+                    results.push((commit.partition, Err(ResponseError::OffsetMetadataTooLarge)));
                     continue;
                 }
                 let value = Committed {
-                    offset: asked.offset,
-                    leader_epoch: (asked.leader_epoch >= 0).then_some(asked.leader_epoch),
-                    metadata: asked.metadata.as_str().into(),
+                    offset: commit.offset,
+                    leader_epoch: (commit.leader_epoch >= 0).then_some(commit.leader_epoch),
+                    metadata: commit.metadata.as_str().into(),
                     commit_ms: turn.now_ms,
                     expire_ms: request.retention_ms.map(|r| turn.now_ms.saturating_add(r)),
                     order: 0,
@@ -48,12 +48,12 @@ impl GroupShard {
                 effects.write(records::offset_commit(
                     &request.group,
                     topic,
-                    asked.partition,
+                    commit.partition,
                     &value,
                 ));
                 self.offsets
-                    .commit(&request.group, topic, asked.partition, value);
-                results.push((asked.partition, Ok(())));
+                    .commit(&request.group, topic, commit.partition, value);
+                results.push((commit.partition, Ok(())));
             }
             outcomes.push((topic.clone(), results));
         }
@@ -129,13 +129,13 @@ impl GroupShard {
         &mut self,
         id: &str,
         topics: Vec<(String, Vec<i32>)>,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) -> Result<Outcomes, ResponseError> {
         let group = self.groups.get(id).ok_or(ResponseError::GroupIdNotFound)?;
         if !group.has_offsets() {
             return Err(ResponseError::GroupIdNotFound);
         }
-        if !group.tells_subscriptions() {
+        if !group.has_known_subscriptions() {
             return Err(ResponseError::NonEmptyGroup);
         }
         let mut outcomes = Vec::with_capacity(topics.len());
@@ -150,7 +150,7 @@ impl GroupShard {
                 let known = self.offsets.get(id, &topic, partition).is_some()
                     || self.offsets.is_pending(id, &topic, partition);
                 if known {
-                    self.forget(id, &topic, partition, effects);
+                    self.delete_offset(id, &topic, partition, effects);
                 }
                 results.push((partition, Ok(())));
             }
@@ -159,21 +159,31 @@ impl GroupShard {
         Ok(outcomes)
     }
 
-    fn forget(&mut self, group: &str, topic: &str, partition: i32, effects: &mut Effects<Answer>) {
+    fn delete_offset(
+        &mut self,
+        group: &str,
+        topic: &str,
+        partition: i32,
+        effects: &mut Effects<GroupResponse>,
+    ) {
         self.offsets.remove(group, topic, partition);
         effects.write(records::offset_tombstone(group, topic, partition));
     }
 
     /// Deletes an empty group and its offsets. A share group's partition state must have been
     /// deleted first.
-    pub(super) fn delete_group(&mut self, id: &str, effects: &mut Effects<Answer>) -> Outcome {
+    pub(super) fn delete_group(
+        &mut self,
+        id: &str,
+        effects: &mut Effects<GroupResponse>,
+    ) -> Outcome {
         let group = self.groups.get(id).ok_or(ResponseError::GroupIdNotFound)?;
         let uses_topics = matches!(group, Group::Share(group) if !group.topics().is_empty());
         if !group.is_empty() || uses_topics {
             return Err(ResponseError::NonEmptyGroup);
         }
-        for (topic, partition) in self.offsets.places(id) {
-            self.forget(id, &topic, partition, effects);
+        for (topic, partition) in self.offsets.partitions(id) {
+            self.delete_offset(id, &topic, partition, effects);
         }
         self.drop_group(id, effects);
         Ok(())
@@ -183,7 +193,7 @@ impl GroupShard {
     pub(super) fn topics_deleted(
         &mut self,
         deleted: &BTreeSet<&str>,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) {
         let groups: Vec<String> = self
             .offsets
@@ -192,24 +202,27 @@ impl GroupShard {
             .map(|g| (*g).to_owned())
             .collect();
         for group in groups {
-            for (topic, partition) in self.offsets.places(&group) {
+            for (topic, partition) in self.offsets.partitions(&group) {
                 if deleted.contains(topic.as_str()) {
-                    self.forget(&group, &topic, partition, effects);
+                    self.delete_offset(&group, &topic, partition, effects);
                 }
             }
         }
     }
 
     /// Deletes expired offsets, and groups that have neither members nor offsets left.
-    pub(super) fn expire_offsets(&mut self, turn: &Turn, effects: &mut Effects<Answer>) {
+    pub(super) fn expire_offsets(&mut self, turn: &Turn, effects: &mut Effects<GroupResponse>) {
         let ids: BTreeSet<String> = self.groups.keys().cloned().collect();
         for id in ids {
             let (expired, all) = self.expired_offsets(turn, &id);
             for (topic, partition) in expired {
-                self.forget(&id, &topic, partition, effects);
+                self.delete_offset(&id, &topic, partition, effects);
             }
-            let ends = self.groups.get(&id).is_some_and(|group| group.gives_way());
-            if all && ends && !self.offsets.has_open_transactions(&id) {
+            let is_removable = self
+                .groups
+                .get(&id)
+                .is_some_and(|group| group.is_replaceable());
+            if all && is_removable && !self.offsets.has_open_transactions(&id) {
                 self.drop_group(&id, effects);
             }
         }
@@ -221,7 +234,11 @@ impl GroupShard {
         let mut expired = Vec::new();
         let mut all = true;
         for (topic, partition, offset) in self.offsets.of_group(id) {
-            let old = match self.groups.get(id).and_then(|g| g.ages_from(offset)) {
+            let is_expired = match self
+                .groups
+                .get(id)
+                .and_then(|g| g.retention_start_ms(offset))
+            {
                 None => false,
                 Some(from_ms) => match offset.expire_ms {
                     Some(expire_ms) => turn.now_ms >= expire_ms,
@@ -229,7 +246,7 @@ impl GroupShard {
                 },
             };
             let subscribed = self.groups.get(id).is_some_and(|g| g.is_subscribed(topic));
-            if old && !subscribed && !self.offsets.is_pending(id, topic, partition) {
+            if is_expired && !subscribed && !self.offsets.is_pending(id, topic, partition) {
                 expired.push((topic.to_owned(), partition));
             } else {
                 all = false;

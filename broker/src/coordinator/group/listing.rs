@@ -8,7 +8,7 @@ impl GroupShard {
     /// Describes one group for DescribeGroups.
     pub(super) fn describe(&self, id: &str) -> DescribedGroup {
         match self.groups.get(id) {
-            Some(Group::Classic(group)) => classic::described(group),
+            Some(Group::Classic(group)) => classic::describe_group(group),
             _ => classic::unknown_group(id),
         }
     }
@@ -16,7 +16,7 @@ impl GroupShard {
     /// Lists the groups in one of `states` and of one of `types`, both in lower case. An empty list
     /// matches all.
     pub(super) fn list(&self, states: &[String], types: &[String]) -> Vec<Listed> {
-        let wanted = |list: &[String], value: &str| {
+        let is_match = |list: &[String], value: &str| {
             list.is_empty() || list.iter().any(|l| l.eq_ignore_ascii_case(value))
         };
         let mut listed: Vec<Listed> = self
@@ -28,7 +28,7 @@ impl GroupShard {
                 state: group.state_name(),
                 kind: group.kind(),
             })
-            .filter(|l| wanted(states, l.state) && wanted(types, l.kind))
+            .filter(|l| is_match(states, l.state) && is_match(types, l.kind))
             .collect();
         listed.sort_by(|a, b| a.id.cmp(&b.id));
         listed
@@ -39,10 +39,10 @@ impl GroupShard {
         let groups = self.groups.keys().map(|group| {
             let mut topics: Vec<(String, Vec<(i32, i64)>)> = Vec::new();
             for (topic, partition, committed) in self.offsets.of_group(group) {
-                let place = (partition, committed.offset);
+                let position = (partition, committed.offset);
                 match topics.last_mut().filter(|(last, _)| last == topic) {
-                    Some((_, partitions)) => partitions.push(place),
-                    None => topics.push((topic.to_owned(), vec![place])),
+                    Some((_, partitions)) => partitions.push(position),
+                    None => topics.push((topic.to_owned(), vec![position])),
                 }
             }
             GroupProgress {

@@ -8,7 +8,7 @@ use super::consumer::heartbeat::Context;
 use super::consumer::records::Change;
 use super::records::{StoredGroup, StoredMember};
 use super::{Ctx, Timer};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::Turn;
 use kafka_protocol::error::ResponseError;
 
@@ -18,14 +18,14 @@ use kafka_protocol::error::ResponseError;
 /// `GROUP_ID_NOT_FOUND`, as in Kafka, if the policy forbids the upgrade, the members are not
 /// consumers, they use an assignor that the consumer protocol cannot replace, or there are too many
 /// of them.
-pub fn upgraded(
+pub fn upgrade(
     classic: &ClassicGroup,
     cx: Context<'_>,
     changes: &mut Vec<Change>,
-) -> Result<ConsumerGroup, Refused> {
+) -> Result<ConsumerGroup, ApiError> {
     let cannot = |why: &str| {
         let id = &classic.id;
-        Refused::new(
+        ApiError::new(
             ResponseError::GroupIdNotFound,
             format!("Cannot upgrade classic group {id} to consumer group because {why}."),
         )
@@ -74,9 +74,9 @@ pub fn upgraded(
 
 /// Shuts down a classic group that has been upgraded. Members with parked requests are asked to
 /// rejoin.
-pub fn dismiss(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
-    classic::answer_joins(ctx, group, ResponseError::RebalanceInProgress);
-    classic::answer_syncs(ctx, group, Some(ResponseError::RebalanceInProgress));
+pub fn shut_down_classic(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
+    classic::fail_joins(ctx, group, ResponseError::RebalanceInProgress);
+    classic::respond_to_syncs(ctx, group, Some(ResponseError::RebalanceInProgress));
     for member in group.members.keys().chain(&group.pending_join) {
         ctx.timers.cancel(&Timer::Session {
             group: group.id.clone(),
@@ -92,7 +92,7 @@ pub fn dismiss(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
 
 /// Builds a classic group from a consumer group. Returns `None` if the members have no protocol in
 /// common.
-pub fn downgraded(group: &ConsumerGroup, turn: &Turn) -> Option<StoredGroup> {
+pub fn downgrade(group: &ConsumerGroup, turn: &Turn) -> Option<StoredGroup> {
     let ConvertedGroup {
         generation,
         members,

@@ -26,8 +26,8 @@ mod transactions;
 
 pub use commits::{FetchedOffset, FetchedTopic};
 pub use request::{
-    Answer, CommitOffset, CommitRequest, Confirmed, FetchRequest, GroupProgress, JoinRequest,
-    Leaving, Listed, Request, SyncRequest, TxnCommitRequest,
+    CommitOffset, CommitRequest, Confirmed, FetchRequest, GroupProgress, GroupResponse,
+    JoinRequest, LeavingMember, Listed, Request, SyncRequest, TxnCommitRequest,
 };
 
 use super::timers::Timers;
@@ -82,7 +82,7 @@ impl GroupConfig {
 
     /// Whether `text` may be committed as offset metadata. Its length in bytes must also fit the
     /// record format.
-    fn takes_metadata(&self, text: &str) -> bool {
+    fn accepts_metadata(&self, text: &str) -> bool {
         // Java counts UTF-16 code units.
         let chars = text.encode_utf16().count();
         chars <= self.metadata_max_chars && i16::try_from(text.len()).is_ok()
@@ -109,7 +109,7 @@ pub struct Ctx<'a> {
     pub turn: &'a Turn,
     pub config: &'a GroupConfig,
     pub timers: &'a mut Timers<Timer>,
-    pub effects: &'a mut Effects<Answer>,
+    pub effects: &'a mut Effects<GroupResponse>,
 }
 
 /// The state of one partition of `__consumer_offsets`.
@@ -140,7 +140,7 @@ impl GroupShard {
     fn classic<'a>(
         &'a mut self,
         turn: &'a Turn,
-        effects: &'a mut Effects<Answer>,
+        effects: &'a mut Effects<GroupResponse>,
         id: &str,
     ) -> Option<(Ctx<'a>, &'a mut ClassicGroup)> {
         let ctx = Ctx {
@@ -160,26 +160,26 @@ impl GroupShard {
         turn: &Turn,
         token: Token,
         request: JoinRequest,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) {
         match self.groups.get(&request.group) {
             Some(Group::Classic(_)) => {}
             Some(Group::Consumer(group)) if !group.is_empty() => {
-                let answer = self.join_consumer(turn, &request, effects);
-                effects.answer(token, Answer::Join(answer));
+                let response = self.join_consumer(turn, &request, effects);
+                effects.respond(token, GroupResponse::Join(response));
                 return;
             }
-            Some(group) if !group.gives_way() => {
+            Some(group) if !group.is_replaceable() => {
                 let error = ResponseError::InconsistentGroupProtocol;
-                let answer = classic::join_error(&request.member_id, error);
-                effects.answer(token, Answer::Join(answer));
+                let response = classic::join_error(&request.member_id, error);
+                effects.respond(token, GroupResponse::Join(response));
                 return;
             }
             _ if !request.member_id.is_empty() => {
                 // The member belonged to a group that no longer exists.
-                let answer =
+                let response =
                     classic::join_error(&request.member_id, ResponseError::UnknownMemberId);
-                effects.answer(token, Answer::Join(answer));
+                effects.respond(token, GroupResponse::Join(response));
                 return;
             }
             // The group is missing or empty, so the next member to join determines the protocol.
@@ -201,24 +201,24 @@ impl GroupShard {
         turn: &Turn,
         token: Token,
         request: SyncRequest,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) {
         let id = request.group.clone();
         if self.is_consumer(&id) {
-            let answer = self.sync_consumer(turn, &request);
-            effects.answer_as_leader(token, Answer::Sync(answer));
+            let response = self.sync_consumer(turn, &request);
+            effects.respond_as_leader(token, GroupResponse::Sync(response));
             return;
         }
         match self.classic(turn, effects, &id) {
             Some((mut ctx, group)) => classic::sync(&mut ctx, group, token, request),
             None => {
-                let answer = classic::sync_error(ResponseError::UnknownMemberId);
-                effects.answer(token, Answer::Sync(answer));
+                let response = classic::sync_error(ResponseError::UnknownMemberId);
+                effects.respond(token, GroupResponse::Sync(response));
             }
         }
     }
 
-    fn expired(&mut self, turn: &Turn, timer: Timer, effects: &mut Effects<Answer>) {
+    fn on_timer(&mut self, turn: &Turn, timer: Timer, effects: &mut Effects<GroupResponse>) {
         match timer {
             Timer::Session { group, member } => {
                 if let Some((mut ctx, group)) = self.classic(turn, effects, &group) {
@@ -254,7 +254,7 @@ impl GroupShard {
     }
 
     /// Sets the group's member timer to the earliest member deadline.
-    fn watch(&mut self, id: &str) {
+    fn reschedule_member_timer(&mut self, id: &str) {
         let deadline = self.groups.get(id).and_then(|g| g.next_deadline());
         let key = Timer::Members {
             group: id.to_owned(),
@@ -266,7 +266,7 @@ impl GroupShard {
     }
 
     /// Removes an empty group, and writes tombstones if it has records in the log.
-    fn drop_group(&mut self, id: &str, effects: &mut Effects<Answer>) {
+    fn drop_group(&mut self, id: &str, effects: &mut Effects<GroupResponse>) {
         let Some(group) = self.groups.remove(id) else {
             return;
         };
@@ -281,7 +281,7 @@ impl GroupShard {
 
 impl Shard for GroupShard {
     type Request = Request;
-    type Answer = Answer;
+    type Response = GroupResponse;
 
     fn replay(&mut self, record: &Record<'_>) -> Result<(), Malformed> {
         match records::read_key(record.key)? {
@@ -302,7 +302,7 @@ impl Shard for GroupShard {
                 match record.transaction {
                     None => self.offsets.commit(&group, &topic, partition, value),
                     Some((producer_id, epoch)) => {
-                        self.producers.wrote((producer_id, epoch));
+                        self.producers.record_write((producer_id, epoch));
                         self.offsets
                             .commit_pending(producer_id, &group, &topic, partition, value);
                     }
@@ -331,12 +331,12 @@ impl Shard for GroupShard {
     }
 
     fn replay_marker(&mut self, marker: &Marker) {
-        self.producers.marked(marker);
+        self.producers.record_marker(marker);
         self.offsets
             .end_transaction(marker.producer_id, marker.commit);
     }
 
-    fn loaded(&mut self, turn: &Turn, effects: &mut Effects<Answer>) {
+    fn loaded(&mut self, turn: &Turn, effects: &mut Effects<GroupResponse>) {
         self.image = turn.image.clone();
         let with_offsets = self.offsets.groups();
         // A simple group exists only as long as it has offsets.
@@ -361,7 +361,7 @@ impl Shard for GroupShard {
         turn: &Turn,
         token: Token,
         request: Request,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) {
         match request {
             Request::Join(request) => self.join(turn, token, request, effects),
@@ -374,11 +374,11 @@ impl Shard for GroupShard {
             } => {
                 let instance_id = instance_id.as_deref();
                 let result = if self.is_consumer(&group) {
-                    let who = Identity {
+                    let identity = Identity {
                         member_id: &member_id,
                         instance_id,
                     };
-                    self.heartbeat_consumer(turn, &group, who, generation)
+                    self.heartbeat_consumer(turn, &group, identity, generation)
                 } else {
                     match self.classic(turn, effects, &group) {
                         Some((mut ctx, group)) => {
@@ -387,7 +387,7 @@ impl Shard for GroupShard {
                         None => Err(ResponseError::UnknownMemberId),
                     }
                 };
-                effects.answer(token, Answer::Done(result));
+                effects.respond(token, GroupResponse::Done(result));
             }
             Request::Leave { group, members } => {
                 let results = if self.is_consumer(&group) {
@@ -398,97 +398,97 @@ impl Shard for GroupShard {
                         None => vec![Err(ResponseError::UnknownMemberId); members.len()],
                     }
                 };
-                effects.answer(token, Answer::Left(results));
+                effects.respond(token, GroupResponse::Left(results));
             }
             Request::ConsumerHeartbeat(heartbeat) => {
-                let answer = self.consumer_heartbeat(turn, &heartbeat, effects);
+                let response = self.consumer_heartbeat(turn, &heartbeat, effects);
                 // A deposed leader must not send assignments.
-                let tells = answer.assignment.is_some();
-                let answer = Answer::ConsumerHeartbeat(answer);
-                if tells {
-                    effects.answer_as_leader(token, answer);
+                let has_assignment = response.assignment.is_some();
+                let response = GroupResponse::ConsumerHeartbeat(response);
+                if has_assignment {
+                    effects.respond_as_leader(token, response);
                 } else {
-                    effects.answer(token, answer);
+                    effects.respond(token, response);
                 }
             }
             Request::ConsumerDescribe(groups) => {
                 let described = self.describe_consumer(turn, &groups);
-                effects.answer_as_leader(token, Answer::ConsumerDescribed(described));
+                effects.respond_as_leader(token, GroupResponse::ConsumerDescribed(described));
             }
             Request::StreamsHeartbeat(heartbeat) => {
                 let reply = self.streams_heartbeat(turn, &heartbeat, effects);
-                let tells = reply.as_ref().is_ok_and(|reply| reply.tasks.is_some());
-                let answer = Answer::StreamsHeartbeat(reply.map(Box::new));
-                if tells {
-                    effects.answer_as_leader(token, answer);
+                let has_assignment = reply.as_ref().is_ok_and(|reply| reply.tasks.is_some());
+                let response = GroupResponse::StreamsHeartbeat(reply.map(Box::new));
+                if has_assignment {
+                    effects.respond_as_leader(token, response);
                 } else {
-                    effects.answer(token, answer);
+                    effects.respond(token, response);
                 }
             }
             Request::StreamsDescribe(group) => {
                 let described = self.describe_streams(turn, &group);
-                effects.answer_as_leader(token, Answer::StreamsDescribed(described));
+                effects.respond_as_leader(token, GroupResponse::StreamsDescribed(described));
             }
             Request::ShareHeartbeat(heartbeat) => {
                 let reply = self.share_heartbeat(turn, &heartbeat, effects);
-                let tells = reply.as_ref().is_ok_and(|reply| reply.partitions.is_some());
-                let answer = Answer::ShareHeartbeat(reply);
-                if tells {
-                    effects.answer_as_leader(token, answer);
+                let has_assignment = reply.as_ref().is_ok_and(|reply| reply.partitions.is_some());
+                let response = GroupResponse::ShareHeartbeat(reply);
+                if has_assignment {
+                    effects.respond_as_leader(token, response);
                 } else {
-                    effects.answer(token, answer);
+                    effects.respond(token, response);
                 }
             }
             Request::ShareDescribe(group) => {
                 let described = self.describe_share(turn, &group);
-                effects.answer_as_leader(token, Answer::ShareDescribed(described));
+                effects.respond_as_leader(token, GroupResponse::ShareDescribed(described));
             }
-            Request::ShareTopics { group, asked } => {
-                let topics = self.ask_share_topics(turn, &group, &asked, effects);
-                effects.answer_as_leader(token, Answer::ShareTopics(topics));
+            Request::ShareTopics { group, operation } => {
+                let topics = self.handle_share_topics(turn, &group, &operation, effects);
+                effects.respond_as_leader(token, GroupResponse::ShareTopics(topics));
             }
             Request::Commit(request) => {
-                let answer = self.commit(turn, &request, effects);
-                effects.answer(token, Answer::Committed(answer));
+                let response = self.commit(turn, &request, effects);
+                effects.respond(token, GroupResponse::Committed(response));
             }
             Request::CommitTransactional(request) => {
-                let answer = self.commit_transactional(turn, &request, effects);
-                effects.answer(token, answer);
+                let response = self.commit_transactional(turn, &request, effects);
+                effects.respond(token, response);
             }
             Request::EndTransaction { marker, bumped } => {
                 let result = self.end_transaction(&marker, bumped, effects);
-                effects.answer(token, Answer::Done(result));
+                effects.respond(token, GroupResponse::Done(result));
             }
             Request::Fetch(request) => {
                 let fetched = self.fetch(&request);
-                effects.answer_as_leader(token, Answer::Fetched(fetched));
+                effects.respond_as_leader(token, GroupResponse::Fetched(fetched));
             }
             Request::DeleteOffsets { group, topics } => {
-                let answer = self.delete_offsets(&group, topics, effects);
-                effects.answer(token, Answer::Committed(answer));
+                let response = self.delete_offsets(&group, topics, effects);
+                effects.respond(token, GroupResponse::Committed(response));
             }
             Request::Describe(groups) => {
                 let described = groups.iter().map(|id| self.describe(id)).collect();
-                effects.answer_as_leader(token, Answer::Described(described));
+                effects.respond_as_leader(token, GroupResponse::Described(described));
             }
             Request::List { states, types } => {
                 let listed = self.list(&states, &types);
-                effects.answer_as_leader(token, Answer::Listed(listed));
+                effects.respond_as_leader(token, GroupResponse::Listed(listed));
             }
-            Request::Progress => effects.answer(token, Answer::Progress(self.progress())),
+            Request::Progress => effects.respond(token, GroupResponse::Progress(self.progress())),
             Request::DeleteGroups(groups) => {
                 let results = groups
                     .iter()
                     .map(|id| self.delete_group(id, effects))
                     .collect();
-                effects.answer(token, Answer::Left(results));
+                effects.respond(token, GroupResponse::Left(results));
             }
         }
     }
 
-    fn tick(&mut self, turn: &Turn, effects: &mut Effects<Answer>) {
+    fn tick(&mut self, turn: &Turn, effects: &mut Effects<GroupResponse>) {
         while let Some(timer) = self.timers.take_due(turn.clock_ms) {
-            self.expired(turn, timer, effects);
+            self.on_timer(turn, timer, effects);
         }
     }
 
@@ -496,7 +496,7 @@ impl Shard for GroupShard {
         self.timers.next()
     }
 
-    fn metadata_changed(&mut self, turn: &Turn, effects: &mut Effects<Answer>) {
+    fn metadata_changed(&mut self, turn: &Turn, effects: &mut Effects<GroupResponse>) {
         let before = std::mem::replace(&mut self.image, turn.image.clone());
         // Avoid scanning thousands of topics unless one may have been deleted.
         if !turn.image.may_have_deleted_since(&before) {

@@ -61,7 +61,7 @@ impl Table {
         removed
     }
 
-    fn places(&self, group: &str) -> impl Iterator<Item = (&str, i32, &Committed)> {
+    fn entries(&self, group: &str) -> impl Iterator<Item = (&str, i32, &Committed)> {
         self.0.get(group).into_iter().flat_map(|topics| {
             topics.iter().flat_map(|(topic, partitions)| {
                 partitions
@@ -130,8 +130,8 @@ impl Offsets {
         for (group, topics) in pending.0 {
             for (topic, partitions) in topics {
                 for (partition, value) in partitions {
-                    let present = self.committed.get(&group, &topic, partition);
-                    if present.is_none_or(|p| p.order < value.order) {
+                    let current = self.committed.get(&group, &topic, partition);
+                    if current.is_none_or(|p| p.order < value.order) {
                         self.committed.put(&group, &topic, partition, value);
                     }
                 }
@@ -170,27 +170,27 @@ impl Offsets {
 
     /// Committed offsets of a group, by topic and partition.
     pub fn of_group(&self, group: &str) -> impl Iterator<Item = (&str, i32, &Committed)> {
-        self.committed.places(group)
+        self.committed.entries(group)
     }
 
     /// The distinct partitions for which a group has a committed or pending offset.
-    pub fn places(&self, group: &str) -> Vec<(String, i32)> {
-        let mut places: Vec<(String, i32)> = self
+    pub fn partitions(&self, group: &str) -> Vec<(String, i32)> {
+        let mut partitions: Vec<(String, i32)> = self
             .committed
-            .places(group)
+            .entries(group)
             .chain(
                 self.open
                     .get(group)
                     .into_iter()
                     .flatten()
                     .filter_map(|p| self.pending.get(p))
-                    .flat_map(|t| t.places(group)),
+                    .flat_map(|t| t.entries(group)),
             )
             .map(|(topic, partition, _)| (topic.to_owned(), partition))
             .collect();
-        places.sort_unstable();
-        places.dedup();
-        places
+        partitions.sort_unstable();
+        partitions.dedup();
+        partitions
     }
 
     /// Groups with committed or pending offsets.
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transactions_offset_shows_when_it_commits() {
+    fn a_transactional_offset_becomes_visible_on_commit() {
         let mut offsets = Offsets::default();
         offsets.commit("g", "t", 0, at(1));
         offsets.commit_pending(7, "g", "t", 0, at(5));
@@ -255,10 +255,10 @@ mod tests {
     }
 
     #[test]
-    fn a_tombstone_takes_pending_offsets_along() {
+    fn a_tombstone_removes_pending_offsets() {
         let mut offsets = Offsets::default();
         offsets.commit_pending(7, "g", "t", 0, at(5));
-        assert_eq!(offsets.places("g"), [("t".to_owned(), 0)]);
+        assert_eq!(offsets.partitions("g"), [("t".to_owned(), 0)]);
         offsets.remove("g", "t", 0);
         offsets.end_transaction(7, true);
         assert_eq!(offsets.get("g", "t", 0), None);

@@ -24,7 +24,7 @@ pub enum Group {
 
 impl Group {
     /// Whether a group of another protocol may replace this one.
-    pub fn gives_way(&self) -> bool {
+    pub fn is_replaceable(&self) -> bool {
         self.is_empty() && self.has_offsets()
     }
 }
@@ -85,13 +85,13 @@ pub trait Protocol {
     }
 
     /// Whether the subscriptions are known, so that the offsets of other topics can be deleted.
-    fn tells_subscriptions(&self) -> bool {
+    fn has_known_subscriptions(&self) -> bool {
         true
     }
 
     /// The time from which an offset's retention is measured (KIP-211), or `None` if it cannot
     /// expire now.
-    fn ages_from(&self, offset: &Committed) -> Option<i64>;
+    fn retention_start_ms(&self, offset: &Committed) -> Option<i64>;
 
     /// The earliest member deadline, for groups that track their own deadlines.
     fn next_deadline(&self) -> Option<i64> {

@@ -277,7 +277,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn commits_come_back(
+        fn commits_round_trip(
             group in ".{0,12}", topic in "[a-z]{1,9}", partition in 0_i32..99, offset in 0_i64..1 << 50,
             epoch in prop::option::of(0_i32..99), metadata in ".{0,20}", commit_ms in 0_i64..1 << 42,
             expire in prop::option::of(0_i64..1 << 42),
@@ -298,7 +298,7 @@ mod tests {
         }
 
         #[test]
-        fn groups_come_back(
+        fn groups_round_trip(
             name in ".{0,12}", generation: i32, protocol in prop::option::of("[a-z]{1,9}"),
             state in prop::option::of(0_i64..1 << 42), members in prop::collection::vec(member(), 0..4),
         ) {
@@ -316,7 +316,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
+        fn any_bytes_are_decoded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
             let _ = read_key(&bytes);
             let _ = read_committed(&bytes);
             let _ = read_group(&bytes);
@@ -326,7 +326,7 @@ mod tests {
     /// The expected bytes are derived from Kafka's message definitions, as its generated classes
     /// write them.
     #[test]
-    fn the_layout_is_kafkas() {
+    fn the_layout_matches_kafka() {
         let value = Committed {
             offset: 258,
             leader_epoch: Some(7),

@@ -3,9 +3,9 @@
 use super::commits::FetchedTopic;
 use super::consumer::heartbeat::Heartbeat;
 use super::share::heartbeat::{Heartbeat as ShareHeartbeat, Reply as ShareReply};
-use super::share::topics::{TopicsAsked, UsedTopic};
+use super::share::topics::{TopicsOperation, UsedTopic};
 use super::streams;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::Marker;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
@@ -52,7 +52,7 @@ pub struct SyncRequest {
 
 /// A member that LeaveGroup removes.
 #[derive(Debug, Clone, Default)]
-pub struct Leaving {
+pub struct LeavingMember {
     pub member_id: String,
     pub instance_id: Option<String>,
 }
@@ -126,7 +126,7 @@ pub enum Request {
     },
     Leave {
         group: String,
-        members: Vec<Leaving>,
+        members: Vec<LeavingMember>,
     },
     ConsumerHeartbeat(Box<Heartbeat>),
     ConsumerDescribe(Vec<String>),
@@ -136,7 +136,7 @@ pub enum Request {
     ShareDescribe(String),
     ShareTopics {
         group: String,
-        asked: TopicsAsked,
+        operation: TopicsOperation,
     },
     Commit(CommitRequest),
     CommitTransactional(TxnCommitRequest),
@@ -185,21 +185,21 @@ pub type Outcomes = Vec<(String, Vec<(i32, Outcome)>)>;
 
 /// A response from a group shard.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
+pub enum GroupResponse {
     /// The caller must verify the transaction with its coordinator, then repeat the request with
     /// `marks`.
-    AskCoordinator {
+    VerifyTransaction {
         marks: u64,
     },
     Join(JoinGroupResponse),
     Sync(SyncGroupResponse),
     ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
     ConsumerDescribed(Vec<DescribedConsumer>),
-    StreamsHeartbeat(Result<Box<streams::heartbeat::Reply>, Refused>),
-    StreamsDescribed(Result<streams::describe::Description, Refused>),
-    ShareHeartbeat(Result<ShareReply, Refused>),
-    ShareDescribed(Result<DescribedShare, Refused>),
-    ShareTopics(Result<BTreeMap<Uuid, UsedTopic>, Refused>),
+    StreamsHeartbeat(Result<Box<streams::heartbeat::Reply>, ApiError>),
+    StreamsDescribed(Result<streams::describe::Description, ApiError>),
+    ShareHeartbeat(Result<ShareReply, ApiError>),
+    ShareDescribed(Result<DescribedShare, ApiError>),
+    ShareTopics(Result<BTreeMap<Uuid, UsedTopic>, ApiError>),
     Done(Outcome),
     /// One result for each requested member or group.
     Left(Vec<Outcome>),

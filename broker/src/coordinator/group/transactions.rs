@@ -5,7 +5,7 @@
 //! transaction, and a late marker must not end it.
 
 use super::offsets::Committed;
-use super::request::{Answer, Confirmed, TxnCommitRequest};
+use super::request::{Confirmed, GroupResponse, TxnCommitRequest};
 use super::{Effects, Group, GroupShard, Turn, records};
 use crate::coordinator::Marker;
 use crate::coordinator::group::classic::ClassicGroup;
@@ -14,7 +14,7 @@ use std::collections::HashMap;
 
 /// The first TxnOffsetCommit version whose producers understand the consumer group error codes
 /// (KIP-1319).
-const KNOWS_GROUPS_ERRORS: i16 = 6;
+const GROUP_ERRORS_VERSION: i16 = 6;
 /// Maximum number of tracked producers before those without an open transaction are evicted.
 const IDLE_MAX: usize = 100_000;
 
@@ -36,9 +36,9 @@ pub struct Producers(HashMap<i64, Producer>);
 /// Whether a transactional offset commit may proceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Admission {
-    Go,
+    Proceed,
     /// The transaction coordinator must first confirm that the transaction is ongoing.
-    Ask {
+    Verify {
         marks: u64,
     },
 }
@@ -54,24 +54,24 @@ impl Producers {
             return Err(ResponseError::InvalidProducerEpoch);
         }
         if known.open && epoch == known.epoch {
-            return Ok(Admission::Go);
+            return Ok(Admission::Proceed);
         }
         match confirmed {
-            Confirmed::No => Ok(Admission::Ask { marks: known.marks }),
-            Confirmed::ForEpoch => Ok(Admission::Go),
-            Confirmed::At { marks } if marks == known.marks => Ok(Admission::Go),
+            Confirmed::No => Ok(Admission::Verify { marks: known.marks }),
+            Confirmed::ForEpoch => Ok(Admission::Proceed),
+            Confirmed::At { marks } if marks == known.marks => Ok(Admission::Proceed),
             // The verified transaction has ended in the meantime.
             Confirmed::At { .. } => Err(ResponseError::InvalidTxnState),
         }
     }
 
-    pub fn wrote(&mut self, (id, epoch): (i64, i16)) {
+    pub fn record_write(&mut self, (id, epoch): (i64, i16)) {
         let known = self.0.entry(id).or_default();
         known.epoch = epoch;
         known.open = true;
     }
 
-    pub fn marked(&mut self, marker: &Marker) {
+    pub fn record_marker(&mut self, marker: &Marker) {
         let known = self.0.entry(marker.producer_id).or_default();
         known.epoch = marker.producer_epoch;
         known.coordinator_epoch = marker.coordinator_epoch;
@@ -112,35 +112,39 @@ impl GroupShard {
         &mut self,
         turn: &Turn,
         request: &TxnCommitRequest,
-        effects: &mut Effects<Answer>,
-    ) -> Answer {
+        effects: &mut Effects<GroupResponse>,
+    ) -> GroupResponse {
         match self.producers.admit(request.producer, request.confirmed) {
-            Ok(Admission::Go) => {}
-            Ok(Admission::Ask { marks }) => return Answer::AskCoordinator { marks },
-            Err(error) => return Answer::Committed(Err(error)),
+            Ok(Admission::Proceed) => {}
+            Ok(Admission::Verify { marks }) => return GroupResponse::VerifyTransaction { marks },
+            Err(error) => return GroupResponse::Committed(Err(error)),
         }
         if let Err(error) = self.check_member(turn, request) {
-            return Answer::Committed(Err(error));
+            return GroupResponse::Committed(Err(error));
         }
         let commit = &request.commit;
         let mut written = Vec::new();
         let mut outcomes = Vec::with_capacity(commit.topics.len());
         for (topic, partitions) in &commit.topics {
             let mut results = Vec::with_capacity(partitions.len());
-            for asked in partitions {
-                if !self.config.takes_metadata(&asked.metadata) {
-                    results.push((asked.partition, Err(ResponseError::OffsetMetadataTooLarge)));
+            for partition_commit in partitions {
+                if !self.config.accepts_metadata(&partition_commit.metadata) {
+                    results.push((
+                        partition_commit.partition,
+                        Err(ResponseError::OffsetMetadataTooLarge),
+                    ));
                     continue;
                 }
                 let value = Committed {
-                    offset: asked.offset,
-                    leader_epoch: (asked.leader_epoch >= 0).then_some(asked.leader_epoch),
-                    metadata: asked.metadata.as_str().into(),
+                    offset: partition_commit.offset,
+                    leader_epoch: (partition_commit.leader_epoch >= 0)
+                        .then_some(partition_commit.leader_epoch),
+                    metadata: partition_commit.metadata.as_str().into(),
                     commit_ms: turn.now_ms,
                     expire_ms: None,
                     order: 0,
                 };
-                let (group, partition) = (commit.group.as_str(), asked.partition);
+                let (group, partition) = (commit.group.as_str(), partition_commit.partition);
                 written.push(records::offset_commit(group, topic, partition, &value));
                 let producer_id = request.producer.0;
                 self.offsets
@@ -150,11 +154,11 @@ impl GroupShard {
             outcomes.push((topic.clone(), results));
         }
         if !written.is_empty() {
-            self.producers.wrote(request.producer);
+            self.producers.record_write(request.producer);
             let (producer_id, epoch) = request.producer;
             effects.write_transactional(producer_id, epoch, written);
         }
-        Answer::Committed(Ok(outcomes))
+        GroupResponse::Committed(Ok(outcomes))
     }
 
     fn check_member(
@@ -163,10 +167,10 @@ impl GroupShard {
         request: &TxnCommitRequest,
     ) -> Result<(), ResponseError> {
         let commit = &request.commit;
-        let knows_groups_errors = commit.version >= KNOWS_GROUPS_ERRORS;
+        let supports_group_errors = commit.version >= GROUP_ERRORS_VERSION;
         let Some(group) = self.groups.get(&commit.group) else {
             if commit.generation >= 0 {
-                return Err(if knows_groups_errors {
+                return Err(if supports_group_errors {
                     ResponseError::GroupIdNotFound
                 } else {
                     ResponseError::IllegalGeneration
@@ -179,7 +183,7 @@ impl GroupShard {
         };
         let checked = group.check_commit(turn, commit, true);
         checked.map_err(|error| match error {
-            ResponseError::StaleMemberEpoch if !knows_groups_errors => {
+            ResponseError::StaleMemberEpoch if !supports_group_errors => {
                 ResponseError::IllegalGeneration
             }
             error => error,
@@ -192,11 +196,11 @@ impl GroupShard {
         &mut self,
         marker: &Marker,
         bumped: bool,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) -> Result<(), ResponseError> {
         if self.producers.check_marker(marker, bumped)? {
             effects.write_marker(*marker);
-            self.producers.marked(marker);
+            self.producers.record_marker(marker);
             self.offsets
                 .end_transaction(marker.producer_id, marker.commit);
         }
@@ -220,18 +224,21 @@ mod tests {
     #[test]
     fn a_late_commit_does_not_get_into_the_next_transaction() {
         let mut producers = Producers::default();
-        let ask = producers.admit((7, 3), Confirmed::No);
-        assert_eq!(ask, Ok(Admission::Ask { marks: 0 }));
+        let admission = producers.admit((7, 3), Confirmed::No);
+        assert_eq!(admission, Ok(Admission::Verify { marks: 0 }));
         // The transaction ends during verification; old clients keep their epoch.
-        producers.marked(&marker(3, 1));
+        producers.record_marker(&marker(3, 1));
         let late = producers.admit((7, 3), Confirmed::At { marks: 0 });
         assert_eq!(late, Err(ResponseError::InvalidTxnState));
         assert_eq!(
             producers.admit((7, 3), Confirmed::At { marks: 1 }),
-            Ok(Admission::Go)
+            Ok(Admission::Proceed)
         );
-        producers.wrote((7, 3));
-        assert_eq!(producers.admit((7, 3), Confirmed::No), Ok(Admission::Go));
+        producers.record_write((7, 3));
+        assert_eq!(
+            producers.admit((7, 3), Confirmed::No),
+            Ok(Admission::Proceed)
+        );
         let zombie = producers.admit((7, 2), Confirmed::No);
         assert_eq!(zombie, Err(ResponseError::InvalidProducerEpoch));
     }
@@ -239,12 +246,12 @@ mod tests {
     #[test]
     fn a_late_marker_does_not_end_the_next_transaction() {
         let mut producers = Producers::default();
-        producers.wrote((7, 3));
+        producers.record_write((7, 3));
         assert_eq!(producers.check_marker(&marker(4, 5), true), Ok(true));
-        producers.marked(&marker(4, 5));
+        producers.record_marker(&marker(4, 5));
         // A retry, after the response was lost.
         assert_eq!(producers.check_marker(&marker(4, 5), true), Ok(false));
-        producers.wrote((7, 4));
+        producers.record_write((7, 4));
         let late = producers.check_marker(&marker(4, 5), true);
         assert_eq!(late, Err(ResponseError::InvalidProducerEpoch));
         let replaced = producers.check_marker(&marker(5, 4), true);

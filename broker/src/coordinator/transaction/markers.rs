@@ -6,12 +6,12 @@
 //! marker. Only then can the producer's next transaction begin, and consumers read past this one.
 
 use super::TransactionShard;
-use super::{Answer, Ended, Request};
+use super::{Ended, Request, Response};
 use crate::cluster::Cluster;
 use crate::coordinator::Coordinator;
 use crate::coordinator::group::GroupShard;
 use crate::coordinator::{Marker, group};
-use crate::peer_calls::{self, Outcome, PeerCall, TopicIndex, WriteMarkers};
+use crate::rpc::{self, Outcome, PeerCall, TopicIndex, WriteMarkers};
 use crate::topic_name::CONSUMER_OFFSETS;
 use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
@@ -25,7 +25,7 @@ use tidelog_values::clock::now_ms;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-const CALL_LIMIT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_MIN: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
@@ -50,19 +50,19 @@ pub struct MarkerWriter {
 /// Sends the markers of the transactions that this broker coordinates, until `stop`.
 pub async fn run(writer: Arc<MarkerWriter>, mut stop: watch::Receiver<bool>) {
     // Dropping the set with this task aborts all its tasks.
-    let mut takers = JoinSet::new();
-    let mut of_partition = HashMap::new();
+    let mut senders = JoinSet::new();
+    let mut by_partition = HashMap::new();
     loop {
-        let (led, _) = writer.transactions.led();
-        of_partition.retain(|_, task: &mut tokio::task::AbortHandle| !task.is_finished());
+        let (led, _) = writer.transactions.active_partitions();
+        by_partition.retain(|_, task: &mut tokio::task::AbortHandle| !task.is_finished());
         for partition in led {
-            of_partition
+            by_partition
                 .entry(partition)
-                .or_insert_with(|| takers.spawn(take(writer.clone(), partition)));
+                .or_insert_with(|| senders.spawn(send_for_partition(writer.clone(), partition)));
         }
         tokio::select! {
             () = writer.transactions.activated() => {}
-            Some(_) = takers.join_next() => {}
+            Some(_) = senders.join_next() => {}
             _ = stop.wait_for(|s| *s) => return,
         }
     }
@@ -70,20 +70,20 @@ pub async fn run(writer: Arc<MarkerWriter>, mut stop: watch::Receiver<bool>) {
 
 /// Fetches the decided transactions of one partition and sends their markers, until the shard is
 /// lost.
-async fn take(writer: Arc<MarkerWriter>, partition: i32) {
+async fn send_for_partition(writer: Arc<MarkerWriter>, partition: i32) {
     let mut sending = JoinSet::new();
     loop {
         let request = writer
             .transactions
             .call_partition(partition, Request::TakeEnded);
         let ended = match request.await {
-            Ok(Answer::Ended(ended)) => ended,
+            Ok(Response::Ended(ended)) => ended,
             Ok(_) => continue,
             // This also aborts the sends in flight; the next coordinator starts them again.
             Err(_) => return,
         };
-        for one in ended {
-            sending.spawn(send(writer.clone(), partition, one));
+        for transaction in ended {
+            sending.spawn(send(writer.clone(), partition, transaction));
         }
         while sending.try_join_next().is_some() {}
     }
@@ -98,12 +98,12 @@ async fn send(writer: Arc<MarkerWriter>, shard: i32, ended: Ended) {
         commit: ended.commit,
         bumped: ended.bumped,
     };
-    let mut left = ended.partitions;
-    let mut pause = RETRY_MIN;
-    while !left.is_empty() {
-        left = match send_once(&writer, marker, left).await {
-            Sent::Left(left) => left,
-            Sent::Replaced => {
+    let mut remaining = ended.partitions;
+    let mut backoff = RETRY_MIN;
+    while !remaining.is_empty() {
+        remaining = match send_once(&writer, marker, remaining).await {
+            SendResult::Remaining(remaining) => remaining,
+            SendResult::Fenced => {
                 tracing::info!(
                     transactional_id = ended.id,
                     "another coordinator has taken over writing the transaction markers"
@@ -111,14 +111,14 @@ async fn send(writer: Arc<MarkerWriter>, shard: i32, ended: Ended) {
                 return;
             }
         };
-        if !left.is_empty() {
+        if !remaining.is_empty() {
             tracing::debug!(
                 transactional_id = ended.id,
-                ?left,
+                ?remaining,
                 "retrying transaction markers"
             );
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(RETRY_MAX);
         }
     }
     let marked = Request::Marked {
@@ -129,26 +129,26 @@ async fn send(writer: Arc<MarkerWriter>, shard: i32, ended: Ended) {
     let _ = writer.transactions.call_partition(shard, marked).await;
 }
 
-enum Sent {
+enum SendResult {
     /// The partitions that still lack a marker.
-    Left(Vec<(String, i32)>),
+    Remaining(Vec<(String, i32)>),
     /// A coordinator with a later epoch has written markers.
-    Replaced,
+    Fenced,
 }
 
 async fn send_once(
     writer: &MarkerWriter,
     marker: TxnMarker,
     partitions: Vec<(String, i32)>,
-) -> Sent {
+) -> SendResult {
     let mut by_leader: BTreeMap<BrokerId, Vec<(String, i32)>> = BTreeMap::new();
-    let mut left = Vec::new();
+    let mut remaining = Vec::new();
     for partition in partitions {
         match leader(&writer.cluster, &partition) {
             Ok(Some(leader)) => by_leader.entry(leader).or_default().push(partition),
             // The topic was deleted, and its part of the transaction with it.
             Ok(None) => {}
-            Err(()) => left.push(partition),
+            Err(()) => remaining.push(partition),
         }
     }
     let calls = by_leader
@@ -170,12 +170,12 @@ async fn send_once(
                         "skipping marker: the transaction has already ended"
                     );
                 }
-                Err(ResponseError::TransactionCoordinatorFenced) => return Sent::Replaced,
-                Err(_) => left.push(partition),
+                Err(ResponseError::TransactionCoordinatorFenced) => return SendResult::Fenced,
+                Err(_) => remaining.push(partition),
             }
         }
     }
-    Sent::Left(left)
+    SendResult::Remaining(remaining)
 }
 
 /// Returns `Ok(None)` if the partition no longer exists, and `Err` if its leader is currently
@@ -218,7 +218,7 @@ async fn write_at(
             .map(|(topic, partition)| TopicIndex { topic, partition })
             .collect(),
     });
-    peer_calls::call(&writer.cluster, leader, call, count, CALL_LIMIT)
+    rpc::call(&writer.cluster, leader, call, count, CALL_TIMEOUT)
         .await
         .unwrap_or_else(|error| vec![Err(error); count])
 }
@@ -292,7 +292,7 @@ async fn write_offsets(writer: &MarkerWriter, marker: TxnMarker, partition: i32)
         bumped: marker.bumped,
     };
     match writer.groups.call_partition(partition, request).await {
-        Ok(group::Answer::Done(outcome)) => outcome,
+        Ok(group::GroupResponse::Done(outcome)) => outcome,
         Ok(_) => Err(ResponseError::UnknownServerError),
         Err(unavailable) => Err(unavailable.error()),
     }

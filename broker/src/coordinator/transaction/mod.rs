@@ -13,18 +13,18 @@ mod request;
 pub mod state;
 pub mod verify;
 
-pub use request::{Answer, Described, Ended, Filters, Request};
+pub use request::{Described, Ended, Filters, Request, Response};
 
 use super::timers::Timers;
 use super::{Effects, Malformed, Marker, Record, Shard, Token, Turn};
 use crate::config::BrokerConfig;
 use kafka_protocol::error::ResponseError;
-use state::{Ending, Identity, State, TopicPartition, Transaction};
+use state::{EndAction, Identity, State, TopicPartition, Transaction};
 use std::collections::HashMap;
 
 /// How long a producer's next transaction waits for the previous one to complete before the
 /// producer is asked to retry.
-const PATIENCE_MS: i64 = 100;
+const DEFERRAL_MS: i64 = 100;
 
 /// Settings of the transaction coordinator.
 #[derive(Debug, Clone, Copy)]
@@ -53,16 +53,16 @@ pub struct TransactionShard {
     /// Decided transactions that the marker sender has not fetched yet.
     ended: Vec<Ended>,
     /// The marker sender's parked request.
-    taker: Option<Token>,
+    marker_sender: Option<Token>,
     /// Requests to add partitions that wait for the previous transaction's markers, by
     /// transactional id.
-    early: HashMap<String, Vec<Early>>,
+    deferred: HashMap<String, Vec<DeferredAdd>>,
     /// When the deferred requests fail with a retriable error.
-    patience: Timers<String>,
+    deferral_timers: Timers<String>,
 }
 
 /// A request to add partitions to a transaction that cannot begin yet.
-struct Early {
+struct DeferredAdd {
     token: Token,
     owner: Identity,
     partitions: Vec<TopicPartition>,
@@ -75,20 +75,20 @@ impl TransactionShard {
             transactions: HashMap::new(),
             timers: Timers::default(),
             ended: Vec::new(),
-            taker: None,
-            early: HashMap::new(),
-            patience: Timers::default(),
+            marker_sender: None,
+            deferred: HashMap::new(),
+            deferral_timers: Timers::default(),
         }
     }
 
     /// Writes an id's state, and either sets its timer or passes its decision to the marker sender.
-    fn settle(&mut self, turn: &Turn, id: &str, effects: &mut Effects<Answer>) {
+    fn persist(&mut self, turn: &Turn, id: &str, effects: &mut Effects<Response>) {
         let Some(transaction) = self.transactions.get(id) else {
             return;
         };
         effects.write(records::record(id, transaction));
         self.follow_up(turn, id);
-        self.hand_out(effects);
+        self.dispatch_ended(effects);
     }
 
     fn follow_up(&mut self, turn: &Turn, id: &str) {
@@ -116,11 +116,14 @@ impl TransactionShard {
         self.timers.schedule(id.to_owned(), at);
     }
 
-    fn hand_out(&mut self, effects: &mut Effects<Answer>) {
+    fn dispatch_ended(&mut self, effects: &mut Effects<Response>) {
         if !self.ended.is_empty()
-            && let Some(taker) = self.taker.take()
+            && let Some(marker_sender) = self.marker_sender.take()
         {
-            effects.answer(taker, Answer::Ended(std::mem::take(&mut self.ended)));
+            effects.respond(
+                marker_sender,
+                Response::Ended(std::mem::take(&mut self.ended)),
+            );
         }
     }
 
@@ -130,19 +133,19 @@ impl TransactionShard {
         (id, timeout_ms): (&str, i32),
         expected: Option<Identity>,
         fresh_producer_id: Option<i64>,
-        effects: &mut Effects<Answer>,
-    ) -> Answer {
+        effects: &mut Effects<Response>,
+    ) -> Response {
         if timeout_ms <= 0 || timeout_ms > self.config.timeout_max_ms {
-            return Answer::Identity(Err(ResponseError::InvalidTransactionTimeout));
+            return Response::Identity(Err(ResponseError::InvalidTransactionTimeout));
         }
-        if !self.renew(turn, id, fresh_producer_id, effects) {
-            return Answer::NeedProducerId;
+        if !self.renew_producer_id(turn, id, fresh_producer_id, effects) {
+            return Response::NeedProducerId;
         }
         let known = self.transactions.get_mut(id);
         let result = match (known, fresh_producer_id) {
-            (None, None) => return Answer::NeedProducerId,
+            (None, None) => return Response::NeedProducerId,
             (Some(t), None) if t.init_needs_producer_id(expected) => {
-                return Answer::NeedProducerId;
+                return Response::NeedProducerId;
             }
             (None, Some(fresh)) => {
                 let transaction = Transaction::new(fresh, timeout_ms, turn.now_ms);
@@ -154,65 +157,66 @@ impl TransactionShard {
                 Ok(Some(identity)) => Ok(identity),
                 // The producer was fenced, and its transaction is being aborted.
                 Ok(None) => Err(ResponseError::ConcurrentTransactions),
-                Err(error) => return Answer::Identity(Err(error)),
+                Err(error) => return Response::Identity(Err(error)),
             },
         };
-        self.settle(turn, id, effects);
-        Answer::Identity(result)
+        self.persist(turn, id, effects);
+        Response::Identity(result)
     }
 
     /// Assigns a new producer id if an abort by the coordinator has exhausted the epochs. Returns
     /// `false` if the caller must supply a fresh producer id.
-    fn renew(
+    fn renew_producer_id(
         &mut self,
         turn: &Turn,
         id: &str,
         fresh_producer_id: Option<i64>,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<Response>,
     ) -> bool {
         let known = self.transactions.get_mut(id);
-        let Some(t) = known.filter(|t| t.is_used_up()) else {
+        let Some(t) = known.filter(|t| t.has_reserved_epoch()) else {
             return true;
         };
         let Some(fresh) = fresh_producer_id else {
             return false;
         };
         t.replace_producer_id(fresh);
-        self.settle(turn, id, effects);
+        self.persist(turn, id, effects);
         true
     }
 
-    fn verify(&self, (id, owner): (&str, Identity), partitions: &[TopicPartition]) -> Answer {
+    fn verify(&self, (id, owner): (&str, Identity), partitions: &[TopicPartition]) -> Response {
         let known = self.transactions.get(id);
         let results = partitions.iter().map(|partition| match known {
             Some(t) => t.verify(owner, partition),
             None => Err(ResponseError::InvalidProducerIdMapping),
         });
-        Answer::Added(results.collect())
+        Response::Added(results.collect())
     }
 
     /// Adds partitions, or defers the request while the previous transaction is still completing.
-    fn add_in_time(
+    fn add_or_defer(
         &mut self,
         turn: &Turn,
         id: String,
-        early: Early,
-        effects: &mut Effects<Answer>,
+        deferred: DeferredAdd,
+        effects: &mut Effects<Response>,
     ) {
         if self
             .transactions
             .get(&id)
             .is_some_and(Transaction::is_ending)
         {
-            let waiting = self.early.entry(id.clone()).or_default();
-            waiting.push(early);
+            let waiting = self.deferred.entry(id.clone()).or_default();
+            waiting.push(deferred);
             if waiting.len() == 1 {
-                self.patience.schedule(id, turn.clock_ms + PATIENCE_MS);
+                self.deferral_timers
+                    .schedule(id, turn.clock_ms + DEFERRAL_MS);
             }
             return;
         }
-        let answer = self.add(turn, (&id, early.owner), early.partitions, effects);
-        effects.answer(early.token, answer);
+        let response = self.add(turn, (&id, deferred.owner), deferred.partitions, effects);
+        effects.respond(deferred.token, response);
     }
 
     fn add(
@@ -220,20 +224,20 @@ impl TransactionShard {
         turn: &Turn,
         (id, owner): (&str, Identity),
         partitions: Vec<TopicPartition>,
-        effects: &mut Effects<Answer>,
-    ) -> Answer {
+        effects: &mut Effects<Response>,
+    ) -> Response {
         let count = partitions.len();
         let Some(t) = self.transactions.get_mut(id) else {
-            return Answer::Added(vec![Err(ResponseError::InvalidProducerIdMapping); count]);
+            return Response::Added(vec![Err(ResponseError::InvalidProducerIdMapping); count]);
         };
         match t.add(owner, partitions, turn.now_ms) {
             Ok(changed) => {
                 if changed {
-                    self.settle(turn, id, effects);
+                    self.persist(turn, id, effects);
                 }
-                Answer::Added(vec![Ok(()); count])
+                Response::Added(vec![Ok(()); count])
             }
-            Err(error) => Answer::Added(vec![Err(error); count]),
+            Err(error) => Response::Added(vec![Err(error); count]),
         }
     }
 
@@ -243,40 +247,46 @@ impl TransactionShard {
         (id, owner): (&str, Identity),
         (commit, version): (bool, i16),
         fresh_producer_id: Option<i64>,
-        effects: &mut Effects<Answer>,
-    ) -> Answer {
-        if !self.renew(turn, id, fresh_producer_id, effects) {
-            return Answer::NeedProducerId;
+        effects: &mut Effects<Response>,
+    ) -> Response {
+        if !self.renew_producer_id(turn, id, fresh_producer_id, effects) {
+            return Response::NeedProducerId;
         }
         let Some(t) = self.transactions.get_mut(id) else {
-            return Answer::Identity(Err(ResponseError::InvalidProducerIdMapping));
+            return Response::Identity(Err(ResponseError::InvalidProducerIdMapping));
         };
         match t.check_end(owner, commit, version, fresh_producer_id.is_some()) {
-            Ok(Ending::Done(identity)) => Answer::Identity(Ok(identity)),
-            Ok(Ending::NeedProducerId) => Answer::NeedProducerId,
-            Ok(Ending::Begin) => {
+            Ok(EndAction::Done(identity)) => Response::Identity(Ok(identity)),
+            Ok(EndAction::NeedProducerId) => Response::NeedProducerId,
+            Ok(EndAction::Begin) => {
                 let identity = t.end(commit, version, fresh_producer_id, turn.now_ms);
                 if t.partitions.is_empty() {
                     // There are no partitions to write markers to.
                     t.complete(turn.now_ms);
                 }
-                self.settle(turn, id, effects);
-                Answer::Identity(Ok(identity))
+                self.persist(turn, id, effects);
+                Response::Identity(Ok(identity))
             }
-            Err(error) => Answer::Identity(Err(error)),
+            Err(error) => Response::Identity(Err(error)),
         }
     }
 
-    fn marked(&mut self, turn: &Turn, id: &str, identity: Identity, effects: &mut Effects<Answer>) {
+    fn on_markers_written(
+        &mut self,
+        turn: &Turn,
+        id: &str,
+        identity: Identity,
+        effects: &mut Effects<Response>,
+    ) {
         if let Some(t) = self.transactions.get_mut(id)
             && t.is_ending()
             && t.identity() == identity
         {
             t.complete(turn.now_ms);
-            self.settle(turn, id, effects);
-            self.patience.cancel(&id.to_owned());
-            for early in self.early.remove(id).into_iter().flatten() {
-                self.add_in_time(turn, id.to_owned(), early, effects);
+            self.persist(turn, id, effects);
+            self.deferral_timers.cancel(&id.to_owned());
+            for deferred in self.deferred.remove(id).into_iter().flatten() {
+                self.add_or_defer(turn, id.to_owned(), deferred, effects);
             }
         }
     }
@@ -311,7 +321,7 @@ impl TransactionShard {
 
 impl Shard for TransactionShard {
     type Request = Request;
-    type Answer = Answer;
+    type Response = Response;
 
     fn replay(&mut self, record: &Record<'_>) -> Result<(), Malformed> {
         let Some(id) = records::read_key(record.key)? else {
@@ -330,7 +340,7 @@ impl Shard for TransactionShard {
 
     fn replay_marker(&mut self, _marker: &Marker) {}
 
-    fn loaded(&mut self, turn: &Turn, _effects: &mut Effects<Answer>) {
+    fn loaded(&mut self, turn: &Turn, _effects: &mut Effects<Response>) {
         let ids: Vec<String> = self.transactions.keys().cloned().collect();
         for id in ids {
             self.follow_up(turn, &id);
@@ -342,9 +352,9 @@ impl Shard for TransactionShard {
         turn: &Turn,
         token: Token,
         request: Request,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<Response>,
     ) {
-        let answer = match request {
+        let response = match request {
             Request::Init {
                 id,
                 timeout_ms,
@@ -369,12 +379,12 @@ impl Shard for TransactionShard {
                 partitions,
                 verify_only: false,
             } => {
-                let early = Early {
+                let deferred = DeferredAdd {
                     token,
                     owner,
                     partitions,
                 };
-                return self.add_in_time(turn, id, early, effects);
+                return self.add_or_defer(turn, id, deferred, effects);
             }
             Request::End {
                 id,
@@ -383,36 +393,36 @@ impl Shard for TransactionShard {
                 version,
                 fresh_producer_id,
             } => {
-                let how = (commit, version);
-                self.end(turn, (&id, owner), how, fresh_producer_id, effects)
+                let decision = (commit, version);
+                self.end(turn, (&id, owner), decision, fresh_producer_id, effects)
             }
             Request::TakeEnded => {
-                self.taker = Some(token);
-                self.hand_out(effects);
+                self.marker_sender = Some(token);
+                self.dispatch_ended(effects);
                 return;
             }
             Request::Marked { id, identity } => {
-                self.marked(turn, &id, identity, effects);
-                Answer::Done
+                self.on_markers_written(turn, &id, identity, effects);
+                Response::Done
             }
             Request::Describe(ids) => {
                 let described = ids.into_iter().map(|id| {
                     let found = self.describe(&id);
                     (id, found)
                 });
-                Answer::Described(described.collect())
+                Response::Described(described.collect())
             }
-            Request::List(filters) => Answer::Listed(self.list(turn, &filters)),
+            Request::List(filters) => Response::Listed(self.list(turn, &filters)),
         };
-        effects.answer(token, answer);
+        effects.respond(token, response);
     }
 
-    fn tick(&mut self, turn: &Turn, effects: &mut Effects<Answer>) {
-        while let Some(id) = self.patience.take_due(turn.clock_ms) {
-            for early in self.early.remove(&id).into_iter().flatten() {
-                let refused = Err(ResponseError::ConcurrentTransactions);
-                let answer = Answer::Added(vec![refused; early.partitions.len()]);
-                effects.answer(early.token, answer);
+    fn tick(&mut self, turn: &Turn, effects: &mut Effects<Response>) {
+        while let Some(id) = self.deferral_timers.take_due(turn.clock_ms) {
+            for deferred in self.deferred.remove(&id).into_iter().flatten() {
+                let error = Err(ResponseError::ConcurrentTransactions);
+                let response = Response::Added(vec![error; deferred.partitions.len()]);
+                effects.respond(deferred.token, response);
             }
         }
         while let Some(id) = self.timers.take_due(turn.clock_ms) {
@@ -427,7 +437,7 @@ impl Shard for TransactionShard {
                     t.timeout_ms
                 );
                 t.fence(turn.now_ms);
-                self.settle(turn, &id, effects);
+                self.persist(turn, &id, effects);
             } else {
                 self.transactions.remove(&id);
                 effects.write(records::tombstone(&id));
@@ -439,11 +449,11 @@ impl Shard for TransactionShard {
         self.timers
             .next()
             .into_iter()
-            .chain(self.patience.next())
+            .chain(self.deferral_timers.next())
             .min()
     }
 
-    fn metadata_changed(&mut self, _turn: &Turn, _effects: &mut Effects<Answer>) {}
+    fn metadata_changed(&mut self, _turn: &Turn, _effects: &mut Effects<Response>) {}
 }
 
 #[cfg(test)]

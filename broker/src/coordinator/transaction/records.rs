@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_come_back() {
+    fn values_round_trip() {
         let mut t = Transaction::new(4000, 60_000, 17);
         t.epoch = 7;
         t.state = State::PrepareCommit;

@@ -1,31 +1,31 @@
 //! Requests to a transactional id's coordinator, which may be on another broker.
 
 use super::state::{Identity, TopicPartition};
-use super::{Answer, Request, TransactionShard};
+use super::{Request, Response, TransactionShard};
 use crate::coordinator::Coordinator;
 use crate::coordinator::topic::partition_for;
-use crate::peer_calls::{self, AddPartitions, Outcome, PeerCall, TopicIndex};
+use crate::rpc::{self, AddPartitions, Outcome, PeerCall, TopicIndex};
 use crate::topic_name::TRANSACTION_STATE;
 use kafka_protocol::error::ResponseError;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Timeout for one call to another broker.
-const CALL_LIMIT: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_MIN: Duration = Duration::from_millis(2);
 const RETRY_MAX: Duration = Duration::from_millis(50);
 
 /// Backoff between requests to a coordinator that is moving or is still completing the previous
 /// transaction.
 pub struct Retry {
-    pause: Duration,
+    backoff: Duration,
     deadline: Instant,
 }
 
 impl Retry {
     pub fn until(deadline: Instant) -> Retry {
         Retry {
-            pause: RETRY_MIN,
+            backoff: RETRY_MIN,
             deadline,
         }
     }
@@ -33,11 +33,11 @@ impl Retry {
     /// Sleeps before a retry if `error` is transient. Returns `false` if it is not, or if the
     /// deadline would pass.
     pub async fn after(&mut self, error: ResponseError) -> bool {
-        if !is_passing(error) || Instant::now() + self.pause >= self.deadline {
+        if !is_transient(error) || Instant::now() + self.backoff >= self.deadline {
             return false;
         }
-        tokio::time::sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(RETRY_MAX);
+        tokio::time::sleep(self.backoff).await;
+        self.backoff = (self.backoff * 2).min(RETRY_MAX);
         true
     }
 }
@@ -58,7 +58,7 @@ pub async fn add(
 }
 
 /// Whether the error is transient, so that a retry may succeed soon.
-pub fn is_passing(error: ResponseError) -> bool {
+pub fn is_transient(error: ResponseError) -> bool {
     matches!(
         error,
         ResponseError::ConcurrentTransactions
@@ -103,11 +103,11 @@ async fn add_anywhere(
             .collect(),
         verify_only,
     });
-    peer_calls::call(cluster, leader, call, count, CALL_LIMIT).await
+    rpc::call(cluster, leader, call, count, CALL_TIMEOUT).await
 }
 
 /// Handles a call from another broker.
-pub async fn add_here(
+pub async fn handle_add(
     transactions: &Coordinator<TransactionShard>,
     add: AddPartitions,
 ) -> Vec<Outcome> {
@@ -140,7 +140,7 @@ pub async fn add_local(
         verify_only,
     };
     match transactions.call(id, request).await {
-        Ok(Answer::Added(outcomes)) => outcomes,
+        Ok(Response::Added(outcomes)) => outcomes,
         Ok(_) => vec![Err(ResponseError::UnknownServerError); count],
         Err(unavailable) => vec![Err(unavailable.error()); count],
     }

@@ -75,7 +75,7 @@ pub struct Described {
 
 /// A response from a transaction shard.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
+pub enum Response {
     /// The producer's new identity.
     Identity(Result<Identity, ResponseError>),
     /// The caller must retry with a fresh producer id.

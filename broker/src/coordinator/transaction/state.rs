@@ -54,7 +54,7 @@ pub type Identity = (i64, i16);
 /// The transaction version from which every EndTxn bumps the epoch.
 pub const VERSION_2: i16 = 2;
 /// The highest epoch given to a client. One more must remain to fence that client.
-const EPOCH_LAST: i16 = i16::MAX - 1;
+const MAX_CLIENT_EPOCH: i16 = i16::MAX - 1;
 
 /// The coordinator's state for a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,7 +80,7 @@ pub struct Transaction {
 
 /// How to handle an EndTxn request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
+pub enum EndAction {
     /// The transaction has already ended. Holds the identity that the client continues with.
     Done(Identity),
     /// Persist the outcome and send the markers.
@@ -122,7 +122,7 @@ impl Transaction {
     }
 
     pub fn is_exhausted(&self) -> bool {
-        self.epoch >= EPOCH_LAST
+        self.epoch >= MAX_CLIENT_EPOCH
     }
 
     /// Whether an InitProducerId needs a fresh producer id.
@@ -148,7 +148,7 @@ impl Transaction {
             return Err(ResponseError::ConcurrentTransactions);
         }
         if let Some((id, epoch)) = expected {
-            let retried = self.previous_producer_id == Some(id) && epoch >= EPOCH_LAST;
+            let retried = self.previous_producer_id == Some(id) && epoch >= MAX_CLIENT_EPOCH;
             if id != self.producer_id && !retried {
                 return Err(ResponseError::ProducerFenced);
             }
@@ -191,7 +191,7 @@ impl Transaction {
 
     /// Checks that the caller currently owns this transaction.
     fn check_owner(&self, (id, epoch): Identity) -> Result<(), ResponseError> {
-        if id != self.producer_id || self.is_used_up() {
+        if id != self.producer_id || self.has_reserved_epoch() {
             Err(ResponseError::InvalidProducerIdMapping)
         } else if epoch != self.epoch {
             Err(ResponseError::ProducerFenced)
@@ -253,9 +253,9 @@ impl Transaction {
         commit: bool,
         version: i16,
         has_fresh_id: bool,
-    ) -> Result<Ending, ResponseError> {
+    ) -> Result<EndAction, ResponseError> {
         if version < VERSION_2 {
-            return self.check_end_old((id, epoch), commit);
+            return self.check_end_legacy((id, epoch), commit);
         }
         // Checked first, because the client may already have the producer id and epoch of the next
         // transaction.
@@ -266,40 +266,40 @@ impl Transaction {
         // previous epoch belongs to a fenced producer.
         let has_bumped = self.client_version >= VERSION_2
             && matches!(self.state, State::CompleteCommit | State::CompleteAbort);
-        let overflown = has_bumped
+        let overflowed = has_bumped
             && self.previous_producer_id == Some(id)
-            && epoch >= EPOCH_LAST
+            && epoch >= MAX_CLIENT_EPOCH
             && self.epoch == 0;
         let bumped =
             has_bumped && id == self.producer_id && epoch.checked_add(1) == Some(self.epoch);
-        let repeated = overflown || bumped;
-        if id != self.producer_id && !overflown {
+        let is_retry = overflowed || bumped;
+        if id != self.producer_id && !overflowed {
             return Err(ResponseError::InvalidProducerIdMapping);
         }
-        if epoch != self.epoch && !repeated {
+        if epoch != self.epoch && !is_retry {
             return Err(ResponseError::ProducerFenced);
         }
         let begin = || {
             if self.is_exhausted() && !has_fresh_id {
-                Ok(Ending::NeedProducerId)
+                Ok(EndAction::NeedProducerId)
             } else {
-                Ok(Ending::Begin)
+                Ok(EndAction::Begin)
             }
         };
         match (self.state, commit) {
             (State::Ongoing, _) => begin(),
-            (State::CompleteCommit, true) | (State::CompleteAbort, false) if repeated => {
-                Ok(Ending::Done(self.identity()))
+            (State::CompleteCommit, true) | (State::CompleteAbort, false) if is_retry => {
+                Ok(EndAction::Done(self.identity()))
             }
             // The coordinator aborted the transaction before the commit arrived.
-            (State::CompleteAbort, true) if repeated => Err(ResponseError::ProducerFenced),
+            (State::CompleteAbort, true) if is_retry => Err(ResponseError::ProducerFenced),
             // Aborts an empty transaction: the client does not know whether one has begun.
-            (_, false) if !repeated => begin(),
+            (_, false) if !is_retry => begin(),
             _ => Err(ResponseError::InvalidTxnState),
         }
     }
 
-    fn check_end_old(&self, owner: Identity, commit: bool) -> Result<Ending, ResponseError> {
+    fn check_end_legacy(&self, owner: Identity, commit: bool) -> Result<EndAction, ResponseError> {
         if owner.0 != self.producer_id {
             return Err(ResponseError::InvalidProducerIdMapping);
         }
@@ -307,12 +307,12 @@ impl Transaction {
             return Err(ResponseError::ProducerFenced);
         }
         match (self.state, commit) {
-            (State::Ongoing, _) => Ok(Ending::Begin),
+            (State::Ongoing, _) => Ok(EndAction::Begin),
             (State::PrepareCommit | State::PrepareAbort, _) => {
                 Err(ResponseError::ConcurrentTransactions)
             }
             (State::CompleteCommit, true) | (State::CompleteAbort, false) => {
-                Ok(Ending::Done(self.identity()))
+                Ok(EndAction::Done(self.identity()))
             }
             _ => Err(ResponseError::InvalidTxnState),
         }
@@ -379,7 +379,7 @@ impl Transaction {
 
     /// Whether [`Transaction::fence`] has used the reserved last epoch. The producer id must then
     /// be replaced before any other request is handled.
-    pub fn is_used_up(&self) -> bool {
+    pub fn has_reserved_epoch(&self) -> bool {
         self.epoch == i16::MAX && !self.is_running()
     }
 

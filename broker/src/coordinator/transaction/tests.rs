@@ -16,7 +16,7 @@ struct Coordinator {
     next_token: u64,
     ended: Vec<Ended>,
     /// Responses to earlier requests that were released by a later request.
-    late: Vec<Answer>,
+    deferred: Vec<Response>,
 }
 
 fn config() -> TransactionConfig {
@@ -49,23 +49,23 @@ impl Coordinator {
             log: Vec::new(),
             next_token: 0,
             ended: Vec::new(),
-            late: Vec::new(),
+            deferred: Vec::new(),
         };
         coordinator.call(Request::TakeEnded);
         coordinator
     }
 
-    fn carry_out(&mut self, effects: &mut Effects<Answer>) -> Vec<Answer> {
+    fn apply_effects(&mut self, effects: &mut Effects<Response>) -> Vec<Response> {
         for write in effects.take_writes() {
             let Write::Record(record) = write else {
                 panic!("{write:?}")
             };
             self.log.push((record.key, record.value));
         }
-        let mut answers = Vec::new();
-        for (_, answer) in effects.take_answers() {
-            match answer {
-                Answer::Ended(ended) => {
+        let mut responses = Vec::new();
+        for (_, response) in effects.take_responses() {
+            match response {
+                Response::Ended(ended) => {
                     self.ended.extend(ended);
                     // The consumer of ended transactions polls again.
                     let mut more = Effects::default();
@@ -73,31 +73,31 @@ impl Coordinator {
                     let token = Token(self.next_token);
                     self.shard
                         .handle(&self.turn, token, Request::TakeEnded, &mut more);
-                    assert!(more.take_answers().is_empty());
+                    assert!(more.take_responses().is_empty());
                 }
-                other => answers.push(other),
+                other => responses.push(other),
             }
         }
-        answers
+        responses
     }
 
-    fn call(&mut self, request: Request) -> Option<Answer> {
+    fn call(&mut self, request: Request) -> Option<Response> {
         let mut effects = Effects::default();
         self.next_token += 1;
         let token = Token(self.next_token);
         self.shard.handle(&self.turn, token, request, &mut effects);
-        let mut answers = self.carry_out(&mut effects);
-        let answer = answers.pop();
-        self.late.extend(answers);
-        answer
+        let mut responses = self.apply_effects(&mut effects);
+        let response = responses.pop();
+        self.deferred.extend(responses);
+        response
     }
 
-    fn pass(&mut self, ms: i64) -> Vec<Answer> {
+    fn advance_time(&mut self, ms: i64) -> Vec<Response> {
         self.turn.now_ms += ms;
         self.turn.clock_ms += ms;
         let mut effects = Effects::default();
         self.shard.tick(&self.turn, &mut effects);
-        self.carry_out(&mut effects)
+        self.apply_effects(&mut effects)
     }
 
     /// Fails over to another broker, which replays the log.
@@ -125,17 +125,17 @@ impl Coordinator {
     fn init(&mut self, expected: Option<Identity>) -> Result<Identity, ResponseError> {
         let mut fresh_producer_id = None;
         loop {
-            let answer = self.call(Request::Init {
+            let response = self.call(Request::Init {
                 id: "id".to_owned(),
                 timeout_ms: TIMEOUT_MS,
                 expected,
                 fresh_producer_id,
             });
-            match answer {
-                Some(Answer::NeedProducerId) => {
+            match response {
+                Some(Response::NeedProducerId) => {
                     fresh_producer_id = Some(7_000 + self.log.len() as i64);
                 }
-                Some(Answer::Identity(result)) => return result,
+                Some(Response::Identity(result)) => return result,
                 other => panic!("{other:?}"),
             }
         }
@@ -153,9 +153,9 @@ impl Coordinator {
 
     /// Adds a partition, waiting for as long as the coordinator defers the request.
     fn add(&mut self, owner: Identity, partition: i32) -> Result<(), ResponseError> {
-        let answer = self.call(add_to("id", owner, partition));
-        match answer.or_else(|| self.pass(PATIENCE_MS).pop()) {
-            Some(Answer::Added(results)) => results[0],
+        let response = self.call(add_to("id", owner, partition));
+        match response.or_else(|| self.advance_time(DEFERRAL_MS).pop()) {
+            Some(Response::Added(results)) => results[0],
             other => panic!("{other:?}"),
         }
     }
@@ -168,30 +168,30 @@ impl Coordinator {
     ) -> Result<Identity, ResponseError> {
         let mut fresh_producer_id = None;
         loop {
-            let answer = self.call(Request::End {
+            let response = self.call(Request::End {
                 id: "id".to_owned(),
                 owner,
                 commit,
                 version,
                 fresh_producer_id,
             });
-            match answer {
-                Some(Answer::NeedProducerId) => fresh_producer_id = Some(9_000),
-                Some(Answer::Identity(result)) => return result,
+            match response {
+                Some(Response::NeedProducerId) => fresh_producer_id = Some(9_000),
+                Some(Response::Identity(result)) => return result,
                 other => panic!("{other:?}"),
             }
         }
     }
 
     /// Reports the markers of all ended transactions as written.
-    fn mark(&mut self) -> Vec<Ended> {
+    fn write_markers(&mut self) -> Vec<Ended> {
         let ended = std::mem::take(&mut self.ended);
         for one in &ended {
             let done = self.call(Request::Marked {
                 id: one.id.clone(),
                 identity: one.identity,
             });
-            assert_eq!(done, Some(Answer::Done));
+            assert_eq!(done, Some(Response::Done));
         }
         ended
     }
@@ -218,7 +218,7 @@ fn a_transaction_of_version_2_ends_with_a_new_epoch() {
     // Rejected until the markers are written.
     assert_eq!(c.add(next, 0), Err(ConcurrentTransactions));
     assert_eq!(c.end(first, true, VERSION_2), Err(ConcurrentTransactions));
-    let ended = c.mark();
+    let ended = c.write_markers();
     assert_eq!(ended.len(), 1);
     assert!(ended[0].commit && ended[0].bumped);
     assert_eq!((ended[0].identity, ended[0].coordinator_epoch), (next, 5));
@@ -248,7 +248,7 @@ fn the_next_transaction_waits_for_the_markers_of_the_one_before() {
         }
         assert_eq!(c.add(next, 0), Err(ConcurrentTransactions));
         assert_eq!(c.init(Some(next)), Err(ConcurrentTransactions));
-        c.mark();
+        c.write_markers();
         // Abort an empty transaction.
         assert_eq!(c.end(next, false, VERSION_2), Ok((next.0, next.1 + 1)));
     }
@@ -256,7 +256,7 @@ fn the_next_transaction_waits_for_the_markers_of_the_one_before() {
 
 /// The state table of KIP-890: empty and complete transactions, retried and new requests.
 #[test]
-fn ends_without_a_transaction_are_judged_as_in_kafka() {
+fn end_txn_without_a_transaction_behaves_as_in_kafka() {
     let empty = || {
         let mut c = Coordinator::new();
         let id = c.init(None).expect("an identity");
@@ -268,25 +268,26 @@ fn ends_without_a_transaction_are_judged_as_in_kafka() {
             let id = c.init(None).expect("an identity");
             c.add(id, 0).expect("added");
             let next = c.end(id, commit, VERSION_2).expect("ended");
-            c.mark();
+            c.write_markers();
             (c, id, next)
         }
     };
     let bumped = |id: Identity| Ok((id.0, id.1 + 1));
-    let judge = |make: &dyn Fn() -> (Coordinator, Identity, Identity), repeated: bool, commit| {
-        let (mut c, before, now) = make();
-        let owner = if repeated { before } else { now };
-        (c.end(owner, commit, VERSION_2), now)
-    };
-    assert_eq!(judge(&empty, true, false).0, Err(ProducerFenced));
-    assert_eq!(judge(&empty, true, true).0, Err(ProducerFenced));
-    let (abort, now) = judge(&empty, false, false);
+    let end_txn =
+        |setup: &dyn Fn() -> (Coordinator, Identity, Identity), repeated: bool, commit| {
+            let (mut c, before, now) = setup();
+            let owner = if repeated { before } else { now };
+            (c.end(owner, commit, VERSION_2), now)
+        };
+    assert_eq!(end_txn(&empty, true, false).0, Err(ProducerFenced));
+    assert_eq!(end_txn(&empty, true, true).0, Err(ProducerFenced));
+    let (abort, now) = end_txn(&empty, false, false);
     assert_eq!(abort, bumped(now));
-    assert_eq!(judge(&empty, false, true).0, Err(InvalidTxnState));
+    assert_eq!(end_txn(&empty, false, true).0, Err(InvalidTxnState));
     for committed in [false, true] {
-        let make = complete(committed);
+        let setup = complete(committed);
         for commit in [false, true] {
-            let (repeated, now) = judge(&make, true, commit);
+            let (repeated, now) = end_txn(&setup, true, commit);
             let expected = match commit {
                 _ if commit == committed => Ok(now),
                 // Only the coordinator can have aborted a transaction that the client is
@@ -296,9 +297,9 @@ fn ends_without_a_transaction_are_judged_as_in_kafka() {
             };
             assert_eq!(repeated, expected, "{committed} {commit}");
         }
-        let (abort, now) = judge(&make, false, false);
+        let (abort, now) = end_txn(&setup, false, false);
         assert_eq!(abort, bumped(now));
-        assert_eq!(judge(&make, false, true).0, Err(InvalidTxnState));
+        assert_eq!(end_txn(&setup, false, true).0, Err(InvalidTxnState));
     }
 }
 
@@ -312,7 +313,7 @@ fn old_clients_keep_their_epoch() {
     for commit in [true, false] {
         assert_eq!(c.end(id, commit, 0), Err(ConcurrentTransactions));
     }
-    let ended = c.mark();
+    let ended = c.write_markers();
     assert!(!ended[0].bumped && ended[0].identity == id);
     assert_eq!(c.end(id, true, 0), Ok(id));
     assert_eq!(c.end(id, false, 0), Err(InvalidTxnState));
@@ -323,8 +324,8 @@ fn old_clients_keep_their_epoch() {
         partitions: vec![("t".to_owned(), 0), ("t".to_owned(), 1)],
         verify_only: true,
     };
-    let answer = Some(Answer::Added(vec![Err(TransactionAbortable), Ok(())]));
-    assert_eq!(c.call(absent), answer);
+    let response = Some(Response::Added(vec![Err(TransactionAbortable), Ok(())]));
+    assert_eq!(c.call(absent), response);
 }
 
 #[test]
@@ -343,17 +344,20 @@ fn the_next_transaction_begins_once_the_last_one_has_its_markers() {
         None,
         "the second request is deferred too"
     );
-    assert_eq!(c.pass(PATIENCE_MS - 1), []);
-    c.mark();
-    let added = |outcome| Answer::Added(vec![outcome]);
-    assert_eq!(c.late, [added(Ok(())), added(Err(ProducerFenced))]);
+    assert_eq!(c.advance_time(DEFERRAL_MS - 1), []);
+    c.write_markers();
+    let added = |outcome| Response::Added(vec![outcome]);
+    assert_eq!(c.deferred, [added(Ok(())), added(Err(ProducerFenced))]);
     c.fail_over();
     assert_eq!(c.state().state, State::Ongoing);
     assert_eq!(c.state().partitions, [("t".to_owned(), 1)].into());
 
     c.end(next, true, VERSION_2).expect("committed");
     assert_eq!(c.call(add_to("id", next, 3)), None);
-    assert_eq!(c.pass(PATIENCE_MS), [added(Err(ConcurrentTransactions))]);
+    assert_eq!(
+        c.advance_time(DEFERRAL_MS),
+        [added(Err(ConcurrentTransactions))]
+    );
     assert_eq!(c.shard.next_deadline(), None);
 }
 
@@ -367,19 +371,19 @@ fn a_second_producer_fences_the_first() {
     assert_eq!(c.init(None), Err(ConcurrentTransactions));
     assert_eq!(c.end(zombie, true, 0), Err(ProducerFenced));
     assert_eq!(c.end(zombie, true, VERSION_2), Err(ConcurrentTransactions));
-    let ended = c.mark();
+    let ended = c.write_markers();
     assert!(!ended[0].commit && ended[0].bumped && ended[0].identity.1 > zombie.1);
-    let heir = c.init(None).expect("an identity");
-    assert!(heir.0 == zombie.0 && heir.1 > ended[0].identity.1);
+    let successor = c.init(None).expect("an identity");
+    assert!(successor.0 == zombie.0 && successor.1 > ended[0].identity.1);
     for version in [0, VERSION_2] {
         assert_eq!(c.end(zombie, false, version), Err(ProducerFenced));
     }
     assert_eq!(c.add(zombie, 0), Err(ProducerFenced));
-    assert_eq!(c.add(heir, 0), Ok(()));
+    assert_eq!(c.add(successor, 0), Ok(()));
 }
 
 #[test]
-fn an_epoch_is_bumped_for_who_has_it_and_once() {
+fn only_the_owner_bumps_an_epoch_and_retries_are_idempotent() {
     let mut c = Coordinator::new();
     let id = c.init(None).expect("an identity");
     let bumped = c.init(Some(id)).expect("bumped");
@@ -397,7 +401,7 @@ fn an_epoch_is_bumped_for_who_has_it_and_once() {
 }
 
 #[test]
-fn epochs_run_out_and_another_producer_id_follows() {
+fn epoch_exhaustion_rotates_the_producer_id() {
     let mut c = Coordinator::new();
     let mut id = c.init(None).expect("an identity");
     let first = id;
@@ -407,7 +411,7 @@ fn epochs_run_out_and_another_producer_id_follows() {
         c.add(id, 0).expect("added");
         let before = id;
         id = c.end(id, true, VERSION_2).expect("ended");
-        let ended = c.mark();
+        let ended = c.write_markers();
         assert_eq!(ended[0].identity, (before.0, before.1 + 1));
         // A retry succeeds, also across the change of producer id.
         assert_eq!(c.end(before, true, VERSION_2), Ok(id));
@@ -433,7 +437,7 @@ fn epochs_run_out_and_another_producer_id_follows() {
 }
 
 #[test]
-fn transactions_run_out_of_time_and_ids_are_forgotten() {
+fn transactions_time_out_and_ids_expire() {
     let mut c = Coordinator::new();
     let too_long = Request::Init {
         id: "id".to_owned(),
@@ -441,24 +445,24 @@ fn transactions_run_out_of_time_and_ids_are_forgotten() {
         expected: None,
         fresh_producer_id: Some(1),
     };
-    let refused = Some(Answer::Identity(Err(InvalidTransactionTimeout)));
-    assert_eq!(c.call(too_long), refused);
+    let rejected = Some(Response::Identity(Err(InvalidTransactionTimeout)));
+    assert_eq!(c.call(too_long), rejected);
     let id = c.init(None).expect("an identity");
     c.add(id, 0).expect("added");
-    c.pass(i64::from(TIMEOUT_MS) - 1);
+    c.advance_time(i64::from(TIMEOUT_MS) - 1);
     assert_eq!(c.state().state, State::Ongoing);
     // The timeout runs from the start of the transaction, also across a failover.
     c.add(id, 1).expect("added");
     c.fail_over();
-    c.pass(1);
+    c.advance_time(1);
     assert_eq!(c.state().state, State::PrepareAbort);
-    let ended = c.mark();
+    let ended = c.write_markers();
     assert!(!ended[0].commit && ended[0].identity.1 > id.1);
     assert_eq!(c.state().state, State::CompleteAbort);
     assert_eq!(c.end(id, true, VERSION_2), Err(ProducerFenced));
-    c.pass(config().id_expiration_ms - 1);
+    c.advance_time(config().id_expiration_ms - 1);
     assert!(c.shard.transactions.contains_key("id"));
-    c.pass(1);
+    c.advance_time(1);
     assert!(c.shard.transactions.is_empty());
     c.fail_over();
     assert!(c.shard.transactions.is_empty() && c.shard.timers.is_empty());
@@ -468,7 +472,7 @@ fn transactions_run_out_of_time_and_ids_are_forgotten() {
 /// The coordinator aborts a transaction that times out, or whose producer requests an epoch bump
 /// (KIP-360). This does not fence the producer, which can abort or retry.
 #[test]
-fn a_producer_goes_on_after_an_abort_by_the_coordinator() {
+fn a_producer_continues_after_an_abort_by_the_coordinator() {
     for last_epoch in [false, true] {
         for in_time in [false, true] {
             for aborts in [false, true] {
@@ -478,10 +482,10 @@ fn a_producer_goes_on_after_an_abort_by_the_coordinator() {
                 if in_time {
                     assert_eq!(c.init(Some(id)), Err(ConcurrentTransactions));
                 } else {
-                    c.pass(i64::from(TIMEOUT_MS));
+                    c.advance_time(i64::from(TIMEOUT_MS));
                 }
                 assert_eq!(c.end(id, false, VERSION_2), Err(ConcurrentTransactions));
-                let ended = c.mark();
+                let ended = c.write_markers();
                 assert!(ended[0].bumped && ended[0].identity == (id.0, id.1 + 1));
                 // The aborted transaction cannot be committed.
                 assert_eq!(c.end(id, true, VERSION_2), Err(ProducerFenced));
@@ -510,21 +514,21 @@ fn an_abort_by_the_coordinator_may_use_up_the_epochs() {
     let mut c = Coordinator::new();
     let id = c.init_at(true);
     c.add(id, 0).expect("added");
-    c.pass(i64::from(TIMEOUT_MS));
-    c.mark();
+    c.advance_time(i64::from(TIMEOUT_MS));
+    c.write_markers();
     assert_eq!(c.state().identity(), (id.0, i16::MAX));
     c.fail_over();
     assert_eq!(c.add(id, 0), Err(InvalidProducerIdMapping));
-    let heir = c.init(None).expect("an identity");
-    assert!(heir.0 != id.0);
+    let successor = c.init(None).expect("an identity");
+    assert!(successor.0 != id.0);
     assert_eq!(c.end(id, false, VERSION_2), Err(InvalidProducerIdMapping));
     assert_eq!(c.init(Some(id)), Err(ProducerFenced));
     c.fail_over();
-    assert_eq!(c.add(heir, 0), Ok(()));
+    assert_eq!(c.add(successor, 0), Ok(()));
 }
 
 #[test]
-fn another_coordinator_goes_on_with_every_state() {
+fn every_state_survives_coordinator_failover() {
     let mut c = Coordinator::new();
     let id = c.init(None).expect("an identity");
     c.fail_over();
@@ -536,7 +540,7 @@ fn another_coordinator_goes_on_with_every_state() {
     // own epoch.
     c.fail_over();
     assert_eq!(c.end(id, true, VERSION_2), Err(ConcurrentTransactions));
-    let ended = c.mark();
+    let ended = c.write_markers();
     assert_eq!(ended[0].partitions.len(), 2);
     assert!(ended[0].commit && ended[0].bumped && ended[0].coordinator_epoch > 5);
     c.fail_over();
@@ -556,21 +560,21 @@ fn transactions_are_listed_by_their_age() {
             duration_ms,
         };
         match c.call(Request::List(filters)) {
-            Some(Answer::Listed(listed)) => listed.len(),
+            Some(Response::Listed(listed)) => listed.len(),
             other => panic!("{other:?}"),
         }
     };
     let id = c.init(None).expect("an identity");
-    c.pass(10);
+    c.advance_time(10);
     assert_eq!(listed(&mut c, None), 1);
     assert_eq!(listed(&mut c, Some(0)), 1);
     c.add(id, 0).expect("added");
-    c.pass(10);
+    c.advance_time(10);
     assert_eq!(listed(&mut c, Some(10)), 0);
     assert_eq!(listed(&mut c, Some(9)), 1);
     c.end(id, true, VERSION_2).expect("committed");
     assert_eq!(listed(&mut c, Some(9)), 1);
-    c.mark();
+    c.write_markers();
     assert_eq!(listed(&mut c, Some(9)), 1);
     assert_eq!(listed(&mut c, Some(10)), 0);
 }

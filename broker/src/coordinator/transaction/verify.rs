@@ -17,44 +17,44 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_replication::{GroupId, Partition, Proposal};
 use tidelog_storage::batch::BatchHeader;
-use tidelog_storage::log::TxnStanding;
+use tidelog_storage::log::TxnStatus;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 /// The longest that a batch waits, regardless of the client's timeout.
-const WAIT_MAX: Duration = Duration::from_secs(10);
+const MAX_WAIT: Duration = Duration::from_secs(10);
 /// The number of verified transactions cached until their first batch is applied. An evicted one is
 /// verified again.
-const CONFIRMED_MAX: usize = 10_000;
+const MAX_VERIFIED: usize = 10_000;
 
 /// Why a transactional batch is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Unconfirmed {
+pub enum VerificationError {
     /// Another transaction of this producer is being verified. The client may retry.
     #[error("another transaction of this producer is being verified")]
     Busy,
     #[error("the transaction coordinator rejected the transaction")]
-    Refused(ResponseError),
+    Rejected(ResponseError),
 }
 
 /// An admitted batch, either proposed or waiting for verification.
 pub enum Admitted {
     Proposed(Proposal),
-    Waiting(oneshot::Receiver<Result<Proposal, Unconfirmed>>),
+    Waiting(oneshot::Receiver<Result<Proposal, VerificationError>>),
 }
 
 impl Admitted {
     /// Returns the batch's proposal, after verification if that is required.
-    pub async fn proposed(self) -> Result<Proposal, Unconfirmed> {
+    pub async fn proposed(self) -> Result<Proposal, VerificationError> {
         match self {
             Admitted::Proposed(proposal) => Ok(proposal),
-            Admitted::Waiting(answer) => answer.await.map_err(|_| Unconfirmed::Busy)?,
+            Admitted::Waiting(response) => response.await.map_err(|_| VerificationError::Busy)?,
         }
     }
 }
 
 type Key = (GroupId, i64);
-type Reply = oneshot::Sender<Result<Proposal, Unconfirmed>>;
+type Reply = oneshot::Sender<Result<Proposal, VerificationError>>;
 
 /// The verification state of a producer that has no open transaction in the partition.
 struct Entry {
@@ -72,47 +72,52 @@ pub struct Verifier {
 }
 
 /// A transaction and the partitions to verify for it.
-pub struct Question {
+pub struct Verification {
     transactional_id: String,
     timeout: Duration,
     /// Whether the client relies on the partition leader to add the partition to the transaction.
-    adds: bool,
+    adds_partitions: bool,
     /// `transaction.partition.verification.enable`
-    verifies: bool,
-    asked: Vec<Asked>,
+    verification_enabled: bool,
+    partitions: Vec<PendingPartition>,
 }
 
-struct Asked {
+struct PendingPartition {
     partition: Arc<Partition>,
     topic: String,
     producer: (i64, i16),
 }
 
-impl Question {
+impl Verification {
     pub fn new(
         transactional_id: String,
         timeout: Duration,
-        adds: bool,
-        verifies: bool,
-    ) -> Question {
-        Question {
+        adds_partitions: bool,
+        verification_enabled: bool,
+    ) -> Verification {
+        Verification {
             transactional_id,
-            timeout: timeout.min(WAIT_MAX),
-            adds,
-            verifies,
-            asked: Vec::new(),
+            timeout: timeout.min(MAX_WAIT),
+            adds_partitions,
+            verification_enabled,
+            partitions: Vec::new(),
         }
     }
 
     /// Returns an empty verification for the same transaction.
-    pub fn for_same_transaction(&self) -> Question {
+    pub fn for_same_transaction(&self) -> Verification {
         let id = self.transactional_id.clone();
-        Question::new(id, self.timeout, self.adds, self.verifies)
+        Verification::new(
+            id,
+            self.timeout,
+            self.adds_partitions,
+            self.verification_enabled,
+        )
     }
 
     /// Whether there is nothing to verify.
     pub fn is_empty(&self) -> bool {
-        self.asked.is_empty()
+        self.partitions.is_empty()
     }
 }
 
@@ -124,8 +129,8 @@ impl Verifier {
         partition: &Arc<Partition>,
         header: &BatchHeader,
         batch: Bytes,
-        question: &mut Question,
-    ) -> Result<Admitted, Unconfirmed> {
+        verification: &mut Verification,
+    ) -> Result<Admitted, VerificationError> {
         let (id, epoch) = (header.producer_id, header.producer_epoch);
         let key = (partition.spec().group, id);
         let mut entries = self.entries.lock();
@@ -134,20 +139,20 @@ impl Verifier {
             e.waiting.as_mut().map(|waiting| same.then_some(waiting))
         }) {
             // The client retries a batch of another epoch after this verification completes.
-            let waiting = waiting.ok_or(Unconfirmed::Busy)?;
+            let waiting = waiting.ok_or(VerificationError::Busy)?;
             let (reply, admitted) = oneshot::channel();
             waiting.push((batch, reply));
             return Ok(Admitted::Waiting(admitted));
         }
-        match partition.log().transaction_standing(id, epoch) {
-            TxnStanding::Open => {
+        match partition.log().transaction_status(id, epoch) {
+            TxnStatus::Open => {
                 entries.remove(&key);
                 Ok(Admitted::Proposed(partition.propose(batch)))
             }
-            TxnStanding::Unverified { last_marker } => {
+            TxnStatus::Unverified { last_marker } => {
                 // Partitions that must be added always go to the coordinator, because that request
                 // adds them.
-                let trusted = !question.verifies && !question.adds;
+                let trusted = !verification.verification_enabled && !verification.adds_partitions;
                 let confirmed = trusted
                     || entries
                         .get(&key)
@@ -163,7 +168,7 @@ impl Verifier {
                     waiting: Some(vec![(batch, reply)]),
                 };
                 entries.insert(key, entry);
-                question.asked.push(Asked {
+                verification.partitions.push(PendingPartition {
                     partition: partition.clone(),
                     topic: partition.spec().topic.clone(),
                     producer: (id, epoch),
@@ -176,26 +181,31 @@ impl Verifier {
     /// Proposes or rejects the batches that wait for this verification. With `bumped` epochs
     /// (transaction version 2) the epoch alone identifies the transaction, and the previous
     /// transaction's marker may have arrived during verification.
-    fn settle(&self, asked: &Asked, bumped: bool, outcome: Result<(), Unconfirmed>) {
-        let key = (asked.partition.spec().group, asked.producer.0);
+    fn complete(
+        &self,
+        pending: &PendingPartition,
+        bumped: bool,
+        outcome: Result<(), VerificationError>,
+    ) {
+        let key = (pending.partition.spec().group, pending.producer.0);
         let mut entries = self.entries.lock();
-        if outcome.is_ok() && entries.len() > CONFIRMED_MAX {
+        if outcome.is_ok() && entries.len() > MAX_VERIFIED {
             entries.retain(|_, e| e.waiting.is_some());
         }
         let Some(entry) = entries.get_mut(&key) else {
             return;
         };
-        let (id, epoch) = asked.producer;
+        let (id, epoch) = pending.producer;
         if bumped
-            && let TxnStanding::Unverified { last_marker } =
-                asked.partition.log().transaction_standing(id, epoch)
+            && let TxnStatus::Unverified { last_marker } =
+                pending.partition.log().transaction_status(id, epoch)
         {
             entry.last_marker = last_marker;
         }
         let last_marker = entry.last_marker;
         // Propose under the lock, so that a new batch cannot overtake the waiting ones.
         for (batch, reply) in entry.waiting.take().into_iter().flatten() {
-            let result = outcome.map(|()| asked.partition.propose_verified(batch, last_marker));
+            let result = outcome.map(|()| pending.partition.propose_verified(batch, last_marker));
             let _ = reply.send(result);
         }
         if outcome.is_err() {
@@ -205,17 +215,20 @@ impl Verifier {
 }
 
 /// Verifies all partitions in `verification` with the coordinator. Returns within its timeout.
-pub async fn ask(
+pub async fn verify_with_coordinator(
     verifier: Arc<Verifier>,
     transactions: Arc<Coordinator<TransactionShard>>,
-    question: Question,
+    verification: Verification,
 ) {
-    let deadline = Instant::now() + question.timeout;
-    let mut by_producer: HashMap<(i64, i16), Vec<Asked>> = HashMap::new();
-    for asked in question.asked {
-        by_producer.entry(asked.producer).or_default().push(asked);
+    let deadline = Instant::now() + verification.timeout;
+    let mut by_producer: HashMap<(i64, i16), Vec<PendingPartition>> = HashMap::new();
+    for pending in verification.partitions {
+        by_producer
+            .entry(pending.producer)
+            .or_default()
+            .push(pending);
     }
-    let verify_only = !question.adds;
+    let verify_only = !verification.adds_partitions;
     for (producer, mut left) in by_producer {
         let mut retry = Retry::until(deadline);
         while !left.is_empty() {
@@ -223,26 +236,26 @@ pub async fn ask(
                 .iter()
                 .map(|a| (a.topic.clone(), a.partition.spec().partition))
                 .collect();
-            let id = &question.transactional_id;
+            let id = &verification.transactional_id;
             let outcomes = remote::add(&transactions, id, producer, partitions, verify_only).await;
-            let passing = outcomes
+            let retriable = outcomes
                 .iter()
                 .filter_map(|o| o.err())
-                .find(|e| remote::is_passing(*e));
-            let again = match passing {
+                .find(|e| remote::is_transient(*e));
+            let should_retry = match retriable {
                 Some(error) => retry.after(error).await,
                 None => false,
             };
-            let mut still = Vec::new();
-            for (asked, outcome) in left.into_iter().zip(outcomes) {
-                if again && outcome.is_err_and(remote::is_passing) {
-                    still.push(asked);
+            let mut remaining = Vec::new();
+            for (pending, outcome) in left.into_iter().zip(outcomes) {
+                if should_retry && outcome.is_err_and(remote::is_transient) {
+                    remaining.push(pending);
                 } else {
-                    let outcome = outcome.map_err(Unconfirmed::Refused);
-                    verifier.settle(&asked, !verify_only, outcome);
+                    let outcome = outcome.map_err(VerificationError::Rejected);
+                    verifier.complete(&pending, !verify_only, outcome);
                 }
             }
-            left = still;
+            left = remaining;
         }
     }
 }

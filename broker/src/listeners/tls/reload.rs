@@ -1,7 +1,7 @@
 //! Decides when the stores of a port are loaded again, and whether the result may replace the
 //! certificates in use.
 
-use super::stores::{Files, Stores, Unusable, unusable};
+use super::stores::{Files, InvalidStore, Stores, invalid_store};
 use crate::config::PEERS;
 use crate::config::tls::TlsSettings;
 use tidelog_net::tls::Identity;
@@ -15,7 +15,7 @@ pub struct Reloader {
     /// The contents read by the previous check.
     seen: Snapshot,
     /// The contents last loaded, successfully or not.
-    tried: Snapshot,
+    last_loaded: Snapshot,
     has_failed: bool,
     /// When unchanged files may give another result, in seconds since 1970.
     retry_at: Option<i64>,
@@ -45,7 +45,7 @@ impl Reloader {
             port: port.to_owned(),
             settings,
             seen: snapshot.clone(),
-            tried: snapshot,
+            last_loaded: snapshot,
             has_failed: false,
             retry_at: stores.changes_at,
             in_use: stores,
@@ -57,17 +57,17 @@ impl Reloader {
     ///
     /// # Errors
     /// Why new files are rejected. Each version of the files is reported once.
-    pub fn check(&mut self, now: i64) -> Result<Option<&Stores>, Unusable> {
+    pub fn check(&mut self, now: i64) -> Result<Option<&Stores>, InvalidStore> {
         let snapshot = Snapshot::new(&self.settings, Files::read(&self.settings));
         let has_settled = snapshot == self.seen;
         self.seen = snapshot;
-        let is_changed =
-            self.seen.files != self.tried.files || (self.has_failed && self.seen != self.tried);
+        let is_changed = self.seen.files != self.last_loaded.files
+            || (self.has_failed && self.seen != self.last_loaded);
         let is_due = self.retry_at.is_some_and(|at| at <= now);
         if !has_settled || !(is_changed || is_due) {
             return Ok(None);
         }
-        self.tried = self.seen.clone();
+        self.last_loaded = self.seen.clone();
         let had_failed = std::mem::replace(&mut self.has_failed, true);
         self.retry_at = None;
         let new = self.parse(now)?;
@@ -76,7 +76,7 @@ impl Reloader {
         let is_same = new.identity.is_same(&self.in_use.identity);
         if !is_same {
             let checked = self.check_replacement(&new, now);
-            checked.map_err(|reason| unusable(&self.settings.keystore, reason))?;
+            checked.map_err(|reason| invalid_store(&self.settings.keystore, reason))?;
         }
         self.has_failed = false;
         self.in_use = new;
@@ -84,8 +84,8 @@ impl Reloader {
     }
 
     /// Parses the files with the known passwords, or else with those in the configuration file.
-    fn parse(&mut self, now: i64) -> Result<Stores, Unusable> {
-        let files = &self.tried.files;
+    fn parse(&mut self, now: i64) -> Result<Stores, InvalidStore> {
+        let files = &self.last_loaded.files;
         let error = match Stores::parse(&self.settings, files, now) {
             Ok(stores) => return Ok(stores),
             Err(error) => error,

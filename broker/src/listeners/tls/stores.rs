@@ -1,10 +1,10 @@
 //! Reads the keystore and the truststore of a port.
 
-use crate::config::NameRules;
+use crate::config::PrincipalMapper;
 use crate::config::Secret;
-use crate::config::tls::{ClientCertificates, Place, StoreSettings, TlsSettings};
+use crate::config::tls::{ClientCertificates, StoreSettings, StoreSource, TlsSettings};
 use std::sync::Arc;
-use tidelog_net::tls::{ClientAuth, Identity, Load, Offer, Passwords, Store, TrustStore};
+use tidelog_net::tls::{ClientAuth, Identity, Load, Passwords, Store, TlsOptions, TrustStore};
 
 /// The contents of the stores, or why they cannot be read.
 #[derive(Clone, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct Files {
 /// A setting, and why the store or value that it names is invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("{setting}{place}: {reason}")]
-pub struct Unusable {
+pub struct InvalidStore {
     setting: String,
     place: String,
     reason: String,
@@ -33,9 +33,9 @@ pub struct Stores {
 impl Files {
     /// Blocks.
     pub fn read(settings: &TlsSettings) -> Files {
-        let read = |store: &StoreSettings| match &store.place {
-            Place::File(path) => std::fs::read(path).map_err(|error| error.to_string()),
-            Place::Text(text) => Ok(text.reveal().into()),
+        let read = |store: &StoreSettings| match &store.source {
+            StoreSource::File(path) => std::fs::read(path).map_err(|error| error.to_string()),
+            StoreSource::Text(text) => Ok(text.reveal().into()),
         };
         let clients = settings.clients.as_ref();
         Files {
@@ -47,25 +47,25 @@ impl Files {
 
 impl Stores {
     /// Selects the identity that is valid at `now`, in seconds since 1970.
-    pub fn parse(settings: &TlsSettings, files: &Files, now: i64) -> Result<Stores, Unusable> {
+    pub fn parse(settings: &TlsSettings, files: &Files, now: i64) -> Result<Stores, InvalidStore> {
         let key_password = settings.key_password.as_ref().map(Secret::reveal);
         let keystore = store(&settings.keystore, key_password, &files.keystore)?;
         let identity = Identity::at(&keystore, now);
         let clients = settings.clients.as_ref().zip(files.truststore.as_ref());
         let client_auth = clients.map(|(clients, file)| client_auth(clients, file));
         Ok(Stores {
-            identity: identity.map_err(|reason| unusable(&settings.keystore, reason))?,
+            identity: identity.map_err(|reason| invalid_store(&settings.keystore, reason))?,
             client_auth: client_auth.transpose()?,
             changes_at: keystore.next_validity_change(now),
         })
     }
 
     pub fn trusted(&self) -> Option<&TrustStore> {
-        self.client_auth.as_ref().map(|auth| &auth.authorities)
+        self.client_auth.as_ref().map(|auth| &auth.truststore)
     }
 
-    pub fn offer(&self, settings: &TlsSettings, load: Load) -> Offer {
-        Offer {
+    pub fn offer(&self, settings: &TlsSettings, load: Load) -> TlsOptions {
+        TlsOptions {
             identity: self.identity.clone(),
             client_auth: self.client_auth.clone(),
             versions: settings.versions.clone(),
@@ -75,8 +75,8 @@ impl Stores {
     }
 }
 
-pub fn no_suite(reason: String) -> Unusable {
-    Unusable {
+pub fn invalid_cipher_suites(reason: String) -> InvalidStore {
+    InvalidStore {
         setting: "ssl.cipher.suites".to_owned(),
         place: String::new(),
         reason: format!("{reason}: the cipher suites must match ssl.enabled.protocols"),
@@ -86,14 +86,14 @@ pub fn no_suite(reason: String) -> Unusable {
 fn client_auth(
     clients: &ClientCertificates,
     file: &Result<Vec<u8>, String>,
-) -> Result<ClientAuth, Unusable> {
+) -> Result<ClientAuth, InvalidStore> {
     let truststore = &clients.truststore;
-    let authorities = ClientAuth::authorities(store(truststore, None, file)?);
-    let rules: NameRules = clients.rules.clone();
+    let authorities = ClientAuth::truststore(store(truststore, None, file)?);
+    let rules: PrincipalMapper = clients.rules.clone();
     Ok(ClientAuth {
-        authorities: authorities.map_err(|reason| unusable(truststore, reason))?,
+        truststore: authorities.map_err(|reason| invalid_store(truststore, reason))?,
         is_required: clients.is_required,
-        admits: Arc::new(move |name| rules.user(name).is_some()),
+        subject_filter: Arc::new(move |name| rules.map(name).is_some()),
     })
 }
 
@@ -101,22 +101,22 @@ fn store(
     settings: &StoreSettings,
     key_password: Option<&str>,
     file: &Result<Vec<u8>, String>,
-) -> Result<Store, Unusable> {
+) -> Result<Store, InvalidStore> {
     let passwords = Passwords {
         store: settings.password.reveal(),
         key: key_password,
     };
     let bytes = file.as_ref().map_err(Clone::clone);
     let read = bytes.and_then(|bytes| Store::read(settings.kind, bytes, passwords));
-    read.map_err(|reason| unusable(settings, reason))
+    read.map_err(|reason| invalid_store(settings, reason))
 }
 
-pub fn unusable(settings: &StoreSettings, reason: String) -> Unusable {
-    let place = match &settings.place {
-        Place::File(path) => format!(" = {}", path.display()),
-        Place::Text(_) => String::new(),
+pub fn invalid_store(settings: &StoreSettings, reason: String) -> InvalidStore {
+    let place = match &settings.source {
+        StoreSource::File(path) => format!(" = {}", path.display()),
+        StoreSource::Text(_) => String::new(),
     };
-    Unusable {
+    InvalidStore {
         setting: settings.setting.clone(),
         place,
         reason,

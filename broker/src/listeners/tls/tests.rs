@@ -3,22 +3,22 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
-use tidelog_test_certificates::Authority;
+use tidelog_test_certificates::TestCa;
 use tidelog_test_certificates::rcgen::ExtendedKeyUsagePurpose;
 
 /// Replaces the files as Kubernetes replaces a secret: the mounted file links through a symlink,
 /// which is renamed.
-fn swap(folder: &Path, version: &str, text: Option<&str>) {
-    fs::create_dir(folder.join(version)).expect("a directory");
+fn swap(dir: &Path, version: &str, text: Option<&str>) {
+    fs::create_dir(dir.join(version)).expect("a directory");
     if let Some(text) = text {
-        fs::write(folder.join(version).join("tls.pem"), text).expect("written");
+        fs::write(dir.join(version).join("tls.pem"), text).expect("written");
     }
-    symlink(version, folder.join("new")).expect("a link");
-    fs::rename(folder.join("new"), folder.join("..data")).expect("swapped");
+    symlink(version, dir.join("new")).expect("a link");
+    fs::rename(dir.join("new"), dir.join("..data")).expect("swapped");
 }
 
-fn config(folder: &Path, set: &[&str]) -> BrokerConfig {
-    let keystore = format!("ssl.keystore.location={}", folder.join("tls.pem").display());
+fn config(dir: &Path, set: &[&str]) -> BrokerConfig {
+    let keystore = format!("ssl.keystore.location={}", dir.join("tls.pem").display());
     let fixed = ["listeners=SSL://:0", "ssl.keystore.type=PEM", &keystore];
     let set = fixed.iter().chain(set).map(|s| (*s).to_owned());
     let set: Vec<String> = set.collect();
@@ -26,72 +26,72 @@ fn config(folder: &Path, set: &[&str]) -> BrokerConfig {
 }
 
 #[test]
-fn new_files_count_and_unusable_ones_leave_the_old_certificate() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let folder = folder.path();
-    let authority = Authority::new("CA").expect("a CA");
+fn valid_files_are_loaded_and_invalid_ones_keep_the_old_certificate() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let ca = TestCa::new("CA").expect("a CA");
     let keystore = |years| {
-        let certified = authority.certify_for("broker", years);
+        let certified = ca.certify_for("broker", years);
         certified.expect("a certificate").keystore()
     };
-    swap(folder, "1", Some(&keystore(2020..2080)));
-    symlink("..data/tls.pem", folder.join("tls.pem")).expect("a link");
-    let tls = Tls::of(&config(folder, &[]), "SSL").expect("usable");
+    swap(dir, "1", Some(&keystore(2020..2080)));
+    symlink("..data/tls.pem", dir.join("tls.pem")).expect("a link");
+    let tls = Tls::of(&config(dir, &[]), "SSL").expect("usable");
     let first = tls.expires_at();
-    let looked = |times| {
-        (0..times).for_each(|_| tls.look(now()));
+    let reload = |times| {
+        (0..times).for_each(|_| tls.reload(now()));
         (tls.expires_at(), tls.failed_reloads.load(Ordering::Relaxed))
     };
 
     let next = keystore(2020..2070);
-    swap(folder, "2", Some(&next));
-    assert_eq!(looked(1), (first, 0), "the file may still be changing");
-    let (second, _) = looked(1);
+    swap(dir, "2", Some(&next));
+    assert_eq!(reload(1), (first, 0), "the file may still be changing");
+    let (second, _) = reload(1);
     assert!(second < first);
     let half = &next[..next.len() / 2];
     for (version, text, failures) in [("3", None, 1), ("4", Some(half), 2), ("5", Some(""), 3)] {
-        swap(folder, version, text);
+        swap(dir, version, text);
         assert_eq!(
-            looked(4),
+            reload(4),
             (second, failures),
             "each failure is reported once"
         );
     }
-    swap(folder, "6", Some(&keystore(2020..2060)));
-    let (last, failures) = looked(2);
+    swap(dir, "6", Some(&keystore(2020..2060)));
+    let (last, failures) = reload(2);
     assert!(last < second && failures == 3);
 }
 
 #[test]
-fn an_end_that_comes_is_told_once_a_day() {
-    let end = 100 * SECONDS_A_DAY;
+fn an_upcoming_expiry_is_reported_once_a_day() {
+    let end = 100 * SECONDS_PER_DAY;
     let mut expiry = Expiry::default();
-    let mut news = |left: i64| expiry.news(end, end - left);
-    assert_eq!(news(WARN_DAYS * SECONDS_A_DAY), None);
-    assert_eq!(news(WARN_DAYS * SECONDS_A_DAY - 1), Some(13));
-    assert_eq!(news(13 * SECONDS_A_DAY), None, "already reported");
-    assert_eq!(news(13 * SECONDS_A_DAY - 1), Some(12));
-    assert_eq!(news(-1), Some(-1));
-    assert_eq!(news(-5), None);
+    let mut warning_due = |left: i64| expiry.warning_due(end, end - left);
+    assert_eq!(warning_due(WARN_DAYS * SECONDS_PER_DAY), None);
+    assert_eq!(warning_due(WARN_DAYS * SECONDS_PER_DAY - 1), Some(13));
+    assert_eq!(warning_due(13 * SECONDS_PER_DAY), None, "already reported");
+    assert_eq!(warning_due(13 * SECONDS_PER_DAY - 1), Some(12));
+    assert_eq!(warning_due(-1), Some(-1));
+    assert_eq!(warning_due(-5), None);
     assert_eq!(
-        news(300 * SECONDS_A_DAY),
+        warning_due(300 * SECONDS_PER_DAY),
         None,
         "the certificate was renewed"
     );
-    assert_eq!(news(5), Some(0));
+    assert_eq!(warning_due(5), Some(0));
 }
 
 #[test]
-fn what_cannot_be_used_is_told_by_its_setting() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let folder = folder.path();
-    let authority = Authority::new("CA").expect("a CA");
-    let broker = authority.certify("broker").expect("a certificate");
-    fs::write(folder.join("tls.pem"), broker.keystore()).expect("written");
-    let key = folder.join("key.pem");
+fn errors_name_the_invalid_setting() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let ca = TestCa::new("CA").expect("a CA");
+    let broker = ca.certify("broker").expect("a certificate");
+    fs::write(dir.join("tls.pem"), broker.keystore()).expect("written");
+    let key = dir.join("key.pem");
     fs::write(&key, &broker.key).expect("written");
     let key = key.display();
-    let missing = folder.join("none").display().to_string();
+    let missing = dir.join("none").display().to_string();
     for (set, parts) in [
         (
             vec![format!("ssl.keystore.location={missing}")],
@@ -125,9 +125,9 @@ fn what_cannot_be_used_is_told_by_its_setting() {
         ),
     ] {
         let set: Vec<&str> = set.iter().map(String::as_str).collect();
-        let refused = Tls::of(&config(folder, &set), "SSL").map(drop);
-        let refused = refused.expect_err("rejected").to_string();
-        assert!(parts.iter().all(|part| refused.contains(part)), "{refused}");
+        let error = Tls::of(&config(dir, &set), "SSL").map(drop);
+        let error = error.expect_err("rejected").to_string();
+        assert!(parts.iter().all(|part| error.contains(part)), "{error}");
     }
 }
 
@@ -138,26 +138,26 @@ const NEW_YEAR_2090: i64 = 3_786_912_000;
 
 /// Lets the files settle. Returns the expiry of the certificate in use, and the failed reloads.
 fn reloaded(tls: &Tls, now: i64) -> (i64, u64) {
-    (0..3).for_each(|_| tls.look(now));
+    (0..3).for_each(|_| tls.reload(now));
     (tls.expires_at(), tls.failed_reloads.load(Ordering::Relaxed))
 }
 
 /// A directory for `tls.pem`, and a CA.
 struct Keystore {
-    folder: tempfile::TempDir,
-    ca: Authority,
+    dir: tempfile::TempDir,
+    ca: TestCa,
 }
 
 impl Keystore {
     fn new() -> Keystore {
         Keystore {
-            folder: tempfile::tempdir().expect("a directory"),
-            ca: Authority::new("CA").expect("a CA"),
+            dir: tempfile::tempdir().expect("a directory"),
+            ca: TestCa::new("CA").expect("a CA"),
         }
     }
 
     fn write(&self, name: &str, text: &str) {
-        fs::write(self.folder.path().join(name), text).expect("written");
+        fs::write(self.dir.path().join(name), text).expect("written");
     }
 
     fn issue(&self, years: std::ops::Range<i32>, hosts: &[&str]) {
@@ -168,7 +168,7 @@ impl Keystore {
     /// For a listener that is advertised as `b1.example`.
     fn tls(&self, setting: &str) -> Tls {
         let set = ["advertised.listeners=SSL://b1.example:1", setting];
-        Tls::of(&config(self.folder.path(), &set), "SSL").expect("usable")
+        Tls::of(&config(self.dir.path(), &set), "SSL").expect("usable")
     }
 }
 
@@ -244,15 +244,12 @@ fn a_certificate_is_loaded_when_it_becomes_valid() {
 #[test]
 fn the_peer_port_loads_a_certificate_only_once_its_ca_is_trusted() {
     let keystore = Keystore::new();
-    let (folder, next) = (
-        keystore.folder.path(),
-        Authority::new("Next").expect("a CA"),
-    );
+    let (dir, next) = (keystore.dir.path(), TestCa::new("Next").expect("a CA"));
     keystore.issue(2020..2080, &["127.0.0.1"]);
     keystore.write("ca.pem", &keystore.ca.pem());
-    let truststore = format!("ssl.truststore.location={}/ca.pem", folder.display());
+    let truststore = format!("ssl.truststore.location={}/ca.pem", dir.display());
     let set = ["peer.tls=require", "ssl.truststore.type=PEM", &truststore];
-    let peers = Tls::of_peers(&config(folder, &set)).expect("usable");
+    let peers = Tls::for_peers(&config(dir, &set)).expect("usable");
     let (tls, _) = peers.expect("with TLS");
     keystore.write("tls.pem", &next.certify("b").expect("issued").keystore());
     assert_eq!(reloaded(&tls, now()), (NEW_YEAR_2080, 1));
@@ -263,13 +260,13 @@ fn the_peer_port_loads_a_certificate_only_once_its_ca_is_trusted() {
 #[test]
 fn a_new_keystore_password_is_read_from_the_configuration_file() {
     let keystore = Keystore::new();
-    let folder = keystore.folder.path();
+    let dir = keystore.dir.path();
     let export = |years, password: &str| {
         keystore.issue(years, &["b1.example"]);
         let exported = Command::new("openssl")
             .args(["pkcs12", "-export", "-in", "tls.pem", "-out", "tls.p12"])
             .args(["-passout", &format!("pass:{password}")])
-            .current_dir(folder)
+            .current_dir(dir)
             .status();
         assert!(exported.expect("openssl is installed").success());
     };
@@ -278,13 +275,13 @@ fn a_new_keystore_password_is_read_from_the_configuration_file() {
             "listeners = 'SSL://:0'\n\
              ssl.keystore.location = '{}/tls.p12'\n\
              listener.name.ssl.ssl.keystore.password = '{password}'\n",
-            folder.display()
+            dir.display()
         );
         keystore.write("broker.toml", &text);
     };
     export(2020..2070, "first");
     configure("first");
-    let config = BrokerConfig::load(Some(&folder.join("broker.toml")), std::iter::empty(), &[]);
+    let config = BrokerConfig::load(Some(&dir.join("broker.toml")), std::iter::empty(), &[]);
     let tls = Tls::of(&config.expect("valid"), "SSL").expect("usable");
 
     configure("second");

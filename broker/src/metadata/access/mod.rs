@@ -1,15 +1,15 @@
 //! Security metadata: [`users`] and their credentials, [`acls`], [`quotas`] and delegation
 //! [`tokens`]. Requires `metadata.version` 5.
 
+pub mod acls;
 pub mod quotas;
-pub mod rules;
 pub mod tokens;
 pub mod users;
 
-use crate::acl::Rules;
+use crate::acl::Acls;
+use acls::AclRecord;
 use prost::Message;
 use quotas::{QuotaRecord, Quotas};
-use rules::RuleRecord;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokens::TokenRecord;
@@ -23,7 +23,7 @@ pub struct Access {
     /// Whether any user has ever had a password. The bootstrap user is not created again after all
     /// users are removed.
     pub had_users: bool,
-    pub rules: Arc<Rules>,
+    pub acls: Arc<Acls>,
     pub quotas: Arc<Quotas>,
     /// Delegation tokens by id.
     pub tokens: Arc<BTreeMap<String, TokenRecord>>,
@@ -35,7 +35,7 @@ pub struct AccessRecord {
     #[prost(message, repeated, tag = "1")]
     pub credentials: Vec<CredentialRecord>,
     #[prost(message, repeated, tag = "2")]
-    pub rules: Vec<RuleRecord>,
+    pub acls: Vec<AclRecord>,
     #[prost(message, repeated, tag = "3")]
     pub quotas: Vec<QuotaRecord>,
     #[prost(message, repeated, tag = "4")]
@@ -49,7 +49,7 @@ impl AccessRecord {
     pub fn of(access: &Access) -> Option<AccessRecord> {
         let record = AccessRecord {
             credentials: users::records(&access.users),
-            rules: access.rules.iter().map(|r| RuleRecord::of(r)).collect(),
+            acls: access.acls.iter().map(|r| AclRecord::of(r)).collect(),
             quotas: quotas::records(&access.quotas),
             tokens: access.tokens.values().cloned().collect(),
             had_users: access.had_users,
@@ -66,7 +66,7 @@ impl AccessRecord {
         Access {
             had_users: self.had_users || !users.is_empty(),
             users: Arc::new(users),
-            rules: Arc::new(self.rules.iter().filter_map(RuleRecord::rule).collect()),
+            acls: Arc::new(self.acls.iter().filter_map(AclRecord::acl).collect()),
             quotas: Arc::new(quotas::read(&self.quotas)),
             tokens: Arc::new(tokens.collect()),
         }

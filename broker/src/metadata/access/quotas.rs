@@ -8,24 +8,24 @@ use std::sync::Arc;
 
 /// A named user, client id or address, or the default for those without a quota of their own.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Whose {
+pub enum EntityName {
     Default,
-    Of(String),
+    Named(String),
 }
 
 /// A quota entity: a user, a client id, both, or an IP address.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Entity {
-    pub user: Option<Whose>,
-    pub client: Option<Whose>,
-    pub address: Option<Whose>,
+    pub user: Option<EntityName>,
+    pub client: Option<EntityName>,
+    pub address: Option<EntityName>,
 }
 
 /// The limits of each entity that has any, keyed by Kafka's quota names.
 pub type Quotas = BTreeMap<Entity, BTreeMap<String, f64>>;
 
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct WhoseRecord {
+pub struct EntityNameRecord {
     /// `None` for the default entity.
     #[prost(string, optional, tag = "1")]
     pub name: Option<String>,
@@ -35,11 +35,11 @@ pub struct WhoseRecord {
 #[derive(Clone, PartialEq, Message)]
 pub struct QuotaRecord {
     #[prost(message, optional, tag = "1")]
-    pub user: Option<WhoseRecord>,
+    pub user: Option<EntityNameRecord>,
     #[prost(message, optional, tag = "2")]
-    pub client: Option<WhoseRecord>,
+    pub client: Option<EntityNameRecord>,
     #[prost(message, optional, tag = "3")]
-    pub address: Option<WhoseRecord>,
+    pub address: Option<EntityNameRecord>,
     #[prost(string, tag = "4")]
     pub key: String,
     #[prost(double, optional, tag = "5")]
@@ -54,32 +54,37 @@ pub struct AlterQuotas {
 
 impl QuotaRecord {
     pub fn new(entity: &Entity, key: &str, limit: Option<f64>) -> QuotaRecord {
-        let whose = |whose: &Option<Whose>| {
-            whose.as_ref().map(|whose| WhoseRecord {
-                name: match whose {
-                    Whose::Default => None,
-                    Whose::Of(name) => Some(name.clone()),
+        let entity_name = |entity_name: &Option<EntityName>| {
+            entity_name.as_ref().map(|entity_name| EntityNameRecord {
+                name: match entity_name {
+                    EntityName::Default => None,
+                    EntityName::Named(name) => Some(name.clone()),
                 },
             })
         };
         QuotaRecord {
-            user: whose(&entity.user),
-            client: whose(&entity.client),
-            address: whose(&entity.address),
+            user: entity_name(&entity.user),
+            client: entity_name(&entity.client),
+            address: entity_name(&entity.address),
             key: key.to_owned(),
             limit,
         }
     }
 
     pub fn entity(&self) -> Entity {
-        let whose = |record: &Option<WhoseRecord>| {
-            let name = |record: &WhoseRecord| record.name.clone().map_or(Whose::Default, Whose::Of);
+        let entity_name = |record: &Option<EntityNameRecord>| {
+            let name = |record: &EntityNameRecord| {
+                record
+                    .name
+                    .clone()
+                    .map_or(EntityName::Default, EntityName::Named)
+            };
             record.as_ref().map(name)
         };
         Entity {
-            user: whose(&self.user),
-            client: whose(&self.client),
-            address: whose(&self.address),
+            user: entity_name(&self.user),
+            client: entity_name(&self.client),
+            address: entity_name(&self.address),
         }
     }
 }

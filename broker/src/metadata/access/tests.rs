@@ -1,12 +1,12 @@
-use super::quotas::{AlterQuotas, Entity, Whose};
-use super::rules::AlterRules;
+use super::acls::AlterAcls;
+use super::quotas::{AlterQuotas, Entity, EntityName};
 use super::tokens::{AlterTokens, Renewal};
 use super::users::{AlterUsers, Credential, ScramHash};
 use super::*;
-use crate::acl::{Operation, Pattern, ResourceType, Rule};
+use crate::acl::{AclBinding, Operation, Pattern, ResourceType};
 use crate::metadata::MetadataImage;
-use crate::metadata::command::{Command, Envelope, Refusal, Reply, Snapshot};
-use crate::metadata::machine::apply;
+use crate::metadata::command::{Command, Envelope, Rejection, Reply, Snapshot};
+use crate::metadata::state_machine::apply;
 use crate::metadata::version::{FIRST_WITH_ACCESS, METADATA_VERSION};
 
 fn image() -> MetadataImage {
@@ -32,21 +32,24 @@ fn credential(user: &str, salt: Option<u8>) -> CredentialRecord {
 fn alter_users(image: &mut MetadataImage, changes: &[CredentialRecord], first: bool) -> Reply {
     let command = AlterUsers {
         changes: changes.to_vec(),
-        first,
+        bootstrap: first,
     };
     apply(image, Envelope::of(Command::AlterUsers(command)))
 }
 
-fn refusals(reply: &Reply) -> Vec<Refusal> {
+fn rejections(reply: &Reply) -> Vec<Rejection> {
     reply.outcomes.iter().map(|o| o.refusal()).collect()
 }
 
 #[test]
-fn users_come_and_go_one_by_one() {
+fn users_are_added_and_removed_individually() {
     let mut image = image();
     let changes = [credential("ann", Some(1)), credential("bob", None)];
     let reply = alter_users(&mut image, &changes, false);
-    assert_eq!(refusals(&reply), [Refusal::None, Refusal::UnknownResource]);
+    assert_eq!(
+        rejections(&reply),
+        [Rejection::None, Rejection::UnknownResource]
+    );
     alter_users(&mut image, &[credential("eve", Some(2))], true);
     assert_eq!(image.access.users.keys().collect::<Vec<_>>(), ["ann"]);
     assert_eq!(Snapshot::of(&image).image(), image);
@@ -61,9 +64,9 @@ fn users_come_and_go_one_by_one() {
 }
 
 #[test]
-fn rules_quotas_and_tokens_outlast_a_snapshot() {
+fn acls_quotas_and_tokens_survive_a_snapshot() {
     let mut image = image();
-    let rule = Rule {
+    let acl = AclBinding {
         resource: ResourceType::Topic,
         pattern: Pattern::Prefixed("a-".to_owned()),
         principal: "User:ann".to_owned(),
@@ -71,20 +74,20 @@ fn rules_quotas_and_tokens_outlast_a_snapshot() {
         operation: Operation::Read,
         denies: true,
     };
-    let record = RuleRecord::of(&rule);
-    let rules = |add: &[&RuleRecord], remove: &[&RuleRecord]| {
-        let cloned = |all: &[&RuleRecord]| all.iter().map(|r| (*r).clone()).collect();
-        Command::AlterRules(AlterRules {
+    let record = AclRecord::of(&acl);
+    let acls = |add: &[&AclRecord], remove: &[&AclRecord]| {
+        let cloned = |all: &[&AclRecord]| all.iter().map(|r| (*r).clone()).collect();
+        Command::AlterAcls(AlterAcls {
             add: cloned(add),
             remove: cloned(remove),
         })
     };
-    apply(&mut image, Envelope::of(rules(&[&record, &record], &[])));
-    assert_eq!(image.access.rules.len(), 1);
+    apply(&mut image, Envelope::of(acls(&[&record, &record], &[])));
+    assert_eq!(image.access.acls.len(), 1);
 
     let entity = Entity {
-        user: Some(Whose::Default),
-        client: Some(Whose::Of("c".to_owned())),
+        user: Some(EntityName::Default),
+        client: Some(EntityName::Named("c".to_owned())),
         address: None,
     };
     let quota = |limit| {
@@ -104,8 +107,11 @@ fn rules_quotas_and_tokens_outlast_a_snapshot() {
     assert_eq!(Snapshot::of(&image).image(), image);
     assert_eq!(image.access.quotas[&entity]["producer_byte_rate"], 0.5);
 
-    let reply = apply(&mut image, Envelope::of(rules(&[], &[&record, &record])));
-    assert_eq!(refusals(&reply), [Refusal::None, Refusal::UnknownResource]);
+    let reply = apply(&mut image, Envelope::of(acls(&[], &[&record, &record])));
+    assert_eq!(
+        rejections(&reply),
+        [Rejection::None, Rejection::UnknownResource]
+    );
     apply(&mut image, quota(None));
     let tokens = AlterTokens {
         remove: vec!["t".to_owned()],
@@ -116,13 +122,13 @@ fn rules_quotas_and_tokens_outlast_a_snapshot() {
 }
 
 #[test]
-fn a_token_that_is_gone_is_not_renewed() {
+fn a_removed_token_is_not_renewed() {
     let mut image = image();
     let mut alter = |command| {
         let reply = apply(&mut image, Envelope::of(Command::AlterTokens(command)));
         let tokens = image.access.tokens.values();
         let left: Vec<_> = tokens.map(|t| (t.id.clone(), t.expires_at)).collect();
-        (refusals(&reply), left)
+        (rejections(&reply), left)
     };
     let token = |id: &str, expires_at| TokenRecord {
         id: id.to_owned(),
@@ -142,8 +148,8 @@ fn a_token_that_is_gone_is_not_renewed() {
         renew: vec![renew("b", 9), renew("c", 7)],
         ..Default::default()
     });
-    let gone = Refusal::UnknownResource;
-    assert_eq!(outcomes, [Refusal::None, gone, Refusal::None]);
+    let gone = Rejection::UnknownResource;
+    assert_eq!(outcomes, [Rejection::None, gone, Rejection::None]);
     assert_eq!(left, [("a".to_owned(), 5), ("c".to_owned(), 7)]);
     let (_, left) = alter(AlterTokens {
         remove_expired_by: Some(5),

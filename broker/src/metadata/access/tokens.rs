@@ -4,7 +4,7 @@
 //! stored here.
 
 use super::Access;
-use crate::metadata::command::{Outcome, Refusal, Reply};
+use crate::metadata::command::{Outcome, Rejection, Reply};
 use prost::Message;
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub struct TokenRecord {
     pub expires_at: i64,
     /// The token cannot be renewed beyond this time.
     #[prost(int64, tag = "7")]
-    pub ends_at: i64,
+    pub max_expires_at: i64,
 }
 
 /// Changes tokens. Two brokers can propose concurrently, so a change to a token that no longer
@@ -79,12 +79,12 @@ pub fn alter(access: &mut Access, command: AlterTokens) -> Reply {
     }
 }
 
-fn outcome(is_there: bool) -> Outcome {
-    if is_there {
+fn outcome(exists: bool) -> Outcome {
+    if exists {
         return Outcome::default();
     }
     Outcome {
-        refusal: Refusal::UnknownResource as i32,
+        refusal: Rejection::UnknownResource as i32,
         message: "The delegation token does not exist".to_owned(),
     }
 }

@@ -2,7 +2,7 @@
 //! 5802).
 
 use super::Access;
-use crate::metadata::command::{Outcome, Refusal, Reply};
+use crate::metadata::command::{Outcome, Rejection, Reply};
 use prost::Message;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -59,7 +59,7 @@ pub struct AlterUsers {
     pub changes: Vec<CredentialRecord>,
     /// Applies the changes only if there has never been a user.
     #[prost(bool, tag = "2")]
-    pub first: bool,
+    pub bootstrap: bool,
 }
 
 pub(super) fn put(users: &mut BTreeMap<String, User>, record: CredentialRecord) {
@@ -87,7 +87,7 @@ pub(super) fn records(users: &BTreeMap<String, User>) -> Vec<CredentialRecord> {
 
 /// Applies the command.
 pub fn alter(access: &mut Access, command: AlterUsers) -> Reply {
-    if command.first && access.had_users {
+    if command.bootstrap && access.had_users {
         return Reply::default();
     }
     access.had_users |= command.changes.iter().any(|c| c.credential.is_some());
@@ -98,15 +98,15 @@ pub fn alter(access: &mut Access, command: AlterUsers) -> Reply {
             return Outcome::default();
         }
         let hash = change.hash();
-        let own = users.get_mut(&change.user);
-        let removed = own.and_then(|own| own.remove(&hash));
+        let credentials = users.get_mut(&change.user);
+        let removed = credentials.and_then(|credentials| credentials.remove(&hash));
         if users.get(&change.user).is_some_and(User::is_empty) {
             users.remove(&change.user);
         }
         match removed {
             Some(_) => Outcome::default(),
             None => Outcome {
-                refusal: Refusal::UnknownResource as i32,
+                refusal: Rejection::UnknownResource as i32,
                 message: "Attempt to delete a user credential that does not exist".to_owned(),
             },
         }

@@ -3,7 +3,7 @@ use crate::metadata::command::Replicas;
 use crate::metadata::command::{
     Command, Envelope, RegisterBroker, Snapshot, TopicRecord, UnregisterBroker,
 };
-use crate::metadata::machine::apply;
+use crate::metadata::state_machine::apply;
 use proptest::prelude::*;
 use uuid::Uuid;
 
@@ -41,7 +41,7 @@ fn cluster() -> MetadataImage {
     image
 }
 
-fn change(image: &mut MetadataImage, target: &[i32], factor_may_change: bool) -> Refusal {
+fn change(image: &mut MetadataImage, target: &[i32], allow_factor_change: bool) -> Rejection {
     let reply = run(
         image,
         Command::AlterReassignments(AlterReassignments {
@@ -50,14 +50,14 @@ fn change(image: &mut MetadataImage, target: &[i32], factor_may_change: bool) ->
                 partition: 0,
                 target: target.to_vec(),
             }],
-            factor_may_change,
+            allow_factor_change,
         }),
     );
     reply.outcomes[0].refusal()
 }
 
 /// The leader reports that reassignment `id` is complete.
-fn end_of(image: &mut MetadataImage, id: u64) -> Refusal {
+fn finish_id(image: &mut MetadataImage, id: u64) -> Rejection {
     let command = Command::FinishReassignment(FinishReassignment {
         topic_id: TOPIC.as_bytes().to_vec(),
         partition: 0,
@@ -67,12 +67,12 @@ fn end_of(image: &mut MetadataImage, id: u64) -> Refusal {
 }
 
 /// Completes the current reassignment, or uses the unused id 0 if there is none.
-fn end(image: &mut MetadataImage) -> Refusal {
+fn finish_current(image: &mut MetadataImage) -> Rejection {
     let id = meta(image).reassignment.as_ref().map_or(0, |m| m.id);
-    end_of(image, id)
+    finish_id(image, id)
 }
 
-fn remove(image: &mut MetadataImage, broker: i32, done: bool) -> Refusal {
+fn remove(image: &mut MetadataImage, broker: i32, done: bool) -> Rejection {
     let group = meta(image).group.0;
     let command = Command::ReplicaRemoved(ReplicaRemoved {
         broker,
@@ -91,36 +91,42 @@ fn ids(ids: &[i32]) -> Vec<BrokerId> {
 }
 
 #[test]
-fn a_move_keeps_all_replicas_until_its_leader_ends_it() {
+fn a_reassignment_keeps_all_replicas_until_the_leader_completes_it() {
     let mut image = cluster();
-    assert_eq!(change(&mut image, &[4, 2, 3], false), Refusal::None);
+    assert_eq!(change(&mut image, &[4, 2, 3], false), Rejection::None);
     assert_eq!(meta(&image).replicas, ids(&[4, 2, 3, 1]));
     assert_eq!(meta(&image).adding(), ids(&[4]));
     assert_eq!(meta(&image).removing(), ids(&[1]));
     assert_eq!(meta(&image).founders, ids(&[2, 3, 1]));
-    assert_eq!(end_of(&mut image, 0), Refusal::NoReassignmentInProgress);
-    assert_eq!(end(&mut image), Refusal::None);
+    assert_eq!(
+        finish_id(&mut image, 0),
+        Rejection::NoReassignmentInProgress
+    );
+    assert_eq!(finish_current(&mut image), Rejection::None);
     assert_eq!(meta(&image).replicas, ids(&[4, 2, 3]));
     assert_eq!(meta(&image).founders, ids(&[2, 3]));
     assert!(meta(&image).adding().is_empty() && meta(&image).removing().is_empty());
     let group = meta(&image).group;
-    assert_eq!(image.dropped[&(BrokerId(1), group)].folder, "t-0");
-    assert_eq!(end(&mut image), Refusal::NoReassignmentInProgress);
+    assert_eq!(image.dropped[&(BrokerId(1), group)].dir_name, "t-0");
+    assert_eq!(
+        finish_current(&mut image),
+        Rejection::NoReassignmentInProgress
+    );
 }
 
 #[test]
-fn a_cancelled_move_keeps_the_newcomer_until_it_votes_no_more() {
+fn a_cancelled_reassignment_keeps_adding_replicas_until_they_stop_voting() {
     let mut image = cluster();
     assert_eq!(
         change(&mut image, &[], false),
-        Refusal::NoReassignmentInProgress
+        Rejection::NoReassignmentInProgress
     );
     change(&mut image, &[4, 5, 3], false);
-    assert_eq!(change(&mut image, &[], false), Refusal::None);
+    assert_eq!(change(&mut image, &[], false), Rejection::None);
     assert_eq!(meta(&image).replicas, ids(&[1, 2, 3, 4, 5]));
     assert!(meta(&image).adding().is_empty());
     assert_eq!(meta(&image).removing(), ids(&[4, 5]));
-    assert_eq!(end(&mut image), Refusal::None);
+    assert_eq!(finish_current(&mut image), Rejection::None);
     assert_eq!(meta(&image).replicas, ids(&[1, 2, 3]));
     assert_eq!(meta(&image).founders, ids(&[1, 2, 3]));
     let dropped: Vec<BrokerId> = image.dropped.keys().map(|(broker, _)| *broker).collect();
@@ -131,54 +137,54 @@ fn a_cancelled_move_keeps_the_newcomer_until_it_votes_no_more() {
 fn a_replica_that_is_being_removed_cannot_come_back_before_it_is_gone() {
     let mut image = cluster();
     change(&mut image, &[4, 2, 3], false);
-    end(&mut image);
+    finish_current(&mut image);
     // Assigned again before the removal began: the replica keeps its data, but is no longer a
     // founder.
-    assert_eq!(change(&mut image, &[1, 2, 3], false), Refusal::None);
+    assert_eq!(change(&mut image, &[1, 2, 3], false), Rejection::None);
     assert_eq!(
         remove(&mut image, 1, false),
-        Refusal::NoReassignmentInProgress
+        Rejection::NoReassignmentInProgress
     );
     assert_eq!(meta(&image).founders, ids(&[2, 3]));
-    end(&mut image);
-    assert_eq!(remove(&mut image, 4, false), Refusal::None);
+    finish_current(&mut image);
+    assert_eq!(remove(&mut image, 4, false), Rejection::None);
     assert_eq!(
         change(&mut image, &[4, 2, 3], false),
-        Refusal::InvalidReplicaAssignment
+        Rejection::InvalidReplicaAssignment
     );
-    assert_eq!(remove(&mut image, 4, true), Refusal::None);
-    assert_eq!(change(&mut image, &[4, 2, 3], false), Refusal::None);
+    assert_eq!(remove(&mut image, 4, true), Rejection::None);
+    assert_eq!(change(&mut image, &[4, 2, 3], false), Rejection::None);
 }
 
 #[test]
 fn only_the_order_of_preference_changes_at_once() {
     let mut image = cluster();
-    assert_eq!(change(&mut image, &[3, 1, 2], false), Refusal::None);
+    assert_eq!(change(&mut image, &[3, 1, 2], false), Rejection::None);
     assert_eq!(meta(&image).replicas, ids(&[3, 1, 2]));
     assert_eq!(meta(&image).reassignment, None);
 }
 
 #[test]
-fn targets_that_make_no_sense_are_refused() {
+fn invalid_targets_are_rejected() {
     let mut image = cluster();
     let before = image.clone();
     assert_eq!(
         change(&mut image, &[4, 4, 3], true),
-        Refusal::InvalidReplicaAssignment
+        Rejection::InvalidReplicaAssignment
     );
     assert_eq!(
         change(&mut image, &[9, 2, 3], true),
-        Refusal::InvalidReplicaAssignment
+        Rejection::InvalidReplicaAssignment
     );
     assert_eq!(
         change(&mut image, &[4, 2], false),
-        Refusal::InvalidReplicationFactor
+        Rejection::InvalidReplicationFactor
     );
     let mut index = before.clone();
     index.applied_index = image.applied_index;
     assert_eq!(image, index);
-    assert_eq!(change(&mut image, &[4], true), Refusal::None);
-    assert_eq!(meta(&image).least_replicas(), 1);
+    assert_eq!(change(&mut image, &[4], true), Rejection::None);
+    assert_eq!(meta(&image).min_replica_count(), 1);
 }
 
 #[test]
@@ -187,11 +193,11 @@ fn a_broker_is_unregistered_once_it_has_no_replicas_and_its_id_never_comes_back(
     let unregister = |image: &mut MetadataImage| {
         run(image, Command::UnregisterBroker(UnregisterBroker { id: 1 })).refusal()
     };
-    assert_eq!(unregister(&mut image), Refusal::BrokerInUse);
+    assert_eq!(unregister(&mut image), Rejection::BrokerInUse);
     change(&mut image, &[4, 2, 3], false);
-    end(&mut image);
-    assert_eq!(unregister(&mut image), Refusal::None);
-    assert_eq!(unregister(&mut image), Refusal::UnknownBroker);
+    finish_current(&mut image);
+    assert_eq!(unregister(&mut image), Rejection::None);
+    assert_eq!(unregister(&mut image), Rejection::UnknownBroker);
     assert!(image.dropped.is_empty() && image.retired.contains(&BrokerId(1)));
     let again = RegisterBroker {
         id: 1,
@@ -200,7 +206,7 @@ fn a_broker_is_unregistered_once_it_has_no_replicas_and_its_id_never_comes_back(
     };
     assert_eq!(
         run(&mut image, Command::RegisterBroker(again)).refusal(),
-        Refusal::DuplicateBroker
+        Rejection::DuplicateBroker
     );
     for id in 2..=5 {
         image.topics = Default::default();
@@ -210,9 +216,9 @@ fn a_broker_is_unregistered_once_it_has_no_replicas_and_its_id_never_comes_back(
         )
         .refusal();
         let expected = if id == 5 {
-            Refusal::BrokerInUse
+            Rejection::BrokerInUse
         } else {
-            Refusal::None
+            Rejection::None
         };
         assert_eq!(last, expected, "broker {id}");
     }
@@ -221,15 +227,18 @@ fn a_broker_is_unregistered_once_it_has_no_replicas_and_its_id_never_comes_back(
 /// A slow leader completes a reassignment that was changed and changed back meanwhile. The voters
 /// may differ by now.
 #[test]
-fn the_end_of_an_earlier_move_ends_no_later_one() {
+fn a_stale_completion_does_not_finish_a_later_reassignment() {
     let mut image = cluster();
     change(&mut image, &[4, 2, 3], false);
     let first = meta(&image).reassignment.as_ref().map_or(0, |m| m.id);
     change(&mut image, &[5, 2, 3], false);
     change(&mut image, &[4, 2, 3], false);
-    assert_eq!(end_of(&mut image, first), Refusal::NoReassignmentInProgress);
+    assert_eq!(
+        finish_id(&mut image, first),
+        Rejection::NoReassignmentInProgress
+    );
     assert!(image.dropped.is_empty());
-    assert_eq!(end(&mut image), Refusal::None);
+    assert_eq!(finish_current(&mut image), Rejection::None);
     assert_eq!(meta(&image).replicas, ids(&[4, 2, 3]));
 }
 
@@ -237,11 +246,11 @@ proptest! {
     /// For any sequence of commands: every possible voter is in the replica set, no founder was
     /// ever removed, no replica is also dropped, and a snapshot preserves the state.
     #[test]
-    fn replicas_are_never_forgotten(
+    fn possible_voters_stay_in_the_replica_set(
         steps in proptest::collection::vec((0..4_u8, proptest::collection::btree_set(1..6_i32, 0..4)), 0..40)
     ) {
         let mut image = cluster();
-        let mut away: Vec<BrokerId> = Vec::new();
+        let mut removed_brokers: Vec<BrokerId> = Vec::new();
         for (kind, brokers) in steps {
             let brokers: Vec<i32> = brokers.into_iter().collect();
             let before = meta(&image).clone();
@@ -249,8 +258,8 @@ proptest! {
                 0 => { change(&mut image, &brokers, true); }
                 1 => {
                     let target: Vec<i32> = before.target().iter().map(|b| b.0).collect();
-                    if end(&mut image) == Refusal::None {
-                        away.extend(before.replicas.iter().filter(|b| !target.contains(&b.0)));
+                    if finish_current(&mut image) == Rejection::None {
+                        removed_brokers.extend(before.replicas.iter().filter(|b| !target.contains(&b.0)));
                     }
                 }
                 2 => for broker in brokers { remove(&mut image, broker, false); },
@@ -261,7 +270,7 @@ proptest! {
                 prop_assert!(before.replicas.iter().all(|b| now.replicas.contains(b)));
             }
             prop_assert!(now.target().iter().all(|b| now.replicas.contains(b)));
-            prop_assert!(now.founders.iter().all(|b| now.replicas.contains(b) && !away.contains(b)));
+            prop_assert!(now.founders.iter().all(|b| now.replicas.contains(b) && !removed_brokers.contains(b)));
             prop_assert!(image.dropped.keys().all(|(b, _)| !now.replicas.contains(b)));
             let copy = Snapshot::of(&image).image();
             prop_assert_eq!(&copy, &image);

@@ -5,19 +5,19 @@
 //! proposing a batch, happens while the request is started.
 
 use super::api::records::fetch_session::FetchSessions;
+use super::authentication;
 use super::frame::{self, FrameError};
-use super::login;
-use super::throttling::Pause;
-use super::wire::reply::Reply;
+use super::throttling::ConnectionThrottle;
+use super::wire::response::EncodedResponse;
 use crate::background::in_background;
 use crate::broker::Broker;
 use crate::connections::limits::Exceeded;
 use crate::connections::memory::Lease;
-use crate::connections::{Connection, Held};
+use crate::connections::{Connection, HeldMemory};
 use crate::listeners::session::Session;
-use crate::protocols::kafka::api::records::produce::Unanswered;
+use crate::protocols::kafka::api::records::produce::AcksZeroError;
 use crate::protocols::kafka::dispatch;
-use crate::protocols::kafka::dispatch::Started;
+use crate::protocols::kafka::dispatch::StartedRequest;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use std::io;
@@ -33,7 +33,7 @@ use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 
 /// Maximum number of requests in flight on one connection.
-const PIPELINE: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 /// When the broker closes a connection, requests in flight have this long to finish. A user that
 /// removes itself still gets the response.
 const CLOSE_GRACE: Duration = Duration::from_secs(1);
@@ -56,29 +56,32 @@ pub async fn serve(
 ) {
     let connection = Arc::new(Connection::new(certificate_expires_at_ms(&stream)));
     let mut halves = stream.into_split();
-    let Some(gate) = session.listener.login.clone() else {
-        clients.broker.audit.recognized(&session);
-        return converse(halves, session, connection, clients, stop).await;
+    let Some(sasl) = session.listener.sasl.clone() else {
+        clients.broker.audit.record_tls_authentication(&session);
+        return serve_authenticated(halves, session, connection, clients, stop).await;
     };
     // Clients retry after a closed connection, but treat a failed authentication as final.
     if !clients.broker.has_caught_up() {
         tracing::debug!(%session, "closing a connection: not caught up with the metadata yet");
-        return halves.1.say_goodbye().await;
+        return halves.1.send_close_notify().await;
     }
-    let (here, state, mut stopped) = (clients.clone(), connection.clone(), stop.clone());
-    let ((read, mut write), logged_in) = in_background(async move {
+    let (shared, state, mut stopped) = (clients.clone(), connection.clone(), stop.clone());
+    let ((read, mut write), authenticated) = in_background(async move {
         let (mut read, mut write) = halves;
-        let login = login::log_in((&mut read, &mut write), session, &state, &gate, &here);
-        let logged_in = tokio::select! {
-            session = login => session,
+        let authentication =
+            authentication::authenticate((&mut read, &mut write), session, &state, &sasl, &shared);
+        let authenticated = tokio::select! {
+            session = authentication => session,
             _ = stopped.wait_for(|s| *s) => None,
         };
-        ((read, write), logged_in)
+        ((read, write), authenticated)
     })
     .await;
-    match logged_in {
-        Some(session) => converse((read, write), session, connection, clients, stop).await,
-        None => write.say_goodbye().await,
+    match authenticated {
+        Some(session) => {
+            serve_authenticated((read, write), session, connection, clients, stop).await
+        }
+        None => write.send_close_notify().await,
     }
 }
 
@@ -93,7 +96,7 @@ fn certificate_expires_at_ms(stream: &Stream) -> Option<i64> {
 }
 
 /// Serves a client whose principal is established.
-pub async fn converse(
+pub async fn serve_authenticated(
     (read, mut write): (ReadHalf, WriteHalf),
     session: Session,
     connection: Arc<Connection>,
@@ -101,25 +104,25 @@ pub async fn converse(
     mut stop: watch::Receiver<bool>,
 ) {
     let _open = clients.broker.connections.register(&connection);
-    let (started, answers) = mpsc::channel(PIPELINE);
-    let conversation = Conversation {
+    let (started, responses) = mpsc::channel(IN_FLIGHT_MAX);
+    let task = ConnectionTask {
         clients: &clients,
         session: Arc::new(session),
         connection: &connection,
-        pause: Pause::default(),
+        throttle: ConnectionThrottle::default(),
     };
-    let (session, shares) = (&conversation.session, &clients.broker.shares);
+    let (session, shares) = (&task.session, &clients.broker.shares);
     let reader = async {
         tokio::select! {
             biased;
             () = connection.closed() => {}
-            () = conversation.read_requests(read, started) => {}
+            () = task.read_requests(read, started) => {}
         }
         // A client that sends no more requests must not acquire more records, but its pending
         // fetches may still be waiting for some.
         shares.end_connection(session);
     };
-    let writer = conversation.write_answers(&mut write, answers);
+    let writer = task.write_responses(&mut write, responses);
     let closed = async {
         connection.closed().await;
         sleep(CLOSE_GRACE).await;
@@ -137,27 +140,27 @@ pub async fn converse(
         tracing::info!(%session, "closing a connection: {reason}");
     }
     shares.end_connection(session);
-    write.say_goodbye().await;
+    write.send_close_notify().await;
 }
 
 /// State shared by the reader and the writer of a connection.
-struct Conversation<'a> {
+struct ConnectionTask<'a> {
     clients: &'a Clients,
     session: Arc<Session>,
     connection: &'a Arc<Connection>,
-    pause: Pause,
+    throttle: ConnectionThrottle,
 }
 
-struct UnderWay {
-    started: Started,
+struct InFlightRequest {
+    started: StartedRequest,
     /// Held until the response is written.
-    _memory: Held,
+    _memory: HeldMemory,
     /// Also held until then. Dropping it wakes the reader, if it is waiting.
-    _answered: Option<oneshot::Sender<()>>,
+    _responded: Option<oneshot::Sender<()>>,
 }
 
-impl Conversation<'_> {
-    async fn read_requests(&self, read: ReadHalf, started: mpsc::Sender<UnderWay>) {
+impl ConnectionTask<'_> {
+    async fn read_requests(&self, read: ReadHalf, started: mpsc::Sender<InFlightRequest>) {
         let session = &self.session;
         let mut read = BufReader::with_capacity(16 * 1024, read);
         loop {
@@ -171,11 +174,11 @@ impl Conversation<'_> {
                 Ok(None) | Err(FrameError::Disconnected) => return,
                 Err(error) => return tracing::warn!(%session, "closing a connection: {error}"),
             };
-            if login::has_ended(session, &frame) {
+            if authentication::is_session_expired(session, &frame) {
                 return;
             }
-            let is_proof = login::is_proof(session, &frame);
-            let (answered, until_answered) = is_proof.then(oneshot::channel).unzip();
+            let is_authentication = authentication::is_sasl_authenticate(session, &frame);
+            let (responded, response_sent) = is_authentication.then(oneshot::channel).unzip();
             // A panic in one handler ends this connection, not the broker.
             let begun = AssertUnwindSafe(self.start(frame, lease)).catch_unwind();
             let (request, memory) = match begun.await {
@@ -188,19 +191,19 @@ impl Conversation<'_> {
                     return;
                 }
             };
-            self.pause.extend(request.bill.as_deref());
-            let under_way = UnderWay {
+            self.throttle.extend(request.usage.as_deref());
+            let in_flight = InFlightRequest {
                 started: request,
                 _memory: memory,
-                _answered: answered,
+                _responded: responded,
             };
-            if started.send(under_way).await.is_err() {
+            if started.send(in_flight).await.is_err() {
                 return;
             }
             // The outcome of the authentication decides whether, and until when, the client may
             // send more requests.
-            if let Some(until_answered) = until_answered {
-                let _ = until_answered.await;
+            if let Some(response_sent) = response_sent {
+                let _ = response_sent.await;
             }
         }
     }
@@ -218,7 +221,7 @@ impl Conversation<'_> {
             return Ok(None);
         };
         let length = length?;
-        self.pause.over().await;
+        self.throttle.wait().await;
         let (pool, reserve) = (
             &broker.request_memory.frames,
             &self.connection.frame_reserve,
@@ -229,7 +232,11 @@ impl Conversation<'_> {
     }
 
     /// Starts a request as soon as there is memory to process it.
-    async fn start(&self, frame: Bytes, lease: Lease) -> Result<(Started, Held), String> {
+    async fn start(
+        &self,
+        frame: Bytes,
+        lease: Lease,
+    ) -> Result<(StartedRequest, HeldMemory), String> {
         let frame_bytes = frame.len();
         let request = dispatch::parse(frame)?;
         let pool = &self.clients.broker.request_memory.processing;
@@ -240,27 +247,27 @@ impl Conversation<'_> {
         Ok((started, self.connection.hold(leases, bytes)))
     }
 
-    async fn write_answers(
+    async fn write_responses(
         &self,
         write: &mut WriteHalf,
-        mut answers: mpsc::Receiver<UnderWay>,
+        mut responses: mpsc::Receiver<InFlightRequest>,
     ) -> io::Result<()> {
         let (broker, session) = (&self.clients.broker, &self.session);
         let charge = |bytes| {
             self.connection
                 .charge_response(&broker.request_memory, bytes)
         };
-        while let Some(under_way) = answers.recv().await {
-            let began = under_way.started.began;
-            let api = under_way.started.api;
-            let bytes_in = under_way.started.bytes;
-            let answer = AssertUnwindSafe(under_way.started.answer).catch_unwind();
-            let Ok(answer) = answer.await else {
+        while let Some(in_flight) = responses.recv().await {
+            let began = in_flight.started.started_at;
+            let api = in_flight.started.api;
+            let bytes_in = in_flight.started.bytes;
+            let response = AssertUnwindSafe(in_flight.started.response).catch_unwind();
+            let Ok(response) = response.await else {
                 tracing::error!(api, "a request handler panicked; closing its connection");
                 return Ok(());
             };
-            let charged = answer.and_then(|reply| {
-                charge(reply.as_ref().map_or(0, Reply::allocated_bytes))?;
+            let charged = response.and_then(|reply| {
+                charge(reply.as_ref().map_or(0, EncodedResponse::allocated_bytes))?;
                 Ok(reply)
             });
             let Ok(reply) = charged.inspect_err(|error| self.log_failure(api, error)) else {
@@ -269,8 +276,8 @@ impl Conversation<'_> {
             if session.is_outdated() {
                 return Ok(());
             }
-            self.pause.extend(under_way.started.bill.as_deref());
-            let bytes_out = reply.as_ref().map_or(0, Reply::len);
+            self.throttle.extend(in_flight.started.usage.as_deref());
+            let bytes_out = reply.as_ref().map_or(0, EncodedResponse::len);
             if let Some(reply) = reply {
                 let limit = session.listener.idle_max;
                 let Ok(written) = self.write_within(limit, write, reply).await else {
@@ -283,11 +290,11 @@ impl Conversation<'_> {
             }
             broker
                 .metrics
-                .request(api, began.elapsed(), bytes_in, bytes_out);
-            if let (Some(traces), Some(trace)) = (&broker.traces, under_way.started.trace) {
+                .record_request(api, began.elapsed(), bytes_in, bytes_out);
+            if let (Some(traces), Some(trace)) = (&broker.traces, in_flight.started.trace) {
                 traces.end(&trace);
             }
-            if session.is_refused() {
+            if session.is_rejected() {
                 return Ok(());
             }
         }
@@ -298,9 +305,9 @@ impl Conversation<'_> {
         &self,
         limit: Duration,
         write: &mut WriteHalf,
-        reply: Reply,
+        reply: EncodedResponse,
     ) -> Result<io::Result<()>, Elapsed> {
-        let mut writing = pin!(write.write_pieces(reply.into_buffers()));
+        let mut writing = pin!(write.write_slices(reply.into_buffers()));
         if let Ok(written) = timeout(STALLED_AFTER.min(limit), &mut writing).await {
             return Ok(written);
         }
@@ -312,7 +319,7 @@ impl Conversation<'_> {
 
     fn log_failure(&self, api: &str, error: &anyhow::Error) {
         let session = &self.session;
-        if error.is::<Unanswered>() {
+        if error.is::<AcksZeroError>() {
             tracing::info!("closing a connection: {error}");
         } else if error.is::<Exceeded>() {
             tracing::warn!(%session, api, "closing a connection: {error}");

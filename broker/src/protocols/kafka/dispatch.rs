@@ -2,20 +2,20 @@
 
 use super::api::cluster::api_versions;
 use super::api::context::RequestContext;
-use super::api::served::find;
+use super::api::supported::find;
 use super::api::table::Api;
-use super::changes;
+use super::audit;
 use super::connection::Clients;
-use super::throttling::billed;
-use super::wire::reply::{Answer, Head};
-use super::wire::shape;
+use super::throttling::with_quota;
+use super::wire::bounds_check;
+use super::wire::response::{Head, ResponseFuture};
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::connections::Connection;
 use crate::connections::limits::{Exceeded, REQUEST_BYTES_MAX};
 use crate::listeners::session::Session;
-use crate::quotas::Bill;
-use crate::traces::Request;
+use crate::quotas::RequestUsage;
+use crate::traces::RequestTrace;
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::{Decodable, StrBytes};
@@ -28,20 +28,20 @@ use std::time::Instant;
 const HEAVY_BYTES: usize = 8 << 20;
 
 /// A request in flight.
-pub struct Started {
+pub struct StartedRequest {
     /// Name of the API.
     pub api: &'static str,
-    pub began: Instant,
+    pub started_at: Instant,
     pub bytes: usize,
-    pub answer: Answer,
+    pub response: ResponseFuture,
     /// `None` if no quotas are configured.
-    pub bill: Option<Arc<Bill>>,
+    pub usage: Option<Arc<RequestUsage>>,
     /// Ended once the response is sent.
-    pub trace: Option<Arc<Request>>,
+    pub trace: Option<Arc<RequestTrace>>,
 }
 
 /// A frame whose header has been read, and whose body is within the limits.
-pub struct Parsed {
+pub struct ParsedRequest {
     /// With the length prefix.
     bytes: usize,
     /// An estimate of the memory that handling it takes, in addition to the frame.
@@ -58,7 +58,7 @@ pub struct Parsed {
 ///
 /// # Errors
 /// Returns the reason why the connection must be closed.
-pub fn parse(mut frame: Bytes) -> Result<Parsed, String> {
+pub fn parse(mut frame: Bytes) -> Result<ParsedRequest, String> {
     let bytes = frame.len() + 4;
     let (Some(key), Some(version), Some(correlation_id)) = (
         frame.get(..2).and_then(|b| b.try_into().ok()),
@@ -76,13 +76,13 @@ pub fn parse(mut frame: Bytes) -> Result<Parsed, String> {
         version,
         correlation_id: i32::from_be_bytes(correlation_id),
     };
-    if !api.serves(version) {
+    if !api.supports(version) {
         if api.key != ApiKey::ApiVersions as i16 {
             return Err(format!("{} v{version} is not supported", api.name()));
         }
         // KIP-511: respond in version 0 with the supported versions.
         head.version = 0;
-        return Ok(Parsed {
+        return Ok(ParsedRequest {
             bytes,
             memory_bytes: 0,
             api,
@@ -94,19 +94,23 @@ pub fn parse(mut frame: Bytes) -> Result<Parsed, String> {
     }
     let malformed = |e: String| format!("malformed request header: {e}");
     let header_version = (api.header_version)(version);
-    shape::check_header(header_version, &frame).map_err(|e| malformed(e.to_string()))?;
+    bounds_check::check_header(header_version, &frame).map_err(|e| malformed(e.to_string()))?;
     let header = RequestHeader::decode(&mut frame, header_version);
     let header = header.map_err(|e| malformed(e.to_string()))?;
     if api.key != ApiKey::Produce as i16 && frame.len() > REQUEST_BYTES_MAX {
-        return Err(of_request(api, head)(Exceeded::Request.to_string()));
+        return Err(with_request_context(api, head)(
+            Exceeded::Request.to_string(),
+        ));
     }
-    let extent = shape::measure(api.layout, version, &frame).map_err(|error| match error {
-        shape::Malformed::TooCostly(limit) => limit.to_string(),
+    let extent = bounds_check::measure(api.layout, version, &frame).map_err(|error| match error {
+        bounds_check::Malformed::LimitExceeded(limit) => limit.to_string(),
         error => format!("malformed: {error}"),
     });
-    Ok(Parsed {
+    Ok(ParsedRequest {
         bytes,
-        memory_bytes: extent.map_err(of_request(api, head))?.memory_bytes(),
+        memory_bytes: extent
+            .map_err(with_request_context(api, head))?
+            .memory_bytes(),
         api,
         head,
         client_id: header.client_id,
@@ -116,7 +120,7 @@ pub fn parse(mut frame: Bytes) -> Result<Parsed, String> {
 }
 
 /// Prefixes an error with the request's API and version.
-fn of_request(api: &Api, head: Head) -> impl Fn(String) -> String {
+fn with_request_context(api: &Api, head: Head) -> impl Fn(String) -> String {
     move |error| format!("{} v{} request: {error}", api.name(), head.version)
 }
 
@@ -125,32 +129,33 @@ pub fn start(
     clients: &Clients,
     session: &Arc<Session>,
     connection: &Arc<Connection>,
-    request: Parsed,
-) -> Result<Started, String> {
+    request: ParsedRequest,
+) -> Result<StartedRequest, String> {
     if request.memory_bytes <= HEAVY_BYTES {
-        return start_here(clients, session, connection, request);
+        return start_inline(clients, session, connection, request);
     }
-    let started = blocking(|| start_here(clients, session, connection, request))?;
-    let mut answer = started.answer;
-    let answer = poll_fn(move |context| blocking(|| answer.as_mut().poll(context)));
-    Ok(Started {
-        answer: Box::pin(answer),
+    let started = blocking(|| start_inline(clients, session, connection, request))?;
+    let mut response_future = started.response;
+    let response_future =
+        poll_fn(move |context| blocking(|| response_future.as_mut().poll(context)));
+    Ok(StartedRequest {
+        response: Box::pin(response_future),
         ..started
     })
 }
 
-fn start_here(
+fn start_inline(
     clients: &Clients,
     session: &Arc<Session>,
     connection: &Arc<Connection>,
-    request: Parsed,
-) -> Result<Started, String> {
+    request: ParsedRequest,
+) -> Result<StartedRequest, String> {
     let began = Instant::now();
     // Every client treats a closed connection as a retriable error.
-    if let Some(reason) = clients.broker.audit.refusal() {
+    if let Some(reason) = clients.broker.audit.rejection_reason() {
         return Err(reason.to_owned());
     }
-    let Parsed {
+    let ParsedRequest {
         bytes,
         api,
         head,
@@ -159,13 +164,13 @@ fn start_here(
         downgrade,
         ..
     } = request;
-    if !api.needs.is_empty() && !clients.broker.can_judge(&session.principal) {
+    if !api.needs.is_empty() && !clients.broker.can_authorize(&session.principal) {
         return Err("the broker has not caught up with ACL changes yet".to_owned());
     }
     let quotas = &clients.broker.quotas;
-    let bill = quotas.bill(&session.principal, client_id.as_deref());
-    let trace = traced(&clients.broker, api, client_id.as_deref(), began);
-    let answer: Answer = if downgrade {
+    let usage = quotas.new_usage(&session.principal, client_id.as_deref());
+    let trace = start_trace(&clients.broker, api, client_id.as_deref(), began);
+    let response_future: ResponseFuture = if downgrade {
         let response = api_versions::unsupported();
         Box::pin(std::future::ready(head.encode(&response).map(Some)))
     } else {
@@ -176,40 +181,46 @@ fn start_here(
             client_id,
             fetch_sessions: clients.fetch_sessions.clone(),
             api,
-            bill: bill.clone(),
+            usage: usage.clone(),
             trace: trace.clone(),
         };
-        let noted = changes::Noted::of(&context, head, &body);
-        let answer = (api.start)(context, head, body).map_err(of_request(api, head))?;
-        match noted {
-            Some(noted) => noted.with(answer),
-            None => answer,
+        let audited = audit::AuditedRequest::of(&context, head, &body);
+        let response_future =
+            (api.start)(context, head, body).map_err(with_request_context(api, head))?;
+        match audited {
+            Some(audited) => audited.wrap(response_future),
+            None => response_future,
         }
     };
-    let answer = match &bill {
-        Some(bill) => billed(answer, bill.clone(), (api, head), (bytes, began.elapsed())),
-        None => answer,
+    let response_future = match &usage {
+        Some(usage) => with_quota(
+            response_future,
+            usage.clone(),
+            (api, head),
+            (bytes, began.elapsed()),
+        ),
+        None => response_future,
     };
-    Ok(Started {
+    Ok(StartedRequest {
         api: api.name(),
-        began,
+        started_at: began,
         bytes,
-        answer,
-        bill,
+        response: response_future,
+        usage,
         trace,
     })
 }
 
 /// Starts a trace for a request that writes or reads records, if tracing is enabled.
-fn traced(
+fn start_trace(
     broker: &Broker,
     api: &Api,
     client_id: Option<&str>,
     began: Instant,
-) -> Option<Arc<Request>> {
+) -> Option<Arc<RequestTrace>> {
     let traces = broker.traces.as_ref()?;
-    let mut told = [ApiKey::Produce, ApiKey::Fetch, ApiKey::ShareFetch].into_iter();
-    told.find(|key| *key as i16 == api.key)?;
+    let mut traced_apis = [ApiKey::Produce, ApiKey::Fetch, ApiKey::ShareFetch].into_iter();
+    traced_apis.find(|key| *key as i16 == api.key)?;
     Some(traces.begin(&broker.cluster, client_id.unwrap_or_default(), began))
 }
 
@@ -224,5 +235,5 @@ pub fn decode_frame(frame: Bytes) -> Result<usize, String> {
         return Ok(0);
     }
     let (api, head) = (parsed.api, parsed.head);
-    (api.skim)(head, parsed.body).map_err(of_request(api, head))
+    (api.skim)(head, parsed.body).map_err(with_request_context(api, head))
 }

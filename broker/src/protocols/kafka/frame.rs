@@ -145,10 +145,10 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     /// Receives an endless message in chunks, as if the broker had already `waited` for it.
-    async fn receive(piece_bytes: usize, waited: Duration, last_progress: Duration) -> FrameError {
+    async fn receive(chunk_bytes: usize, waited: Duration, last_progress: Duration) -> FrameError {
         let (mut client, mut broker) = duplex(MIB);
         let sender = tokio::spawn(async move {
-            while client.write_all(&vec![7; piece_bytes]).await.is_ok() {
+            while client.write_all(&vec![7; chunk_bytes]).await.is_ok() {
                 sleep(Duration::from_millis(5)).await;
             }
         });

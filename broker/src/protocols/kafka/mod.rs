@@ -8,11 +8,11 @@
 //! [`open_connections`] closes connections whose credentials are revoked.
 
 pub mod api;
-mod changes;
+mod audit;
+mod authentication;
 pub mod connection;
 pub mod dispatch;
+pub mod forwarding;
 mod frame;
-pub mod in_name;
-mod login;
 mod throttling;
 pub mod wire;

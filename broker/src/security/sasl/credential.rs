@@ -11,7 +11,7 @@ use uuid::Uuid;
 pub const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=16384;
 /// Iterations of credentials that the broker creates. Clients see the iterations and the salt
 /// before they authenticate, so both match those of `tidelog user add`.
-pub const OWN_ITERATIONS: u32 = 4096;
+pub const DEFAULT_ITERATIONS: u32 = 4096;
 
 struct Algorithms {
     digest: &'static digest::Algorithm,
@@ -53,7 +53,7 @@ pub fn stored_key(hash: ScramHash, client_key: &[u8]) -> Vec<u8> {
 }
 
 /// Creates a credential from a salted password.
-pub fn of_salted(salted: &[u8], salt: Vec<u8>, iterations: u32, hash: ScramHash) -> Credential {
+pub fn from_salted(salted: &[u8], salt: Vec<u8>, iterations: u32, hash: ScramHash) -> Credential {
     Credential {
         salt,
         stored_key: stored_key(hash, &sign(hash, salted, b"Client Key")),
@@ -63,17 +63,17 @@ pub fn of_salted(salted: &[u8], salt: Vec<u8>, iterations: u32, hash: ScramHash)
 }
 
 /// Creates a credential with a new salt. Takes milliseconds of CPU time.
-pub fn of_password(password: &str, hash: ScramHash) -> Credential {
+pub fn from_password(password: &str, hash: ScramHash) -> Credential {
     let salt = Uuid::new_v4().into_bytes().to_vec();
-    let salted = salted(password.as_bytes(), &salt, OWN_ITERATIONS, hash);
-    of_salted(&salted, salt, OWN_ITERATIONS, hash)
+    let salted = salted(password.as_bytes(), &salt, DEFAULT_ITERATIONS, hash);
+    from_salted(&salted, salt, DEFAULT_ITERATIONS, hash)
 }
 
 /// Whether `password` matches the credential. Takes milliseconds of CPU time.
-pub fn is_of(credential: &Credential, password: &[u8], hash: ScramHash) -> bool {
+pub fn matches_password(credential: &Credential, password: &[u8], hash: ScramHash) -> bool {
     let salted = salted(password, &credential.salt, credential.iterations, hash);
     let client_key = sign(hash, &salted, b"Client Key");
-    is_same(&stored_key(hash, &client_key), &credential.stored_key)
+    constant_time_eq(&stored_key(hash, &client_key), &credential.stored_key)
 }
 
 /// Derives the salted password. Takes milliseconds of CPU time.
@@ -86,6 +86,6 @@ pub fn salted(password: &[u8], salt: &[u8], iterations: u32, hash: ScramHash) ->
 }
 
 /// Compares in constant time.
-pub fn is_same(one: &[u8], other: &[u8]) -> bool {
+pub fn constant_time_eq(one: &[u8], other: &[u8]) -> bool {
     one.ct_eq(other).into()
 }

@@ -4,7 +4,7 @@
 //! style of both. Every unknown name gets one of the styles that real users have, so no style
 //! proves that a user exists.
 
-use super::credential::{OWN_ITERATIONS, sign};
+use super::credential::{DEFAULT_ITERATIONS, sign};
 use crate::metadata::access::users::{Credential, ScramHash, User};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl Decoys {
         }
     }
 
-    pub fn are_for(&self, users: &Arc<BTreeMap<String, User>>) -> bool {
+    pub fn is_for(&self, users: &Arc<BTreeMap<String, User>>) -> bool {
         Arc::ptr_eq(&self.users, users)
     }
 
@@ -66,7 +66,7 @@ impl Decoys {
             self.derive(&format!("style {iterations} {kind} {length}"), name)
         });
         let style = style.unwrap_or(Style {
-            iterations: OWN_ITERATIONS,
+            iterations: DEFAULT_ITERATIONS,
             salt: Salt::Uuids(UUID_BYTES),
         });
         let block = |index: usize| self.derive(&format!("salt {} {index}", hash as i32), name);
@@ -177,7 +177,7 @@ mod tests {
     }
 
     fn credential(iterations: u32, salt: &[u8]) -> Credential {
-        credential::of_salted(b"salted password", salt.to_vec(), iterations, HASH)
+        credential::from_salted(b"salted password", salt.to_vec(), iterations, HASH)
     }
 
     #[test]
@@ -201,8 +201,8 @@ mod tests {
 
     /// `tidelog user add` takes 4,096 iterations and one random UUID.
     #[test]
-    fn the_first_user_and_its_decoys_look_like_users_of_the_command_line() {
-        let first = credential::of_password("pencil", HASH);
+    fn the_bootstrap_user_and_its_decoys_look_like_users_created_by_the_cli() {
+        let first = credential::from_password("pencil", HASH);
         for credential in decoys(std::slice::from_ref(&first)).iter().chain([&first]) {
             let salt = Uuid::from_slice(&credential.salt).expect("16 bytes");
             assert_eq!((credential.iterations, salt.get_version_num()), (4096, 4));

@@ -1,7 +1,7 @@
 //! SASL authentication, independent of the protocol that carries its messages.
 //!
 //! An [`Exchange`] processes the client's messages in order and produces the responses, until the
-//! client is authenticated or rejected. It consults the [`Knowledge`]: the users in the metadata,
+//! client is authenticated or rejected. It consults the [`AuthContext`]: the users in the metadata,
 //! delegation tokens and the issuers of bearer tokens.
 //!
 //! An unauthenticated client must not learn whether a user exists. An unknown user gets the same
@@ -17,7 +17,7 @@ mod scram;
 #[cfg(test)]
 mod tests;
 
-pub use exchange::{Exchange, Knowledge, Proof, Refusal, Step};
+pub use exchange::{AuthContext, AuthFailure, AuthSuccess, Exchange, Step};
 pub use passwords::Passwords;
 
 use crate::config::Mechanism;

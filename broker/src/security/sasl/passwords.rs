@@ -18,7 +18,7 @@ use uuid::Uuid;
 const HASHES: [ScramHash; 2] = [ScramHash::Sha256, ScramHash::Sha512];
 
 /// Maximum number of cached wrong passwords, 64 bytes each.
-const REMEMBERED_MAX: usize = 4096;
+const MAX_CACHED_FAILURES: usize = 4096;
 
 /// Caches the results of password verification, because key derivation takes milliseconds.
 /// Thousands of clients reconnect at once after a restart, and an application with an outdated
@@ -29,9 +29,9 @@ pub struct Passwords {
     /// For the latest version of the users.
     decoys: Mutex<Option<Arc<Decoys>>>,
     /// The last verified password of each user.
-    right: Mutex<HashMap<String, hmac::Tag>>,
+    verified: Mutex<HashMap<String, hmac::Tag>>,
     /// Recently rejected passwords of all users, including unknown ones.
-    wrong: Mutex<HashSet<Vec<u8>>>,
+    rejected: Mutex<HashSet<Vec<u8>>>,
     /// Limits concurrent key derivations to the number of cores, so that password guessing does not
     /// delay clients whose password is cached.
     workers: Semaphore,
@@ -47,8 +47,8 @@ impl Default for Passwords {
             secret,
             key: hmac::Key::new(hmac::HMAC_SHA256, &secret),
             decoys: Mutex::default(),
-            right: Mutex::default(),
-            wrong: Mutex::default(),
+            verified: Mutex::default(),
+            rejected: Mutex::default(),
             workers: Semaphore::new(available_parallelism().map_or(1, NonZeroUsize::get)),
         }
     }
@@ -57,7 +57,7 @@ impl Default for Passwords {
 impl Passwords {
     /// Whether `password` matches any of the user's credentials. Takes equally long for an unknown
     /// user.
-    pub async fn is_right(
+    pub async fn verify(
         &self,
         users: &Arc<BTreeMap<String, User>>,
         user: &str,
@@ -70,45 +70,45 @@ impl Passwords {
             let credential = own.unwrap_or_else(|| self.decoy(users, user, hash));
             (hash, credential, is_real)
         });
-        let tried = credentials
+        let attempt = credentials
             .each_ref()
-            .map(|(_, c, _)| remembered(c, password));
-        let tried = hmac::sign(&self.key, &tried.concat()).as_ref().to_vec();
-        let remembered_as = || self.remembers((user, own), password, &tried);
-        if let Some(is_right) = remembered_as() {
-            return is_right;
+            .map(|(_, c, _)| cache_input(c, password));
+        let attempt = hmac::sign(&self.key, &attempt.concat()).as_ref().to_vec();
+        let lookup = || self.cached_result((user, own), password, &attempt);
+        if let Some(is_valid) = lookup() {
+            return is_valid;
         }
         let Ok(_worker) = self.workers.acquire().await else {
             return false;
         };
         // Another connection may have verified the same password in the meantime.
-        if let Some(is_right) = remembered_as() {
-            return is_right;
+        if let Some(is_valid) = lookup() {
+            return is_valid;
         }
-        let typed = password.to_vec();
+        let candidate = password.to_vec();
         let deriving = spawn_blocking(move || {
             let mut all = credentials.into_iter();
             all.find(|(hash, checked, is_real)| {
-                credential::is_of(checked, &typed, *hash) && *is_real
+                credential::matches_password(checked, &candidate, *hash) && *is_real
             })
         });
         let Ok(found) = deriving.await else {
             return false;
         };
         let Some((_, credential, _)) = found else {
-            let mut wrong = self.wrong.lock();
-            if wrong.len() >= REMEMBERED_MAX {
-                wrong.clear();
+            let mut rejected = self.rejected.lock();
+            if rejected.len() >= MAX_CACHED_FAILURES {
+                rejected.clear();
             }
-            wrong.insert(tried);
+            rejected.insert(attempt);
             return false;
         };
-        let mut right = self.right.lock();
-        if right.len() > users.len() {
-            right.retain(|user, _| users.contains_key(user));
+        let mut verified = self.verified.lock();
+        if verified.len() > users.len() {
+            verified.retain(|user, _| users.contains_key(user));
         }
-        let tag = hmac::sign(&self.key, &remembered(&credential, password));
-        right.insert(user.to_owned(), tag);
+        let tag = hmac::sign(&self.key, &cache_input(&credential, password));
+        verified.insert(user.to_owned(), tag);
         true
     }
 
@@ -121,7 +121,7 @@ impl Passwords {
     ) -> Credential {
         let decoys = {
             let mut cached = self.decoys.lock();
-            cached.take_if(|decoys| !decoys.are_for(users));
+            cached.take_if(|decoys| !decoys.is_for(users));
             let new = || Arc::new(Decoys::new(users.clone(), &self.secret));
             cached.get_or_insert_with(new).clone()
         };
@@ -129,27 +129,27 @@ impl Passwords {
     }
 
     /// The cached result of verifying a password, if any.
-    fn remembers(
+    fn cached_result(
         &self,
         (user, own): (&str, Option<&User>),
-        typed: &[u8],
-        tried: &[u8],
+        candidate: &[u8],
+        attempt: &[u8],
     ) -> Option<bool> {
-        let tag = self.right.lock().get(user).copied();
-        let is_right = tag.is_some_and(|tag| {
+        let tag = self.verified.lock().get(user).copied();
+        let is_valid = tag.is_some_and(|tag| {
             let mut own = own.into_iter().flat_map(|own| own.values());
             own.any(|credential| {
-                let typed = remembered(credential, typed);
-                hmac::verify(&self.key, &typed, tag.as_ref()).is_ok()
+                let candidate = cache_input(credential, candidate);
+                hmac::verify(&self.key, &candidate, tag.as_ref()).is_ok()
             })
         });
-        let is_wrong = || self.wrong.lock().contains(tried);
-        (is_right || is_wrong()).then_some(is_right)
+        let is_wrong = || self.rejected.lock().contains(attempt);
+        (is_valid || is_wrong()).then_some(is_valid)
     }
 }
 
 /// Includes the credential, so that changing it invalidates the cache entry.
-fn remembered(credential: &Credential, password: &[u8]) -> Vec<u8> {
+fn cache_input(credential: &Credential, password: &[u8]) -> Vec<u8> {
     [&credential.salt, &credential.stored_key, password].concat()
 }
 
@@ -159,22 +159,22 @@ mod tests {
     use futures_util::FutureExt;
 
     #[tokio::test]
-    async fn a_wrong_password_takes_no_work_when_it_is_tried_again() {
+    async fn a_repeated_wrong_password_is_rejected_from_the_cache() {
         let passwords = Passwords::default();
-        let own = credential::of_password("new", ScramHash::Sha256);
+        let own = credential::from_password("new", ScramHash::Sha256);
         let own = User::from([(ScramHash::Sha256, own)]);
         let users = Arc::new(BTreeMap::from([("ann".to_owned(), own)]));
-        let tried =
-            |user, password: &[u8]| passwords.is_right(&users, user, password).now_or_never();
+        let attempt =
+            |user, password: &[u8]| passwords.verify(&users, user, password).now_or_never();
         for user in ["ann", "nobody"] {
-            assert!(!passwords.is_right(&users, user, b"old").await);
+            assert!(!passwords.verify(&users, user, b"old").await);
         }
         // Occupy all workers, as concurrent password guessing would.
         let cores = available_parallelism().map_or(1, NonZeroUsize::get) as u32;
         let _busy = passwords.workers.acquire_many(cores).await;
         for user in ["ann", "nobody"] {
-            assert_eq!(tried(user, b"old"), Some(false), "{user}");
-            assert_eq!(tried(user, b"other"), None, "{user}");
+            assert_eq!(attempt(user, b"old"), Some(false), "{user}");
+            assert_eq!(attempt(user, b"other"), None, "{user}");
         }
     }
 }

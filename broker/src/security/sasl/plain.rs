@@ -6,7 +6,7 @@
 /// Describes why the message is malformed.
 pub fn read(message: &[u8]) -> Result<(&str, &[u8]), String> {
     let parts: Vec<&[u8]> = message.split(|byte| *byte == 0).collect();
-    let [on_behalf_of, user, password] = parts[..] else {
+    let [authzid, user, password] = parts[..] else {
         let count = parts.len();
         return Err(format!("the message has {count} parts, expected 3"));
     };
@@ -14,7 +14,7 @@ pub fn read(message: &[u8]) -> Result<(&str, &[u8]), String> {
     if user.is_empty() || password.is_empty() {
         return Err("the user name or password is empty".to_owned());
     }
-    if !on_behalf_of.is_empty() && on_behalf_of != user.as_bytes() {
+    if !authzid.is_empty() && authzid != user.as_bytes() {
         return Err(format!(
             "the authorization id differs from the user name {user}"
         ));

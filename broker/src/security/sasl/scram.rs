@@ -1,14 +1,14 @@
 //! The server side of SCRAM (RFC 5802, and RFC 7677 for SHA-256), without channel binding. Both
 //! sides prove that they know the password or the keys derived from it.
 
-use super::credential::{is_same, sign, stored_key};
+use super::credential::{constant_time_eq, sign, stored_key};
 use crate::metadata::access::users::{Credential, ScramHash};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 /// The client-first message.
 #[derive(Debug, PartialEq, Eq)]
-pub struct First {
+pub struct ClientFirst {
     /// The user name, or the id of a delegation token.
     pub user: String,
     /// Whether `user` is a token's id.
@@ -30,20 +30,19 @@ pub struct Challenge {
     /// The client nonce followed by the server nonce.
     nonce: String,
     /// The client-first and server-first messages, as they appear in the signed AuthMessage.
-    said: String,
+    auth_message: String,
 }
 
-impl First {
+impl ClientFirst {
     /// Parses `n,[a=NAME],n=NAME,r=NONCE[,KEY=VALUE…]`.
     ///
     /// # Errors
     /// Describes why the message is malformed.
-    pub fn read(message: &[u8]) -> Result<First, String> {
+    pub fn read(message: &[u8]) -> Result<ClientFirst, String> {
         let text = std::str::from_utf8(message).map_err(|_| "the message is not valid UTF-8")?;
         let mut parts = text.splitn(3, ',');
-        let (binding, on_behalf_of, bare) = (parts.next(), parts.next(), parts.next());
-        let (Some("n" | "y"), Some(on_behalf_of), Some(bare)) = (binding, on_behalf_of, bare)
-        else {
+        let (binding, authzid, bare) = (parts.next(), parts.next(), parts.next());
+        let (Some("n" | "y"), Some(authzid), Some(bare)) = (binding, authzid, bare) else {
             return Err(
                 "the message does not start with a GS2 header without channel binding".to_owned(),
             );
@@ -57,8 +56,8 @@ impl First {
         if user.is_empty() || nonce.is_empty() {
             return Err("the user name or the nonce is empty".to_owned());
         }
-        match on_behalf_of.strip_prefix("a=").map(name).transpose()? {
-            None if !on_behalf_of.is_empty() => {
+        match authzid.strip_prefix("a=").map(name).transpose()? {
+            None if !authzid.is_empty() => {
                 return Err("malformed GS2 header".to_owned());
             }
             Some(other) if !other.is_empty() && other != user => {
@@ -69,7 +68,7 @@ impl First {
             _ => {}
         }
         let is_token = |field: &str| field.eq_ignore_ascii_case("tokenauth=true");
-        Ok(First {
+        Ok(ClientFirst {
             user,
             by_token: fields.any(is_token),
             nonce: nonce.to_owned(),
@@ -88,15 +87,15 @@ impl First {
     ) -> (Challenge, String) {
         let nonce = format!("{}{nonce}", self.nonce);
         let (salt, iterations) = (BASE64.encode(&credential.salt), credential.iterations);
-        let question = format!("r={nonce},s={salt},i={iterations}");
+        let server_first = format!("r={nonce},s={salt},i={iterations}");
         let challenge = Challenge {
             hash,
             credential,
             binding: BASE64.encode(&self.header),
-            said: format!("{},{question}", self.bare),
+            auth_message: format!("{},{server_first}", self.bare),
             nonce,
         };
-        (challenge, question)
+        (challenge, server_first)
     }
 }
 
@@ -106,7 +105,7 @@ impl Challenge {
     ///
     /// # Errors
     /// Describes why authentication failed.
-    pub fn answer(self, message: &[u8]) -> Result<String, String> {
+    pub fn verify(self, message: &[u8]) -> Result<String, String> {
         let text = std::str::from_utf8(message).map_err(|_| "the message is not valid UTF-8")?;
         let (signed, proof) = text
             .rsplit_once(",p=")
@@ -126,16 +125,26 @@ impl Challenge {
         let proof = BASE64
             .decode(proof)
             .map_err(|_| "the proof is not base64")?;
-        let said = format!("{},{signed}", self.said);
-        let signature = sign(self.hash, &self.credential.stored_key, said.as_bytes());
+        let auth_message = format!("{},{signed}", self.auth_message);
+        let signature = sign(
+            self.hash,
+            &self.credential.stored_key,
+            auth_message.as_bytes(),
+        );
         let client_key = proof.iter().zip(&signature).map(|(p, s)| p ^ s);
         let client_key: Vec<u8> = client_key.collect();
         let stored_key = stored_key(self.hash, &client_key);
-        if proof.len() != signature.len() || !is_same(&stored_key, &self.credential.stored_key) {
+        if proof.len() != signature.len()
+            || !constant_time_eq(&stored_key, &self.credential.stored_key)
+        {
             return Err("wrong password".to_owned());
         }
-        let own = sign(self.hash, &self.credential.server_key, said.as_bytes());
-        Ok(format!("v={}", BASE64.encode(own)))
+        let server_signature = sign(
+            self.hash,
+            &self.credential.server_key,
+            auth_message.as_bytes(),
+        );
+        Ok(format!("v={}", BASE64.encode(server_signature)))
     }
 }
 

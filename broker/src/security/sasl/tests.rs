@@ -1,4 +1,4 @@
-use super::scram::First;
+use super::scram::ClientFirst;
 use super::*;
 use crate::metadata::MetadataImage;
 use crate::metadata::access::users::User;
@@ -15,7 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 /// Ann's password is "pencil", for both hashes.
 static IMAGE: LazyLock<Arc<MetadataImage>> = LazyLock::new(|| {
     let hashes = [ScramHash::Sha256, ScramHash::Sha512];
-    let own = hashes.map(|hash| (hash, credential::of_password("pencil", hash)));
+    let own = hashes.map(|hash| (hash, credential::from_password("pencil", hash)));
     let mut image = MetadataImage::default();
     let users = BTreeMap::from([("ann".to_owned(), User::from(own))]);
     image.access.users = Arc::new(users);
@@ -28,21 +28,21 @@ fn runtime() -> Runtime {
 }
 
 async fn next(exchange: &mut Exchange, passwords: &Passwords, message: &[u8]) -> Step {
-    let knowledge = Knowledge {
+    let context = AuthContext {
         image: &IMAGE,
         passwords,
         token_secret: "",
-        bearers: None,
+        oauth_validator: None,
     };
-    exchange.next(&knowledge, message).await
+    exchange.next(&context, message).await
 }
 
-async fn plain(passwords: &Passwords, message: &str) -> Result<String, Refusal> {
+async fn plain(passwords: &Passwords, message: &str) -> Result<String, AuthFailure> {
     let mut exchange = Exchange::new(Mechanism::Plain);
     match next(&mut exchange, passwords, message.as_bytes()).await {
-        Step::LoggedIn(proof) => Ok(proof.user),
-        Step::Refused(refusal) => Err(refusal),
-        Step::Answer(_) => panic!("PLAIN has one message"),
+        Step::Authenticated(proof) => Ok(proof.user),
+        Step::Failed(failure) => Err(failure),
+        Step::Challenge(_) => panic!("PLAIN has one message"),
     }
 }
 
@@ -51,9 +51,9 @@ fn proof(
     (hash, repeated): (ScramHash, &str),
     password: &str,
     first_bare: &str,
-    question: &str,
+    server_first: &str,
 ) -> String {
-    let fields: Vec<&str> = question.split(',').map(|field| &field[2..]).collect();
+    let fields: Vec<&str> = server_first.split(',').map(|field| &field[2..]).collect();
     let salt = BASE64.decode(fields[1]).expect("base64");
     let iterations = fields[2].parse().expect("a number");
     let mut salted = vec![0; credential::hash_bytes(hash)];
@@ -66,9 +66,9 @@ fn proof(
     pbkdf2::derive(algorithm, iterations, &salt, password, &mut salted);
     let client_key = credential::sign(hash, &salted, b"Client Key");
     let signed = format!("c=biws,r={repeated}{}", fields[0]);
-    let said = format!("{first_bare},{question},{signed}");
+    let auth_message = format!("{first_bare},{server_first},{signed}");
     let stored_key = credential::stored_key(hash, &client_key);
-    let signature = credential::sign(hash, &stored_key, said.as_bytes());
+    let signature = credential::sign(hash, &stored_key, auth_message.as_bytes());
     let proof = client_key.iter().zip(signature).map(|(k, s)| k ^ s);
     format!("{signed},p={}", BASE64.encode(proof.collect::<Vec<u8>>()))
 }
@@ -78,10 +78,10 @@ async fn scram(mechanism: Mechanism, user: &str, password: &str) -> (String, Ste
     let mut exchange = Exchange::new(mechanism);
     let bare = format!("n={user},r=abc");
     let first = next(&mut exchange, &passwords, format!("n,,{bare}").as_bytes()).await;
-    let Step::Answer(question) = first else {
+    let Step::Challenge(server_first) = first else {
         panic!("{first:?}");
     };
-    let question = String::from_utf8(question).expect("text");
+    let server_first = String::from_utf8(server_first).expect("text");
     let hash = mechanism.hash().expect("a SCRAM mechanism");
     // Repeat the client nonce, as librdkafka 2.0 does.
     let repeated = if mechanism == Mechanism::ScramSha256 {
@@ -89,41 +89,45 @@ async fn scram(mechanism: Mechanism, user: &str, password: &str) -> (String, Ste
     } else {
         ""
     };
-    let proof = proof((hash, repeated), password, &bare, &question);
+    let proof = proof((hash, repeated), password, &bare, &server_first);
     let last = next(&mut exchange, &passwords, proof.as_bytes()).await;
     let after = next(&mut exchange, &passwords, proof.as_bytes()).await;
     assert!(
-        matches!(after, Step::Refused(_)),
+        matches!(after, Step::Failed(_)),
         "the exchange has finished"
     );
-    (question, last)
+    (server_first, last)
 }
 
 /// RFC 7677.
 #[test]
-fn the_conversation_is_that_of_the_standard() {
+fn the_exchange_matches_the_rfc_example() {
     let salt = BASE64.decode("W22ZaJ0SNY7soEsUEjb6gQ==").expect("base64");
     let mut salted = [0; 32];
     let iterations = NonZeroU32::new(4096).expect("non-zero");
     let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
     pbkdf2::derive(algorithm, iterations, &salt, b"pencil", &mut salted);
-    let kept = credential::of_salted(&salted, salt, 4096, ScramHash::Sha256);
-    assert!(credential::is_of(&kept, b"pencil", ScramHash::Sha256));
+    let stored = credential::from_salted(&salted, salt, 4096, ScramHash::Sha256);
+    assert!(credential::matches_password(
+        &stored,
+        b"pencil",
+        ScramHash::Sha256
+    ));
 
-    let first = || First::read(b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO").expect("a message");
+    let first = || ClientFirst::read(b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO").expect("a message");
     assert_eq!(first().user, "user");
     let nonce = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-    let challenge = || first().challenge(kept.clone(), ScramHash::Sha256, nonce);
-    let (asked, question) = challenge();
+    let challenge = || first().challenge(stored.clone(), ScramHash::Sha256, nonce);
+    let (pending, server_first) = challenge();
     assert_eq!(
-        question,
+        server_first,
         "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
     );
     let right = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
                  p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
-    let answer = asked.answer(right.as_bytes());
+    let server_final = pending.verify(right.as_bytes());
     let expected = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
-    assert_eq!(answer.as_deref(), Ok(expected));
+    assert_eq!(server_final.as_deref(), Ok(expected));
     let proof = right.find("p=").expect("a proof");
     for wrong in [
         right.replace("p=d", "p=e"),
@@ -131,13 +135,13 @@ fn the_conversation_is_that_of_the_standard() {
         right[..proof].to_owned() + "p=",
         right[..proof].to_owned(),
     ] {
-        assert!(challenge().0.answer(wrong.as_bytes()).is_err(), "{wrong}");
+        assert!(challenge().0.verify(wrong.as_bytes()).is_err(), "{wrong}");
     }
 }
 
 #[test]
-fn names_and_wishes_are_read_as_they_are_meant() {
-    let read = |message: &str| First::read(message.as_bytes());
+fn parses_user_names_and_extensions() {
+    let read = |message: &str| ClientFirst::read(message.as_bytes());
     let token = read("n,a=a=3Db=2Cc,n=a=3Db=2Cc,r=x,tokenauth=true").expect("a message");
     assert!(token.by_token && token.user == "a=b,c");
     assert!(!read("y,,n=a,r=x").expect("a message").by_token);
@@ -164,7 +168,7 @@ fn names_and_wishes_are_read_as_they_are_meant() {
 }
 
 #[test]
-fn the_same_users_log_in_by_every_mechanism() {
+fn the_same_users_authenticate_with_every_mechanism() {
     runtime().block_on(async {
         let passwords = Passwords::default();
         for _ in 0..2 {
@@ -174,23 +178,26 @@ fn the_same_users_log_in_by_every_mechanism() {
             );
         }
         let wrong = plain(&passwords, "\0ann\0pen").await.expect_err("rejected");
-        let nobody = plain(&passwords, "\0bob\0pencil").await;
-        let nobody = nobody.expect_err("rejected");
-        assert_eq!(wrong.told, nobody.told, "the client sees the same error");
+        let unknown = plain(&passwords, "\0bob\0pencil").await;
+        let unknown = unknown.expect_err("rejected");
+        assert_eq!(
+            wrong.client_message, unknown.client_message,
+            "the client sees the same error"
+        );
         assert_ne!(
-            wrong.reason, nobody.reason,
+            wrong.reason, unknown.reason,
             "the log shows different reasons"
         );
         assert!(plain(&passwords, "bob\0ann\0pencil").await.is_err());
 
         for mechanism in [Mechanism::ScramSha256, Mechanism::ScramSha512] {
-            let (question, last) = scram(mechanism, "ann", "pencil").await;
-            assert!(matches!(last, Step::LoggedIn(proof) if proof.user == "ann"));
+            let (server_first, last) = scram(mechanism, "ann", "pencil").await;
+            assert!(matches!(last, Step::Authenticated(proof) if proof.user == "ann"));
             let (_, wrong) = scram(mechanism, "ann", "pen").await;
-            let (other, nobody) = scram(mechanism, "bob", "pencil").await;
-            assert!(matches!(wrong, Step::Refused(_)) && matches!(nobody, Step::Refused(_)));
-            assert_eq!(question.len(), other.len(), "{question} {other}");
-            let salt = |question: String| question.split(',').nth(1).map(str::to_owned);
+            let (other, unknown) = scram(mechanism, "bob", "pencil").await;
+            assert!(matches!(wrong, Step::Failed(_)) && matches!(unknown, Step::Failed(_)));
+            assert_eq!(server_first.len(), other.len(), "{server_first} {other}");
+            let salt = |server_first: String| server_first.split(',').nth(1).map(str::to_owned);
             let (again, _) = scram(mechanism, "bob", "pencil").await;
             assert_eq!(salt(other), salt(again), "an unknown user's salt is stable");
         }
@@ -198,35 +205,35 @@ fn the_same_users_log_in_by_every_mechanism() {
 }
 
 #[test]
-fn a_password_that_was_changed_is_not_remembered() {
+fn changing_a_password_invalidates_the_cache() {
     runtime().block_on(async {
         let passwords = Passwords::default();
         let users = |password| {
-            let credential = credential::of_password(password, ScramHash::Sha256);
+            let credential = credential::from_password(password, ScramHash::Sha256);
             let own = User::from([(ScramHash::Sha256, credential)]);
             Arc::new(BTreeMap::from([("ann".to_owned(), own)]))
         };
         let (before, after) = (users("old"), users("new"));
-        assert!(passwords.is_right(&before, "ann", b"old").await);
-        assert!(!passwords.is_right(&after, "ann", b"old").await);
-        assert!(passwords.is_right(&after, "ann", b"new").await);
-        assert!(!passwords.is_right(&Arc::default(), "ann", b"new").await);
+        assert!(passwords.verify(&before, "ann", b"old").await);
+        assert!(!passwords.verify(&after, "ann", b"old").await);
+        assert!(passwords.verify(&after, "ann", b"new").await);
+        assert!(!passwords.verify(&Arc::default(), "ann", b"new").await);
 
         // A different password for each mechanism, as Kafka's tools allow.
-        let other = credential::of_password("other", ScramHash::Sha512);
+        let other = credential::from_password("other", ScramHash::Sha512);
         let mut both = BTreeMap::clone(&after);
         both.entry("ann".to_owned())
             .or_default()
             .insert(ScramHash::Sha512, other);
         let both = Arc::new(both);
-        for (password, is_right) in [
+        for (password, is_valid) in [
             ("new", true),
             ("other", true),
             ("new", true),
             ("old", false),
         ] {
-            let found = passwords.is_right(&both, "ann", password.as_bytes()).await;
-            assert_eq!(found, is_right, "{password}");
+            let found = passwords.verify(&both, "ann", password.as_bytes()).await;
+            assert_eq!(found, is_valid, "{password}");
         }
     });
 }
@@ -234,41 +241,41 @@ fn a_password_that_was_changed_is_not_remembered() {
 #[test]
 fn the_final_message_must_repeat_the_header() {
     let hash = ScramHash::Sha256;
-    let kept = &IMAGE.access.users["ann"][&hash];
+    let stored = &IMAGE.access.users["ann"][&hash];
     // `proof` always sends `c=biws`, which stands for `n,,`.
     for (header, is_accepted) in [("n,,", true), ("y,,", false), ("n,a=ann,", false)] {
         let bare = "n=ann,r=abc";
-        let first = First::read(format!("{header}{bare}").as_bytes()).expect("a message");
-        let (challenge, question) = first.challenge(kept.clone(), hash, "def");
-        let last = proof((hash, ""), "pencil", bare, &question);
+        let first = ClientFirst::read(format!("{header}{bare}").as_bytes()).expect("a message");
+        let (challenge, server_first) = first.challenge(stored.clone(), hash, "def");
+        let last = proof((hash, ""), "pencil", bare, &server_first);
         assert_eq!(
-            challenge.answer(last.as_bytes()).is_ok(),
+            challenge.verify(last.as_bytes()).is_ok(),
             is_accepted,
             "{header}"
         );
     }
-    let first = First::read(b"y,a=ann,n=ann,r=abc").expect("a message");
-    let (challenge, _) = first.challenge(kept.clone(), hash, "def");
+    let first = ClientFirst::read(b"y,a=ann,n=ann,r=abc").expect("a message");
+    let (challenge, _) = first.challenge(stored.clone(), hash, "def");
     let last = format!("c={},r=abcdef,p=", BASE64.encode("y,a=ann,"));
     assert_eq!(
-        challenge.answer(last.as_bytes()),
+        challenge.verify(last.as_bytes()),
         Err("wrong password".to_owned())
     );
 }
 
 #[test]
-fn a_refused_token_is_told_before_the_login_fails() {
+fn an_invalid_token_is_reported_before_authentication_fails() {
     runtime().block_on(async {
         let passwords = Passwords::default();
         let mut exchange = Exchange::new(Mechanism::OAuthBearer);
         let first = b"n,,\x01auth=Bearer a.b.c\x01\x01";
-        let told = next(&mut exchange, &passwords, first).await;
-        assert_eq!(told, Step::Answer(oauth::INVALID.into()));
+        let step = next(&mut exchange, &passwords, first).await;
+        assert_eq!(step, Step::Challenge(oauth::INVALID.into()));
         let last = next(&mut exchange, &passwords, b"\x01").await;
         assert!(matches!(
             last,
-            Step::Refused(Refusal {
-                told: Some(oauth::INVALID),
+            Step::Failed(AuthFailure {
+                client_message: Some(oauth::INVALID),
                 ..
             })
         ));
@@ -280,20 +287,20 @@ proptest! {
 
     /// Arbitrary messages never authenticate a client that does not know the password.
     #[test]
-    fn no_bytes_log_anybody_in(
+    fn arbitrary_bytes_never_authenticate(
         mechanism in 0..4_usize,
-        begins_well in any::<bool>(),
+        valid_first_message in any::<bool>(),
         messages in vec(vec(prop_oneof![Just(0), Just(1), Just(b','), Just(b'='), any::<u8>()], 0..60), 1..4),
     ) {
         let passwords = Passwords::default();
         let mut exchange = Exchange::new(Mechanism::ALL[mechanism]);
         runtime().block_on(async {
-            if begins_well {
+            if valid_first_message {
                 next(&mut exchange, &passwords, b"n,,n=ann,r=x").await;
             }
             for message in &messages {
                 let step = next(&mut exchange, &passwords, message).await;
-                assert!(!matches!(step, Step::LoggedIn(_)), "{message:?}");
+                assert!(!matches!(step, Step::Authenticated(_)), "{message:?}");
             }
         });
     }

@@ -1,10 +1,10 @@
 //! The state of dead letters in share partitions: which records wait to be written, and to which
 //! topic. [`crate::dead_letters`] writes them.
 
+mod pending;
 pub mod redrive;
 pub mod topic;
-mod waiting;
 
-pub use redrive::is_for_another;
-pub use topic::Trouble;
-pub use waiting::{DeadLetters, Source, Stuck};
+pub use pending::{Blocked, DeadLetters, Source};
+pub use redrive::is_for_other_group;
+pub use topic::DeadLetterError;

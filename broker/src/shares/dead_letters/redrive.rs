@@ -10,19 +10,19 @@ pub const GROUP_HEADER: &[u8] = b"__dlq.redrive.group";
 
 /// Whether `group` must skip the records of `batch`. Ordinary batches are recognized by their
 /// header alone.
-pub fn is_for_another(header: &BatchHeader, batch: &[u8], group: &str) -> bool {
+pub fn is_for_other_group(header: &BatchHeader, batch: &[u8], group: &str) -> bool {
     if !header.is_for_one_group() {
         return false;
     }
-    let mut is_for_another = false;
+    let mut is_for_other_group = false;
     // A batch that names no group or cannot be decoded is delivered to all groups.
     let _ = for_each_record(batch, |record| {
         let headers = record.headers().unwrap_or_default();
         let named = headers.iter().rfind(|(name, _)| *name == GROUP_HEADER);
-        is_for_another = named.is_some_and(|(_, value)| *value != Some(group.as_bytes()));
+        is_for_other_group = named.is_some_and(|(_, value)| *value != Some(group.as_bytes()));
         false
     });
-    is_for_another
+    is_for_other_group
 }
 
 #[cfg(test)]
@@ -43,10 +43,10 @@ mod tests {
     }
 
     #[test]
-    fn only_the_group_that_is_named_gets_a_copy() {
+    fn only_the_named_group_receives_a_copy() {
         let is_hidden = |batch: &[u8], group| {
             let header = validate_produced(batch, 1000).expect("a batch that producers may send");
-            is_for_another(&header, batch, group)
+            is_for_other_group(&header, batch, group)
         };
         let copy = copy_for(Some("workers"), true);
         assert!(!is_hidden(&copy, "workers"));

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long topic creation waits for leaders. The dead letters wait for them in any case.
-const CREATE_WAIT: Duration = Duration::from_secs(3);
+const CREATE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why dead letters cannot be written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Trouble {
+pub enum DeadLetterError {
     #[error(
         "topic {0} cannot receive dead letters: names that start with __ are reserved for \
          internal topics"
@@ -35,7 +35,7 @@ pub enum Trouble {
         "topic {0} does not accept dead letters: set errors.deadletterqueue.group.enable=true \
          on it"
     )]
-    Closed(String),
+    NotEnabled(String),
     #[error("cannot create dead-letter topic {name}: {reason}")]
     NotCreated { name: String, reason: String },
     #[error(
@@ -44,18 +44,18 @@ pub enum Trouble {
     )]
     TooLarge(String),
     #[error("cannot append dead letters to topic {name}: {reason}")]
-    Refused { name: String, reason: String },
+    AppendFailed { name: String, reason: String },
     #[error("cannot read the records to copy into dead letters")]
     Unreadable,
 }
 
 /// Checks that `name` is allowed for a dead-letter topic.
-pub fn check_name(name: &str, prefix: &str) -> Result<(), Trouble> {
+pub fn check_name(name: &str, prefix: &str) -> Result<(), DeadLetterError> {
     if name.starts_with("__") {
-        return Err(Trouble::Internal(name.to_owned()));
+        return Err(DeadLetterError::Internal(name.to_owned()));
     }
     if !name.starts_with(prefix) {
-        return Err(Trouble::Prefix {
+        return Err(DeadLetterError::Prefix {
             name: name.to_owned(),
             prefix: prefix.to_owned(),
         });
@@ -64,7 +64,7 @@ pub fn check_name(name: &str, prefix: &str) -> Result<(), Trouble> {
 }
 
 /// Returns the topic if it accepts dead letters.
-pub fn check(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Trouble> {
+pub fn check(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, DeadLetterError> {
     let topic = cluster.metadata.load().topic(name).cloned();
     // Load the settings after the metadata, so that they cover any topic that was found.
     let settings = cluster.settings();
@@ -72,24 +72,24 @@ pub fn check(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Trouble> {
         name,
         &settings.broker.errors_deadletterqueue_topic_name_prefix,
     )?;
-    let topic = topic.ok_or_else(|| Trouble::Missing(name.to_owned()))?;
-    if settings.topic(&topic).takes_dead_letters {
+    let topic = topic.ok_or_else(|| DeadLetterError::Missing(name.to_owned()))?;
+    if settings.topic(&topic).accepts_dead_letters {
         Ok(topic)
     } else {
-        Err(Trouble::Closed(name.to_owned()))
+        Err(DeadLetterError::NotEnabled(name.to_owned()))
     }
 }
 
 /// Like [`check`], but first creates a missing topic if auto-creation is enabled.
-pub async fn find(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Trouble> {
+pub async fn find(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, DeadLetterError> {
     let checked = check(cluster, name);
-    let creates = |cluster: &Cluster| {
+    let auto_creates = |cluster: &Cluster| {
         let settings = cluster.settings();
         settings
             .broker
             .errors_deadletterqueue_auto_create_topics_enable
     };
-    if !matches!(checked, Err(Trouble::Missing(_))) || !creates(cluster) {
+    if !matches!(checked, Err(DeadLetterError::Missing(_))) || !auto_creates(cluster) {
         return checked;
     }
     let configs = [
@@ -103,14 +103,14 @@ pub async fn find(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Trouble> 
         configs: BTreeMap::from(configs),
         ..NewTopic::default()
     };
-    match create_topic(cluster, &new, CREATE_WAIT).await {
+    match create_topic(cluster, &new, CREATE_TIMEOUT).await {
         Ok(_) => tracing::info!(topic = name, "created dead-letter topic"),
         // Another broker created it for another partition.
-        Err(refused) if refused.error == ResponseError::TopicAlreadyExists => {}
-        Err(refused) => {
-            return Err(Trouble::NotCreated {
+        Err(rejection) if rejection.error == ResponseError::TopicAlreadyExists => {}
+        Err(rejection) => {
+            return Err(DeadLetterError::NotCreated {
                 name: name.to_owned(),
-                reason: refused.message,
+                reason: rejection.message,
             });
         }
     }
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_bound_to_the_prefix_and_never_internal() {
+    fn names_need_the_prefix_and_must_not_be_internal() {
         let is_ok = |name: &str, prefix: &str| check_name(name, prefix).is_ok();
         assert!(is_ok("dlq.jobs", "dlq."));
         assert!(!is_ok("jobs", "dlq."));

@@ -1,13 +1,14 @@
 //! The long poll of a share fetch: acquires records for a member, and waits if there are none.
 
-use super::{Place, ShareSession};
-use crate::partitions::find::{PartitionError, find_led};
+use super::{ShareSession, TopicIdPartition};
+use crate::partitions::find::{PartitionError, find_leader};
 use crate::partitions::read::read_batches;
-use crate::quotas::Bill;
+use crate::quotas::RequestUsage;
 use crate::shares::isolation::blocked_until;
 use crate::shares::{
-    AcknowledgeType, Acknowledgement, Acquired, AcquiredRange, Appetite, COMMITTED_WITHIN,
-    Committed, Given, InLine, Queue, ShareError, Shares, Unwritten, Waiting,
+    AcknowledgeType, Acknowledgement, Acquired, AcquiredRange, COMMIT_TIMEOUT, Committed,
+    DeferredAck, EarlyAcquisition, FetchLimits, ShareError, SharePartition, Shares,
+    WaitRegistration, WaitingMember,
 };
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
@@ -16,38 +17,38 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The parameters of a fetch, across all its partitions.
-pub struct Terms<'a> {
+pub struct FetchParams<'a> {
     /// How long to wait for `min_bytes`.
     pub wait: Duration,
-    pub bytes_min: usize,
-    pub bytes_max: usize,
-    pub records_max: usize,
+    pub min_bytes: usize,
+    pub max_bytes: usize,
+    pub max_records: usize,
     /// Never exceed `max_records`, even if that splits a batch.
-    pub strictly: bool,
+    pub is_strict: bool,
     /// A client that has exceeded its quota acquires nothing, because the records could not be
     /// sent.
-    pub bill: Option<&'a Bill>,
+    pub usage: Option<&'a RequestUsage>,
     /// Acknowledgements from the same request. The response waits for their commit too.
-    pub unwritten: &'a [Unwritten],
+    pub deferred_acks: &'a [DeferredAck],
     /// Partitions of the session that the member is not authorized to read.
-    pub refused: BTreeSet<Place>,
+    pub unauthorized: BTreeSet<TopicIdPartition>,
 }
 
-impl Terms<'_> {
-    fn appetite(&self) -> Appetite {
-        Appetite {
-            records: self.records_max,
-            strictly: self.strictly,
-            bytes: self.bytes_max,
+impl FetchParams<'_> {
+    fn limits(&self) -> FetchLimits {
+        FetchLimits {
+            records: self.max_records,
+            is_strict: self.is_strict,
+            bytes: self.max_bytes,
             at_least_one: true,
         }
     }
 }
 
 /// The result for a partition that has records or an error.
-pub type Handed = (Place, Result<Acquired, ShareError>);
+pub type PartitionResult = (TopicIdPartition, Result<Acquired, ShareError>);
 
-type Opened = (Place, Result<Arc<Queue>, ShareError>);
+type Opened = (TopicIdPartition, Result<Arc<SharePartition>, ShareError>);
 
 impl Shares {
     /// Acquires records from `partitions`, in that order. Waits until there are records, there is a
@@ -56,93 +57,96 @@ impl Shares {
     pub async fn poll(
         self: &Arc<Self>,
         session: &ShareSession,
-        places: &[Place],
-        terms: &Terms<'_>,
-    ) -> (Vec<Handed>, Duration) {
-        let deadline = Instant::now() + terms.wait;
+        partitions: &[TopicIdPartition],
+        params: &FetchParams<'_>,
+    ) -> (Vec<PartitionResult>, Duration) {
+        let deadline = Instant::now() + params.wait;
         let mut waited = Duration::ZERO;
         // The registration through which the member was last woken.
-        let mut called: Option<InLine> = None;
+        let mut woken: Option<WaitRegistration> = None;
         loop {
-            let opened = places.iter().map(|place| self.open_for(session, *place));
+            let opened = partitions.iter().map(|key| self.open_for(session, *key));
             let opened = join_all(opened).await;
             let queues = opened.iter().filter_map(|(_, queue)| queue.as_ref().ok());
-            let waiting = Waiting {
+            let waiting = WaitingMember {
                 member: session.member().clone(),
-                reach: session.reach(),
-                appetite: terms.appetite(),
-                unwritten: terms.unwritten.to_vec(),
+                session: session.handle(),
+                limits: params.limits(),
+                deferred_acks: params.deferred_acks.to_vec(),
             };
             let blocked = blocked_until(&self.cluster, session, queues.clone(), deadline);
-            let is_choosy = terms.bytes_min > 1 || blocked.is_some();
-            let in_line = InLine::join(queues, waiting, is_choosy);
-            if terms.bill.is_some_and(|bill| !bill.may_fetch()) {
+            let is_selective = params.min_bytes > 1 || blocked.is_some();
+            let registration = WaitRegistration::join(queues, waiting, is_selective);
+            if params.usage.is_some_and(|usage| !usage.may_fetch()) {
                 return (Vec::new(), waited);
             }
-            let is_late = Instant::now() >= deadline;
+            let is_expired = Instant::now() >= deadline;
             let acquires =
-                blocked.is_none() && (is_late || self.has_enough(&opened, terms.bytes_min));
-            let handed = match acquires {
-                true => self.hand_out(session, opened, terms).await,
+                blocked.is_none() && (is_expired || self.has_enough(&opened, params.min_bytes));
+            let results = match acquires {
+                true => self.acquire_once(session, opened, params).await,
                 false => opened.into_iter().filter_map(failed).collect(),
             };
-            let failed = handed.iter().filter(|(_, acquired)| acquired.is_err());
-            let mut failed: BTreeSet<Place> = failed.map(|(place, _)| *place).collect();
-            let gave = handed.len() > failed.len();
-            failed.extend(&terms.refused);
-            if session.hears_of_failed(failed) || gave || is_late {
-                return (handed, waited);
+            let failed = results.iter().filter(|(_, acquired)| acquired.is_err());
+            let mut failed: BTreeSet<TopicIdPartition> = failed.map(|(key, _)| *key).collect();
+            let has_records = results.len() > failed.len();
+            failed.extend(&params.unauthorized);
+            if session.report_failed(failed) || has_records || is_expired {
+                return (results, waited);
             }
-            if let Some(called) = called.take() {
-                called.leave();
+            if let Some(woken) = woken.take() {
+                woken.leave();
             }
             let began = Instant::now();
-            let given = tokio::select! {
-                given = in_line.called(blocked.unwrap_or(deadline)) => given,
+            let acquisition = tokio::select! {
+                acquisition = registration.wait(blocked.unwrap_or(deadline)) => acquisition,
                 () = session.ended() => return (Vec::new(), waited),
             };
             waited += began.elapsed();
-            if let Some(given) = given
-                && let Some(handed) = receive(session, given).await
+            if let Some(acquisition) = acquisition
+                && let Some(results) = receive(session, acquisition).await
             {
-                return (handed, waited);
+                return (results, waited);
             }
-            called = Some(in_line);
+            woken = Some(registration);
         }
     }
 
-    async fn open_for(self: &Arc<Self>, session: &ShareSession, place: Place) -> Opened {
-        let (topic, partition) = place;
+    async fn open_for(self: &Arc<Self>, session: &ShareSession, key: TopicIdPartition) -> Opened {
+        let (topic, partition) = key;
         let image = self.cluster.metadata.load_full();
         let queue = match image.topic_by_id(topic) {
-            Some(topic) => self.open_soon(topic, partition, session.group()).await,
+            Some(topic) => {
+                self.open_with_timeout(topic, partition, session.group())
+                    .await
+            }
             None => Err(PartitionError::UnknownTopicId.into()),
         };
-        (place, queue)
+        (key, queue)
     }
 
     /// Makes one acquisition pass over all partitions.
-    async fn hand_out(
+    async fn acquire_once(
         &self,
         session: &ShareSession,
         opened: Vec<Opened>,
-        terms: &Terms<'_>,
-    ) -> Vec<Handed> {
-        let Some(mut hands) = session.hands().await else {
+        params: &FetchParams<'_>,
+    ) -> Vec<PartitionResult> {
+        let Some(mut tracked) = session.lock_acquired().await else {
             return Vec::new();
         };
-        let (mut records, mut bytes) = (terms.records_max, terms.bytes_max);
-        let mut decided = Vec::new();
-        let mut handed = Vec::new();
-        for (place, queue) in opened {
+        let (mut records, mut bytes) = (params.max_records, params.max_bytes);
+        let mut proposed = Vec::new();
+        let mut results = Vec::new();
+        for (key, queue) in opened {
             let queue = match queue {
                 Ok(queue) => queue,
                 Err(error) => {
-                    handed.push((place, Err(error)));
+                    results.push((key, Err(error)));
                     continue;
                 }
             };
-            if hands.reach_into(place) {
+            if tracked.track(key) {
                 // Release the records that the member acquired from a previous leader, because it
                 // no longer has them. This takes effect at once.
                 drop(queue.release(session.member()));
@@ -150,47 +154,48 @@ impl Shares {
             if records == 0 || bytes == 0 {
                 continue;
             }
-            let appetite = Appetite {
+            let limits = FetchLimits {
                 records,
-                strictly: terms.strictly,
+                is_strict: params.is_strict,
                 bytes,
-                at_least_one: decided.is_empty(),
+                at_least_one: proposed.is_empty(),
             };
-            match queue.hand_out(session.member(), appetite).await {
+            match queue.begin_acquire(session.member(), limits).await {
                 Ok(Some((acquired, committed))) => {
                     records = match acquired.is_isolated {
                         true => 0,
                         false => records.saturating_sub(acquired.count()),
                     };
                     bytes = bytes.saturating_sub(acquired.bytes());
-                    decided.push((place, queue, acquired, committed));
+                    proposed.push((key, queue, acquired, committed));
                 }
                 Ok(None) => {}
-                Err(error) => handed.push((place, Err(error))),
+                Err(error) => results.push((key, Err(error))),
             }
         }
-        drop(hands);
-        if !decided.is_empty() {
-            terms.unwritten.iter().for_each(Unwritten::write);
+        drop(tracked);
+        if !proposed.is_empty() {
+            params.deferred_acks.iter().for_each(DeferredAck::flush);
         }
         // All proposals are already in flight, so this takes as long as one.
-        let deadline = Instant::now() + COMMITTED_WITHIN;
-        for (place, queue, acquired, committed) in decided {
-            let committed = in_time(session, &queue, &acquired.ranges, committed, deadline).await;
-            handed.push((place, committed.map(|()| acquired)));
+        let deadline = Instant::now() + COMMIT_TIMEOUT;
+        for (key, queue, acquired, committed) in proposed {
+            let committed =
+                await_commit(session, &queue, &acquired.ranges, committed, deadline).await;
+            results.push((key, committed.map(|()| acquired)));
         }
         // If the session has ended, its records have been released.
-        if session.is_over() {
+        if session.is_closed() {
             Vec::new()
         } else {
-            handed
+            results
         }
     }
 
     /// Whether `min_bytes` may be available. Released records satisfy any minimum, because they
     /// have waited already.
-    fn has_enough(&self, opened: &[Opened], bytes_min: usize) -> bool {
-        if bytes_min <= 1 {
+    fn has_enough(&self, opened: &[Opened], min_bytes: usize) -> bool {
+        if min_bytes <= 1 {
             return true;
         }
         let image = self.cluster.metadata.load();
@@ -199,21 +204,21 @@ impl Shares {
             let (Some(topic), Ok(queue)) = (image.topic_by_id(*topic), queue) else {
                 continue;
             };
-            let Ok(found) = find_led(&self.cluster, topic, *partition, -1) else {
+            let Ok(found) = find_leader(&self.cluster, topic, *partition, -1) else {
                 continue;
             };
-            let (log, (has_tried, next)) = (found.partition.log(), queue.next());
-            if has_tried {
+            let (log, (has_released, next)) = (found.partition.log(), queue.fetch_position());
+            if has_released {
                 return true;
             }
             let end = log.log_end_offset();
             if next < end {
-                let left = bytes_min - bytes;
+                let left = min_bytes - bytes;
                 let (read, _) = read_batches(log, next, end, left, true);
                 // On an error, proceed: the acquisition will report it.
                 bytes += read.map_or(left, |read| read.bytes);
             }
-            if bytes >= bytes_min {
+            if bytes >= min_bytes {
                 return true;
             }
         }
@@ -222,30 +227,36 @@ impl Shares {
 }
 
 /// Completes an early acquisition. Returns `None` if the records did not reach the log.
-async fn receive(session: &ShareSession, given: Given) -> Option<Vec<Handed>> {
-    let Given {
+async fn receive(
+    session: &ShareSession,
+    acquisition: EarlyAcquisition,
+) -> Option<Vec<PartitionResult>> {
+    let EarlyAcquisition {
         queue,
         ranges,
         committed,
-    } = given;
+    } = acquisition;
     let source = queue.source();
-    let place = (source.topic, source.partition);
-    let deadline = Instant::now() + COMMITTED_WITHIN;
-    let acquired = match in_time(session, &queue, &ranges, committed, deadline).await {
-        Ok(()) => queue.look_up(session.member(), ranges).await.transpose()?,
+    let key = (source.topic, source.partition);
+    let deadline = Instant::now() + COMMIT_TIMEOUT;
+    let acquired = match await_commit(session, &queue, &ranges, committed, deadline).await {
+        Ok(()) => queue
+            .read_acquired(session.member(), ranges)
+            .await
+            .transpose()?,
         Err(error) => Err(error),
     };
     // If the session has ended, its records have been released.
-    Some(match session.is_over() {
+    Some(match session.is_closed() {
         true => Vec::new(),
-        false => vec![(place, acquired)],
+        false => vec![(key, acquired)],
     })
 }
 
 /// Waits until an acquisition is committed. Releases the records if that misses the deadline.
-async fn in_time(
+async fn await_commit(
     session: &ShareSession,
-    queue: &Arc<Queue>,
+    queue: &Arc<SharePartition>,
     ranges: &[AcquiredRange],
     committed: Committed,
     deadline: Instant,
@@ -268,8 +279,8 @@ fn released(ranges: &[AcquiredRange]) -> Vec<Acknowledgement> {
     released.collect()
 }
 
-fn failed((place, queue): Opened) -> Option<Handed> {
-    queue.err().map(|error| (place, Err(error)))
+fn failed((key, queue): Opened) -> Option<PartitionResult> {
+    queue.err().map(|error| (key, Err(error)))
 }
 
 impl Acquired {

@@ -5,7 +5,7 @@ use crate::telemetry::otlp::{ResourceMetrics, ScopeMetrics};
 use crate::telemetry::series::Labels;
 use bytes::Bytes;
 
-const BYTES_MAX: usize = 100;
+const MAX_BYTES: usize = 100;
 const SECOND: Duration = Duration::from_secs(1);
 
 fn origin(client_id: &str) -> Origin {
@@ -21,10 +21,10 @@ fn id(number: u128) -> Uuid {
     Uuid::from_u128(1000 + number)
 }
 
-fn push(id: Uuid, wanted: &Wanted) -> PushTelemetryRequest {
+fn push(id: Uuid, subscription: &ClientSubscription) -> PushTelemetryRequest {
     PushTelemetryRequest::default()
         .with_client_instance_id(id)
-        .with_subscription_id(wanted.subscription_id)
+        .with_subscription_id(subscription.subscription_id)
 }
 
 /// One series.
@@ -53,15 +53,17 @@ fn series() -> Series {
 }
 
 #[test]
-fn a_client_is_asked_for_what_all_its_subscriptions_want() {
+fn a_client_gets_the_union_of_its_subscriptions() {
     let mut image = MetadataImage::default();
     let mut clients = Clients::default();
     let now = Instant::now();
-    let mut wanted = |image: &MetadataImage, name: &str| {
+    let mut subscription = |image: &MetadataImage, name: &str| {
         clients.update(image);
-        clients.ask(id(1), &origin(name), now).expect("a change")
+        clients
+            .get_subscription(id(1), &origin(name), now)
+            .expect("a change")
     };
-    let nothing = wanted(&image, "app-1");
+    let nothing = subscription(&image, "app-1");
     assert!(nothing.metrics.is_empty());
     assert_eq!(nothing.interval, 300 * SECOND);
 
@@ -73,76 +75,78 @@ fn a_client_is_asked_for_what_all_its_subscriptions_want() {
         Some("client_id=app-.*,client_software_name=test"),
     );
     set(&mut image, "metrics/all", Some("c"));
-    let both = wanted(&image, "app-1");
+    let both = subscription(&image, "app-1");
     assert_eq!(Vec::from_iter(&both.metrics), ["a", "b", "c"]);
     assert_eq!(both.interval, 2 * SECOND);
     assert_ne!(both.subscription_id, nothing.subscription_id);
 
     set(&mut image, "metrics/all", Some("c,*"));
-    assert_eq!(Vec::from_iter(wanted(&image, "app-1").metrics), ["*"]);
+    assert_eq!(Vec::from_iter(subscription(&image, "app-1").metrics), ["*"]);
     set(&mut image, "metrics/all", None);
     set(&mut image, "metrics/apps", None);
     set(&mut image, "interval.ms/apps", None);
     set(&mut image, "match/apps", None);
     assert_eq!(
-        wanted(&image, "app-1").subscription_id,
+        subscription(&image, "app-1").subscription_id,
         nothing.subscription_id
     );
 }
 
 #[test]
-fn what_is_wrong_with_a_push_is_told_in_kafkas_order() {
+fn push_errors_are_reported_in_kafkas_order() {
     let mut image = MetadataImage::default();
     set(&mut image, "metrics/all", Some("*"));
     let mut clients = Clients::default();
     clients.update(&image);
     let mut now = Instant::now();
-    let wanted = clients.ask(id(1), &origin("a"), now).expect("the first");
-    let too_large = push(id(1), &wanted).with_metrics(Bytes::from(vec![0; BYTES_MAX + 1]));
+    let subscription = clients
+        .get_subscription(id(1), &origin("a"), now)
+        .expect("the first");
+    let too_large = push(id(1), &subscription).with_metrics(Bytes::from(vec![0; MAX_BYTES + 1]));
     let codec = too_large.clone().with_compression_type(5);
     let outdated = codec
         .clone()
-        .with_subscription_id(wanted.subscription_id ^ 1);
-    let nobody = outdated.clone().with_client_instance_id(Uuid::nil());
+        .with_subscription_id(subscription.subscription_id ^ 1);
+    let nil_id = outdated.clone().with_client_instance_id(Uuid::nil());
     for (push, expected) in [
-        (nobody, ResponseError::InvalidRequest),
+        (nil_id, ResponseError::InvalidRequest),
         (outdated, ResponseError::UnknownSubscriptionId),
         (codec, ResponseError::UnsupportedCompressionType),
         (too_large, ResponseError::TelemetryTooLarge),
     ] {
-        let told = clients.admit(&push, &origin("a"), BYTES_MAX, now);
-        assert_eq!(told, Err(expected));
+        let result = clients.admit(&push, &origin("a"), MAX_BYTES, now);
+        assert_eq!(result, Err(expected));
         now += 300 * SECOND;
     }
-    let good = push(id(1), &wanted);
-    assert_eq!(clients.admit(&good, &origin("a"), BYTES_MAX, now), Ok(()));
-    let early = clients.admit(&good, &origin("a"), BYTES_MAX, now);
+    let good = push(id(1), &subscription);
+    assert_eq!(clients.admit(&good, &origin("a"), MAX_BYTES, now), Ok(()));
+    let early = clients.admit(&good, &origin("a"), MAX_BYTES, now);
     assert_eq!(early, Err(ResponseError::ThrottlingQuotaExceeded));
     // The client got its subscription from another broker.
-    let moved = Clients::default().admit(&good, &origin("a"), BYTES_MAX, now);
+    let moved = Clients::default().admit(&good, &origin("a"), MAX_BYTES, now);
     assert_eq!(moved, Err(ResponseError::UnknownSubscriptionId));
     let mut other = Clients::default();
     other.update(&image);
-    assert_eq!(other.admit(&good, &origin("a"), BYTES_MAX, now), Ok(()));
+    assert_eq!(other.admit(&good, &origin("a"), MAX_BYTES, now), Ok(()));
 }
 
 #[test]
-fn what_a_client_sent_goes_after_three_intervals_or_soon_after_its_last() {
+fn series_expire_after_three_intervals_or_soon_after_a_terminating_push() {
     let mut image = MetadataImage::default();
     set(&mut image, "interval.ms/all", Some("100000"));
     let mut clients = Clients::default();
     clients.update(&image);
     let began = Instant::now();
     for number in [1, 2] {
-        let wanted = clients
-            .ask(id(number), &origin("a"), began)
+        let subscription = clients
+            .get_subscription(id(number), &origin("a"), began)
             .expect("the first");
-        let push = push(id(number), &wanted).with_terminating(number == 2);
-        let admitted = clients.admit(&push, &origin("a"), BYTES_MAX, began);
+        let push = push(id(number), &subscription).with_terminating(number == 2);
+        let admitted = clients.admit(&push, &origin("a"), MAX_BYTES, began);
         assert_eq!(admitted, Ok(()));
-        clients.keep(id(number), series(), began);
+        clients.store(id(number), series(), began);
     }
-    assert_eq!(clients.before(id(1)).1, 1);
+    assert_eq!(clients.previous_series(id(1)).1, 1);
     let mut left = |after: Duration| {
         clients.expire(began + after);
         (clients.count(), clients.series_count())
@@ -154,14 +158,14 @@ fn what_a_client_sent_goes_after_three_intervals_or_soon_after_its_last() {
 }
 
 #[test]
-fn the_one_that_has_been_silent_for_longest_makes_room() {
+fn the_longest_inactive_client_is_evicted() {
     let mut clients = Clients::default();
     let began = Instant::now();
-    for number in 0..=CLIENTS_MAX as u32 {
+    for number in 0..=MAX_CLIENTS as u32 {
         let now = began + Duration::from_millis(number.into());
-        let asked = clients.ask(id(number.into()), &origin("a"), now);
-        assert!(asked.is_ok());
+        let result = clients.get_subscription(id(number.into()), &origin("a"), now);
+        assert!(result.is_ok());
     }
-    assert_eq!(clients.count(), CLIENTS_MAX);
-    assert!(!clients.known.contains_key(&id(0)) && clients.known.contains_key(&id(1)));
+    assert_eq!(clients.count(), MAX_CLIENTS);
+    assert!(!clients.by_id.contains_key(&id(0)) && clients.by_id.contains_key(&id(1)));
 }

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use prost::Message as _;
 
 /// A counter and a gauge, each with a resource attribute, as encoded by Kafka's Java client.
-pub const OF_JAVA: &str = "\
+pub const JAVA_PAYLOAD: &str = "\
     0a6a0a140a120a0b636c69656e745f7261636b12030a0162125212500a2b6f72672e6170616368652e6b6166\
     6b612e70726f64756365722e7265636f72642e73656e642e746f74616c3a210a1b1105000000000000001907\
     00000000000000210000000000002840100218010a790a140a120a0b636c69656e745f7261636b12030a0162\
@@ -73,46 +73,46 @@ fn client(id: &str) -> Labels {
     labels
 }
 
-fn read(sent: &MetricsData) -> Read {
+fn read(sent: &MetricsData) -> Conversion {
     Series::read(sent, client("c"), &Series::default(), 100)
 }
 
-fn shown(series: Series) -> String {
+fn rendered(series: Series) -> String {
     let mut text = String::new();
     render(&[Arc::new(series)], &mut text);
     text
 }
 
 #[test]
-fn what_the_java_client_writes_is_shown() {
-    let sent = MetricsData::decode(&bytes_of(OF_JAVA)[..]).expect("valid");
+fn renders_the_java_clients_payload() {
+    let sent = MetricsData::decode(&bytes_of(JAVA_PAYLOAD)[..]).expect("valid");
     let text = "# TYPE org_apache_kafka_producer_node_request_latency_max gauge\n\
         org_apache_kafka_producer_node_request_latency_max\
         {client_id=\"c\",client_rack=\"b\",node_id=\"node-1\"} 3.0\n\
         # TYPE org_apache_kafka_producer_record_send counter\n\
         org_apache_kafka_producer_record_send_total{client_id=\"c\",client_rack=\"b\"} 12.0\n";
-    assert_eq!(shown(read(&sent).series), text);
+    assert_eq!(rendered(read(&sent).series), text);
 }
 
 #[test]
-fn sums_of_what_has_come_since_are_added_up() {
+fn delta_sums_are_accumulated() {
     let send = |before: &Series, value, temporality| {
         let sent = data(Vec::new(), vec![counter("sent", value, temporality)]);
         Series::read(&sent, client("c"), before, 100).series
     };
     let first = send(&Series::default(), 5.0, Temporality::Delta);
     let second = send(&first, 2.0, Temporality::Delta);
-    assert!(shown(second).contains("client_sent_total{client_id=\"c\"} 7.0\n"));
+    assert!(rendered(second).contains("client_sent_total{client_id=\"c\"} 7.0\n"));
     let all = send(&first, 2.0, Temporality::Cumulative);
-    assert!(shown(all).contains("client_sent_total{client_id=\"c\"} 2.0\n"));
+    assert!(rendered(all).contains("client_sent_total{client_id=\"c\"} 2.0\n"));
 }
 
 #[test]
-fn what_is_no_value_too_long_or_too_much_is_left_out() {
+fn invalid_oversized_and_excess_series_are_dropped() {
     let label = |value: &str| vec![attribute("a", value)];
     let points = vec![
         point(f64::NAN, label("none")),
-        point(1.0, label(&"long".repeat(SERIES_BYTES_MAX / 4))),
+        point(1.0, label(&"long".repeat(MAX_SERIES_BYTES / 4))),
         point(f64::INFINITY, label("first")),
         point(2.0, label("first")),
         point(f64::NEG_INFINITY, label("second")),
@@ -120,11 +120,11 @@ fn what_is_no_value_too_long_or_too_much_is_left_out() {
     ];
     let sent = data(Vec::new(), vec![gauge("g", points), Metric::default()]);
     let read = Series::read(&sent, client("c"), &Series::default(), 2);
-    assert_eq!((read.series.count, read.left_out), (2, 3));
+    assert_eq!((read.series.count, read.dropped), (2, 3));
     let text = "# TYPE client_g gauge\n\
         client_g{client_id=\"c\",a=\"first\"} 2.0\n\
         client_g{client_id=\"c\",a=\"second\"} -Inf\n";
-    assert_eq!(shown(read.series), text);
+    assert_eq!(rendered(read.series), text);
 }
 
 /// Label names and values.
@@ -169,7 +169,7 @@ fn parse(line: &str) -> Option<(String, Pairs, f64)> {
 proptest! {
     /// Client-supplied text cannot escape its label value or impersonate the broker's own metrics.
     #[test]
-    fn text_stays_text(
+    fn client_text_cannot_inject_series(
         names in prop::collection::vec("(tidelog[._])?[a.b_]{0,2}(_total|\\PC)?", 1..4),
         keys in prop::collection::vec("client_id|__name__|[a.b_]{0,2}|\\PC", 0..4),
         texts in prop::collection::vec("([,=\"{}\\\\\n\u{0}]|\\PC){0,6}", 8),
@@ -186,7 +186,7 @@ proptest! {
         let sent = data(attributes, metrics.collect());
         let id = &texts[7];
         let series = Series::read(&sent, client(id), &Series::default(), 100).series;
-        let text = shown(series);
+        let text = rendered(series);
         let mut families = Vec::new();
         for line in text.lines() {
             if let Some(family) = line.strip_prefix("# TYPE ") {
@@ -196,7 +196,7 @@ proptest! {
                 continue;
             }
             let (name, labels, value) = parse(line).expect(line);
-            prop_assert!(name.starts_with(OTHERS) || name.starts_with(KAFKAS));
+            prop_assert!(name.starts_with(CLIENT_PREFIX) || name.starts_with(KAFKA_PREFIX));
             let base = |name: &str| name.strip_suffix("_total").unwrap_or(name).to_owned();
             prop_assert_eq!(base(&name), base(families.last().expect("a type")));
             prop_assert_eq!(value, 1.0);
@@ -206,8 +206,8 @@ proptest! {
                 prop_assert!(labels[..at].iter().all(|(other, _)| other != label), "{}", line);
                 prop_assert!(texts.iter().any(|t| plain(t) == *value), "{}", line);
             }
-            let shown = labels.iter().find(|(label, _)| label == "client_id");
-            prop_assert!(id.is_empty() || shown.is_some_and(|(_, value)| *value == plain(id)));
+            let rendered = labels.iter().find(|(label, _)| label == "client_id");
+            prop_assert!(id.is_empty() || rendered.is_some_and(|(_, value)| *value == plain(id)));
         }
     }
 }

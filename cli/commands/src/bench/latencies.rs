@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 /// The reported quantiles and their names.
-const TOLD: [(&str, f64); 4] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)];
+const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)];
 
 /// Latency samples for one kind of operation.
 #[derive(Debug, Default)]
@@ -31,25 +31,27 @@ impl Latencies {
     }
 
     /// The latency in milliseconds at a quantile from 0 to 1, or `None` without samples.
-    pub fn ms(&self, part: f64) -> Option<f64> {
+    pub fn quantile_ms(&self, quantile: f64) -> Option<f64> {
         debug_assert!(
             self.sorted || self.times.is_empty(),
             "samples must be sorted first"
         );
-        let at = (part * self.times.len() as f64) as usize;
+        let at = (quantile * self.times.len() as f64) as usize;
         let last = self.times.len().checked_sub(1)?;
         Some(self.times[at.min(last)].as_secs_f64() * 1e3)
     }
 
     /// `p50 0.51 ms, p99 …`; empty without samples.
     pub fn summary(&self) -> String {
-        let told = TOLD.map(|(name, part)| Some(format!("{name} {:.2} ms", self.ms(part)?)));
-        told.into_iter().flatten().collect::<Vec<_>>().join(", ")
+        let values = QUANTILES
+            .map(|(name, quantile)| Some(format!("{name} {:.2} ms", self.quantile_ms(quantile)?)));
+        values.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
 
     pub fn as_json(&self) -> Value {
-        let told = TOLD.map(|(name, part)| (name.to_owned(), json!(self.ms(part))));
-        Value::Object(told.into_iter().collect())
+        let values =
+            QUANTILES.map(|(name, quantile)| (name.to_owned(), json!(self.quantile_ms(quantile))));
+        Value::Object(values.into_iter().collect())
     }
 }
 
@@ -58,22 +60,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn latencies_are_read_off_at_their_part() {
+    fn quantiles_are_read_from_sorted_samples() {
         let mut latencies = Latencies::default();
-        assert_eq!(latencies.ms(0.5), None);
+        assert_eq!(latencies.quantile_ms(0.5), None);
         assert_eq!(latencies.summary(), "");
-        for ms in (1..=50).rev() {
-            latencies.push(Duration::from_millis(ms));
+        for millis in (1..=50).rev() {
+            latencies.push(Duration::from_millis(millis));
         }
         let mut others = Latencies::default();
-        for ms in 51..=100 {
-            others.push(Duration::from_millis(ms));
+        for millis in 51..=100 {
+            others.push(Duration::from_millis(millis));
         }
         latencies.append(others);
         latencies.sort();
-        assert_eq!(latencies.ms(0.5), Some(51.0));
-        assert_eq!(latencies.ms(0.99), Some(100.0));
-        assert_eq!(latencies.ms(1.0), Some(100.0));
+        assert_eq!(latencies.quantile_ms(0.5), Some(51.0));
+        assert_eq!(latencies.quantile_ms(0.99), Some(100.0));
+        assert_eq!(latencies.quantile_ms(1.0), Some(100.0));
         assert!(latencies.summary().starts_with("p50 51.00 ms, p99 "));
         assert_eq!(latencies.as_json()["max"], 100.0);
     }

@@ -3,9 +3,9 @@
 use super::latencies::Latencies;
 use super::topic::LoadTopic;
 use super::value;
-use crate::amounts;
 use crate::output::Target;
 use crate::progress::ProgressLine;
+use crate::units;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -29,7 +29,7 @@ pub struct Records {
     #[arg(long, default_value = "100000", value_parser = clap::value_parser!(u64).range(1..))]
     records: u64,
     /// Size of each record value
-    #[arg(long, default_value = "1024", value_name = "SIZE", value_parser = amounts::record_bytes)]
+    #[arg(long, default_value = "1024", value_name = "SIZE", value_parser = units::record_bytes)]
     record_bytes: u32,
     /// Records per second; unlimited by default
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
@@ -43,7 +43,7 @@ pub struct Records {
     )]
     compression: Compression,
     /// Milliseconds a batch waits for more records
-    #[arg(long, default_value = "5", value_name = "MS", value_parser = amounts::milliseconds)]
+    #[arg(long, default_value = "5", value_name = "MS", value_parser = units::milliseconds)]
     linger_ms: u64,
     /// Only produce; skip the consume phase
     #[arg(long)]
@@ -53,7 +53,7 @@ pub struct Records {
 impl Records {
     pub async fn run(self, target: &Target, admin: &Admin) -> Result<()> {
         let load = async |topic: &str| self.measure(target, topic).await;
-        let (written, read) = self.topic.lend(admin, load).await?;
+        let (written, read) = self.topic.with_topic(admin, load).await?;
         self.print(target, &written, read.as_ref())
     }
 
@@ -154,7 +154,7 @@ impl Records {
 
 /// The produce phase or the consume phase.
 struct Phase {
-    what: &'static str,
+    label: &'static str,
     record_bytes: u64,
     began: Instant,
     shown: Option<Instant>,
@@ -165,9 +165,9 @@ struct Phase {
 }
 
 impl Phase {
-    fn begin(what: &'static str, record_bytes: u64) -> Phase {
+    fn begin(label: &'static str, record_bytes: u64) -> Phase {
         Phase {
-            what,
+            label,
             record_bytes,
             began: Instant::now(),
             shown: None,
@@ -179,14 +179,14 @@ impl Phase {
     }
 
     /// Updates the progress line on the terminal.
-    fn show(&mut self, records: u64, of: u64) {
+    fn show(&mut self, records: u64, total: u64) {
         let last = self.shown.unwrap_or(self.began);
         if last.elapsed() < SHOW_EVERY {
             return;
         }
         self.shown = Some(Instant::now());
         let rate = records as f64 / self.began.elapsed().as_secs_f64();
-        let text = format!("{}: {records} of {of} records, {rate:.0}/s", self.what);
+        let text = format!("{}: {records} of {total} records, {rate:.0}/s", self.label);
         self.progress.show(&text);
     }
 
@@ -207,7 +207,7 @@ impl Phase {
     fn summary(&self) -> String {
         let mut text = format!(
             "{:<8} {} records in {:.2} s: {:.0} records/s, {:.1} MB/s",
-            self.what,
+            self.label,
             self.records,
             self.seconds,
             self.rate(),

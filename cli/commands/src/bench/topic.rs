@@ -21,7 +21,7 @@ pub struct LoadTopic {
 impl LoadTopic {
     /// Runs `load` on the topic. Ctrl-C stops the load and deletes a temporary topic; a second
     /// Ctrl-C skips the deletion.
-    pub async fn lend<T>(
+    pub async fn with_topic<T>(
         &self,
         admin: &Admin,
         load: impl AsyncFnOnce(&str) -> Result<T>,
@@ -36,11 +36,11 @@ impl LoadTopic {
             ..NewTopic::default()
         };
         // Listen for signals before creating the topic, or an interrupt in between would leak it.
-        let mut stops = Interrupts::new()?;
+        let mut interrupts = Interrupts::new()?;
         admin.create_topic(&topic, false).await?;
         let measured = tokio::select! {
             measured = load(&topic.name) => measured,
-            () = stops.next() => return stopped(admin, &topic.name, stops).await,
+            () = interrupts.next() => return clean_up_after_interrupt(admin, &topic.name, interrupts).await,
         };
         delete(admin, &topic.name).await?;
         measured
@@ -54,11 +54,15 @@ async fn delete(admin: &Admin, topic: &str) -> Result<()> {
     Ok(())
 }
 
-async fn stopped<T>(admin: &Admin, topic: &str, mut stops: Interrupts) -> Result<T> {
-    let left = format!("interrupted; topic {topic} was not deleted");
+async fn clean_up_after_interrupt<T>(
+    admin: &Admin,
+    topic: &str,
+    mut interrupts: Interrupts,
+) -> Result<T> {
+    let not_deleted = format!("interrupted; topic {topic} was not deleted");
     tokio::select! {
-        deleted = delete(admin, topic) => deleted.context(left)?,
-        () = stops.next() => bail!(left),
+        deleted = delete(admin, topic) => deleted.context(not_deleted)?,
+        () = interrupts.next() => bail!(not_deleted),
     }
     bail!("interrupted; topic {topic} was deleted")
 }

@@ -3,8 +3,8 @@
 use super::latencies::Latencies;
 use super::topic::LoadTopic;
 use super::value;
-use crate::amounts;
 use crate::output::Target;
+use crate::units;
 use anyhow::{Context, Result};
 use clap::Args;
 use futures_util::future::try_join_all;
@@ -27,22 +27,22 @@ pub struct Transactions {
     #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..))]
     size: u32,
     /// Size of each record value
-    #[arg(long, default_value = "100", value_name = "SIZE", value_parser = amounts::record_bytes)]
+    #[arg(long, default_value = "100", value_name = "SIZE", value_parser = units::record_bytes)]
     record_bytes: u32,
     /// Duration of the measurement
-    #[arg(long, default_value = "10", value_parser = amounts::some_seconds)]
+    #[arg(long, default_value = "10", value_parser = units::positive_seconds)]
     seconds: u64,
     /// Warm-up time in seconds, excluded from the results
-    #[arg(long, default_value = "0", value_name = "SECONDS", value_parser = amounts::seconds)]
+    #[arg(long, default_value = "0", value_name = "SECONDS", value_parser = units::seconds)]
     warm_up: u64,
 }
 
 /// One producer's results in the measured period.
 #[derive(Debug, Default)]
-struct Done {
+struct Results {
     transactions: u64,
     /// Time from `begin` to the response to `commit`.
-    whole: Latencies,
+    end_to_end: Latencies,
     /// Duration of `commit`, which first waits for the records to be acknowledged.
     commits: Latencies,
 }
@@ -51,13 +51,13 @@ impl Transactions {
     pub async fn run(self, target: &Target, admin: &Admin) -> Result<()> {
         let client = target.client()?;
         let load = async |topic: &str| self.measure(&client, topic).await;
-        let (mut done, seconds) = self.topic.lend(admin, load).await?;
-        done.whole.sort();
-        done.commits.sort();
-        self.print(target, &done, seconds)
+        let (mut results, seconds) = self.topic.with_topic(admin, load).await?;
+        results.end_to_end.sort();
+        results.commits.sort();
+        self.print(target, &results, seconds)
     }
 
-    async fn measure(&self, client: &ClientConfig, topic: &str) -> Result<(Done, f64)> {
+    async fn measure(&self, client: &ClientConfig, topic: &str) -> Result<(Results, f64)> {
         let producers = (0..self.producers).map(|number| {
             let id = format!("tidelog-bench-{}-{number}", std::process::id());
             let config = ProducerConfig::default().with_transactional_id(id);
@@ -79,26 +79,26 @@ impl Transactions {
             };
             loads.spawn(load.run(from, until));
         }
-        let mut sum = Done::default();
-        while let Some(done) = loads.join_next().await {
-            let done = done??;
-            sum.transactions += done.transactions;
-            sum.whole.append(done.whole);
-            sum.commits.append(done.commits);
+        let mut sum = Results::default();
+        while let Some(results) = loads.join_next().await {
+            let results = results??;
+            sum.transactions += results.transactions;
+            sum.end_to_end.append(results.end_to_end);
+            sum.commits.append(results.commits);
         }
         Ok((sum, from.elapsed().as_secs_f64()))
     }
 
-    fn print(&self, target: &Target, done: &Done, seconds: f64) -> Result<()> {
-        let per_second = done.transactions as f64 / seconds;
+    fn print(&self, target: &Target, results: &Results, seconds: f64) -> Result<()> {
+        let per_second = results.transactions as f64 / seconds;
         let records_per_second = per_second * f64::from(self.size);
         let mut out = std::io::stdout().lock();
         if target.json() {
             let line = json!({
                 "producers": self.producers, "size": self.size, "record_bytes": self.record_bytes,
-                "seconds": seconds, "transactions": done.transactions,
+                "seconds": seconds, "transactions": results.transactions,
                 "transactions_per_second": per_second, "records_per_second": records_per_second,
-                "transaction_ms": done.whole.as_json(), "commit_ms": done.commits.as_json(),
+                "transaction_ms": results.end_to_end.as_json(), "commit_ms": results.commits.as_json(),
             });
             writeln!(out, "{line}")?;
             return Ok(());
@@ -107,10 +107,10 @@ impl Transactions {
             out,
             "{} transactions of {} records in {seconds:.2} s: {per_second:.0} transactions/s, \
              {records_per_second:.0} records/s",
-            done.transactions, self.size
+            results.transactions, self.size
         )?;
-        writeln!(out, "commit       {}", done.commits.summary())?;
-        writeln!(out, "transaction  {}", done.whole.summary())?;
+        writeln!(out, "commit       {}", results.commits.summary())?;
+        writeln!(out, "transaction  {}", results.end_to_end.summary())?;
         Ok(())
     }
 }
@@ -124,13 +124,13 @@ struct Load {
 }
 
 impl Load {
-    async fn run(self, from: Instant, until: Instant) -> Result<Done> {
-        let mut done = Done::default();
+    async fn run(self, from: Instant, until: Instant) -> Result<Results> {
+        let mut results = Results::default();
         let mut noise = 0x9e37_79b9_7f4a_7c15u64;
         loop {
             let began = Instant::now();
             if began >= until {
-                return Ok(done);
+                return Ok(results);
             }
             let transaction = self.producer.begin().await?;
             for number in 0..self.size {
@@ -143,9 +143,9 @@ impl Load {
             let sent = Instant::now();
             transaction.commit().await?;
             if began >= from {
-                done.transactions += 1;
-                done.whole.push(began.elapsed());
-                done.commits.push(sent.elapsed());
+                results.transactions += 1;
+                results.end_to_end.push(began.elapsed());
+                results.commits.push(sent.elapsed());
             }
         }
     }

@@ -9,9 +9,9 @@ use tidelog_client::{Admin, ConfigChange, ConfigResource, TopicInfo};
 
 /// A broker setting, so any tool that alters settings can set it.
 const SETTING: &str = "broker.maintenance";
-const LOOK_INTERVAL: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Timeout for reading a broker's settings for `broker list`.
-const ASK_LIMIT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Switch {
@@ -38,7 +38,7 @@ pub async fn switch(
     let resource = ConfigResource::Broker(id);
     admin.alter_configs(&resource, &[change], false).await?;
     let led = match switch {
-        Switch::On => wait_until_gone(admin, id, limit).await?,
+        Switch::On => wait_until_drained(admin, id, limit).await?,
         Switch::Off => led_by(&admin.list_topics().await?, id).total,
     };
     let on = switch == Switch::On;
@@ -60,7 +60,7 @@ pub async fn switch(
     Ok(())
 }
 
-async fn wait_until_gone(admin: &Admin, id: i32, limit: Duration) -> Result<usize> {
+async fn wait_until_drained(admin: &Admin, id: i32, limit: Duration) -> Result<usize> {
     let deadline = Instant::now() + limit;
     loop {
         let led = led_by(&admin.list_topics().await?, id);
@@ -76,27 +76,27 @@ async fn wait_until_gone(admin: &Admin, id: i32, limit: Duration) -> Result<usiz
                 limit.as_secs()
             );
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Counts of the partitions that a broker leads.
 #[derive(Debug, PartialEq, Eq)]
-struct Led {
+struct LeaderCounts {
     total: usize,
     /// Partitions with an in-sync replica on another broker.
     movable: usize,
 }
 
-fn led_by(topics: &[std::sync::Arc<TopicInfo>], id: i32) -> Led {
+fn led_by(topics: &[std::sync::Arc<TopicInfo>], id: i32) -> LeaderCounts {
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let led = partitions.filter(|p| p.leader == Some(id));
     led.fold(
-        Led {
+        LeaderCounts {
             total: 0,
             movable: 0,
         },
-        |led, p| Led {
+        |led, p| LeaderCounts {
             total: led.total + 1,
             movable: led.movable + usize::from(p.in_sync.iter().any(|r| *r != id)),
         },
@@ -111,8 +111,8 @@ pub async fn state(admin: &Admin, id: i32) -> Option<bool> {
 /// Whether a broker setting is `true`; `None` if the broker does not respond or lacks the setting.
 pub async fn is_on(admin: &Admin, id: i32, setting: &str) -> Option<bool> {
     let resource = ConfigResource::Broker(id);
-    let asked = tokio::time::timeout(ASK_LIMIT, admin.describe_configs(&resource));
-    let entries = asked.await.ok()?.ok()?;
+    let request = tokio::time::timeout(REQUEST_TIMEOUT, admin.describe_configs(&resource));
+    let entries = request.await.ok()?.ok()?;
     let entry = entries.into_iter().find(|entry| entry.name == setting)?;
     Some(entry.value.as_deref() == Some("true"))
 }

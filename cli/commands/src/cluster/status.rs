@@ -1,10 +1,10 @@
 //! `tidelog cluster status`: shows brokers and partitions, and whether all partitions are
 //! available.
 
-use super::trouble::{self, Trouble};
-use crate::amounts;
+use super::diagnosis::{self, Diagnosis};
 use crate::output::{Table, Target};
-use crate::topic::moving;
+use crate::topic::ongoing_reassignments;
+use crate::units;
 use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
@@ -18,23 +18,23 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// Elections and the last steps of reassignments take less than this, so only longer-lasting
 /// problems are reported.
-const PASSING: Duration = Duration::from_secs(2);
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const GRACE_PERIOD: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// After waiting this long, the command prints what it is waiting for.
-const SILENCE: Duration = Duration::from_secs(3);
+const NOTICE_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub struct Show {
     /// Wait up to this many seconds for the cluster to become healthy, including for brokers to
     /// start
-    #[arg(long, value_name = "SECONDS", value_parser = amounts::seconds)]
+    #[arg(long, value_name = "SECONDS", value_parser = units::seconds)]
     wait: Option<u64>,
 }
 
 impl Show {
     pub async fn run(&self, target: &Target) -> Result<()> {
-        let look = self.look(target).await?;
-        let status = look.status();
+        let snapshot = self.poll(target).await?;
+        let status = snapshot.status();
         let mut out = std::io::stdout().lock();
         if target.json() {
             status.print_json(&mut out)?;
@@ -49,26 +49,29 @@ impl Show {
     }
 
     /// Polls until the cluster is healthy or the wait expires, and returns the last state.
-    async fn look(&self, target: &Target) -> Result<Look> {
+    async fn poll(&self, target: &Target) -> Result<ClusterSnapshot> {
         let began = Instant::now();
         let limit = Duration::from_secs(self.wait.unwrap_or(0));
-        let (admin, once) = connect(target, began + limit).await?;
-        let mut told = String::new();
+        let (admin, no_retry) = connect(target, began + limit).await?;
+        let mut reported = String::new();
         loop {
-            let look = Look::take(&admin, &once).await;
-            let (wrong, limit) = match &look {
-                Ok(look) => (look.status().problems().join("; "), limit.max(PASSING)),
+            let snapshot = ClusterSnapshot::take(&admin, &no_retry).await;
+            let (problems, limit) = match &snapshot {
+                Ok(snapshot) => (
+                    snapshot.status().problems().join("; "),
+                    limit.max(GRACE_PERIOD),
+                ),
                 Err(error) => (format!("{error:#}"), limit),
             };
             let waited = began.elapsed();
-            if wrong.is_empty() || waited >= limit {
-                return look;
+            if problems.is_empty() || waited >= limit {
+                return snapshot;
             }
-            if waited >= SILENCE && wrong != told {
-                eprintln!("still waiting: {wrong}");
-                told = wrong;
+            if waited >= NOTICE_DELAY && problems != reported {
+                eprintln!("still waiting: {problems}");
+                reported = problems;
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -78,50 +81,54 @@ impl Show {
 async fn connect(target: &Target, until: Instant) -> Result<(Admin, Admin)> {
     loop {
         match Admin::new(target.client()?).await {
-            Err(Error::NoBroker { .. }) if Instant::now() < until => sleep(LOOK_INTERVAL).await,
+            Err(Error::NoBroker { .. }) if Instant::now() < until => sleep(POLL_INTERVAL).await,
             admin => {
-                let once = target.client()?.with_retry(RetryPolicy::never());
-                return Ok((admin?, Admin::new(once).await?));
+                let no_retry = target.client()?.with_retry(RetryPolicy::never());
+                return Ok((admin?, Admin::new(no_retry).await?));
             }
         }
     }
 }
 
 /// The state that the cluster reports at one moment.
-struct Look {
+struct ClusterSnapshot {
     cluster: ClusterInfo,
     topics: Vec<Arc<TopicInfo>>,
     moving: Vec<Reassignment>,
-    trouble: Trouble,
+    diagnosis: Diagnosis,
 }
 
-impl Look {
-    async fn take(admin: &Admin, once: &Admin) -> Result<Look> {
+impl ClusterSnapshot {
+    async fn take(admin: &Admin, no_retry: &Admin) -> Result<ClusterSnapshot> {
         let mut cluster = admin.describe_cluster().await?;
         let topics = admin.list_topics().await?;
-        let undecided = trouble::undecided(once).await;
-        let moving = if undecided.is_none() {
-            moving(admin, None).await?
+        let quorum_error = diagnosis::quorum_error(no_retry).await;
+        let moving = if quorum_error.is_none() {
+            ongoing_reassignments(admin, None).await?
         } else {
             // A broker that is cut off from the others may still consider itself the controller.
             cluster.controller = None;
-            let told = timeout(trouble::ANSWER_LIMIT, moving(admin, None)).await;
-            told.ok().and_then(Result::ok).unwrap_or_default()
+            let reported = timeout(
+                diagnosis::REQUEST_TIMEOUT,
+                ongoing_reassignments(admin, None),
+            )
+            .await;
+            reported.ok().and_then(Result::ok).unwrap_or_default()
         };
-        let refusing = trouble::refusing(admin, &cluster, &topics, &moving).await;
-        Ok(Look {
+        let unwritable = diagnosis::unwritable(admin, &cluster, &topics, &moving).await;
+        Ok(ClusterSnapshot {
             cluster,
             topics,
             moving,
-            trouble: Trouble {
-                undecided,
-                refusing,
+            diagnosis: Diagnosis {
+                quorum_error,
+                unwritable,
             },
         })
     }
 
     fn status(&self) -> Status<'_> {
-        Status::new(&self.cluster, &self.topics, &self.moving, &self.trouble)
+        Status::new(&self.cluster, &self.topics, &self.moving, &self.diagnosis)
     }
 }
 
@@ -134,7 +141,7 @@ struct Status<'a> {
     without_leader: Vec<String>,
     under_replicated: Vec<String>,
     moving: Vec<String>,
-    trouble: &'a Trouble,
+    diagnosis: &'a Diagnosis,
 }
 
 struct BrokerStatus {
@@ -145,7 +152,7 @@ struct BrokerStatus {
     rack: Option<String>,
     leaders: usize,
     replicas: usize,
-    behind: usize,
+    out_of_sync: usize,
 }
 
 impl<'a> Status<'a> {
@@ -153,7 +160,7 @@ impl<'a> Status<'a> {
         cluster: &'a ClusterInfo,
         topics: &[Arc<TopicInfo>],
         moving: &[Reassignment],
-        trouble: &'a Trouble,
+        diagnosis: &'a Diagnosis,
     ) -> Status<'a> {
         let partitions: Vec<(&TopicInfo, &PartitionInfo)> = topics
             .iter()
@@ -175,7 +182,7 @@ impl<'a> Status<'a> {
                 rack: info.and_then(|broker| broker.rack.clone()),
                 leaders: count(&|p| p.leader == Some(id)),
                 replicas: count(&has),
-                behind: count(&|p| has(p) && !p.in_sync.contains(&id)),
+                out_of_sync: count(&|p| has(p) && !p.in_sync.contains(&id)),
             }
         });
         let named = |of: &dyn Fn(&PartitionInfo) -> bool| {
@@ -191,20 +198,20 @@ impl<'a> Status<'a> {
             without_leader: named(&|p| p.leader.is_none()),
             under_replicated: named(&|p| p.in_sync.len() < p.replicas.len()),
             moving: moving.iter().map(|m| m.partition.to_string()).collect(),
-            trouble,
+            diagnosis,
         }
     }
 
     /// The reasons why the cluster is not fully available; empty if it is. Under-replication is not
     /// one, because it is normal after the loss of a broker.
     fn problems(&self) -> Vec<String> {
-        let mut problems: Vec<String> = self.trouble.undecided.iter().cloned().collect();
+        let mut problems: Vec<String> = self.diagnosis.quorum_error.iter().cloned().collect();
         if !self.without_leader.is_empty() {
             let which = list(&self.without_leader);
             problems.push(format!("partitions without a leader: {which}"));
         }
-        if !self.trouble.refusing.is_empty() {
-            let which = list(&self.trouble.refusing);
+        if !self.diagnosis.unwritable.is_empty() {
+            let which = list(&self.diagnosis.unwritable);
             problems.push(format!(
                 "partitions that reject writes because too few replicas are in sync: {which}"
             ));
@@ -238,7 +245,7 @@ impl<'a> Status<'a> {
                 broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
                 broker.leaders.to_string(),
                 broker.replicas.to_string(),
-                broker.behind.to_string(),
+                broker.out_of_sync.to_string(),
             ]);
         }
         Ok(table.print(out)?)
@@ -252,7 +259,7 @@ impl<'a> Status<'a> {
                 "rack": broker.rack,
                 "leaders": broker.leaders,
                 "replicas": broker.replicas,
-                "replicas_behind": broker.behind,
+                "replicas_behind": broker.out_of_sync,
             })
         });
         let status = json!({
@@ -263,7 +270,7 @@ impl<'a> Status<'a> {
             "partitions_without_leader": self.without_leader,
             "partitions_under_replicated": self.under_replicated,
             "partitions_moving": self.moving,
-            "partitions_refusing_writes": self.trouble.refusing,
+            "partitions_refusing_writes": self.diagnosis.unwritable,
             "problems": self.problems(),
             "brokers": brokers.collect::<Vec<_>>(),
         });

@@ -13,10 +13,10 @@ use tidelog_client::ConsumerRecord;
 
 /// A parsed `--format` template.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Format(Vec<Piece>);
+pub struct Format(Vec<Part>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Piece {
+enum Part {
     Text(Vec<u8>),
     Key,
     Value,
@@ -41,23 +41,23 @@ pub struct Style<'a> {
 
 /// Parses a format.
 pub fn format(text: &str) -> Result<Format, String> {
-    let mut pieces = Vec::new();
+    let mut parts = Vec::new();
     let mut rest = text;
     while let Some(at) = rest.find('%') {
-        pieces.push(Piece::Text(unescape(&rest[..at])?));
+        parts.push(Part::Text(unescape(&rest[..at])?));
         let mut after = rest[at + 1..].chars();
-        pieces.push(match after.next() {
-            Some('k') => Piece::Key,
-            Some('v' | 's') => Piece::Value,
-            Some('K') => Piece::KeyBytes,
-            Some('V' | 'S') => Piece::ValueBytes,
-            Some('o') => Piece::Offset,
-            Some('p') => Piece::Partition,
-            Some('t') => Piece::Topic,
-            Some('T') => Piece::TimeMs,
-            Some('d') => Piece::Time,
-            Some('h') => Piece::Headers,
-            Some('%') => Piece::Text(b"%".to_vec()),
+        parts.push(match after.next() {
+            Some('k') => Part::Key,
+            Some('v' | 's') => Part::Value,
+            Some('K') => Part::KeyBytes,
+            Some('V' | 'S') => Part::ValueBytes,
+            Some('o') => Part::Offset,
+            Some('p') => Part::Partition,
+            Some('t') => Part::Topic,
+            Some('T') => Part::TimeMs,
+            Some('d') => Part::Time,
+            Some('h') => Part::Headers,
+            Some('%') => Part::Text(b"%".to_vec()),
             Some(other) => return Err(format!("unknown placeholder %{other}; see --help")),
             None => {
                 return Err(
@@ -67,29 +67,29 @@ pub fn format(text: &str) -> Result<Format, String> {
         });
         rest = after.as_str();
     }
-    pieces.push(Piece::Text(unescape(rest)?));
-    pieces.retain(|piece| !matches!(piece, Piece::Text(text) if text.is_empty()));
-    Ok(Format(pieces))
+    parts.push(Part::Text(unescape(rest)?));
+    parts.retain(|piece| !matches!(piece, Part::Text(text) if text.is_empty()));
+    Ok(Format(parts))
 }
 
 impl Format {
     /// The format of `--long`: `TIME TOPIC-PARTITION OFFSET key=… headers=[…] value=…`.
     pub fn long() -> Format {
-        let text = |text: &str| Piece::Text(text.as_bytes().to_vec());
+        let text = |text: &str| Part::Text(text.as_bytes().to_vec());
         Format(vec![
-            Piece::Time,
+            Part::Time,
             text(" "),
-            Piece::Topic,
+            Part::Topic,
             text("-"),
-            Piece::Partition,
+            Part::Partition,
             text(" "),
-            Piece::Offset,
+            Part::Offset,
             text(" key="),
-            Piece::Key,
+            Part::Key,
             text(" headers=["),
-            Piece::Headers,
+            Part::Headers,
             text("] value="),
-            Piece::Value,
+            Part::Value,
             text("\n"),
         ])
     }
@@ -102,21 +102,21 @@ impl Format {
     ) -> std::io::Result<()> {
         for piece in &self.0 {
             match piece {
-                Piece::Text(text) => out.write_all(text)?,
-                Piece::Key => style.write(out, record.key.as_deref())?,
-                Piece::Value => style.write(out, record.value.as_deref())?,
-                Piece::KeyBytes => write_length(out, record.key.as_deref())?,
-                Piece::ValueBytes => write_length(out, record.value.as_deref())?,
-                Piece::Offset => write!(out, "{}", record.offset)?,
-                Piece::Partition => write!(out, "{}", record.partition)?,
-                Piece::Topic => out.write_all(record.topic.as_bytes())?,
-                Piece::TimeMs => write!(out, "{}", record.timestamp_ms)?,
-                Piece::Time => match rfc3339(record.timestamp_ms) {
+                Part::Text(text) => out.write_all(text)?,
+                Part::Key => style.write(out, record.key.as_deref())?,
+                Part::Value => style.write(out, record.value.as_deref())?,
+                Part::KeyBytes => write_length(out, record.key.as_deref())?,
+                Part::ValueBytes => write_length(out, record.value.as_deref())?,
+                Part::Offset => write!(out, "{}", record.offset)?,
+                Part::Partition => write!(out, "{}", record.partition)?,
+                Part::Topic => out.write_all(record.topic.as_bytes())?,
+                Part::TimeMs => write!(out, "{}", record.timestamp_ms)?,
+                Part::Time => match rfc3339(record.timestamp_ms) {
                     Some(time) if record.timestamp_ms >= 0 => out.write_all(time.as_bytes())?,
                     // Records in the oldest format have no timestamp, which is printed as -1.
                     _ => write!(out, "{}", record.timestamp_ms)?,
                 },
-                Piece::Headers => style.write_headers(out, record)?,
+                Part::Headers => style.write_headers(out, record)?,
             }
         }
         Ok(())
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn the_long_format_tells_null_from_empty() {
+    fn the_long_format_distinguishes_null_from_empty() {
         let mut record = record();
         (record.key, record.value) = (None, Some(Bytes::new()));
         let style = Style {
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn records_cannot_steer_a_terminal() {
+    fn control_characters_are_escaped_on_a_terminal() {
         let mut record = record();
         record.value = Some("a\x1b[2J\u{9b}b".into());
         let style = Style {
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn json_keeps_bytes_that_are_no_text() {
+    fn json_encodes_non_utf8_bytes_as_base64() {
         let expected = json!({
             "topic": "t", "partition": 3, "offset": 7, "timestamp_ms": 1234, "key": "k",
             "value_base64": "/w==",

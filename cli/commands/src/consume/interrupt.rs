@@ -15,7 +15,7 @@ impl Interrupt {
         let mut interrupts = if with_term {
             Interrupts::new()?
         } else {
-            Interrupts::of_keyboard()?
+            Interrupts::ctrl_c_only()?
         };
         let (sender, pressed) = watch::channel(false);
         tokio::spawn(async move {

@@ -17,11 +17,11 @@ use tokio::time::sleep;
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// In a cooperative rebalance, members release partitions in a second round after a heartbeat or
 /// two, so an empty assignment is not final before this delay.
-const LEFT_OUT_AFTER: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const UNASSIGNED_AFTER: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A new group waits three seconds for members (`group.initial.rebalance.delay.ms`), which should
 /// not trigger a wait notice.
-const JOIN_PATIENCE: Duration = Duration::from_secs(8);
+const JOIN_NOTICE_DELAY: Duration = Duration::from_secs(8);
 
 /// A group configuration that supports every assignor, to be compatible with any other client, and
 /// commits manually.
@@ -34,11 +34,11 @@ pub fn config(group: &str) -> GroupConfig {
 
 /// Prints the same wait notices as other commands, but after a longer delay.
 #[derive(Debug)]
-struct Patient(Arc<dyn WaitHook>);
+struct DelayedWaitHook(Arc<dyn WaitHook>);
 
-impl WaitHook for Patient {
+impl WaitHook for DelayedWaitHook {
     fn patience(&self) -> Duration {
-        JOIN_PATIENCE
+        JOIN_NOTICE_DELAY
     }
 
     fn waits(&self, waited: Duration, cause: &Error) {
@@ -49,7 +49,7 @@ impl WaitHook for Patient {
 /// Adapts the client configuration for a group member.
 pub fn client(client: ClientConfig) -> ClientConfig {
     match client.wait_hook.clone() {
-        Some(hook) => client.with_wait_hook(Arc::new(Patient(hook))),
+        Some(hook) => client.with_wait_hook(Arc::new(DelayedWaitHook(hook))),
         None => client,
     }
 }
@@ -60,9 +60,9 @@ pub struct Member {
 }
 
 /// Signals changes of the assignment.
-struct Changes(Arc<Notify>);
+struct AssignmentListener(Arc<Notify>);
 
-impl RebalanceHook for Changes {
+impl RebalanceHook for AssignmentListener {
     fn assigned(&mut self, _: &[TopicPartition]) {
         self.0.notify_one();
     }
@@ -81,7 +81,7 @@ impl Member {
     /// Starts joining the group that `consumer` is configured for.
     pub async fn join(consumer: &mut Consumer, topics: Vec<String>) -> Result<Member> {
         let changes = Arc::new(Notify::new());
-        consumer.set_rebalance_hook(Changes(changes.clone()));
+        consumer.set_rebalance_hook(AssignmentListener(changes.clone()));
         consumer.subscribe(topics).await?;
         let committer = consumer.committer()?;
         Ok(Member { committer, changes })
@@ -97,28 +97,28 @@ impl Member {
 
     /// Waits until this member has had no partitions for a while; never completes without a group.
     /// Call only while the assignment is empty.
-    pub async fn left_out(member: Option<&Member>) {
+    pub async fn unassigned(member: Option<&Member>) {
         let Some(member) = member else {
             return pending().await;
         };
-        let mut without = Duration::ZERO;
-        while without < LEFT_OUT_AFTER {
-            sleep(LOOK_EVERY).await;
+        let mut unassigned_for = Duration::ZERO;
+        while unassigned_for < UNASSIGNED_AFTER {
+            sleep(POLL_INTERVAL).await;
             // No member has partitions while the group is still waiting for others to join.
-            without = match member.committer.generation() {
-                Some(_) => without + LOOK_EVERY,
+            unassigned_for = match member.committer.generation() {
+                Some(_) => unassigned_for + POLL_INTERVAL,
                 None => Duration::ZERO,
             };
         }
     }
 
     /// Commits `next` as the offset at which the group resumes.
-    pub async fn commit(&self, place: &TopicPartition, next: i64) -> Result<()> {
-        let offsets = BTreeMap::from([(place.clone(), next)]);
+    pub async fn commit(&self, partition: &TopicPartition, next: i64) -> Result<()> {
+        let offsets = BTreeMap::from([(partition.clone(), next)]);
         match self.committer.commit(&offsets).await {
             Err(Error::Rebalanced { .. }) => {
                 eprintln!(
-                    "tidelog: {place} was reassigned to another member before offset {next} \
+                    "tidelog: {partition} was reassigned to another member before offset {next} \
                      was committed; some of its records may be consumed again"
                 );
                 Ok(())

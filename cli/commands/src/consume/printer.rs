@@ -1,8 +1,8 @@
 //! Prints and counts records, and prints a final summary.
 
 use super::format::{Format, Style};
-use super::reader::Ended;
-use super::{Consume, ends::Offsets};
+use super::reader::StopReason;
+use super::{Consume, bounds::Offsets};
 use anyhow::Result;
 use std::io::{BufWriter, IsTerminal, Write, stderr, stdout};
 use tidelog_client::Fetched;
@@ -59,19 +59,19 @@ impl<'a> Printer<'a> {
     }
 
     /// On a terminal, prints the record count and how to resume.
-    pub fn finish(&self, ended: Ended, next: &Offsets) {
+    pub fn finish(&self, ended: StopReason, next: &Offsets) {
         if self.style.on_terminal && stderr().is_terminal() {
             eprintln!("{}", summary(self.count, ended, self.args, next));
         }
     }
 }
 
-fn summary(count: u64, ended: Ended, args: &Consume, next: &Offsets) -> String {
+fn summary(count: u64, ended: StopReason, args: &Consume, next: &Offsets) -> String {
     let records = match count {
         1 => "1 record".to_owned(),
         _ => format!("{count} records"),
     };
-    if ended != Ended::Interrupted || next.is_empty() {
+    if ended != StopReason::Interrupted || next.is_empty() {
         return records;
     }
     if let Some(group) = &args.group {
@@ -82,8 +82,8 @@ fn summary(count: u64, ended: Ended, args: &Consume, next: &Offsets) -> String {
     }
     let follow = if args.follow { " --follow" } else { "" };
     let mut text = format!("{records}; to resume from here:");
-    for (place, next) in next {
-        let (topic, partition) = (&place.topic, place.partition);
+    for (topic_partition, next) in next {
+        let (topic, partition) = (&topic_partition.topic, topic_partition.partition);
         text += "\n  tidelog consume ";
         text += &format!("{topic} --partition {partition} --offset {next}{follow}");
     }
@@ -103,20 +103,20 @@ mod tests {
     }
 
     #[test]
-    fn who_stops_is_told_how_to_go_on() {
-        let said = |line: &str, ended, partitions| {
+    fn the_summary_shows_how_to_resume_after_an_interrupt() {
+        let summary_for = |line: &str, ended, partitions| {
             let args = Line::parse_from(line.split(' ')).consume;
-            let places = (0..partitions).map(|p| (TopicPartition::new("t", p), i64::from(p) + 7));
-            summary(12, ended, &args, &places.collect())
+            let offsets = (0..partitions).map(|p| (TopicPartition::new("t", p), i64::from(p) + 7));
+            summary(12, ended, &args, &offsets.collect())
         };
-        let stopped = Ended::Interrupted;
-        assert_eq!(said("consume t", Ended::Done, 1), "12 records");
+        let stopped = StopReason::Interrupted;
+        assert_eq!(summary_for("consume t", StopReason::Done, 1), "12 records");
         let next = "12 records; to resume from here:\n  tidelog consume t --partition 0 --offset 7";
-        assert_eq!(said("consume t", stopped, 1), next);
-        let two = said("consume t -f", stopped, 2);
+        assert_eq!(summary_for("consume t", stopped, 1), next);
+        let two = summary_for("consume t -f", stopped, 2);
         assert!(two.ends_with("--partition 1 --offset 8 --follow"), "{two}");
-        assert_eq!(said("consume t", stopped, 0), "12 records");
-        assert!(said("consume t", stopped, 50).contains("--group NAME"));
-        assert!(said("consume t -g g", stopped, 1).contains("group \"g\" resumes"));
+        assert_eq!(summary_for("consume t", stopped, 0), "12 records");
+        assert!(summary_for("consume t", stopped, 50).contains("--group NAME"));
+        assert!(summary_for("consume t -g g", stopped, 1).contains("group \"g\" resumes"));
     }
 }

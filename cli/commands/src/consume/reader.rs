@@ -1,14 +1,14 @@
 //! Consumes the selected partitions up to their end offsets, with or without a group.
 
 use super::Consume;
-use super::ends::{self, Ends, Offsets};
+use super::bounds::{self, EndBounds, Offsets};
+use super::discovery::{Change, Discovery};
 use super::interrupt::Interrupt;
 use super::member::{self, Member};
-use super::newcomers::{Change, Newcomers};
 use super::printer::Printer;
-use crate::places::pattern::is_pattern;
-use crate::places::position::{self, Position};
-use crate::places::{self, Places};
+use crate::partitions::pattern::is_pattern;
+use crate::partitions::position::{self, Position};
+use crate::partitions::{self, PartitionSelector};
 use crate::topic::names::suggest;
 use anyhow::{Result, bail};
 use std::collections::BTreeSet;
@@ -22,20 +22,20 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason why consuming stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ended {
+pub enum StopReason {
     Done,
     Interrupted,
     /// All partitions are assigned to other members of the group.
-    LeftOut,
+    Unassigned,
 }
 
 pub struct Reader {
     consumer: Consumer,
-    places: Vec<TopicPartition>,
+    partitions: Vec<TopicPartition>,
     follow: bool,
-    ends: Ends,
+    ends: EndBounds,
     /// Only with `follow`.
-    newcomers: Option<Newcomers>,
+    discovery: Option<Discovery>,
     in_group: bool,
     /// The topics subscribed to as a group member.
     topics: BTreeSet<String>,
@@ -48,13 +48,13 @@ impl Reader {
     pub async fn begin(args: &Consume) -> Result<Reader> {
         let mut client = args.target.client()?;
         let admin = Admin::new(client.clone()).await?;
-        let wanted = wanted(args)?;
-        let there = match find_places(&admin, &wanted, args.follow).await {
+        let selectors = selectors(args)?;
+        let existing = match find_partitions(&admin, &selectors, args.follow).await {
             Err(error) => return Err(suggest(&admin, error).await),
-            there => there?,
+            existing => existing?,
         };
-        let newcomers = if args.follow {
-            let watch = Newcomers::watch(client.clone(), wanted.clone(), there.clone());
+        let discovery = if args.follow {
+            let watch = Discovery::watch(client.clone(), selectors.clone(), existing.clone());
             Some(watch.await?)
         } else {
             None
@@ -72,10 +72,10 @@ impl Reader {
         }
         let mut reader = Reader {
             consumer: Consumer::new(client, config).await?,
-            places: there.into_iter().collect(),
+            partitions: existing.into_iter().collect(),
             follow: args.follow,
-            ends: Ends::new(args.until, args.follow),
-            newcomers,
+            ends: EndBounds::new(args.until, args.follow),
+            discovery,
             in_group: args.group.is_some(),
             topics: BTreeSet::new(),
             member: None,
@@ -83,8 +83,10 @@ impl Reader {
         if reader.in_group {
             reader.find_ends().await?;
             // A group can subscribe to topics that do not exist yet.
-            let named = wanted.iter().filter(|places| !is_pattern(&places.topic));
-            let named = named.map(|places| places.topic.clone());
+            let named = selectors
+                .iter()
+                .filter(|selection| !is_pattern(&selection.topic));
+            let named = named.map(|selection| selection.topic.clone());
             reader.subscribe(named.collect()).await?;
             return Ok(reader);
         }
@@ -96,20 +98,23 @@ impl Reader {
         let from = args.offset.unwrap_or(Position::At(default));
         // Resolve starts before ends, so that the range covers the last N records even if more
         // arrive in between.
-        let starts = ends::find(&reader.consumer, &reader.places, from).await?;
+        let starts = bounds::find(&reader.consumer, &reader.partitions, from).await?;
         reader.find_ends().await?;
         reader.assign(from, starts).await?;
         Ok(reader)
     }
 
     async fn find_ends(&mut self) -> Result<()> {
-        self.ends.find(&self.consumer, &self.places).await
+        self.ends.find(&self.consumer, &self.partitions).await
     }
 
     /// Subscribes to `named` and to the topics of all known partitions.
     async fn subscribe(&mut self, named: BTreeSet<String>) -> Result<()> {
-        let there = self.places.iter().map(|place| place.topic.to_string());
-        let topics: BTreeSet<String> = there.chain(named).collect();
+        let existing = self
+            .partitions
+            .iter()
+            .map(|topic_partition| topic_partition.topic.to_string());
+        let topics: BTreeSet<String> = existing.chain(named).collect();
         if !topics.is_subset(&self.topics) {
             self.topics.extend(topics);
             let topics = self.topics.iter().cloned().collect();
@@ -119,33 +124,42 @@ impl Reader {
     }
 
     /// Starts consuming new partitions from the beginning, and stops consuming deleted ones.
-    async fn adapt(&mut self, change: Change) -> Result<()> {
-        let Change { new, back, gone } = change;
-        let topics: BTreeSet<&str> = gone.iter().map(|place| &*place.topic).collect();
+    async fn apply_change(&mut self, change: Change) -> Result<()> {
+        let Change {
+            new,
+            reappeared,
+            deleted,
+        } = change;
+        let topics: BTreeSet<&str> = deleted
+            .iter()
+            .map(|topic_partition| &*topic_partition.topic)
+            .collect();
         for topic in topics {
             eprintln!(
                 "tidelog: topic {topic:?} was deleted; it will be consumed again if it is \
                  recreated"
             );
         }
-        self.places
-            .retain(|place| !gone.contains(place) && !new.contains(place));
-        self.places.extend(new.iter().cloned());
+        self.partitions.retain(|topic_partition| {
+            !deleted.contains(topic_partition) && !new.contains(topic_partition)
+        });
+        self.partitions.extend(new.iter().cloned());
         if !self.in_group {
-            self.consumer.unassign(&gone);
+            self.consumer.unassign(&deleted);
         }
-        let read = self.read_also(&new, &back).await;
-        let is_gone = |error: &Error| {
+        let read = self.add_partitions(&new, &reappeared).await;
+        let is_deleted = |error: &Error| {
             matches!(
                 error,
                 Error::UnknownTopic { .. } | Error::UnknownPartition { .. }
             )
         };
         match read {
-            Err(error) if error.downcast_ref().is_some_and(is_gone) => {
-                self.places.retain(|place| !new.contains(place));
-                if let Some(newcomers) = &mut self.newcomers {
-                    newcomers.forget(&new);
+            Err(error) if error.downcast_ref().is_some_and(is_deleted) => {
+                self.partitions
+                    .retain(|topic_partition| !new.contains(topic_partition));
+                if let Some(discovery) = &mut self.discovery {
+                    discovery.remove(&new);
                 }
                 Ok(())
             }
@@ -154,34 +168,40 @@ impl Reader {
     }
 
     /// Partitions in `reappeared` resume at their previous position.
-    async fn read_also(
+    async fn add_partitions(
         &mut self,
         new: &BTreeSet<TopicPartition>,
-        back: &BTreeSet<TopicPartition>,
+        reappeared: &BTreeSet<TopicPartition>,
     ) -> Result<()> {
-        let places: Vec<TopicPartition> = new.iter().cloned().collect();
-        self.ends.find(&self.consumer, &places).await?;
+        let selection: Vec<TopicPartition> = new.iter().cloned().collect();
+        self.ends.find(&self.consumer, &selection).await?;
         if self.in_group {
             return self.subscribe(BTreeSet::new()).await;
         }
         let next = self.ends.next();
-        let places = places.into_iter().map(|place| {
-            let next = next.get(&place).filter(|_| back.contains(&place));
+        let selection = selection.into_iter().map(|topic_partition| {
+            let next = next
+                .get(&topic_partition)
+                .filter(|_| reappeared.contains(&topic_partition));
             let start = next.map_or(StartPosition::Earliest, |&at| StartPosition::Offset(at));
-            (place.topic, place.partition, start)
+            (topic_partition.topic, topic_partition.partition, start)
         });
-        Ok(self.consumer.assign_also(places).await?)
+        Ok(self.consumer.assign_also(selection).await?)
     }
 
     async fn assign(&mut self, from: Position, mut starts: Offsets) -> Result<()> {
         if !self.follow {
             self.check_offset(from).await?;
             // Skip partitions with nothing to read; fetching past the end would fail.
-            starts.retain(|place, start| self.ends.of(place).is_some_and(|end| *start < end));
+            starts.retain(|topic_partition, start| {
+                self.ends
+                    .of(topic_partition)
+                    .is_some_and(|end| *start < end)
+            });
         }
-        let starts = starts.into_iter().map(|(place, start)| {
+        let starts = starts.into_iter().map(|(topic_partition, start)| {
             let start = StartPosition::Offset(start);
-            (place.topic, place.partition, start)
+            (topic_partition.topic, topic_partition.partition, start)
         });
         Ok(self.consumer.assign(starts).await?)
     }
@@ -195,14 +215,14 @@ impl Reader {
             return Ok(());
         }
         // The offset may be beyond `--until` and still exist.
-        let mut there = Ends::new(None, false);
-        there.find(&self.consumer, &self.places).await?;
-        if let Some((place, end)) = there.last()
+        let mut existing = EndBounds::new(None, false);
+        existing.find(&self.consumer, &self.partitions).await?;
+        if let Some((topic_partition, end)) = existing.last()
             && offset > end
         {
             let hint =
                 position::time_hint(offset).map_or(String::new(), |hint| format!("; {hint}"));
-            let topic = &place.topic;
+            let topic = &topic_partition.topic;
             bail!("offset {offset} is beyond the end of topic {topic:?}, which is at {end}{hint}");
         }
         Ok(())
@@ -213,30 +233,32 @@ impl Reader {
         &mut self,
         interrupt: &Interrupt,
         printer: &mut Printer<'_>,
-    ) -> Result<Ended> {
+    ) -> Result<StopReason> {
         loop {
-            let held = self.consumer.assignment();
-            let is_left_out = held.is_empty() && self.in_group;
+            let assignment = self.consumer.assignment();
+            let is_unassigned = assignment.is_empty() && self.in_group;
             // When following without any partitions, keep waiting for topics to be created.
-            let all_reached = held.iter().all(|place| self.ends.is_reached(place))
-                && !(held.is_empty() && self.follow);
-            if printer.is_done() || (all_reached && !is_left_out) {
-                return Ok(Ended::Done);
+            let all_reached = assignment
+                .iter()
+                .all(|topic_partition| self.ends.is_reached(topic_partition))
+                && !(assignment.is_empty() && self.follow);
+            if printer.is_done() || (all_reached && !is_unassigned) {
+                return Ok(StopReason::Done);
             }
             let member = self.member.as_ref();
             let fetched = tokio::select! {
                 biased;
-                () = interrupt.pressed() => return Ok(Ended::Interrupted),
+                () = interrupt.pressed() => return Ok(StopReason::Interrupted),
                 () = self.ends.due() => {
-                    self.ends.look_up(&self.consumer, &self.places).await?;
+                    self.ends.resolve_deferred(&self.consumer, &self.partitions).await?;
                     continue;
                 }
                 () = Member::changed(member) => continue,
-                () = Member::left_out(member), if is_left_out && !self.follow => {
-                    return Ok(Ended::LeftOut);
+                () = Member::unassigned(member), if is_unassigned && !self.follow => {
+                    return Ok(StopReason::Unassigned);
                 }
-                change = Newcomers::next(self.newcomers.as_mut()) => {
-                    self.adapt(change).await?;
+                change = Discovery::next(self.discovery.as_mut()) => {
+                    self.apply_change(change).await?;
                     continue;
                 }
                 fetched = self.consumer.next() => match fetched {
@@ -245,14 +267,14 @@ impl Reader {
                     fetched => fetched?,
                 },
             };
-            let place = TopicPartition::new(fetched.topic.clone(), fetched.partition);
-            let next = printer.print(&fetched, self.ends.of(&place))?;
+            let topic_partition = TopicPartition::new(fetched.topic.clone(), fetched.partition);
+            let next = printer.print(&fetched, self.ends.of(&topic_partition))?;
             if let Some(member) = member {
-                member.commit(&place, next).await?;
+                member.commit(&topic_partition, next).await?;
             }
-            self.ends.note(place.clone(), next);
-            if self.ends.is_reached(&place) {
-                self.consumer.pause([&place]);
+            self.ends.record_progress(topic_partition.clone(), next);
+            if self.ends.is_reached(&topic_partition) {
+                self.consumer.pause([&topic_partition]);
             }
         }
     }
@@ -270,44 +292,55 @@ impl Reader {
 }
 
 /// The topics and partitions selected on the command line.
-fn wanted(args: &Consume) -> Result<Vec<Places>> {
-    let mut wanted: Vec<Places> = args.topics.clone();
+fn selectors(args: &Consume) -> Result<Vec<PartitionSelector>> {
+    let mut selectors: Vec<PartitionSelector> = args.topics.clone();
     if !args.partition.is_empty() {
-        for places in &mut wanted {
-            places
+        for selection in &mut selectors {
+            selection
                 .partitions
                 .get_or_insert_with(|| args.partition.clone());
         }
     }
-    if args.group.is_some() && wanted.iter().any(|places| places.partitions.is_some()) {
+    if args.group.is_some()
+        && selectors
+            .iter()
+            .any(|selection| selection.partitions.is_some())
+    {
         bail!("a group assigns partitions itself; omit either the partitions or --group");
     }
-    Ok(wanted)
+    Ok(selectors)
 }
 
 /// The existing partitions that match. With `follow`, topics may be missing as long as one exists
 /// or a pattern is given.
-async fn find_places(
+async fn find_partitions(
     admin: &Admin,
-    wanted: &[Places],
+    selectors: &[PartitionSelector],
     follow: bool,
 ) -> Result<BTreeSet<TopicPartition>> {
     if !follow {
-        return places::find(admin, wanted).await;
+        return partitions::find(admin, selectors).await;
     }
-    let there = places::find_existing(admin, wanted).await?;
-    let there: BTreeSet<TopicPartition> = there.into_keys().collect();
-    if there.is_empty() && !wanted.iter().any(|places| is_pattern(&places.topic)) {
-        return places::find(admin, wanted).await;
+    let existing = partitions::find_existing(admin, selectors).await?;
+    let existing: BTreeSet<TopicPartition> = existing.into_keys().collect();
+    if existing.is_empty()
+        && !selectors
+            .iter()
+            .any(|selection| is_pattern(&selection.topic))
+    {
+        return partitions::find(admin, selectors).await;
     }
-    for places in wanted {
-        if !there.iter().any(|place| places.contains(place)) {
-            let name = &places.topic;
+    for selection in selectors {
+        if !existing
+            .iter()
+            .any(|topic_partition| selection.contains(topic_partition))
+        {
+            let name = &selection.topic;
             eprintln!(
                 "tidelog: topic {name:?} does not exist yet; it will be consumed once it is \
                  created"
             );
         }
     }
-    Ok(there)
+    Ok(existing)
 }

@@ -9,21 +9,21 @@ use serde_json::json;
 use std::io::Write;
 use std::slice;
 use tidelog_client::{Admin, StreamsTask};
-use tidelog_ops::progress::{Bounds, Known, total};
+use tidelog_ops::lag::{Bounds, GroupStatus, total};
 use tidelog_ops::{SHARE, STREAMS};
 
 pub async fn describe(admin: &Admin, group: &str, json: bool) -> Result<()> {
-    let known = Known::find(admin, group).await?;
-    if !known.exists() {
+    let state = GroupStatus::find(admin, group).await?;
+    if !state.exists() {
         bail!("group {group:?} does not exist; `tidelog group list` shows the existing groups");
     }
-    if known.description.kind == SHARE {
+    if state.description.kind == SHARE {
         return queue::describe(admin, group, false, json).await;
     }
-    let bounds = Bounds::find(admin, slice::from_ref(&known)).await?;
-    let progress = known.progress(&bounds);
+    let bounds = Bounds::find(admin, slice::from_ref(&state)).await?;
+    let progress = state.progress(&bounds);
     let lag = total(&progress);
-    let description = known.description;
+    let description = state.description;
     let mut out = std::io::stdout().lock();
     if json {
         let members = description.members.iter().map(|m| {
@@ -40,7 +40,7 @@ pub async fn describe(admin: &Admin, group: &str, json: bool) -> Result<()> {
         });
         let partitions = progress.iter().map(|p| {
             json!({
-                "topic": &*p.place.topic, "partition": p.place.partition,
+                "topic": &*p.topic_partition.topic, "partition": p.topic_partition.partition,
                 "committed": p.committed, "end": p.end, "lag": p.lag, "member": p.member,
             })
         });
@@ -63,8 +63,8 @@ pub async fn describe(admin: &Admin, group: &str, json: bool) -> Result<()> {
     let mut table = Table::new(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"]);
     for p in progress {
         table.row([
-            p.place.topic.to_string(),
-            p.place.partition.to_string(),
+            p.topic_partition.topic.to_string(),
+            p.topic_partition.partition.to_string(),
             number(p.committed),
             number(p.end),
             number(p.lag),

@@ -8,8 +8,8 @@ use serde_json::json;
 use std::cmp::Reverse;
 use std::io::Write;
 use tidelog_client::Admin;
+use tidelog_ops::lag::{Bounds, Progress, load_groups, reads_topics, total};
 use tidelog_ops::listing;
-use tidelog_ops::progress::{Bounds, Progress, known, reads_topics, total};
 
 /// A group and its lag.
 struct Row {
@@ -28,8 +28,8 @@ pub async fn lag(admin: &Admin, json: bool) -> Result<()> {
     let reading = listed.iter().filter(|group| reads_topics(group));
     let names: Vec<&str> = reading.map(|group| &*group.group_id).collect();
     let (mut found, mut failed) = (Vec::new(), Vec::new());
-    for (name, answer) in names.iter().zip(known(admin, &names).await) {
-        match answer {
+    for (name, result) in names.iter().zip(load_groups(admin, &names).await) {
+        match result {
             // The group may have been deleted since it was listed.
             Ok(group) if group.exists() => found.push(group),
             Ok(_) => {}
@@ -63,7 +63,7 @@ fn print(rows: Vec<Row>, json: bool) -> Result<()> {
         if json {
             let worst = worst.map(|one| {
                 json!({
-                    "topic": &*one.place.topic, "partition": one.place.partition, "lag": one.lag,
+                    "topic": &*one.topic_partition.topic, "partition": one.topic_partition.partition, "lag": one.lag,
                 })
             });
             let line = json!({
@@ -79,7 +79,7 @@ fn print(rows: Vec<Row>, json: bool) -> Result<()> {
             dash(row.state),
             row.members.to_string(),
             row.lag.map_or("-".to_owned(), |lag| lag.to_string()),
-            worst.map_or("-".to_owned(), |one| one.place.to_string()),
+            worst.map_or("-".to_owned(), |one| one.topic_partition.to_string()),
         ]);
     }
     if !json {

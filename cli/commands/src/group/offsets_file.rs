@@ -18,22 +18,25 @@ pub async fn read(path: &Path, admin: &Admin) -> Result<Offsets> {
         if line.trim_matches(SEPARATORS).is_empty() {
             continue;
         }
-        let (place, offset) = place_and_offset(line).with_context(|| {
+        let (topic_partition, offset) = parse_line(line).with_context(|| {
             format!("line {number} of {shown}: expected a topic, a partition and an offset")
         })?;
-        lines.push((number, place, offset));
+        lines.push((number, topic_partition, offset));
     }
     let names: BTreeSet<_> = lines.iter().map(|(_, p, _)| p.topic.to_string()).collect();
     let topics = admin.existing_topics(&Vec::from_iter(names)).await?;
     let mut offsets = Offsets::new();
-    for (number, place, offset) in lines {
-        let missing = match topics.iter().find(|topic| *topic.name == *place.topic) {
-            None => format!("topic {:?}", place.topic),
-            Some(topic) if topic.partition(place.partition).is_none() => {
-                format!("partition {place}")
+    for (number, topic_partition, offset) in lines {
+        let missing = match topics
+            .iter()
+            .find(|topic| *topic.name == *topic_partition.topic)
+        {
+            None => format!("topic {:?}", topic_partition.topic),
+            Some(topic) if topic.partition(topic_partition.partition).is_none() => {
+                format!("partition {topic_partition}")
             }
             Some(_) => {
-                offsets.insert(place, offset);
+                offsets.insert(topic_partition, offset);
                 continue;
             }
         };
@@ -42,7 +45,7 @@ pub async fn read(path: &Path, admin: &Admin) -> Result<Offsets> {
     Ok(offsets)
 }
 
-fn place_and_offset(line: &str) -> Option<(TopicPartition, i64)> {
+fn parse_line(line: &str) -> Option<(TopicPartition, i64)> {
     let words = line.split(SEPARATORS).filter(|word| !word.is_empty());
     let words: Vec<&str> = words.map(|word| word.trim_matches('"')).collect();
     let &[topic, partition, offset] = &words[..] else {
@@ -58,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_of_a_file_names_a_place_and_its_offset() {
+    fn a_line_holds_a_partition_and_its_offset() {
         let expected = Some((TopicPartition::new("orders", 3), 17));
         for line in [
             "orders 3 17",
@@ -67,7 +70,7 @@ mod tests {
             "orders;3;17",
             "\"orders\", 3, 17",
         ] {
-            assert_eq!(place_and_offset(line), expected, "{line}");
+            assert_eq!(parse_line(line), expected, "{line}");
         }
         for wrong in [
             "orders 3",
@@ -76,7 +79,7 @@ mod tests {
             "orders 3 -1",
             "orders -3 1",
         ] {
-            assert_eq!(place_and_offset(wrong), None, "{wrong}");
+            assert_eq!(parse_line(wrong), None, "{wrong}");
         }
     }
 }

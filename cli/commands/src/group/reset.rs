@@ -3,8 +3,8 @@
 use super::explain;
 use super::offsets_file;
 use crate::output::Table;
-use crate::places::position::{Position, position, seconds_hint, time_hint};
-use crate::places::{self, Places, places};
+use crate::partitions::position::{Position, position, seconds_hint, time_hint};
+use crate::partitions::{self, PartitionSelector, parse_selector};
 use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::PathBuf;
 use tidelog_client::{Admin, StartPosition, TopicPartition};
-use tidelog_ops::reset::{Goal, Plan, execute, plan, progress};
+use tidelog_ops::reset::{Plan, ResetTarget, execute, plan, progress};
 use tidelog_ops::{DEAD, Offsets};
 
 #[derive(Debug, Args)]
@@ -20,8 +20,8 @@ pub struct ResetOffsets {
     group: String,
     /// TOPIC or TOPIC:PARTITION,... Can be repeated. Defaults to every partition with a committed
     /// offset
-    #[arg(long, value_parser = places)]
-    topic: Vec<Places>,
+    #[arg(long, value_parser = parse_selector)]
+    topic: Vec<PartitionSelector>,
     /// Reset every partition with a committed offset (the default without --topic)
     #[arg(long, conflicts_with = "topic")]
     all_topics: bool,
@@ -57,92 +57,96 @@ impl ResetOffsets {
         if let Some(hint) = self.to.and_then(seconds_hint) {
             eprintln!("tidelog: {hint}");
         }
-        let of_file = match &self.to_file {
+        let file_offsets = match &self.to_file {
             Some(file) => Some(offsets_file::read(file, admin).await?),
             None => None,
         };
         let description = admin.describe_group(&self.group).await?;
         let committed = progress(admin, &self.group, &description.kind).await?;
         let model = match &self.to_group {
-            Some(group) => Some(model(admin, group).await?),
-            None => of_file,
+            Some(group) => Some(source_offsets(admin, group).await?),
+            None => file_offsets,
         };
-        let places = self.places(admin, &committed, model.as_ref()).await?;
+        let partitions = self.partitions(admin, &committed, model.as_ref()).await?;
         let is_new = committed.is_empty() && description.state == DEAD;
-        if places.is_empty() && is_new {
+        if partitions.is_empty() && is_new {
             bail!(
                 "group {:?} does not exist; `tidelog group list` shows the existing groups, or \
                  use --topic to create a new one",
                 self.group
             );
         }
-        if places.is_empty() && model.is_some() {
+        if partitions.is_empty() && model.is_some() {
             bail!("the source group or file has no offsets for these topics");
         }
-        if places.is_empty() {
+        if partitions.is_empty() {
             bail!(
                 "group {:?} has no committed offsets; specify topics with --topic",
                 self.group
             );
         }
         let goal = match (self.to, model) {
-            (Some(to), _) => Goal::At(to),
-            (None, model) => Goal::As(model.unwrap_or_default()),
+            (Some(to), _) => ResetTarget::At(to),
+            (None, source_offsets) => ResetTarget::SameAs(source_offsets.unwrap_or_default()),
         };
-        if let Goal::At(Position::Forward(_) | Position::Back(_)) = goal
-            && let Some(place) = places.iter().find(|place| !committed.contains_key(place))
+        if let ResetTarget::At(Position::Forward(_) | Position::Back(_)) = goal
+            && let Some(topic_partition) = partitions
+                .iter()
+                .find(|topic_partition| !committed.contains_key(topic_partition))
         {
-            bail!("the group has no committed offset for {place} to shift from");
+            bail!("the group has no committed offset for {topic_partition} to shift from");
         }
-        let plan = plan(admin, &places, &committed, &goal).await?;
-        if let Goal::At(Position::At(StartPosition::Offset(offset))) = goal
+        let plan = plan(admin, &partitions, &committed, &goal).await?;
+        if let ResetTarget::At(Position::At(StartPosition::Offset(offset))) = goal
             && plan.values().all(|step| step.end < offset)
             && let Some(hint) = time_hint(offset)
         {
             eprintln!("tidelog: --to {offset} is beyond the end of every partition; {hint}");
         }
         if self.execute {
-            let to = plan.iter().map(|(place, step)| (place.clone(), step.to));
+            let to = plan
+                .iter()
+                .map(|(topic_partition, step)| (topic_partition.clone(), step.to));
             let done = execute(admin, &self.group, &description.kind, &to.collect()).await;
             done.map_err(|error| explain(error, &self.group))?;
         }
         self.print(&plan, is_new, json)
     }
 
-    async fn places(
+    async fn partitions(
         &self,
         admin: &Admin,
         committed: &Offsets,
-        model: Option<&Offsets>,
+        source_offsets: Option<&Offsets>,
     ) -> Result<BTreeSet<TopicPartition>> {
-        let mut places = match model {
-            Some(model) if self.topic.is_empty() && !self.all_topics => {
-                model.keys().cloned().collect()
+        let mut partitions = match source_offsets {
+            Some(source_offsets) if self.topic.is_empty() && !self.all_topics => {
+                source_offsets.keys().cloned().collect()
             }
             _ if self.topic.is_empty() => committed.keys().cloned().collect(),
-            _ => places::find(admin, &self.topic).await?,
+            _ => partitions::find(admin, &self.topic).await?,
         };
-        if let Some(model) = model {
-            places.retain(|place| model.contains_key(place));
+        if let Some(source_offsets) = source_offsets {
+            partitions.retain(|topic_partition| source_offsets.contains_key(topic_partition));
         }
-        Ok(places)
+        Ok(partitions)
     }
 
     fn print(&self, plan: &Plan, is_new: bool, json: bool) -> Result<()> {
         let mut out = std::io::stdout().lock();
         let mut table = Table::new(["TOPIC", "PARTITION", "FROM", "TO"]);
-        for (place, step) in plan {
+        for (topic_partition, step) in plan {
             let (from, to) = (step.from, step.to);
             if json {
                 let line = json!({
-                    "topic": &*place.topic, "partition": place.partition, "from": from, "to": to,
+                    "topic": &*topic_partition.topic, "partition": topic_partition.partition, "from": from, "to": to,
                     "executed": self.execute, "new_group": is_new,
                 });
                 writeln!(out, "{line}")?;
             }
             table.row([
-                place.topic.to_string(),
-                place.partition.to_string(),
+                topic_partition.topic.to_string(),
+                topic_partition.partition.to_string(),
                 from.map_or("-".to_owned(), |from| from.to_string()),
                 to.to_string(),
             ]);
@@ -169,7 +173,7 @@ impl ResetOffsets {
 }
 
 /// The offsets of the group given by `--to-group`.
-async fn model(admin: &Admin, group: &str) -> Result<Offsets> {
+async fn source_offsets(admin: &Admin, group: &str) -> Result<Offsets> {
     let kind = admin.describe_group(group).await?.kind;
     let progress = progress(admin, group, &kind).await?;
     if progress.is_empty() {

@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use std::fmt;
 use std::io::{Chain, Cursor, Read, Take};
 use tidelog_text::TextError;
-use tidelog_text::encoding::{Encoding, Utf16, recognise};
+use tidelog_text::encoding::{Encoding, Utf16, detect};
 use tokio::sync::mpsc;
 
 /// A longer line is rejected rather than held in memory.
@@ -79,14 +79,14 @@ struct Decoded<R> {
 impl<R: Read> Decoded<R> {
     fn open(mut input: R, raw: bool) -> Result<Decoded<R>> {
         let mut first = Vec::new();
-        let mut is_all = false;
+        let mut is_eof = false;
         let decoder = if raw {
             None
         } else {
-            find_decoder(&mut input, &mut first, &mut is_all)?
+            find_decoder(&mut input, &mut first, &mut is_eof)?
         };
         // Do not read again after end of file, because a terminal would wait for another Ctrl-D.
-        let rest = input.take(if is_all { 0 } else { u64::MAX });
+        let rest = input.take(if is_eof { 0 } else { u64::MAX });
         Ok(Decoded {
             input: Cursor::new(first).chain(rest),
             decoder,
@@ -128,11 +128,11 @@ impl<R: Read> Decoded<R> {
 fn find_decoder(
     input: &mut impl Read,
     first: &mut Vec<u8>,
-    is_all: &mut bool,
+    is_eof: &mut bool,
 ) -> Result<Option<Utf16>> {
     let start = loop {
-        *is_all = read_more(input, first, FIRST_BYTES)? == 0;
-        if let Some(start) = recognise(first, *is_all) {
+        *is_eof = read_more(input, first, FIRST_BYTES)? == 0;
+        if let Some(start) = detect(first, *is_eof) {
             break start;
         }
     };
@@ -166,9 +166,9 @@ pub mod tests {
     use super::*;
 
     /// A reader that returns its bytes in small chunks.
-    pub struct Pieces(pub Vec<u8>, pub usize);
+    pub struct ChunkedReader(pub Vec<u8>, pub usize);
 
-    impl Read for Pieces {
+    impl Read for ChunkedReader {
         fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
             let count = self.1.min(self.0.len()).min(out.len());
             out[..count].copy_from_slice(&self.0[..count]);
@@ -178,11 +178,11 @@ pub mod tests {
     }
 
     #[test]
-    fn blocks_end_where_lines_do_however_the_input_comes() {
+    fn blocks_end_at_line_boundaries_for_any_chunk_size() {
         for piece in 1..12 {
             let text = b"one\n\ntwo three\nlast without end".to_vec();
             let (sender, mut receiver) = mpsc::channel(64);
-            read_blocks(Pieces(text.clone(), piece), false, &sender).unwrap();
+            read_blocks(ChunkedReader(text.clone(), piece), false, &sender).unwrap();
             drop(sender);
             let mut all = Vec::new();
             while let Ok(block) = receiver.try_recv() {

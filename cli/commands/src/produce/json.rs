@@ -78,9 +78,9 @@ fn bytes(text: Option<String>, base64: Option<String>) -> Result<Option<Bytes>> 
 /// Drops the parser's line number, which is always 1; the caller knows the real one.
 fn describe(error: serde_json::Error) -> Error {
     let text = error.to_string();
-    let what = text.split(" at line ").next().unwrap_or(&text);
+    let reason = text.split(" at line ").next().unwrap_or(&text);
     anyhow!(
-        "column {}: {what}; expected the format of `tidelog consume --output json`",
+        "column {}: {reason}; expected the format of `tidelog consume --output json`",
         error.column()
     )
 }
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_for_all_records_comes_before_what_a_line_says() {
+    fn options_take_precedence_over_fields_of_a_line() {
         let common = Record::new("t", "").with_partition(3).with_timestamp_ms(5);
         let line = br#"{"topic":"u","partition":1,"timestamp_ms":9,"value":"v"}"#;
         let read = record(line, &common, true).unwrap();
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_kept_only_when_asked_for() {
+    fn partitions_are_kept_only_on_request() {
         let line = br#"{"partition":1,"timestamp_ms":-1,"value":null,"later":"field"}"#;
         for (keep, expected) in [(false, None), (true, Some(1))] {
             let read = record(line, &Record::default(), keep).unwrap();
@@ -113,8 +113,8 @@ mod tests {
     }
 
     #[test]
-    fn other_objects_are_refused() {
-        for (line, told) in [
+    fn other_objects_are_rejected() {
+        for (line, expected) in [
             (r#"{"user":"ann"}"#, "missing field \"value\""),
             (r#"{"value":{"user":"ann"}}"#, "column 9: invalid type: map"),
             (r#"{"value":"a"} x"#, "column 15: trailing characters"),
@@ -122,7 +122,7 @@ mod tests {
             ("ann", "consume --output json"),
         ] {
             let error = format!("{:#}", read(line).unwrap_err());
-            assert!(error.contains(told), "{line}: {error}");
+            assert!(error.contains(expected), "{line}: {error}");
         }
     }
 }

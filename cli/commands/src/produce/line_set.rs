@@ -21,7 +21,7 @@ impl LineSet {
     }
 
     /// The number of ranges.
-    pub fn pieces(&self) -> usize {
+    pub fn range_count(&self) -> usize {
         self.0.len()
     }
 
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_named_as_for_cut() {
+    fn line_sets_use_the_syntax_of_cut() {
         for (text, shown) in [
             ("6", "6"),
             ("8-,6", "6,8-"),
@@ -149,7 +149,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(500))]
 
         #[test]
-        fn sets_are_those_of_single_lines(
+        fn line_sets_match_a_naive_set(
             some in prop::collection::vec((1_u64..40, 1_u64..6), 0..10),
             others in prop::collection::vec((1_u64..40, 1_u64..6), 0..10),
         ) {

@@ -20,7 +20,7 @@ pub enum Layout {
 
 /// Describes how lines are turned into records.
 #[derive(Debug, Default)]
-pub struct Form {
+pub struct LineFormat {
     /// The fields shared by all records.
     pub common: Record,
     pub layout: Layout,
@@ -29,12 +29,12 @@ pub struct Form {
     /// Whether every byte except the line feed belongs to the line.
     pub raw: bool,
     /// The lines to read; all others are skipped.
-    pub wanted: LineSet,
+    pub selected: LineSet,
 }
 
 #[derive(Debug)]
 pub struct Lines {
-    form: Form,
+    line_format: LineFormat,
     /// The number of lines read.
     number: u64,
     /// The first of the most recent run of blank lines. They are allowed only at the end of the
@@ -51,13 +51,13 @@ pub enum Line {
     /// A blank line in a layout that ignores them.
     Blank,
     /// A line that is not selected, or a blank line that may be trailing.
-    LeftOut,
+    Skipped,
 }
 
 impl Lines {
-    pub fn new(form: Form) -> Lines {
+    pub fn new(line_format: LineFormat) -> Lines {
         Lines {
-            form,
+            line_format,
             number: 0,
             blank: None,
             bytes: 0,
@@ -71,7 +71,7 @@ impl Lines {
 
     /// Whether all selected lines have been read.
     pub fn is_done(&self) -> bool {
-        self.form.wanted.ends_at(self.number)
+        self.line_format.selected.ends_at(self.number)
     }
 
     /// Reads the next line.
@@ -80,19 +80,19 @@ impl Lines {
     /// Fails if the line is invalid; [`Lines::number`] returns its number.
     pub fn read(&mut self, line: Bytes) -> Result<Line> {
         self.number += 1;
-        if !self.form.wanted.contains(self.number) {
-            return Ok(Line::LeftOut);
+        if !self.line_format.selected.contains(self.number) {
+            return Ok(Line::Skipped);
         }
         let line = match line.strip_suffix(b"\r") {
-            Some(text) if !self.form.raw => line.slice_ref(text),
+            Some(text) if !self.line_format.raw => line.slice_ref(text),
             _ => line,
         };
         if line.is_empty() {
-            match self.form.layout {
+            match self.line_format.layout {
                 Layout::Value => {}
                 Layout::KeyAndValue(_) => {
                     self.blank.get_or_insert(self.number);
-                    return Ok(Line::LeftOut);
+                    return Ok(Line::Skipped);
                 }
                 Layout::Json { .. } => return Ok(Line::Blank),
             }
@@ -102,7 +102,7 @@ impl Lines {
             bail!("blank lines are only allowed at the end of the input");
         }
         let bytes = line.len() as u64;
-        let record = self.form.record(line)?;
+        let record = self.line_format.record(line)?;
         self.bytes += bytes;
         Ok(Line::Record(record))
     }
@@ -110,7 +110,7 @@ impl Lines {
     /// # Errors
     /// Fails if the input ended before the first selected line.
     pub fn finish(&self) -> Result<()> {
-        let first = self.form.wanted.first().unwrap_or(1);
+        let first = self.line_format.selected.first().unwrap_or(1);
         // Resuming just past the last line is valid after a run that wrote every line.
         if self.number + 1 < first {
             let has = count(self.number, "line");
@@ -120,9 +120,9 @@ impl Lines {
     }
 }
 
-impl Form {
+impl LineFormat {
     fn record(&self, line: Bytes) -> Result<Record> {
-        let given = |bytes: Bytes| (self.null.as_deref() != Some(&*bytes)).then_some(bytes);
+        let non_null = |bytes: Bytes| (self.null.as_deref() != Some(&*bytes)).then_some(bytes);
         let (key, value) = match &self.layout {
             Layout::Value => (self.common.key.clone(), line),
             Layout::Json { keep_partition } => {
@@ -134,20 +134,20 @@ impl Form {
                     format!("missing separator \"{separator}\" after the key")
                 })?;
                 let value = line.slice(at + separator.len()..);
-                (given(line.slice(..at)), value)
+                (non_null(line.slice(..at)), value)
             }
         };
         Ok(Record {
             key,
-            value: given(value),
+            value: non_null(value),
             ..self.common.clone()
         })
     }
 }
 
-fn find(text: &[u8], wanted: &[u8]) -> Option<usize> {
-    text.windows(wanted.len())
-        .position(|window| window == wanted)
+fn find(text: &[u8], selected: &[u8]) -> Option<usize> {
+    text.windows(selected.len())
+        .position(|window| window == selected)
 }
 
 /// Splits a block into its lines.
@@ -161,16 +161,24 @@ pub fn split(block: &Bytes) -> impl Iterator<Item = Bytes> {
 mod tests {
     use super::*;
     use crate::produce::input::read_blocks;
-    use crate::produce::input::tests::Pieces;
+    use crate::produce::input::tests::ChunkedReader;
     use proptest::prelude::*;
     use tokio::sync::mpsc;
 
     /// The records of an input that arrives in chunks of `chunk_bytes` bytes.
-    fn read(input: &[u8], piece: usize, form: Form) -> (Vec<Record>, Result<()>, u64) {
+    fn read(
+        input: &[u8],
+        chunk_bytes: usize,
+        line_format: LineFormat,
+    ) -> (Vec<Record>, Result<()>, u64) {
         let (sender, mut receiver) = mpsc::channel(1 << 16);
-        let done = read_blocks(Pieces(input.to_vec(), piece), form.raw, &sender);
+        let done = read_blocks(
+            ChunkedReader(input.to_vec(), chunk_bytes),
+            line_format.raw,
+            &sender,
+        );
         drop(sender);
-        let (mut lines, mut records) = (Lines::new(form), Vec::new());
+        let (mut lines, mut records) = (Lines::new(line_format), Vec::new());
         while let Ok(block) = receiver.try_recv() {
             for line in split(&block.text) {
                 match lines.read(line) {
@@ -183,15 +191,15 @@ mod tests {
         (records, done.and_then(|()| lines.finish()), lines.number())
     }
 
-    fn plain() -> Form {
-        Form {
-            wanted: LineSet::from(1),
-            ..Form::default()
+    fn plain() -> LineFormat {
+        LineFormat {
+            selected: LineSet::from(1),
+            ..LineFormat::default()
         }
     }
 
-    fn keyed() -> Form {
-        Form {
+    fn keyed() -> LineFormat {
+        LineFormat {
             layout: Layout::KeyAndValue(b":".to_vec()),
             ..plain()
         }
@@ -230,12 +238,12 @@ mod tests {
             encoding in 0_usize..4,
             crlf: bool,
             ends in 0_usize..3,
-            piece in 1_usize..40,
+            chunk_bytes in 1_usize..40,
         ) {
             let newline = if crlf { "\r\n" } else { "\n" };
             let lines: Vec<_> = pairs.iter().map(|(k, v)| format!("{k}:{v}")).collect();
             let text = lines.join(newline) + &newline.repeat(ends);
-            let (records, done, _) = read(&save(&text, encoding), piece, keyed());
+            let (records, done, _) = read(&save(&text, encoding), chunk_bytes, keyed());
             done.unwrap();
             let read: Vec<_> = records.iter().map(key_and_value).collect();
             prop_assert_eq!(read, pairs);
@@ -244,11 +252,11 @@ mod tests {
 
     #[test]
     fn raw_lines_keep_all_their_bytes() {
-        let form = Form {
+        let line_format = LineFormat {
             raw: true,
             ..plain()
         };
-        let (records, ..) = read(b"\xef\xbb\xbfa\r\n\r\nb\0", 3, form);
+        let (records, ..) = read(b"\xef\xbb\xbfa\r\n\r\nb\0", 3, line_format);
         let values: Vec<_> = records.iter().flat_map(|r| r.value.clone()).collect();
         assert_eq!(values, [&b"\xef\xbb\xbfa\r"[..], b"\r", b"b\0"]);
     }
@@ -263,8 +271,8 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_line_is_named() {
-        for (text, line, told) in [
+    fn an_invalid_line_is_reported_with_its_number() {
+        for (text, line, expected) in [
             (
                 "a:1\nb:2\nc\nd:4\n",
                 3,
@@ -277,18 +285,18 @@ mod tests {
             ),
         ] {
             let (records, done, number) = read(text.as_bytes(), 5, keyed());
-            assert_eq!(format!("{:#}", done.unwrap_err()), told);
+            assert_eq!(format!("{:#}", done.unwrap_err()), expected);
             assert_eq!((records.len(), number), (2, line));
         }
     }
 
     #[test]
-    fn one_text_can_stand_for_no_key_and_no_value() {
-        let form = Form {
+    fn the_null_text_applies_to_keys_and_values() {
+        let line_format = LineFormat {
             null: Some(b"-".to_vec()),
             ..keyed()
         };
-        let (records, ..) = read(b"a:-\n-:b\nc:\n", 64, form);
+        let (records, ..) = read(b"a:-\n-:b\nc:\n", 64, line_format);
         let parts: Vec<_> = records
             .iter()
             .map(|r| (r.key.as_deref(), r.value.as_deref()))
@@ -303,17 +311,17 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_are_left_out_are_counted_and_not_read() {
-        let form = |wanted: &str| Form {
-            wanted: wanted.parse().unwrap(),
+    fn skipped_lines_are_counted_but_not_parsed() {
+        let line_format = |selected: &str| LineFormat {
+            selected: selected.parse().unwrap(),
             ..keyed()
         };
-        let (records, done, number) = read(b"name\n\nb:2\nc\n", 4, form("3"));
+        let (records, done, number) = read(b"name\n\nb:2\nc\n", 4, line_format("3"));
         done.unwrap();
         assert_eq!((records.len(), number), (1, 4));
-        let (_, done, _) = read(b"a:1\n", 4, form("3-"));
+        let (_, done, _) = read(b"a:1\n", 4, line_format("3-"));
         assert!(done.unwrap_err().to_string().contains("has 1 line,"));
-        let (_, done, _) = read(b"a:1\n", 4, form("2-"));
+        let (_, done, _) = read(b"a:1\n", 4, line_format("2-"));
         done.unwrap();
     }
 

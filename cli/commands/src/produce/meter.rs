@@ -53,12 +53,12 @@ impl Meter {
     }
 
     /// Clears the progress line and prints the summary, if any.
-    pub fn end(&self, told: Option<&str>) {
+    pub fn end(&self, message: Option<&str>) {
         self.line.clear();
-        if let Some(told) = told
+        if let Some(message) = message
             && stderr().is_terminal()
         {
-            eprintln!("{told}");
+            eprintln!("{message}");
         }
     }
 
@@ -72,7 +72,7 @@ fn megabytes(bytes: u64) -> f64 {
 }
 
 /// Formats bytes in kB or MB, so that small amounts do not round to zero.
-fn amount(bytes: f64) -> String {
+fn format_bytes(bytes: f64) -> String {
     if bytes < 1e5 {
         format!("{:.1} kB", bytes / 1e3)
     } else {
@@ -82,7 +82,7 @@ fn amount(bytes: f64) -> String {
 
 fn progress(records: u64, read_bytes: u64, size_bytes: Option<u64>, took: Duration) -> String {
     let read = megabytes(read_bytes);
-    let rate = amount(read_bytes as f64 / took.as_secs_f64().max(1e-3));
+    let rate = format_bytes(read_bytes as f64 / took.as_secs_f64().max(1e-3));
     let of = size_bytes.map_or(String::new(), |size| format!(" of {:.1}", megabytes(size)));
     let mut text = format!("{records} records, {read:.1}{of} MB, {rate}/s");
     if let Some(size) = size_bytes
@@ -111,9 +111,9 @@ fn summary(records: u64, bytes: u64, took: Duration) -> String {
         let (seconds, bytes) = (took.as_secs_f64(), bytes as f64);
         text.push_str(&format!(
             ", {} in {seconds:.1} s: {:.0} records/s, {}/s",
-            amount(bytes),
+            format_bytes(bytes),
             records as f64 / seconds,
-            amount(bytes / seconds)
+            format_bytes(bytes / seconds)
         ));
     }
     text
@@ -126,7 +126,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn the_time_left_is_told_when_the_size_is_known() {
+    fn the_remaining_time_is_shown_when_the_size_is_known() {
         assert_eq!(
             progress(70, 2_000_000, None, 4 * SECOND),
             "70 records, 2.0 MB, 0.5 MB/s"

@@ -7,27 +7,27 @@ use std::time::Duration;
 use tidelog_client::{Admin, ClientConfig, Error};
 
 /// Metadata for a new topic reaches all brokers within milliseconds.
-const NEWS_AFTER: Duration = Duration::from_millis(200);
+const METADATA_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A topic that did not exist when the run began.
-pub struct Missing {
+pub struct MissingTopic {
     name: String,
     similar: Option<String>,
     client: ClientConfig,
 }
 
-impl Missing {
+impl MissingTopic {
     /// `None` if the topic exists or its existence cannot be determined.
-    pub async fn find(client: &ClientConfig, name: &str) -> Option<Missing> {
-        let hasty = client.clone().with_unknown_topic_timeout(NEWS_AFTER);
-        let admin = Admin::new(hasty).await.ok()?;
+    pub async fn find(client: &ClientConfig, name: &str) -> Option<MissingTopic> {
+        let config = client.clone().with_unknown_topic_timeout(METADATA_TIMEOUT);
+        let admin = Admin::new(config).await.ok()?;
         let Err(Error::UnknownTopic { .. }) = admin.describe_topic(name).await else {
             return None;
         };
         let topics = admin.list_topics().await.unwrap_or_default();
         let topics = topics.iter().filter(|topic| !topic.internal);
         let names: Vec<&str> = topics.map(|topic| topic.name.as_str()).collect();
-        Some(Missing {
+        Some(MissingTopic {
             name: name.to_owned(),
             similar: similar(name, &names).map(str::to_owned),
             client: client.clone(),
@@ -36,14 +36,14 @@ impl Missing {
 
     /// After the first send, reports that the topic was created, or adds a similar existing name to
     /// the error.
-    pub async fn tell(self, sent: Result<()>) -> Result<()> {
-        let meant = self.similar.map(|name| format!("; did you mean {name:?}?"));
+    pub async fn report(self, sent: Result<()>) -> Result<()> {
+        let suggestion = self.similar.map(|name| format!("; did you mean {name:?}?"));
         let name = self.name;
         let client_error = sent.as_ref().err().and_then(|e| e.downcast_ref::<Error>());
         if let Some(Error::UnknownTopic { .. }) = client_error {
-            return match meant {
-                Some(meant) => Err(anyhow!(
-                    "topic {name:?} does not exist{meant} `tidelog topic create {name}` \
+            return match suggestion {
+                Some(suggestion) => Err(anyhow!(
+                    "topic {name:?} does not exist{suggestion} `tidelog topic create {name}` \
                      creates it"
                 )),
                 None => sent,
@@ -56,7 +56,7 @@ impl Missing {
             eprintln!(
                 "tidelog: topic {name:?} did not exist and was created with {}{}",
                 count(topic.partitions.len() as u64, "partition"),
-                meant.unwrap_or_default()
+                suggestion.unwrap_or_default()
             );
         }
         sent

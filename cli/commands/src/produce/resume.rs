@@ -6,44 +6,44 @@ use std::ops::Range;
 use tidelog_client::{Deliveries, Delivery, Error};
 
 /// A set with more ranges than this is not listed.
-const PIECES_MAX: usize = 8;
+const RANGES_MAX: usize = 8;
 
 /// The delivery state of the lines of a run.
-pub struct Written {
-    wanted: LineSet,
+pub struct LineTracker {
+    selected: LineSet,
     /// Lines that were written or held no record.
     done: LineSet,
-    on_their_way: Deliveries,
+    in_flight: Deliveries,
     /// The line numbers of `in_flight`, in the same order.
     lines: VecDeque<Range<u64>>,
-    refused: Option<Refused>,
+    failure: Option<FailedLine>,
     /// The number of lines that failed because of their own content.
-    blamed: u64,
+    invalid_lines: u64,
 }
 
 /// A line that was not written.
 #[derive(Debug, Clone)]
-pub struct Refused {
+pub struct FailedLine {
     pub line: u64,
     pub error: Error,
 }
 
-impl Refused {
+impl FailedLine {
     /// Whether the line itself caused the error.
-    pub fn is_to_blame(&self) -> bool {
+    pub fn is_invalid(&self) -> bool {
         self.error.blames_record()
     }
 }
 
-impl Written {
-    pub fn new(wanted: LineSet) -> Written {
-        Written {
-            wanted,
+impl LineTracker {
+    pub fn new(selected: LineSet) -> LineTracker {
+        LineTracker {
+            selected,
             done: LineSet::default(),
-            on_their_way: Deliveries::default(),
+            in_flight: Deliveries::default(),
             lines: VecDeque::new(),
-            refused: None,
-            blamed: 0,
+            failure: None,
+            invalid_lines: 0,
         }
     }
 
@@ -53,11 +53,11 @@ impl Written {
     }
 
     pub fn sent(&mut self, line: u64, delivery: Delivery) {
-        self.on_their_way.push(delivery);
-        self.follow(line);
+        self.in_flight.push(delivery);
+        self.track(line);
     }
 
-    fn follow(&mut self, line: u64) {
+    fn track(&mut self, line: u64) {
         match self.lines.back_mut() {
             Some(last) if last.end == line => last.end += 1,
             _ => self.lines.push_back(line..line + 1),
@@ -65,14 +65,14 @@ impl Written {
     }
 
     /// Collects the outcomes of completed deliveries.
-    pub fn look(&mut self) {
-        while let Some((records, outcome)) = self.on_their_way.next_known() {
-            self.note(records, &outcome);
+    pub fn collect_outcomes(&mut self) {
+        while let Some((records, outcome)) = self.in_flight.next_known() {
+            self.apply_outcome(records, &outcome);
         }
     }
 
     /// Applies `outcome` to the next `records` lines.
-    fn note(&mut self, mut records: u64, outcome: &Result<(), Error>) {
+    fn apply_outcome(&mut self, mut records: u64, outcome: &Result<(), Error>) {
         while records > 0
             && let Some(next) = self.lines.front_mut()
         {
@@ -85,55 +85,59 @@ impl Written {
             }
             match outcome {
                 Ok(()) => self.done.insert(lines),
-                Err(error) => self.refuse(lines.start, error),
+                Err(error) => self.record_failure(lines.start, error),
             }
         }
     }
 
     /// Keeps the first failure, unless a later line is its actual cause.
-    fn refuse(&mut self, line: u64, error: &Error) {
-        self.blamed += u64::from(error.blames_record());
-        let known = self.refused.as_ref();
-        if known.is_none_or(|known| !known.is_to_blame() && error.blames_record()) {
+    fn record_failure(&mut self, line: u64, error: &Error) {
+        self.invalid_lines += u64::from(error.blames_record());
+        let known = self.failure.as_ref();
+        if known.is_none_or(|known| !known.is_invalid() && error.blames_record()) {
             let error = error.clone();
-            self.refused = Some(Refused { line, error });
+            self.failure = Some(FailedLine { line, error });
         }
     }
 
-    pub fn refused(&self) -> Option<&Refused> {
-        self.refused.as_ref()
+    pub fn failure(&self) -> Option<&FailedLine> {
+        self.failure.as_ref()
     }
 
     /// The message for a run that ended early: how many records were written, and how to resume.
     pub fn advice(&self, written_records: u64) -> String {
-        let mut twice: u64 = self.lines.iter().map(|range| range.end - range.start).sum();
-        let mut left = self.wanted.without(&self.done);
-        if left.pieces() > PIECES_MAX {
+        let mut duplicates: u64 = self.lines.iter().map(|range| range.end - range.start).sum();
+        let mut left = self.selected.without(&self.done);
+        if left.range_count() > RANGES_MAX {
             let before = LineSet::from(left.first().unwrap_or(1));
-            let earlier = self.wanted.without(&before);
-            twice += self.done.without(&earlier).count();
-            left = self.wanted.without(&earlier);
+            let earlier = self.selected.without(&before);
+            duplicates += self.done.without(&earlier).count();
+            left = self.selected.without(&earlier);
         }
-        let again = format!("writes up to {} again", count(twice, "record"));
-        let go_on = match (option(&left), twice) {
+        let again = format!("writes up to {} again", count(duplicates, "record"));
+        let resume = match (option(&left), duplicates) {
             (None, 0) => None,
             (None, _) => Some(format!("another run {again}")),
             (Some(option), 0) => Some(format!("resume with {option}")),
             (Some(option), _) => Some(format!("resume with {option}, which {again}")),
         };
         let written = count(written_records, "record");
-        match (go_on, self.without_refused(&left)) {
+        match (resume, self.without_failed_line(&left)) {
             (None, None) => format!("{written} written"),
-            (Some(go_on), None) => format!("{written} written; {go_on}"),
+            (Some(resume), None) => format!("{written} written; {resume}"),
             (None, Some(without)) => format!("{written} written; resume {without}"),
-            (Some(go_on), Some(without)) => format!("{written} written; {go_on}, or {without}"),
+            (Some(resume), Some(without)) => format!("{written} written; {resume}, or {without}"),
         }
     }
 
     /// How to resume without the offending line. `None` if there are several, because more may
     /// follow.
-    fn without_refused(&self, left: &LineSet) -> Option<String> {
-        let line = self.refused.as_ref().filter(|_| self.blamed == 1)?.line;
+    fn without_failed_line(&self, left: &LineSet) -> Option<String> {
+        let line = self
+            .failure
+            .as_ref()
+            .filter(|_| self.invalid_lines == 1)?
+            .line;
         let mut this = LineSet::default();
         this.insert(line..line + 1);
         let option = option(&left.without(&this))?;
@@ -144,7 +148,7 @@ impl Written {
 /// The option that selects these lines; `None` for all lines.
 fn option(lines: &LineSet) -> Option<String> {
     match lines.first() {
-        Some(1) if lines.pieces() == 1 && *lines == LineSet::from(1) => None,
+        Some(1) if lines.range_count() == 1 && *lines == LineSet::from(1) => None,
         Some(first) if *lines == LineSet::from(first) => {
             Some(format!("--skip-lines {}", first - 1))
         }
@@ -153,9 +157,9 @@ fn option(lines: &LineSet) -> Option<String> {
 }
 
 /// `1 record`, `2 records`.
-pub fn count(number: u64, what: &str) -> String {
+pub fn count(number: u64, noun: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
-    format!("{number} {what}{plural}")
+    format!("{number} {noun}{plural}")
 }
 
 #[cfg(test)]
@@ -163,9 +167,9 @@ mod tests {
     use super::*;
 
     /// A run that has sent `lines`.
-    fn run(wanted: &str, lines: Range<u64>) -> Written {
-        let mut written = Written::new(wanted.parse().unwrap());
-        lines.for_each(|line| written.follow(line));
+    fn run(selected: &str, lines: Range<u64>) -> LineTracker {
+        let mut written = LineTracker::new(selected.parse().unwrap());
+        lines.for_each(|line| written.track(line));
         written
     }
 
@@ -178,28 +182,28 @@ mod tests {
     }
 
     #[test]
-    fn a_second_run_goes_on_with_what_is_not_written() {
+    fn a_second_run_resumes_with_the_unwritten_lines() {
         let mut written = run("1-", 1..8);
-        written.note(5, &Ok(()));
+        written.apply_outcome(5, &Ok(()));
         assert_eq!(
             written.advice(5),
             "5 records written; resume with --skip-lines 5, which writes up to 2 records again"
         );
-        written.note(1, &too_large());
-        written.note(1, &Ok(()));
+        written.apply_outcome(1, &too_large());
+        written.apply_outcome(1, &Ok(()));
         assert_eq!(
             written.advice(6),
             "6 records written; resume with --lines 6,8-, or without line 6 with --skip-lines 7"
         );
-        assert_eq!(written.refused().map(|refused| refused.line), Some(6));
+        assert_eq!(written.failure().map(|failure| failure.line), Some(6));
     }
 
     #[test]
-    fn lines_that_were_left_out_stay_so() {
+    fn unselected_lines_stay_unselected() {
         let mut written = run("3,5-9", 3..4);
         written.skip(5);
-        written.follow(6);
-        written.note(2, &Ok(()));
+        written.track(6);
+        written.apply_outcome(2, &Ok(()));
         assert_eq!(
             written.advice(2),
             "2 records written; resume with --lines 7-9"
@@ -207,29 +211,29 @@ mod tests {
     }
 
     #[test]
-    fn the_line_to_blame_is_told_of_and_not_its_neighbours() {
+    fn the_offending_line_is_reported_rather_than_its_neighbours() {
         let mut written = run("1-", 1..4);
         let closed = Err(Error::Closed);
-        written.note(1, &closed);
-        written.note(1, &too_large());
-        written.note(1, &closed);
-        let refused = written.refused().unwrap();
-        assert!(refused.line == 2 && refused.is_to_blame());
+        written.apply_outcome(1, &closed);
+        written.apply_outcome(1, &too_large());
+        written.apply_outcome(1, &closed);
+        let failure = written.failure().unwrap();
+        assert!(failure.line == 2 && failure.is_invalid());
         assert_eq!(
             written.advice(0),
             "0 records written; resume without line 2 with --lines 1,3-"
         );
-        written.follow(4);
-        written.note(1, &too_large());
+        written.track(4);
+        written.apply_outcome(1, &too_large());
         assert_eq!(written.advice(0), "0 records written");
     }
 
     #[test]
-    fn many_pieces_are_not_listed() {
+    fn many_ranges_are_not_listed() {
         let mut written = run("1-", 1..101);
         for _ in 0..50 {
-            written.note(1, &Ok(()));
-            written.note(1, &Err(Error::Closed));
+            written.apply_outcome(1, &Ok(()));
+            written.apply_outcome(1, &Err(Error::Closed));
         }
         assert_eq!(
             written.advice(50),

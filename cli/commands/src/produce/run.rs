@@ -4,8 +4,8 @@ use super::Produce;
 use super::input::{LongLine, read_blocks};
 use super::lines::{self, Line, Lines};
 use super::meter::{self, Meter};
-use super::new_topic::Missing;
-use super::resume::{Written, count};
+use super::new_topic::MissingTopic;
+use super::resume::{LineTracker, count};
 use super::source::Source;
 use crate::interrupts::Interrupts;
 use crate::{color, output};
@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 /// If flushing after an interrupt takes longer than this, a notice is printed.
-const SILENCE: Duration = Duration::from_secs(1);
+const NOTICE_DELAY: Duration = Duration::from_secs(1);
 /// The number of blocks read ahead of sending.
 const BLOCKS_AHEAD: usize = 8;
 
@@ -31,11 +31,11 @@ pub struct Run<'a> {
     args: &'a Produce,
     producer: Producer,
     /// Set if the topic did not exist, until that has been reported.
-    missing: Option<Missing>,
+    missing: Option<MissingTopic>,
     lines: Lines,
     /// Whether any record was passed to the producer.
     has_sent: bool,
-    written: Written,
+    written: LineTracker,
     /// The delivery of a single record given as an argument.
     single: Option<Delivery>,
     meter: Meter,
@@ -47,16 +47,16 @@ impl<'a> Run<'a> {
     pub fn new(
         args: &'a Produce,
         producer: Producer,
-        missing: Option<Missing>,
+        missing: Option<MissingTopic>,
         source: &Source,
     ) -> Run<'a> {
         Run {
             args,
             producer,
             missing,
-            lines: Lines::new(args.form()),
+            lines: Lines::new(args.line_format()),
             has_sent: false,
-            written: Written::new(args.wanted()),
+            written: LineTracker::new(args.selected_lines()),
             single: None,
             meter: Meter::new(source.size_bytes(), source.has_progress()),
             can_resume: source.can_resume(),
@@ -72,7 +72,7 @@ impl<'a> Run<'a> {
                 let sent = self.producer.send(record).await;
                 self.has_sent = true;
                 let sent = sent.map(|delivery| self.single = Some(delivery));
-                self.tell_of_topic(sent.map_err(Error::from)).await
+                self.report_new_topic(sent.map_err(Error::from)).await
             }
         }
     }
@@ -83,12 +83,12 @@ impl<'a> Run<'a> {
         let reader = tokio::task::spawn_blocking(move || read_blocks(file, raw, &blocks));
         while let Some(block) = read.recv().await {
             let sent = self.send_block(&block.text).await;
-            self.tell_of_topic(sent).await?;
+            self.report_new_topic(sent).await?;
             let progress = self.producer.progress();
             if let Some(error) = progress.first_error {
                 return Err(error.into());
             }
-            self.written.look();
+            self.written.collect_outcomes();
             self.meter.read(block.read_bytes);
             self.meter.show(progress.delivered_records);
             if self.lines.is_done() {
@@ -96,19 +96,19 @@ impl<'a> Run<'a> {
             }
         }
         reader.await?.map_err(|error| {
-            let place = match &self.args.file {
+            let location = match &self.args.file {
                 // All earlier lines were sent.
-                _ if error.is::<LongLine>() => self.place(self.lines.number() + 1),
+                _ if error.is::<LongLine>() => self.location(self.lines.number() + 1),
                 Some(path) => path.display().to_string(),
                 None => "standard input".to_owned(),
             };
-            error.context(place)
+            error.context(location)
         })?;
         self.lines.finish()
     }
 
     /// Describes the location of a line for an error message.
-    fn place(&self, line: u64) -> String {
+    fn location(&self, line: u64) -> String {
         match &self.args.file {
             Some(path) => format!("line {line} of {}", path.display()),
             None => format!("line {line}"),
@@ -119,30 +119,30 @@ impl<'a> Run<'a> {
         for line in lines::split(block) {
             let read = self.lines.read(line);
             let number = self.lines.number();
-            match read.with_context(|| self.place(number))? {
+            match read.with_context(|| self.location(number))? {
                 Line::Record(record) => {
                     self.has_sent = true;
                     match self.producer.send(record).await {
                         Ok(delivery) => self.written.sent(number, delivery),
                         Err(error) if error.blames_record() => {
                             let error = output::with_remedy(error.into());
-                            return Err(error.context(self.place(number)));
+                            return Err(error.context(self.location(number)));
                         }
                         Err(error) => return Err(error.into()),
                     }
                 }
                 Line::Blank => self.written.skip(number),
-                Line::LeftOut => {}
+                Line::Skipped => {}
             }
         }
         Ok(())
     }
 
     /// Reports whether the first record created the topic.
-    async fn tell_of_topic(&mut self, sent: Result<()>) -> Result<()> {
+    async fn report_new_topic(&mut self, sent: Result<()>) -> Result<()> {
         // Skipped and invalid lines never reach the brokers.
         match self.missing.take_if(|_| self.has_sent) {
-            Some(missing) => missing.tell(sent).await,
+            Some(missing) => missing.report(sent).await,
             None => sent,
         }
     }
@@ -167,7 +167,7 @@ impl<'a> Run<'a> {
                     interrupted_at = Some(Instant::now());
                 }
                 () = sleep(meter::SHOW_EVERY) => {
-                    if interrupted_at.take_if(|at| at.elapsed() >= SILENCE).is_some() {
+                    if interrupted_at.take_if(|at| at.elapsed() >= NOTICE_DELAY).is_some() {
                         self.meter.end(None);
                         eprintln!(
                             "tidelog: waiting for in-flight records; press Ctrl-C again to \
@@ -184,43 +184,43 @@ impl<'a> Run<'a> {
     pub fn end(&mut self, sent: Result<()>, is_interrupted: bool) -> Result<()> {
         let progress = self.producer.progress();
         let records = progress.delivered_records;
-        self.written.look();
-        let refused = self
+        self.written.collect_outcomes();
+        let failure = self
             .written
-            .refused()
-            .filter(|refused| refused.is_to_blame());
+            .failure()
+            .filter(|failure| failure.is_invalid());
         // Prefer the root cause, a record's own error, to any follow-on error.
-        let sent = match (refused, progress.first_error) {
-            (Some(refused), _) => {
-                let error = output::with_remedy(refused.error.clone().into());
-                Err(error.context(self.place(refused.line)))
+        let sent = match (failure, progress.first_error) {
+            (Some(failure), _) => {
+                let error = output::with_remedy(failure.error.clone().into());
+                Err(error.context(self.location(failure.line)))
             }
             (None, Some(error)) => Err(error.into()),
             (None, None) => sent,
         };
-        let mut told = match sent {
+        let mut message = match sent {
             Ok(()) if !is_interrupted => return self.total(records),
             Ok(()) => "interrupted".to_owned(),
             Err(error) => format!("{:#}", output::with_remedy(error)),
         };
         self.meter.end(None);
-        if self.can_resume && (records > 0 || refused.is_some()) {
-            told = format!("{told}; {}", self.written.advice(records));
+        if self.can_resume && (records > 0 || failure.is_some()) {
+            message = format!("{message}; {}", self.written.advice(records));
         } else if is_interrupted || records > 0 {
-            told = format!("{told}; {} written", count(records, "record"));
+            message = format!("{message}; {} written", count(records, "record"));
         }
         if is_interrupted {
-            eprintln!("{} {}", color::error("tidelog:"), color::plain(&told));
+            eprintln!("{} {}", color::error("tidelog:"), color::plain(&message));
             return Ok(());
         }
-        bail!(told)
+        bail!(message)
     }
 
     fn total(&self, records: u64) -> Result<()> {
         let single = self.single.clone().and_then(FutureExt::now_or_never);
-        let place = single.and_then(Result::ok);
+        let location = single.and_then(Result::ok);
         let topic = &self.args.topic;
-        match place {
+        match location {
             Some(RecordPosition {
                 partition,
                 offset: Some(offset),
@@ -237,9 +237,9 @@ impl<'a> Run<'a> {
                 "bytes": self.lines.bytes,
                 "seconds": self.meter.elapsed().as_secs_f64(),
             });
-            if let Some(place) = place {
-                done["partition"] = place.partition.into();
-                done["offset"] = place.offset.into();
+            if let Some(location) = location {
+                done["partition"] = location.partition.into();
+                done["offset"] = location.offset.into();
             }
             writeln!(std::io::stdout(), "{done}")?;
         }

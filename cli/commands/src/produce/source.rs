@@ -19,7 +19,7 @@ impl Source {
     pub fn open(args: &Produce) -> Result<Source> {
         if args.tombstone || args.value.is_some() {
             let value = args.value.clone().map(Bytes::from);
-            let common = args.form().common;
+            let common = args.line_format().common;
             return Ok(Source::Message(Record { value, ..common }));
         }
         let file = match &args.file {
@@ -41,7 +41,7 @@ impl Source {
         })?;
         Ok(Source::Message(Record {
             value: Some(value.into()),
-            ..args.form().common
+            ..args.line_format().common
         }))
     }
 
@@ -66,7 +66,11 @@ impl Source {
         let Source::Lines(file) = self else {
             return None;
         };
-        let size = file.metadata().ok().filter(|about| about.is_file())?.len();
+        let size = file
+            .metadata()
+            .ok()
+            .filter(|metadata| metadata.is_file())?
+            .len();
         let mut file: &File = file;
         Some(size.saturating_sub(file.stream_position().ok()?))
     }
@@ -88,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_too_long_for_a_record_is_not_cut() {
+    fn oversized_input_is_rejected_rather_than_truncated() {
         assert_eq!(read_whole(&b"four"[..], 4).unwrap(), b"four");
         read_whole(&b"fives"[..], 4).unwrap_err();
     }

@@ -1,6 +1,6 @@
 //! Edits the profiles file as text, preserving comments and formatting elsewhere.
 
-use super::login::{Pem, Secret};
+use super::auth::{Pem, Secret};
 use super::{Profile, Profiles};
 use anyhow::{Result, bail};
 use toml::Value;
@@ -16,7 +16,7 @@ pub fn add(text: &str, name: &str, profile: &Profile) -> Result<String> {
         Some('\n') => "\n",
         Some(_) => "\n\n",
     };
-    let edited = format!("{text}{separator}{}", written(name, profile));
+    let edited = format!("{text}{separator}{}", to_toml(name, profile));
     if Profiles::parse(&edited).is_err() {
         bail!("cannot add a section [profiles.{name}] to this file; edit it by hand");
     }
@@ -111,7 +111,7 @@ fn quoted(text: &str) -> String {
     Value::String(text.to_owned()).to_string()
 }
 
-fn written(name: &str, profile: &Profile) -> String {
+fn to_toml(name: &str, profile: &Profile) -> String {
     let mut text = format!("[profiles.{name}]\n");
     if let Some(bootstrap) = &profile.bootstrap {
         text.push_str(&format!("bootstrap = {}\n", quoted(bootstrap)));
@@ -166,7 +166,7 @@ fn written(name: &str, profile: &Profile) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::profile::login::{Mechanism, SaslProfile, Tls};
+    use crate::profile::auth::{Mechanism, SaslProfile, Tls};
 
     const TEXT: &str = "\
 # Clusters of the shop.
@@ -196,7 +196,7 @@ password = \"secret\"
     }
 
     #[test]
-    fn what_is_beside_a_change_stays() {
+    fn edits_preserve_the_surrounding_text() {
         let added = add(TEXT, "new", &profile("c:1")).unwrap();
         let expected = format!("{TEXT}\n[profiles.new]\nbootstrap = \"c:1\"\n");
         assert_eq!(added, expected);
@@ -236,7 +236,7 @@ password = \"secret\"
     }
 
     #[test]
-    fn a_default_comes_behind_the_heading() {
+    fn the_default_is_inserted_after_the_header_comment() {
         let used = set_default("# Mine\n\n[profiles.a]\n", "a").unwrap();
         assert_eq!(used, "# Mine\n\ndefault = \"a\"\n\n[profiles.a]\n");
         let used = set_default("# First\n[profiles.a]\n", "a").unwrap();
@@ -244,7 +244,7 @@ password = \"secret\"
     }
 
     #[test]
-    fn all_that_a_profile_says_is_written_and_read_back() {
+    fn every_profile_field_round_trips() {
         let whole = Profile {
             tls: Some(Tls {
                 authorities: Some(Pem::new("/a b/\"ca\".pem")),

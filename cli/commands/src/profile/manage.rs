@@ -1,7 +1,7 @@
 //! `tidelog profile`: creates, shows and selects connection profiles.
 
-use super::login::{Pem, SaslProfile, Secret, Tls};
-use super::{LoginOptions, Profile, Profiles, edit, place};
+use super::auth::{Pem, SaslProfile, Secret, Tls};
+use super::{AuthOptions, Profile, Profiles, edit, profiles_path};
 use crate::color::plain;
 use crate::help::SHARED;
 use crate::output::{Output, Table, addresses};
@@ -68,7 +68,7 @@ struct Add {
     #[arg(long, short, value_name = "HOST:PORT,...", value_parser = addresses, required_unless_present = "command_config")]
     bootstrap: Option<String>,
     #[command(flatten)]
-    login: LoginOptions,
+    login: AuthOptions,
 }
 
 fn name(text: &str) -> Result<String, String> {
@@ -92,7 +92,7 @@ impl Manage {
             Command::Use { name } => {
                 file.find(&name)?;
                 file.save(edit::set_default(&file.text, &name))?;
-                done(
+                print_result(
                     json,
                     &name,
                     "use",
@@ -102,7 +102,7 @@ impl Manage {
             Command::Remove { name } => {
                 file.find(&name)?;
                 file.save(edit::remove(&file.text, &name))?;
-                done(
+                print_result(
                     json,
                     &name,
                     "removed",
@@ -113,7 +113,7 @@ impl Manage {
     }
 }
 
-fn done(json: bool, name: &str, action: &str, sentence: &str) -> Result<()> {
+fn print_result(json: bool, name: &str, action: &str, sentence: &str) -> Result<()> {
     let mut out = std::io::stdout().lock();
     if json {
         writeln!(out, "{}", json!({"profile": name, "done": action}))?;
@@ -132,8 +132,8 @@ struct File {
 
 impl File {
     fn open() -> Result<File> {
-        let path =
-            place().context("cannot locate the profiles file: set HOME or TIDELOG_PROFILES")?;
+        let path = profiles_path()
+            .context("cannot locate the profiles file: set HOME or TIDELOG_PROFILES")?;
         let text = match tidelog_text::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             read => read.with_context(|| format!("read {}", path.display()))?,
@@ -228,7 +228,7 @@ impl File {
             "added profile {name}; select it with `--profile {name}`, or make it the default \
              with `tidelog profile use {name}`"
         );
-        done(json, &name, "added", &hint)
+        print_result(json, &name, "added", &hint)
     }
 
     /// Replaces the file atomically.
@@ -240,11 +240,11 @@ impl File {
         let shown = || format!("write {}", self.path.display());
         // If the file is a symbolic link, replace its target.
         let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
-        let folder = path.parent().unwrap_or(Path::new("."));
-        fs::create_dir_all(folder).with_context(shown)?;
-        let mut beside = path.clone().into_os_string();
-        beside.push(format!(".{}", std::process::id()));
-        let beside = PathBuf::from(beside);
+        let dir = path.parent().unwrap_or(Path::new("."));
+        fs::create_dir_all(dir).with_context(shown)?;
+        let mut temp_path = path.clone().into_os_string();
+        temp_path.push(format!(".{}", std::process::id()));
+        let temp_path = PathBuf::from(temp_path);
         let replace = || -> std::io::Result<()> {
             // The file may contain passwords.
             let mut options = OpenOptions::new();
@@ -252,18 +252,18 @@ impl File {
                 .write(true)
                 .create_new(true)
                 .mode(0o600)
-                .open(&beside)?;
+                .open(&temp_path)?;
             new.write_all(text.as_bytes())?;
             if let Ok(before) = fs::metadata(&path) {
                 new.set_permissions(before.permissions())?;
             }
             new.sync_all()?;
-            fs::rename(&beside, &path)
+            fs::rename(&temp_path, &path)
         };
         let replaced = replace();
         if replaced.is_err() {
             // Remove the temporary file, if it was created.
-            let _ = fs::remove_file(&beside);
+            let _ = fs::remove_file(&temp_path);
         }
         replaced.with_context(shown)
     }
@@ -272,8 +272,8 @@ impl File {
 impl Add {
     /// Builds the profile with absolute paths, so that it works from any directory.
     fn profile(self) -> Result<Profile> {
-        let foreign = self.login.foreign()?.unwrap_or_default();
-        let profile = self.login.over(foreign)?;
+        let imported = self.login.imported_profile()?.unwrap_or_default();
+        let profile = self.login.apply_to(imported)?;
         let bootstrap = self.bootstrap.or_else(|| profile.bootstrap.clone());
         let bootstrap =
             bootstrap.context("no bootstrap brokers; specify --bootstrap HOST:PORT,...")?;

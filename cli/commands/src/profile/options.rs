@@ -1,8 +1,8 @@
 //! Command-line options for TLS and SASL, which override or extend a profile.
 
-use super::login::{Mechanism, Pem, SaslProfile, Tls, full};
-use super::{Profile, foreign};
-use crate::help::LOGINS;
+use super::auth::{Mechanism, Pem, SaslProfile, Tls, absolute_path};
+use super::{Profile, import};
+use crate::help::AUTH;
 use anyhow::Result;
 use clap::Args;
 use std::path::{Path, PathBuf};
@@ -10,90 +10,90 @@ use std::path::{Path, PathBuf};
 /// Options shared by many commands. There are so many that only the help of `profile add` shows
 /// them.
 #[derive(Debug, Clone, Default, Args)]
-pub struct LoginOptions {
+pub struct AuthOptions {
     /// Read connection settings from a Java client.properties or a librdkafka or kcat .conf file
-    #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
+    #[arg(long, global = true, value_name = "FILE", help_heading = AUTH)]
     command_config: Option<PathBuf>,
     /// Use TLS and verify brokers against the system's trust store
-    #[arg(long, global = true, help_heading = LOGINS)]
+    #[arg(long, global = true, help_heading = AUTH)]
     tls: bool,
     /// Use TLS and verify brokers against the CA certificates in this PEM file
-    #[arg(long, alias = "tls-authorities", global = true, value_name = "FILE", help_heading = LOGINS)]
+    #[arg(long, alias = "tls-authorities", global = true, value_name = "FILE", help_heading = AUTH)]
     tls_ca: Option<PathBuf>,
     /// Client certificate in PEM format, for mutual TLS
-    #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
+    #[arg(long, global = true, value_name = "FILE", help_heading = AUTH)]
     tls_certificate: Option<PathBuf>,
     /// Private key of the client certificate in PEM format, if it is in a separate file
-    #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
+    #[arg(long, global = true, value_name = "FILE", help_heading = AUTH)]
     tls_key: Option<PathBuf>,
     /// Skip host name verification of broker certificates
-    #[arg(long, global = true, help_heading = LOGINS)]
+    #[arg(long, global = true, help_heading = AUTH)]
     tls_any_host: bool,
     /// SASL mechanism; defaults to SCRAM-SHA-512, or to OAUTHBEARER with a token
-    #[arg(long, global = true, value_enum, ignore_case = true, help_heading = LOGINS)]
+    #[arg(long, global = true, value_enum, ignore_case = true, help_heading = AUTH)]
     sasl_mechanism: Option<Mechanism>,
     /// SASL user name
-    #[arg(long, global = true, value_name = "NAME", help_heading = LOGINS)]
+    #[arg(long, global = true, value_name = "NAME", help_heading = AUTH)]
     sasl_user: Option<String>,
     /// File whose first line is the password
-    #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
+    #[arg(long, global = true, value_name = "FILE", help_heading = AUTH)]
     sasl_password_file: Option<PathBuf>,
     /// File that contains a bearer token
-    #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
+    #[arg(long, global = true, value_name = "FILE", help_heading = AUTH)]
     sasl_token_file: Option<PathBuf>,
     /// Command that prints a bearer token
-    #[arg(long, global = true, value_name = "COMMAND", help_heading = LOGINS)]
+    #[arg(long, global = true, value_name = "COMMAND", help_heading = AUTH)]
     sasl_token_command: Option<String>,
     /// OAuth token endpoint of the identity provider
-    #[arg(long, global = true, value_name = "URL", help_heading = LOGINS)]
+    #[arg(long, global = true, value_name = "URL", help_heading = AUTH)]
     sasl_token_url: Option<String>,
     /// OAuth client id
-    #[arg(long, global = true, value_name = "ID", help_heading = LOGINS)]
+    #[arg(long, global = true, value_name = "ID", help_heading = AUTH)]
     sasl_client: Option<String>,
     /// File whose first line is the OAuth client secret
-    #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
+    #[arg(long, global = true, value_name = "FILE", help_heading = AUTH)]
     sasl_secret_file: Option<PathBuf>,
     /// OAuth scope to request
-    #[arg(long, global = true, value_name = "SCOPE", help_heading = LOGINS)]
+    #[arg(long, global = true, value_name = "SCOPE", help_heading = AUTH)]
     sasl_scope: Option<String>,
 }
 
 fn pem(path: &Path) -> Result<Pem> {
-    Ok(Pem::new(full(path)?.to_string_lossy()))
+    Ok(Pem::new(absolute_path(path)?.to_string_lossy()))
 }
 
 /// Sets `field` if the option was given.
 fn set<F, T>(
     field: &mut Option<F>,
     option: &Option<T>,
-    make: impl Fn(&T) -> Result<F>,
+    convert: impl Fn(&T) -> Result<F>,
 ) -> Result<()> {
-    if let Some(given) = option {
-        *field = Some(make(given)?);
+    if let Some(value) = option {
+        *field = Some(convert(value)?);
     }
     Ok(())
 }
 
-impl LoginOptions {
+impl AuthOptions {
     /// Imports the file given by `--command-config`, if any.
     ///
     /// # Errors
     /// Fails if the file cannot be read or requires a feature that this client lacks.
-    pub fn foreign(&self) -> Result<Option<Profile>> {
+    pub fn imported_profile(&self) -> Result<Option<Profile>> {
         let file = self.command_config.as_deref();
-        file.map(foreign::read).transpose()
+        file.map(import::read).transpose()
     }
 
     /// Overrides the profile's settings with these options.
     ///
     /// # Errors
     /// Fails if the options conflict.
-    pub fn over(&self, mut profile: Profile) -> Result<Profile> {
-        if self.encrypts() {
+    pub fn apply_to(&self, mut profile: Profile) -> Result<Profile> {
+        if self.uses_tls() {
             let tls = profile.tls.get_or_insert_default();
             self.set_tls(tls)?;
         }
-        if self.logs_in() {
+        if self.uses_sasl() {
             let mechanism = self.mechanism(profile.sasl.as_ref());
             let own = profile.sasl.take();
             // Token and password authentication share no settings, so switching discards the
@@ -109,7 +109,7 @@ impl LoginOptions {
         Ok(profile)
     }
 
-    fn encrypts(&self) -> bool {
+    fn uses_tls(&self) -> bool {
         let files = [&self.tls_ca, &self.tls_certificate, &self.tls_key];
         self.tls || self.tls_any_host || files.iter().any(|file| file.is_some())
     }
@@ -133,7 +133,7 @@ impl LoginOptions {
             || self.sasl_token_url.is_some()
     }
 
-    fn logs_in(&self) -> bool {
+    fn uses_sasl(&self) -> bool {
         let words = [&self.sasl_user, &self.sasl_client, &self.sasl_scope];
         let files = [&self.sasl_password_file, &self.sasl_secret_file];
         self.sasl_mechanism.is_some()
@@ -153,7 +153,7 @@ impl LoginOptions {
 
     fn set_sasl(&self, sasl: &mut SaslProfile) -> Result<()> {
         let word = |word: &String| Ok(word.clone());
-        let file = |path: &PathBuf| full(path);
+        let file = |path: &PathBuf| absolute_path(path);
         if self.sasl_user.is_some() {
             sasl.delegation_token = false;
         }
@@ -214,21 +214,21 @@ mod tests {
     use super::*;
     use clap::{Command, FromArgMatches};
 
-    fn options(typed: &str) -> LoginOptions {
-        let command = LoginOptions::augment_args(Command::new("t").no_binary_name(true));
+    fn options(typed: &str) -> AuthOptions {
+        let command = AuthOptions::augment_args(Command::new("t").no_binary_name(true));
         let matches = command.get_matches_from(typed.split_whitespace());
-        LoginOptions::from_arg_matches(&matches).unwrap()
+        AuthOptions::from_arg_matches(&matches).unwrap()
     }
 
     fn over(profile: &str, typed: &str) -> Profile {
         let profile: Profile = toml::from_str(profile).unwrap();
-        options(typed).over(profile).unwrap()
+        options(typed).apply_to(profile).unwrap()
     }
 
     const ANN: &str = "sasl = { mechanism = \"PLAIN\", user = \"ann\", password = \"pw\" }";
 
     #[test]
-    fn options_come_before_the_profile() {
+    fn options_override_the_profile() {
         assert_eq!(over(ANN, ""), toml::from_str(ANN).unwrap());
         let bob = over(ANN, "--sasl-user bob --sasl-password-file /b --tls")
             .sasl
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_that_lacks_something_names_the_option() {
+    fn incomplete_sasl_options_name_the_missing_option() {
         for (typed, remedy) in [
             ("--sasl-user ann", "--sasl-password-file FILE"),
             ("--sasl-mechanism PLAIN", "--sasl-user NAME"),
@@ -254,8 +254,8 @@ mod tests {
             ("--sasl-token-url https://a", "--sasl-client ID"),
         ] {
             let sasl = over("", typed).sasl.unwrap();
-            let said = sasl.load().unwrap_err().to_string();
-            assert!(said.contains(remedy), "{typed}: {said}");
+            let message = sasl.load().unwrap_err().to_string();
+            assert!(message.contains(remedy), "{typed}: {message}");
         }
     }
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write;
 use tidelog_client::{Admin, GroupDescription, QueueRecords, ShareGroupProgress, TopicPartition};
-use tidelog_ops::queue::Known;
+use tidelog_ops::queue::QueueDescription;
 use tidelog_values::clock::now_ms;
 
 /// Prints the queue and, with `all`, every delivered record that the brokers report.
@@ -17,32 +17,36 @@ use tidelog_values::clock::now_ms;
 /// Fails if the queue does not exist. If only some partitions cannot be queried, the others are
 /// printed first.
 pub async fn describe(admin: &Admin, group: &str, all: bool, json: bool) -> Result<()> {
-    let known = status::find(admin, group).await?;
+    let queue_state = status::find(admin, group).await?;
     let mut out = std::io::stdout().lock();
     if json {
-        writeln!(out, "{}", as_json(&known))?;
+        writeln!(out, "{}", as_json(&queue_state))?;
     } else {
-        print_summary(&known, &mut out)?;
-        print_partitions(&known, &mut out)?;
-        print_records(&known, all, now_ms(), &mut out)?;
+        print_summary(&queue_state, &mut out)?;
+        print_partitions(&queue_state, &mut out)?;
+        print_records(&queue_state, all, now_ms(), &mut out)?;
     }
-    if !known.silent.is_empty() {
-        let silent: Vec<String> = known.silent.iter().map(ToString::to_string).collect();
-        bail!("the output is incomplete: {}", silent.join("; "));
+    if !queue_state.partition_errors.is_empty() {
+        let unreachable: Vec<String> = queue_state
+            .partition_errors
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        bail!("the output is incomplete: {}", unreachable.join("; "));
     }
     Ok(())
 }
 
-fn print_summary(known: &Known, out: &mut impl Write) -> Result<()> {
-    let description = &known.description;
+fn print_summary(queue_state: &QueueDescription, out: &mut impl Write) -> Result<()> {
+    let description = &queue_state.description;
     writeln!(out, "queue         {}", plain(&description.group_id))?;
     writeln!(out, "state         {}", description.state)?;
     writeln!(out, "members       {}", description.members.len())?;
-    writeln!(out, "depth         {}", or_dash(known.depth()))?;
-    let Some(in_flight) = known.sum(|queue| queue.in_flight.into()) else {
+    writeln!(out, "depth         {}", or_dash(queue_state.depth()))?;
+    let Some(in_flight) = queue_state.sum(|queue| queue.in_flight.into()) else {
         return Ok(());
     };
-    let sum = |of: fn(&tidelog_client::QueueStatus) -> u64| known.sum(of).unwrap_or(0);
+    let sum = |of: fn(&tidelog_client::QueueStatus) -> u64| queue_state.sum(of).unwrap_or(0);
     writeln!(out, "in flight     {in_flight}")?;
     writeln!(out, "released      {}", sum(|queue| queue.tried.into()))?;
     writeln!(out, "acknowledged  {}", sum(|queue| queue.acknowledged))?;
@@ -57,17 +61,17 @@ fn print_summary(known: &Known, out: &mut impl Write) -> Result<()> {
     if lost > 0 {
         writeln!(out, "lost          {lost} (no longer in the log)")?;
     }
-    let troubles: BTreeSet<&str> = known
+    let errors: BTreeSet<&str> = queue_state
         .queues()
         .filter_map(|q| q.trouble.as_deref())
         .collect();
-    for trouble in troubles {
-        writeln!(out, "error         {}", plain(trouble))?;
+    for error in errors {
+        writeln!(out, "error         {}", plain(error))?;
     }
     Ok(())
 }
 
-fn print_partitions(known: &Known, out: &mut impl Write) -> Result<()> {
+fn print_partitions(queue_state: &QueueDescription, out: &mut impl Write) -> Result<()> {
     let header = [
         "TOPIC",
         "PARTITION",
@@ -78,12 +82,12 @@ fn print_partitions(known: &Known, out: &mut impl Write) -> Result<()> {
         "OLDEST",
     ];
     let mut table = Table::new(header);
-    for (place, progress) in &known.partitions {
+    for (topic_partition, progress) in &queue_state.partitions {
         let queue = progress.queue.as_ref();
         let oldest = queue.and_then(|queue| queue.oldest_ms);
         table.row([
-            place.topic.to_string(),
-            place.partition.to_string(),
+            topic_partition.topic.to_string(),
+            topic_partition.partition.to_string(),
             or_dash(progress.start),
             or_dash(progress.lag),
             or_dash(queue.map(|queue| queue.in_flight)),
@@ -96,7 +100,12 @@ fn print_partitions(known: &Known, out: &mut impl Write) -> Result<()> {
 }
 
 /// Prints nothing if no record has been delivered.
-fn print_records(known: &Known, all: bool, now_ms: i64, out: &mut impl Write) -> Result<()> {
+fn print_records(
+    queue_state: &QueueDescription,
+    all: bool,
+    now_ms: i64,
+    out: &mut impl Write,
+) -> Result<()> {
     let mut table = Table::new([
         if all { "RECORDS" } else { "BLOCKED BY" },
         "OFFSET",
@@ -105,14 +114,14 @@ fn print_records(known: &Known, all: bool, now_ms: i64, out: &mut impl Write) ->
         "UNTIL",
     ]);
     let mut any = false;
-    for (place, progress) in &known.partitions {
+    for (topic_partition, progress) in &queue_state.partitions {
         for records in shown(progress, all) {
             any = true;
             table.row([
-                place.to_string(),
+                topic_partition.to_string(),
                 offsets(records, all),
                 records.deliveries.to_string(),
-                holder(records, &known.description),
+                holder(records, &queue_state.description),
                 or_dash(records.until_ms.map(|until| when(until, now_ms))),
             ]);
         }
@@ -162,8 +171,8 @@ fn when(until_ms: i64, now_ms: i64) -> String {
     }
 }
 
-fn as_json(known: &Known) -> Value {
-    let description = &known.description;
+fn as_json(queue_state: &QueueDescription) -> Value {
+    let description = &queue_state.description;
     let members = description.members.iter().map(|member| {
         let partitions: Vec<_> = member.partitions.iter().map(ToString::to_string).collect();
         json!({
@@ -171,24 +180,25 @@ fn as_json(known: &Known) -> Value {
             "partitions": partitions,
         })
     });
-    let partitions = known.partitions.iter();
-    let partitions = partitions.map(|(place, progress)| partition_as_json(place, progress));
+    let partitions = queue_state.partitions.iter();
+    let partitions =
+        partitions.map(|(topic_partition, progress)| partition_as_json(topic_partition, progress));
     json!({
-        "queue": description.group_id, "state": description.state, "depth": known.depth(),
-        "in_flight": known.sum(|queue| queue.in_flight.into()),
-        "released": known.sum(|queue| queue.tried.into()),
-        "given_back": known.sum(|queue| queue.tried.into()),
-        "acknowledged": known.sum(|queue| queue.acknowledged),
-        "rejected": known.sum(|queue| queue.rejected),
-        "delivery_limit_reached": known.sum(|queue| queue.exhausted),
-        "tried_in_vain": known.sum(|queue| queue.exhausted),
-        "dead_letters": known.sum(|queue| queue.dead_letters),
-        "lost": known.sum(|queue| queue.lost), "oldest_ms": known.oldest_ms(),
+        "queue": description.group_id, "state": description.state, "depth": queue_state.depth(),
+        "in_flight": queue_state.sum(|queue| queue.in_flight.into()),
+        "released": queue_state.sum(|queue| queue.tried.into()),
+        "given_back": queue_state.sum(|queue| queue.tried.into()),
+        "acknowledged": queue_state.sum(|queue| queue.acknowledged),
+        "rejected": queue_state.sum(|queue| queue.rejected),
+        "delivery_limit_reached": queue_state.sum(|queue| queue.exhausted),
+        "tried_in_vain": queue_state.sum(|queue| queue.exhausted),
+        "dead_letters": queue_state.sum(|queue| queue.dead_letters),
+        "lost": queue_state.sum(|queue| queue.lost), "oldest_ms": queue_state.oldest_ms(),
         "members": members.collect::<Vec<_>>(), "partitions": partitions.collect::<Vec<_>>(),
     })
 }
 
-fn partition_as_json(place: &TopicPartition, progress: &ShareGroupProgress) -> Value {
+fn partition_as_json(topic_partition: &TopicPartition, progress: &ShareGroupProgress) -> Value {
     let queue = progress.queue.as_ref();
     let records = queue
         .iter()
@@ -202,7 +212,7 @@ fn partition_as_json(place: &TopicPartition, progress: &ShareGroupProgress) -> V
             })
         });
     json!({
-        "topic": &*place.topic, "partition": place.partition, "start": progress.start,
+        "topic": &*topic_partition.topic, "partition": topic_partition.partition, "start": progress.start,
         "depth": progress.lag, "in_flight": queue.map(|queue| queue.in_flight),
         "released": queue.map(|queue| queue.tried),
         "given_back": queue.map(|queue| queue.tried),

@@ -8,7 +8,7 @@ use anyhow::Result;
 use serde_json::json;
 use std::io::Write;
 use tidelog_client::Admin;
-use tidelog_ops::queue::known;
+use tidelog_ops::queue::load_queues;
 use tidelog_ops::{SHARE, listing};
 use tidelog_values::clock::now_ms;
 
@@ -21,31 +21,31 @@ pub async fn list(admin: &Admin, json: bool) -> Result<()> {
     let mut failed: Vec<String> = gap.iter().map(ToString::to_string).collect();
     let mut table = Table::new(["QUEUE", "STATE", "MEMBERS", "DEPTH", "IN FLIGHT", "OLDEST"]);
     let mut out = std::io::stdout().lock();
-    for (name, known) in known(admin, &names).await {
-        let known = match known {
-            Ok(known) => known,
+    for (name, queue_state) in load_queues(admin, &names).await {
+        let queue_state = match queue_state {
+            Ok(queue_state) => queue_state,
             Err(error) => {
                 failed.push(format!("queue {name:?}: {error}"));
                 continue;
             }
         };
-        failed.extend(known.silent.iter().map(ToString::to_string));
-        let in_flight = known.sum(|queue| queue.in_flight.into());
-        let members = known.description.members.len();
+        failed.extend(queue_state.partition_errors.iter().map(ToString::to_string));
+        let in_flight = queue_state.sum(|queue| queue.in_flight.into());
+        let members = queue_state.description.members.len();
         if json {
             let line = json!({
-                "queue": name, "state": known.description.state, "members": members,
-                "depth": known.depth(), "in_flight": in_flight, "oldest_ms": known.oldest_ms(),
+                "queue": name, "state": queue_state.description.state, "members": members,
+                "depth": queue_state.depth(), "in_flight": in_flight, "oldest_ms": queue_state.oldest_ms(),
             });
             writeln!(out, "{line}")?;
             continue;
         }
-        let age = known.oldest_ms().map(|at| span(now_ms() - at));
+        let age = queue_state.oldest_ms().map(|at| span(now_ms() - at));
         table.row([
             plain(&name),
-            known.description.state.clone(),
+            queue_state.description.state.clone(),
             members.to_string(),
-            or_dash(known.depth()),
+            or_dash(queue_state.depth()),
             or_dash(in_flight),
             or_dash(age),
         ]);

@@ -1,12 +1,12 @@
 //! `tidelog queue peek`: the records that will be delivered next.
 
-use super::records::{Printer, Printing};
+use super::records::{PrintOptions, Printer};
 use super::status;
 use crate::group::fail_if_incomplete;
 use anyhow::Result;
 use clap::Args;
 use tidelog_client::{Admin, ClientConfig};
-use tidelog_ops::next_records;
+use tidelog_ops::peek;
 use tidelog_ops::reader::Reader;
 
 #[derive(Debug, Args)]
@@ -16,15 +16,18 @@ pub struct Peek {
     #[arg(long, short = 'n', value_name = "N", default_value_t = 10)]
     max_records: usize,
     #[command(flatten)]
-    printing: Printing,
+    printing: PrintOptions,
 }
 
 impl Peek {
     /// Prints the records partition by partition, since a queue has no order across partitions.
     pub async fn run(self, admin: &Admin, client: ClientConfig, json: bool) -> Result<()> {
-        let known = status::find(admin, &self.group).await?;
-        let mut begun = known.partitions.values().filter(|one| one.start.is_some());
-        if begun.any(|one| one.queue.is_none()) {
+        let queue_state = status::find(admin, &self.group).await?;
+        let mut started = queue_state
+            .partitions
+            .values()
+            .filter(|one| one.start.is_some());
+        if started.any(|one| one.queue.is_none()) {
             eprintln!(
                 "tidelog: these brokers do not report which records are in flight; some of \
                  these may be in flight or already acknowledged"
@@ -33,7 +36,7 @@ impl Peek {
         let mut reader = Reader::new(&client.into()).await?;
         let mut printer = Printer::new(&self.printing, json);
         let print = |records: Vec<_>| records.iter().try_for_each(|record| printer.print(record));
-        next_records::each(admin, &mut reader, &known, self.max_records, print).await?;
-        fail_if_incomplete(known.silent.iter().map(ToString::to_string))
+        peek::for_each_partition(admin, &mut reader, &queue_state, self.max_records, print).await?;
+        fail_if_incomplete(queue_state.partition_errors.iter().map(ToString::to_string))
     }
 }

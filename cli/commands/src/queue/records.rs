@@ -7,7 +7,7 @@ use std::io::{BufWriter, IsTerminal, Stdout, Write, stdout};
 use tidelog_client::ConsumerRecord;
 
 #[derive(Debug, Args)]
-pub struct Printing {
+pub struct PrintOptions {
     /// Record format, as for `tidelog consume --format`: %k key, %v value, %o offset, %p partition,
     /// %t topic, %d time, %h headers
     #[arg(long, default_value = "%v\\n", value_parser = format)]
@@ -26,7 +26,7 @@ pub struct Printer {
 }
 
 impl Printer {
-    pub fn new(printing: &Printing, json: bool) -> Printer {
+    pub fn new(printing: &PrintOptions, json: bool) -> Printer {
         Printer {
             format: if printing.long {
                 Format::long()

@@ -1,18 +1,18 @@
 //! `tidelog queue redrive`: redrives dead letters. [`choice`] selects them and [`report`] prints
 //! the counts.
 
-mod choice;
+mod filter;
 mod report;
 
 use super::status;
 use crate::progress::ProgressLine;
 use anyhow::{Result, anyhow, bail};
-use choice::Choice;
 use clap::Args;
+use filter::FilterOptions;
 use report::print;
 use tidelog_client::{Admin, ClientConfig};
-use tidelog_ops::letters::{Error, Letters};
-use tidelog_ops::queue::{LETTERS, letters_topic};
+use tidelog_ops::dead_letters::{DeadLetterSet, Error};
+use tidelog_ops::queue::{DEAD_LETTER_TOPIC_CONFIG, dead_letter_topic};
 
 #[derive(Debug, Args)]
 pub struct Redrive {
@@ -23,7 +23,7 @@ pub struct Redrive {
     #[arg(long, alias = "letters", value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
     #[command(flatten)]
-    choice: Choice,
+    choice: FilterOptions,
     /// Redrive the dead letters instead of only counting them
     #[arg(long)]
     execute: bool,
@@ -39,28 +39,31 @@ pub struct Redrive {
 impl Redrive {
     pub async fn run(self, admin: &Admin, client: ClientConfig, json: bool) -> Result<()> {
         let topic = self.topic(admin).await?;
-        let choice = self.choice.of(self.group);
-        let found = Letters::find(admin, client.into(), &topic, choice).await;
-        let mut letters = found.map_err(explain)?;
-        letters.force(self.force);
+        let filter = self.choice.into_filter(self.group);
+        let found = DeadLetterSet::find(admin, client.into(), &topic, filter).await;
+        let mut dead_letters = found.map_err(explain)?;
+        dead_letters.force(self.force);
         let planned = {
             let line = ProgressLine::new();
-            let mut tell = |count| line.show(&format!("{count} dead letters"));
-            letters.plan(&mut tell).await.map_err(explain)?
+            let mut on_progress = |count| line.show(&format!("{count} dead letters"));
+            dead_letters.plan(&mut on_progress).await.map_err(explain)?
         };
         let total = planned.total();
         if !self.execute {
             return print(&planned, &topic, false, json);
         }
-        let brought = if total == 0 {
+        let redriven = if total == 0 {
             planned
         } else {
             let line = ProgressLine::new();
-            let mut tell = |count| line.show(&format!("{count} of {total} dead letters"));
-            letters.bring(&mut tell).await.map_err(explain)?
+            let mut on_progress = |count| line.show(&format!("{count} of {total} dead letters"));
+            dead_letters
+                .redrive(&mut on_progress)
+                .await
+                .map_err(explain)?
         };
-        print(&brought, &topic, true, json)?;
-        let skipped: u64 = brought.skipped.values().sum();
+        print(&redriven, &topic, true, json)?;
+        let skipped: u64 = redriven.skipped.values().sum();
         if skipped > 0 {
             bail!("not all dead letters were redriven: {skipped} skipped");
         }
@@ -72,14 +75,14 @@ impl Redrive {
             return Ok(self.dead_letter_topic.clone().unwrap_or_default());
         };
         status::find(admin, group).await?;
-        if let Some(letters) = &self.dead_letter_topic {
-            return Ok(letters.clone());
+        if let Some(dead_letters) = &self.dead_letter_topic {
+            return Ok(dead_letters.clone());
         }
-        match letters_topic(admin, group).await? {
+        match dead_letter_topic(admin, group).await? {
             Some(topic) => Ok(topic),
             None => bail!(
                 "queue {group:?} has no dead-letter topic; set one with `tidelog group alter \
-                 {group} --set {LETTERS}=TOPIC`, or name an existing one with --letters"
+                 {group} --set {DEAD_LETTER_TOPIC_CONFIG}=TOPIC`, or name an existing one with --letters"
             ),
         }
     }
@@ -89,6 +92,6 @@ fn explain(error: Error) -> anyhow::Error {
     match error {
         Error::Cluster(error) => error.into(),
         Error::Scattered => anyhow!("{error}; select a contiguous range with --since and --until"),
-        Error::NoRoom(_) => error.into(),
+        Error::CheckpointTooLarge(_) => error.into(),
     }
 }

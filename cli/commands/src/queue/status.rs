@@ -2,12 +2,12 @@
 
 use anyhow::{Result, bail};
 use tidelog_client::Admin;
-use tidelog_ops::queue::Known;
+use tidelog_ops::queue::QueueDescription;
 use tidelog_ops::{DEAD, SHARE};
 
 /// # Errors
 /// Fails if the queue does not exist or no broker can be reached.
-pub async fn find(admin: &Admin, group: &str) -> Result<Known> {
+pub async fn find(admin: &Admin, group: &str) -> Result<QueueDescription> {
     let description = admin.describe_group(group).await?;
     if description.state == DEAD {
         bail!("queue {group:?} does not exist; `tidelog queue list` shows the existing queues");
@@ -19,7 +19,7 @@ pub async fn find(admin: &Admin, group: &str) -> Result<Known> {
              {group}`"
         );
     }
-    Ok(Known::of(admin, description).await?)
+    Ok(QueueDescription::of(admin, description).await?)
 }
 
 /// Formats a duration with its two largest units: `3d4h`, `2m5s`, `0s`.
@@ -49,8 +49,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_told_in_two_units() {
-        for (ms, told) in [
+    fn spans_are_formatted_with_two_units() {
+        for (ms, expected) in [
             (-5, "0s"),
             (999, "0s"),
             (59_000, "59s"),
@@ -58,7 +58,7 @@ mod tests {
             (3_605_000, "1h"),
             (273_600_000, "3d4h"),
         ] {
-            assert_eq!(span(ms), told);
+            assert_eq!(span(ms), expected);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! `tidelog queue take`: consumes records as a member of the share group.
 
-use super::records::{Printer, Printing};
+use super::records::{PrintOptions, Printer};
 use super::status;
 use crate::color::plain;
 use crate::interrupts::Interrupts;
@@ -14,14 +14,14 @@ use tidelog_client::{
 use tokio::time::timeout;
 
 /// A member receives its assignment with one of its first heartbeats, which are five seconds apart.
-const FIRST_AFTER: Duration = Duration::from_secs(12);
+const FIRST_RECORD_TIMEOUT: Duration = Duration::from_secs(12);
 /// After this long without a record, check whether the queue has any left.
-const NEXT_AFTER: Duration = Duration::from_secs(2);
+const NEXT_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of acknowledgements in flight.
-const UNHEARD_MAX: usize = 500;
+const PENDING_ACKS_MAX: usize = 500;
 /// Up to this many records are fetched one at a time, because every surplus record would use up a
 /// delivery attempt.
-const SINGLY_MAX: u64 = 1_000;
+const SINGLE_FETCH_MAX: u64 = 1_000;
 
 #[derive(Debug, Args)]
 pub struct Take {
@@ -42,7 +42,7 @@ pub struct Take {
     #[arg(long)]
     topic: Vec<String>,
     #[command(flatten)]
-    printing: Printing,
+    printing: PrintOptions,
 }
 
 impl Take {
@@ -51,10 +51,10 @@ impl Take {
             self.explain(admin).await;
             return Ok(());
         };
-        let singly = self.max_records <= SINGLY_MAX;
-        let at_once = if singly { 1 } else { UNHEARD_MAX };
+        let singly = self.max_records <= SINGLE_FETCH_MAX;
+        let batch_size = if singly { 1 } else { PENDING_ACKS_MAX };
         let config = ShareConfig::new(&self.group)
-            .with_records_max(at_once)
+            .with_records_max(batch_size)
             .with_strict(true);
         let consumer = ShareConsumer::new(client, config, topics).await?;
         // Hold the records until the end; released earlier, they would be fetched again and use up
@@ -72,8 +72,11 @@ impl Take {
     /// Explains why no record was received.
     async fn explain(&self, admin: &Admin) {
         // If the cluster is unreachable, report only that nothing was received.
-        let known = status::find(admin, &self.group).await;
-        let kept = known.map_or_else(|_| String::new(), |known| kept_back(known.queues()));
+        let queue_state = status::find(admin, &self.group).await;
+        let kept = queue_state.map_or_else(
+            |_| String::new(),
+            |queue_state| describe_unavailable(queue_state.queues()),
+        );
         eprintln!(
             "tidelog: no records received from queue {:?}{kept}",
             self.group
@@ -85,28 +88,37 @@ impl Take {
         if !self.topic.is_empty() {
             return Ok(Some(self.topic.iter().cloned().collect()));
         }
-        let known = status::find(admin, &self.group).await?;
-        let of_members = known.description.members.iter().flat_map(|m| &m.partitions);
-        let places = known.partitions.keys().chain(of_members);
-        let topics: BTreeSet<String> = places.map(|place| place.topic.to_string()).collect();
+        let queue_state = status::find(admin, &self.group).await?;
+        let of_members = queue_state
+            .description
+            .members
+            .iter()
+            .flat_map(|m| &m.partitions);
+        let partitions = queue_state.partitions.keys().chain(of_members);
+        let topics: BTreeSet<String> = partitions
+            .map(|partition| partition.topic.to_string())
+            .collect();
         if topics.is_empty() {
             bail!(
                 "queue {:?} has no topics yet; specify one with --topic",
                 self.group
             );
         }
-        let given_up = known.sum(|queue| queue.dead.into()).unwrap_or(0);
-        let is_over = known.silent.is_empty() && known.depth() == i64::try_from(given_up).ok();
+        let archiving = queue_state.sum(|queue| queue.dead.into()).unwrap_or(0);
+        let is_over = queue_state.partition_errors.is_empty()
+            && queue_state.depth() == i64::try_from(archiving).ok();
         Ok((!is_over).then_some(topics))
     }
 
     /// Whether the queue has records available for delivery.
     async fn has_more(&self, admin: &Admin) -> bool {
-        let Ok(known) = status::find(admin, &self.group).await else {
+        let Ok(queue_state) = status::find(admin, &self.group).await else {
             return false;
         };
-        let kept = known.sum(|queue| (queue.in_flight + queue.tried + queue.dead).into());
-        let waiting = known.depth().and_then(|depth| u64::try_from(depth).ok());
+        let kept = queue_state.sum(|queue| (queue.in_flight + queue.tried + queue.dead).into());
+        let waiting = queue_state
+            .depth()
+            .and_then(|depth| u64::try_from(depth).ok());
         waiting.unwrap_or(0) > kept.unwrap_or(0)
     }
 
@@ -119,73 +131,73 @@ impl Take {
         kept: &mut Vec<Job>,
     ) -> Result<u64> {
         let mut interrupts = Interrupts::new()?;
-        let (mut count, mut patience) = (0, FIRST_AFTER);
-        let mut silent = Duration::ZERO;
-        let mut unheard: Vec<Acknowledgement> = Vec::new();
+        let (mut count, mut wait) = (0, FIRST_RECORD_TIMEOUT);
+        let mut idle = Duration::ZERO;
+        let mut pending_acks: Vec<Acknowledgement> = Vec::new();
         while count < self.max_records {
             let next = tokio::select! {
-                next = timeout(patience, consumer.next()) => next,
+                next = timeout(wait, consumer.next()) => next,
                 () = interrupts.next() => break,
             };
             let Ok(job) = next else {
-                silent += patience;
+                idle += wait;
                 // A broker may be slow, or leadership may have moved.
-                if silent < FIRST_AFTER && self.has_more(admin).await {
+                if idle < FIRST_RECORD_TIMEOUT && self.has_more(admin).await {
                     continue;
                 }
                 break;
             };
             let job = job?;
-            silent = Duration::ZERO;
+            idle = Duration::ZERO;
             printer.print(job.record())?;
-            (count, patience) = (count + 1, NEXT_AFTER);
+            (count, wait) = (count + 1, NEXT_RECORD_TIMEOUT);
             if self.release {
                 kept.push(job);
                 continue;
             }
-            unheard.push(if self.reject { job.reject() } else { job.ack() });
-            if unheard.len() >= UNHEARD_MAX {
-                settle(&mut unheard).await?;
+            pending_acks.push(if self.reject { job.reject() } else { job.ack() });
+            if pending_acks.len() >= PENDING_ACKS_MAX {
+                await_acks(&mut pending_acks).await?;
             }
         }
-        settle(&mut unheard).await?;
+        await_acks(&mut pending_acks).await?;
         Ok(count)
     }
 }
 
 /// Describes the records that cannot be delivered right now, and why.
-fn kept_back<'a>(queues: impl Iterator<Item = &'a QueueStatus>) -> String {
-    let (mut held, mut tried, mut dead) = (0, 0, 0);
-    let mut troubles = BTreeSet::new();
+fn describe_unavailable<'a>(queues: impl Iterator<Item = &'a QueueStatus>) -> String {
+    let (mut acquired, mut released, mut dead) = (0, 0, 0);
+    let mut errors = BTreeSet::new();
     for queue in queues {
-        held += queue.in_flight;
-        tried += queue.tried;
+        acquired += queue.in_flight;
+        released += queue.tried;
         dead += queue.dead;
-        troubles.extend(queue.trouble.as_deref());
+        errors.extend(queue.trouble.as_deref());
     }
     let mut kept = String::new();
     for (count, why) in [
-        (held, "in flight"),
-        (tried, "awaiting redelivery"),
+        (acquired, "in flight"),
+        (released, "awaiting redelivery"),
         (dead, "waiting to be written as dead letters"),
     ] {
         if count > 0 {
             kept += &format!("; {count} {why}");
         }
     }
-    for trouble in troubles {
-        kept += &format!(": {}", plain(trouble));
+    for error in errors {
+        kept += &format!(": {}", plain(error));
     }
     kept
 }
 
 /// Waits until the brokers have confirmed the acknowledgements.
-async fn settle(unheard: &mut Vec<Acknowledgement>) -> Result<()> {
+async fn await_acks(pending_acks: &mut Vec<Acknowledgement>) -> Result<()> {
     let mut lost = 0;
-    for acknowledgement in unheard.drain(..) {
+    for acknowledgement in pending_acks.drain(..) {
         match acknowledgement.await {
             Err(Error::LockLost { .. }) => lost += 1,
-            heard => heard?,
+            result => result?,
         }
     }
     if lost > 0 {
@@ -202,15 +214,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_that_nobody_gets_are_accounted_for() {
+    fn unavailable_records_are_explained() {
         let mut first = QueueStatus::default();
-        assert_eq!(kept_back([&first].into_iter()), "");
+        assert_eq!(describe_unavailable([&first].into_iter()), "");
         (first.tried, first.dead) = (2, 3);
         first.trouble = Some("topic dlq does not exist".to_owned());
         let mut second = first.clone();
         second.in_flight = 1;
         assert_eq!(
-            kept_back([&first, &second].into_iter()),
+            describe_unavailable([&first, &second].into_iter()),
             "; 1 in flight; 4 awaiting redelivery; 6 waiting to be written as dead letters: \
              topic dlq does not exist"
         );

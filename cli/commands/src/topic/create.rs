@@ -1,6 +1,6 @@
 //! `tidelog topic create`, including `--if-not-exists`.
 
-use super::{done, replication_factor, warn_of_replicas};
+use super::{print_result, replication_factor, warn_if_too_few_replicas};
 use crate::settings::{self, Assignment, assignment};
 use anyhow::{Result, bail};
 use clap::Args;
@@ -10,7 +10,7 @@ use std::io::Write;
 use tidelog_client::{Admin, ErrorCode, NewTopic, TopicInfo};
 
 /// Maximum number of topics in one request.
-const AT_ONCE: usize = 500;
+const TOPICS_PER_REQUEST: usize = 500;
 
 #[derive(Debug, Args)]
 pub struct Create {
@@ -40,11 +40,11 @@ impl Create {
         let mut failed = Vec::new();
         let mut names = &self.names[..];
         while !names.is_empty() {
-            let (some, rest) = names.split_at(for_one_request(names));
+            let (some, rest) = names.split_at(batch_len(names));
             names = rest;
             let topics: Vec<NewTopic> = some.iter().map(|name| self.topic(name)).collect();
             for (name, created) in admin.create_topics(&topics, self.dry_run).await? {
-                failed.extend(self.tell(&name, created, admin, json).await.err());
+                failed.extend(self.report(&name, created, admin, json).await.err());
             }
         }
         if self.names.len() == 1
@@ -70,7 +70,7 @@ impl Create {
     }
 
     /// Reports the result for one topic.
-    async fn tell(
+    async fn report(
         &self,
         name: &str,
         created: tidelog_client::Result<()>,
@@ -81,8 +81,8 @@ impl Create {
             Err(error)
                 if self.if_not_exists && error.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) =>
             {
-                let there = admin.describe_topic(name).await?;
-                return self.leave(&there, json);
+                let existing = admin.describe_topic(name).await?;
+                return self.report_existing(&existing, json);
             }
             created => created?,
         }
@@ -91,29 +91,29 @@ impl Create {
         } else {
             "created"
         };
-        done(json, name, action)?;
-        settings::tell_numbers(&self.config);
+        print_result(json, name, action)?;
+        settings::print_conversions(&self.config);
         if !self.dry_run {
-            warn_of_replicas(admin, name, &self.config).await;
+            warn_if_too_few_replicas(admin, name, &self.config).await;
         }
         Ok(())
     }
 
     /// Reports that the topic exists and, on standard error, how it differs from the request.
-    fn leave(&self, there: &TopicInfo, json: bool) -> Result<()> {
+    fn report_existing(&self, existing: &TopicInfo, json: bool) -> Result<()> {
         let mut out = std::io::stdout().lock();
         if json {
             let line = json!({
-                "topic": there.name, "done": "left", "partitions": there.partitions.len(),
-                "replication_factor": replication_factor(there),
+                "topic": existing.name, "done": "left", "partitions": existing.partitions.len(),
+                "replication_factor": replication_factor(existing),
             });
             writeln!(out, "{line}")?;
         } else {
-            writeln!(out, "topic {} already exists", there.name)?;
+            writeln!(out, "topic {} already exists", existing.name)?;
         }
-        let asked = (self.partitions, self.replication_factor);
-        let has = (there.partitions.len(), replication_factor(there));
-        for difference in differences(&there.name, asked, has) {
+        let requested = (self.partitions, self.replication_factor);
+        let actual = (existing.partitions.len(), replication_factor(existing));
+        for difference in differences(&existing.name, requested, actual) {
             eprintln!("tidelog: {difference}");
         }
         Ok(())
@@ -122,33 +122,37 @@ impl Create {
 
 /// The number of leading `names` that fit in one request: at most the batch size, and without
 /// duplicates, which brokers reject.
-fn for_one_request(names: &[String]) -> usize {
-    let mut known = HashSet::new();
-    let some = names.iter().take(AT_ONCE);
-    some.take_while(|name| known.insert(*name)).count()
+fn batch_len(names: &[String]) -> usize {
+    let mut seen = HashSet::new();
+    let some = names.iter().take(TOPICS_PER_REQUEST);
+    some.take_while(|name| seen.insert(*name)).count()
 }
 
 /// Describes how the partition and replica counts differ from the request, each with a remedy.
-fn differences(name: &str, asked: (Option<i32>, Option<i16>), has: (usize, usize)) -> Vec<String> {
+fn differences(
+    name: &str,
+    requested: (Option<i32>, Option<i16>),
+    actual: (usize, usize),
+) -> Vec<String> {
     let mut found = Vec::new();
-    let partitions = asked.0.and_then(|n| usize::try_from(n).ok());
-    if let Some(asked) = partitions.filter(|&n| n != has.0) {
-        let remedy = if asked > has.0 {
-            format!("`tidelog topic alter {name} --partitions {asked}` adds the rest")
+    let partitions = requested.0.and_then(|n| usize::try_from(n).ok());
+    if let Some(requested) = partitions.filter(|&n| n != actual.0) {
+        let remedy = if requested > actual.0 {
+            format!("`tidelog topic alter {name} --partitions {requested}` adds the rest")
         } else {
             "the partition count cannot be reduced".to_owned()
         };
         found.push(format!(
-            "it has {} partitions, not {asked}; {remedy}",
-            has.0
+            "it has {} partitions, not {requested}; {remedy}",
+            actual.0
         ));
     }
-    let replicas = asked.1.and_then(|n| usize::try_from(n).ok());
-    if let Some(asked) = replicas.filter(|&n| n != has.1) {
+    let replicas = requested.1.and_then(|n| usize::try_from(n).ok());
+    if let Some(requested) = replicas.filter(|&n| n != actual.1) {
         found.push(format!(
-            "it has {} replicas, not {asked}; `tidelog topic move {name} --to BROKER,... --replicas \
-             {asked}` changes that",
-            has.1
+            "it has {} replicas, not {requested}; `tidelog topic move {name} --to BROKER,... --replicas \
+             {requested}` changes that",
+            actual.1
         ));
     }
     found
@@ -159,31 +163,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_comes_once_in_a_request() {
+    fn a_request_has_no_duplicate_names() {
         let of = |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            for_one_request(&names)
+            batch_len(&names)
         };
         assert_eq!(of(&["a", "b", "c"]), 3);
         assert_eq!(of(&["a", "b", "a", "c"]), 2);
         assert_eq!(of(&["a"; 3]), 1);
-        let many: Vec<String> = (0..=AT_ONCE).map(|n| n.to_string()).collect();
-        assert_eq!(for_one_request(&many), AT_ONCE);
+        let many: Vec<String> = (0..=TOPICS_PER_REQUEST).map(|n| n.to_string()).collect();
+        assert_eq!(batch_len(&many), TOPICS_PER_REQUEST);
     }
 
     #[test]
-    fn what_differs_from_what_was_asked_for_is_told_with_the_remedy() {
-        let told =
+    fn differences_from_the_request_are_reported_with_a_remedy() {
+        let describe =
             |partitions, replicas| differences("t", (partitions, replicas), (3, 1)).join("\n");
-        assert_eq!(told(None, None), "");
-        assert_eq!(told(Some(3), Some(1)), "");
+        assert_eq!(describe(None, None), "");
+        assert_eq!(describe(Some(3), Some(1)), "");
         assert!(
-            told(Some(6), None)
+            describe(Some(6), None)
                 .contains("3 partitions, not 6; `tidelog topic alter t --partitions 6`")
         );
-        assert!(told(Some(2), None).contains("cannot be reduced"));
+        assert!(describe(Some(2), None).contains("cannot be reduced"));
         assert!(
-            told(Some(3), Some(3)).starts_with("it has 1 replicas, not 3; `tidelog topic move t")
+            describe(Some(3), Some(3))
+                .starts_with("it has 1 replicas, not 3; `tidelog topic move t")
         );
     }
 }

@@ -1,7 +1,7 @@
 //! `tidelog topic delete-records`: advances the start offsets of partitions.
 
 use crate::output::Table;
-use crate::places::position::{self, Position, position};
+use crate::partitions::position::{self, Position, position};
 use anyhow::Result;
 use clap::Args;
 use serde_json::json;
@@ -34,19 +34,23 @@ impl DeleteRecords {
             self.partition.clone()
         };
         let starts = admin
-            .delete_records(&self.kept(admin, partitions).await?)
+            .delete_records(&self.first_kept_offsets(admin, partitions).await?)
             .await?;
         let mut out = std::io::stdout().lock();
         let mut table = Table::new(["TOPIC", "PARTITION", "START"]);
-        for (place, start) in starts {
+        for (topic_partition, start) in starts {
             if json {
                 let line = json!({
-                    "topic": &*place.topic, "partition": place.partition, "start_offset": start,
+                    "topic": &*topic_partition.topic, "partition": topic_partition.partition, "start_offset": start,
                 });
                 writeln!(out, "{line}")?;
             }
-            let topic = place.topic.to_string();
-            table.row([topic, place.partition.to_string(), start.to_string()]);
+            let topic = topic_partition.topic.to_string();
+            table.row([
+                topic,
+                topic_partition.partition.to_string(),
+                start.to_string(),
+            ]);
         }
         if !json {
             table.print(&mut out)?;
@@ -55,29 +59,34 @@ impl DeleteRecords {
     }
 
     /// The first offset to keep in each partition. `None` means the end, which the broker resolves.
-    async fn kept(
+    async fn first_kept_offsets(
         &self,
         admin: &Admin,
         partitions: Vec<i32>,
     ) -> Result<BTreeMap<TopicPartition, Option<i64>>> {
-        let places = || {
+        let topic_partitions = || {
             let partitions = partitions.iter();
             partitions.map(|&p| TopicPartition::new(self.name.as_str(), p))
         };
         let at = async |at: StartPosition| -> Result<Offsets> {
-            let asked = places().map(|place| (self.name.clone(), place.partition, at));
-            let found = admin.offsets(asked).await?.into_iter();
+            let requests = topic_partitions()
+                .map(|topic_partition| (self.name.clone(), topic_partition.partition, at));
+            let found = admin.offsets(requests).await?.into_iter();
             Ok(found
                 .map(|(t, p, offset)| (TopicPartition::new(t, p), offset))
                 .collect())
         };
-        let same = |offset| Ok(places().map(|place| (place, offset)).collect());
+        let same = |offset| {
+            Ok(topic_partitions()
+                .map(|topic_partition| (topic_partition, offset))
+                .collect())
+        };
         let found = match self.before {
             Position::At(StartPosition::Latest) => return same(None),
             Position::At(StartPosition::Offset(offset)) | Position::Forward(offset) => {
                 return same(Some(offset));
             }
-            Position::At(place) => at(place).await?,
+            Position::At(topic_partition) => at(topic_partition).await?,
             Position::Ago(ms) => at(position::ago(ms)).await?,
             Position::Back(count) => {
                 let first = at(StartPosition::Earliest).await?;
@@ -86,15 +95,15 @@ impl DeleteRecords {
         };
         Ok(found
             .into_iter()
-            .map(|(place, offset)| (place, Some(offset)))
+            .map(|(topic_partition, offset)| (topic_partition, Some(offset)))
             .collect())
     }
 }
 
 /// The offset of the last `count` records in each partition, no lower than the start offset.
 fn last(first: &Offsets, mut ends: Offsets, count: i64) -> Offsets {
-    for (place, offset) in &mut ends {
-        let first = first.get(place).copied().unwrap_or(0);
+    for (topic_partition, offset) in &mut ends {
+        let first = first.get(topic_partition).copied().unwrap_or(0);
         *offset = offset.saturating_sub(count).max(first);
     }
     ends

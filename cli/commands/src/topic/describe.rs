@@ -2,7 +2,7 @@
 //! settings.
 
 use super::names::expand;
-use super::{moving, replication_factor};
+use super::{ongoing_reassignments, replication_factor};
 use crate::output::{Table, ids, topic_id};
 use anyhow::Result;
 use clap::Args;
@@ -32,20 +32,25 @@ impl Describe {
             let resource = ConfigResource::Topic(name.clone());
             let mut configs = admin.describe_configs(&resource).await?;
             configs.retain(|c| self.all_configs || c.source == ConfigSource::Topic);
-            let places = topic.partitions.iter();
-            let places = places.map(|p| TopicPartition::new(name.as_str(), p.index));
-            let moves = moving(admin, Some(&places.collect::<Vec<_>>())).await?;
+            let partitions = topic.partitions.iter();
+            let partitions = partitions.map(|p| TopicPartition::new(name.as_str(), p.index));
+            let reassignments =
+                ongoing_reassignments(admin, Some(&partitions.collect::<Vec<_>>())).await?;
             let bounds = Bounds::find(admin, &topic).await?;
             let mut out = std::io::stdout().lock();
             if json {
-                writeln!(out, "{}", as_json(&topic, &configs, &bounds, &moves))?;
+                writeln!(
+                    out,
+                    "{}",
+                    as_json(&topic, &configs, &bounds, &reassignments)
+                )?;
                 continue;
             }
             if i > 0 {
                 writeln!(out)?;
             }
             print_text(&mut out, &topic, &configs, &bounds)?;
-            print_moves(&mut out, &moves)?;
+            print_reassignments(&mut out, &reassignments)?;
         }
         Ok(())
     }
@@ -66,8 +71,8 @@ impl Bounds {
             .map(|p| p.index)
             .collect();
         let find = async |position: StartPosition| {
-            let places = led.iter().map(|&p| (topic.name.clone(), p, position));
-            let found = admin.offsets(places).await?;
+            let partitions = led.iter().map(|&p| (topic.name.clone(), p, position));
+            let found = admin.offsets(partitions).await?;
             anyhow::Ok(
                 found
                     .into_iter()
@@ -125,13 +130,13 @@ fn print_text(
 }
 
 /// Prints nothing if no partition is being reassigned.
-fn print_moves(out: &mut impl Write, moves: &[Reassignment]) -> Result<()> {
-    if moves.is_empty() {
+fn print_reassignments(out: &mut impl Write, reassignments: &[Reassignment]) -> Result<()> {
+    if reassignments.is_empty() {
         return Ok(());
     }
     writeln!(out)?;
     let mut table = Table::new(["REASSIGNING", "FROM", "TO"]);
-    for one in moves {
+    for one in reassignments {
         let partition = one.partition.partition.to_string();
         table.row([partition, ids(&one.from()), ids(&one.to())]);
     }
@@ -142,10 +147,12 @@ fn as_json(
     topic: &TopicInfo,
     configs: &[ConfigEntry],
     bounds: &Bounds,
-    moves: &[Reassignment],
+    reassignments: &[Reassignment],
 ) -> Value {
     let partitions = topic.partitions.iter().map(|p| {
-        let moving = moves.iter().find(|m| m.partition.partition == p.index);
+        let moving = reassignments
+            .iter()
+            .find(|m| m.partition.partition == p.index);
         json!({
             "partition": p.index,
             "leader": p.leader,

@@ -1,7 +1,7 @@
 //! `tidelog topic elect`: triggers preferred or unclean leader elections.
 
 use crate::output::Table;
-use crate::places::{self, Places, places};
+use crate::partitions::{self, PartitionSelector, parse_selector};
 use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
@@ -11,8 +11,8 @@ use tidelog_client::{Admin, Election, Error, ErrorCode};
 #[derive(Debug, Args)]
 pub struct Elect {
     /// TOPIC or TOPIC:PARTITION,...; by default, all partitions that need an election
-    #[arg(value_parser = places, value_name = "TOPIC")]
-    of: Vec<Places>,
+    #[arg(value_parser = parse_selector, value_name = "TOPIC")]
+    of: Vec<PartitionSelector>,
     /// If no replica is in sync, elect any live replica and lose the records that it lacks. Tidelog
     /// brokers never do this
     #[arg(long)]
@@ -37,9 +37,12 @@ impl Elect {
         } else {
             Election::Preferred
         };
-        let asked: Vec<_> = places::find(admin, &self.of).await?.into_iter().collect();
-        let asked = (!self.of.is_empty()).then_some(asked.as_slice());
-        let outcomes = admin.elect_leaders(election, asked).await?;
+        let partitions: Vec<_> = partitions::find(admin, &self.of)
+            .await?
+            .into_iter()
+            .collect();
+        let partitions = (!self.of.is_empty()).then_some(partitions.as_slice());
+        let outcomes = admin.elect_leaders(election, partitions).await?;
         let mut out = std::io::stdout().lock();
         if outcomes.is_empty() && !json {
             writeln!(out, "nothing to elect")?;
@@ -47,19 +50,23 @@ impl Elect {
         }
         let mut failed = 0;
         let mut table = Table::new(["TOPIC", "PARTITION", "OUTCOME"]);
-        for (place, result) in outcomes {
-            let told = outcome(&result);
-            let not_needed = told == "already leader";
+        for (topic_partition, result) in outcomes {
+            let text = outcome(&result);
+            let not_needed = text == "already leader";
             failed += usize::from(result.is_err() && !not_needed);
             if json {
                 let line = json!({
-                    "topic": &*place.topic, "partition": place.partition,
+                    "topic": &*topic_partition.topic, "partition": topic_partition.partition,
                     "elected": result.is_ok(), "leads_already": not_needed,
-                    "error": (result.is_err() && !not_needed).then_some(told),
+                    "error": (result.is_err() && !not_needed).then_some(text),
                 });
                 writeln!(out, "{line}")?;
             } else {
-                table.row([place.topic.to_string(), place.partition.to_string(), told]);
+                table.row([
+                    topic_partition.topic.to_string(),
+                    topic_partition.partition.to_string(),
+                    text,
+                ]);
             }
         }
         if !json {

@@ -3,7 +3,7 @@
 use super::names::unknown;
 use super::replication_factor;
 use crate::output::{Table, topic_id};
-use crate::places::pattern::{is_pattern, matches};
+use crate::partitions::pattern::{is_pattern, matches};
 use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
@@ -37,8 +37,8 @@ impl List {
         }
         if !names.is_empty() {
             let known: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
-            let told = names.iter().map(|name| not_listed(name, &known));
-            bail!("{}", told.collect::<Vec<_>>().join("; "));
+            let messages = names.iter().map(|name| not_listed(name, &known));
+            bail!("{}", messages.collect::<Vec<_>>().join("; "));
         }
         Ok(())
     }

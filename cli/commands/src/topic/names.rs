@@ -1,6 +1,6 @@
 //! Expands topic patterns and suggests corrections for unknown topic names.
 
-use crate::places::pattern::{is_pattern, matches};
+use crate::partitions::pattern::{is_pattern, matches};
 use anyhow::{Error, Result, anyhow, bail};
 use tidelog_client::{Admin, Error as ClientError};
 
@@ -25,7 +25,7 @@ pub async fn expand(admin: &Admin, names: &[String]) -> Result<Vec<String>> {
     let mut expanded = Vec::new();
     for name in names {
         if is_pattern(name) {
-            expanded.extend(fitting(admin, name).await?);
+            expanded.extend(matching(admin, name).await?);
         } else {
             expanded.push(name.clone());
         }
@@ -33,35 +33,35 @@ pub async fn expand(admin: &Admin, names: &[String]) -> Result<Vec<String>> {
     Ok(expanded)
 }
 
-async fn fitting(admin: &Admin, pattern: &str) -> Result<Vec<String>> {
+async fn matching(admin: &Admin, pattern: &str) -> Result<Vec<String>> {
     let topics = admin.list_topics().await?;
-    let fitting = topics
+    let matching = topics
         .iter()
         .filter(|t| !t.internal && matches(pattern, &t.name));
-    let fitting: Vec<String> = fitting.map(|topic| topic.name.clone()).collect();
-    if fitting.is_empty() {
+    let matching: Vec<String> = matching.map(|topic| topic.name.clone()).collect();
+    if matching.is_empty() {
         bail!("no topic matches {pattern:?}; `tidelog topic list` shows the existing topics");
     }
-    Ok(fitting)
+    Ok(matching)
 }
 
 /// Rejects patterns, because irreversible operations require explicit names.
 ///
 /// # Errors
 /// Fails if a name is a pattern, and lists the topics that match it.
-pub async fn refuse_patterns(admin: &Admin, names: &[String]) -> Result<()> {
+pub async fn reject_patterns(admin: &Admin, names: &[String]) -> Result<()> {
     const SHOWN_MAX: usize = 20;
     if let Some(name) = names.iter().find(|name| is_pattern(name)) {
-        let fitting = fitting(admin, name).await?;
-        let more = if fitting.len() > SHOWN_MAX {
+        let matching = matching(admin, name).await?;
+        let more = if matching.len() > SHOWN_MAX {
             " ..."
         } else {
             ""
         };
-        let shown = &fitting[..fitting.len().min(SHOWN_MAX)];
+        let shown = &matching[..matching.len().min(SHOWN_MAX)];
         bail!(
             "{name:?} is a pattern, but topics must be deleted by name; it matches {}: {}{more}",
-            fitting.len(),
+            matching.len(),
             shown.join(" ")
         );
     }

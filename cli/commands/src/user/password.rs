@@ -26,14 +26,14 @@ pub(super) struct Password {
 impl Password {
     pub(super) async fn read(&self, user: &str) -> Result<String> {
         if self.generate {
-            return generated();
+            return generate_password();
         }
         let password = match &self.password_file {
             Some(file) => {
                 let line = File::open(file).and_then(|file| first_line(BufReader::new(file)));
                 line.with_context(|| format!("read {}", file.display()))?
             }
-            None if stdin().is_terminal() => ask(user).await?,
+            None if stdin().is_terminal() => prompt_password(user).await?,
             None => first_line(stdin().lock()).context("read the password")?,
         };
         if password.is_empty() {
@@ -50,31 +50,31 @@ impl Password {
 }
 
 /// 24 characters from an alphabet of 32 that omits look-alikes, for 120 bits of entropy.
-fn generated() -> Result<String> {
-    const SIGNS: &[u8; 32] = b"abcdefghjkmnpqrstuvwxyz023456789";
+fn generate_password() -> Result<String> {
+    const ALPHABET: &[u8; 32] = b"abcdefghjkmnpqrstuvwxyz023456789";
     let mut random = [0; 24];
     File::open("/dev/urandom")
         .and_then(|mut source| source.read_exact(&mut random))
         .context("generate a password")?;
-    let signs = random.iter().map(|byte| SIGNS[usize::from(byte % 32)]);
-    Ok(signs.map(char::from).collect())
+    let characters = random.iter().map(|byte| ALPHABET[usize::from(byte % 32)]);
+    Ok(characters.map(char::from).collect())
 }
 
 /// Disables terminal echo until dropped.
-struct Silent(Termios);
+struct EchoGuard(Termios);
 
-impl Silent {
-    fn new() -> Result<Silent> {
+impl EchoGuard {
+    fn new() -> Result<EchoGuard> {
         let before = tcgetattr(stdin()).context("read the terminal attributes")?;
-        let mut silent = before.clone();
-        silent.local_modes.remove(LocalModes::ECHO);
-        silent.local_modes.insert(LocalModes::ECHONL);
-        tcsetattr(stdin(), OptionalActions::Flush, &silent).context("disable terminal echo")?;
-        Ok(Silent(before))
+        let mut no_echo = before.clone();
+        no_echo.local_modes.remove(LocalModes::ECHO);
+        no_echo.local_modes.insert(LocalModes::ECHONL);
+        tcsetattr(stdin(), OptionalActions::Flush, &no_echo).context("disable terminal echo")?;
+        Ok(EchoGuard(before))
     }
 }
 
-impl Drop for Silent {
+impl Drop for EchoGuard {
     fn drop(&mut self) {
         // If the terminal is gone, there is nothing to restore.
         let _ = tcsetattr(stdin(), OptionalActions::Now, &self.0);
@@ -82,10 +82,10 @@ impl Drop for Silent {
 }
 
 /// Prompts twice, because typos are invisible without echo.
-async fn ask(user: &str) -> Result<String> {
+async fn prompt_password(user: &str) -> Result<String> {
     // Restore echo on Ctrl-C, which would otherwise leave it disabled.
-    let silent = Silent::new()?;
-    let before = Silent(silent.0.clone());
+    let no_echo = EchoGuard::new()?;
+    let before = EchoGuard(no_echo.0.clone());
     let mut interrupts = Interrupts::new()?;
     let _until_the_end = tokio::spawn(async move {
         interrupts.next().await;
@@ -93,8 +93,8 @@ async fn ask(user: &str) -> Result<String> {
         std::process::exit(INTERRUPTED);
     });
     let user = user.to_owned();
-    let asking = tokio::task::spawn_blocking(move || -> Result<String> {
-        let _silent = silent;
+    let prompting = tokio::task::spawn_blocking(move || -> Result<String> {
+        let _silent = no_echo;
         let line = |prompt: String| -> Result<String> {
             eprint!("{prompt}: ");
             let mut line = String::new();
@@ -107,7 +107,7 @@ async fn ask(user: &str) -> Result<String> {
         }
         Ok(password)
     });
-    asking.await?
+    prompting.await?
 }
 
 #[cfg(test)]
@@ -115,8 +115,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwords_that_are_made_differ() {
-        let (one, other) = (generated().unwrap(), generated().unwrap());
+    fn generated_passwords_differ() {
+        let (one, other) = (generate_password().unwrap(), generate_password().unwrap());
         assert_ne!(one, other);
         assert_eq!(one.len(), 24);
         assert!(one.chars().all(|c| c.is_ascii_alphanumeric()), "{one}");

@@ -15,34 +15,38 @@ use toml::Value;
 pub const PROFILES: &str = "profiles.toml";
 
 /// The connection settings shared by all users.
-pub struct Access<'a> {
-    pub folder: &'a Path,
+pub struct ClientFiles<'a> {
+    pub dir: &'a Path,
     pub bootstrap: &'a str,
     pub authorities: PathBuf,
 }
 
 /// The path of the file that holds only a user's password.
-pub fn password(folder: &Path, user: &str) -> PathBuf {
-    folder.join(format!("{user}.password"))
+pub fn password(dir: &Path, user: &str) -> PathBuf {
+    dir.join(format!("{user}.password"))
 }
 
-impl Access<'_> {
+impl ClientFiles<'_> {
     /// Writes a user's files, the password file last.
     ///
     /// # Errors
     /// Fails if a file cannot be written.
     pub fn write(&self, user: &str, password: &str) -> Result<()> {
-        let named = |ending: &str| self.folder.join(format!("{user}.{ending}"));
+        let named = |ending: &str| self.dir.join(format!("{user}.{ending}"));
         update(&named("properties"), &self.java(user, password))?;
         update(&named("librdkafka.conf"), &self.librdkafka(user, password))?;
-        let profiles = self.folder.join(PROFILES);
-        let known = existing(&profiles)?.unwrap_or_default();
+        let profiles = self.dir.join(PROFILES);
+        let current = existing(&profiles)?.unwrap_or_default();
         let profile = self.profile(user);
-        let is_there = known.contains(&format!("[profiles.{user}]"));
-        let whole = if is_there { known } else { known + &profile };
+        let has_profile = current.contains(&format!("[profiles.{user}]"));
+        let whole = if has_profile {
+            current
+        } else {
+            current + &profile
+        };
         let bootstrap = profile.lines().find(|line| is_bootstrap(line));
         replace(&profiles, &with_bootstrap(&whole, bootstrap.unwrap_or("")))?;
-        replace(&self::password(self.folder, user), &format!("{password}\n"))
+        replace(&self::password(self.dir, user), &format!("{password}\n"))
     }
 
     fn java(&self, user: &str, password: &str) -> String {
@@ -81,7 +85,7 @@ impl Access<'_> {
              sasl = {{ mechanism = \"SCRAM-SHA-512\", user = \"{user}\", password_file = {} }}\n\n",
             Value::from(self.bootstrap),
             text(&self.authorities),
-            text(&self::password(self.folder, user)),
+            text(&self::password(self.dir, user)),
         )
     }
 }
@@ -99,9 +103,9 @@ fn java_text(text: &str) -> String {
 /// Writes the file or, if it exists, updates only its broker addresses.
 fn update(path: &Path, text: &str) -> Result<()> {
     let text = match existing(path)? {
-        Some(known) => {
+        Some(current) => {
             let bootstrap = text.lines().find(|line| is_bootstrap(line));
-            with_bootstrap(&known, bootstrap.unwrap_or(""))
+            with_bootstrap(&current, bootstrap.unwrap_or(""))
         }
         None => text.to_owned(),
     };
@@ -131,8 +135,8 @@ fn with_bootstrap(text: &str, bootstrap: &str) -> String {
 /// Writes a file that only its owner can read.
 fn replace(path: &Path, text: &str) -> Result<()> {
     let shown = || format!("write {}", path.display());
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder).with_context(shown)?;
+    if let Some(dir) = path.parent() {
+        fs::create_dir_all(dir).with_context(shown)?;
     }
     let mut options = OpenOptions::new();
     let options = options.write(true).create(true).truncate(true).mode(SECRET);
@@ -146,14 +150,14 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn what_somebody_has_added_stays_when_the_ports_change() {
-        let folder = tempfile::tempdir().expect("temporary directory");
-        let access = |bootstrap| Access {
-            folder: folder.path(),
+    fn manual_edits_survive_a_port_change() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let access = |bootstrap| ClientFiles {
+            dir: dir.path(),
             bootstrap,
             authorities: "/a b/ü\\/ca.pem".into(),
         };
-        let read = |file: &str| fs::read_to_string(folder.path().join(file)).expect(file);
+        let read = |file: &str| fs::read_to_string(dir.path().join(file)).expect(file);
         access("h:1").write("ann", "secret").expect("written");
         access("h:1").write("bob", "other").expect("written");
         let java = read("ann.properties");
@@ -161,7 +165,7 @@ mod tests {
             java.contains("location=/a b/\\u00fc\\\\/ca.pem\n"),
             "{java}"
         );
-        let added = folder.path().join("ann.properties");
+        let added = dir.path().join("ann.properties");
         fs::write(&added, java.clone() + "client.id=mine\n").expect("written");
 
         access("h:2").write("ann", "secret").expect("written");
@@ -175,7 +179,7 @@ mod tests {
             let authorities = profile["tls"]["authorities"].as_str();
             assert_eq!(authorities, Some("/a b/ü\\/ca.pem"));
         }
-        for file in fs::read_dir(folder.path()).expect("files") {
+        for file in fs::read_dir(dir.path()).expect("files") {
             let file = file.expect("a file").metadata().expect("a mode");
             assert_eq!(file.permissions().mode() & 0o777, 0o600);
         }

@@ -53,24 +53,25 @@ pub fn code(error: ResponseError) -> i16 {
 }
 
 /// Compares the error codes of a response's entries with the expected codes.
-pub fn ensure_codes(got: impl IntoIterator<Item = i16>, expected: &[i16]) -> Result<()> {
-    let (mut got, mut expected): (Vec<i16>, _) = (got.into_iter().collect(), expected.to_vec());
+pub fn ensure_codes(actual: impl IntoIterator<Item = i16>, expected: &[i16]) -> Result<()> {
+    let (mut actual, mut expected): (Vec<i16>, _) =
+        (actual.into_iter().collect(), expected.to_vec());
     if std::env::var_os("KAFKA_PEER").is_some() {
         // Kafka returns entries in hash table order.
-        got.sort_unstable();
+        actual.sort_unstable();
         expected.sort_unstable();
     }
     ensure!(
-        got == expected,
-        "error codes {got:?}, expected {expected:?}"
+        actual == expected,
+        "error codes {actual:?}, expected {expected:?}"
     );
     Ok(())
 }
 
 /// Looks up a topic ID, for API versions that do not identify topics by name.
 pub async fn topic_id(wire: &mut Wire, name: &str) -> Result<Uuid> {
-    let asked = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-    let request = MetadataRequest::default().with_topics(Some(vec![asked]));
+    let requested = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+    let request = MetadataRequest::default().with_topics(Some(vec![requested]));
     let response = wire.call(&request, 12).await?;
     Ok(response
         .topics
@@ -84,8 +85,8 @@ impl Sample {
     pub async fn create(broker: SocketAddr) -> Result<Self> {
         let mut wire = Wire::connect(broker).await?;
         create_topic(&mut wire, TOPIC, 2).await?;
-        let asked = MetadataRequestTopic::default().with_name(Some(topic_name(TOPIC)));
-        let request = MetadataRequest::default().with_topics(Some(vec![asked]));
+        let requested = MetadataRequestTopic::default().with_name(Some(topic_name(TOPIC)));
+        let request = MetadataRequest::default().with_topics(Some(vec![requested]));
         let topic = wait::until("leaders", LEADER_LIMIT, async || {
             let response = wire.call(&request, 12).await?;
             let topic = response
@@ -93,9 +94,9 @@ impl Sample {
                 .into_iter()
                 .next()
                 .context("topic missing from the response")?;
-            let led =
+            let has_leaders =
                 topic.partitions.len() == 2 && topic.partitions.iter().all(|p| p.leader_id.0 >= 0);
-            Ok((led && topic.error_code == 0).then_some(topic))
+            Ok((has_leaders && topic.error_code == 0).then_some(topic))
         })
         .await?;
         let mut sample = Self {
@@ -163,7 +164,7 @@ impl Sample {
             crc: Some(1),
             ..Batch::of(&[b"a record"])
         };
-        let keyless = Batch {
+        let bad_offset_delta = Batch {
             last_offset_delta: 5,
             ..Batch::of(&[b"a record"])
         };
@@ -215,12 +216,15 @@ impl Sample {
         ensure!(stored.log_append_time_ms == -1);
         ensure!(stored.log_start_offset == if version >= 5 { 0 } else { -1 });
         self.produced += 1;
-        let request =
-            request.with_topic_data(vec![topic(TOPIC, self.id, vec![data(1, keyless.encode())])]);
+        let request = request.with_topic_data(vec![topic(
+            TOPIC,
+            self.id,
+            vec![data(1, bad_offset_delta.encode())],
+        )]);
         let response = wire.call(&request, version).await?;
-        let refused = &response.responses[0].partition_responses[0];
-        ensure_codes([refused.error_code], &[code(ResponseError::InvalidRecord)])?;
-        ensure!(version >= 8 || refused.error_message.is_none());
+        let rejected = &response.responses[0].partition_responses[0];
+        ensure_codes([rejected.error_code], &[code(ResponseError::InvalidRecord)])?;
+        ensure!(version >= 8 || rejected.error_message.is_none());
         if version < 7 {
             let zstd = Batch {
                 attributes: 4,
@@ -229,9 +233,9 @@ impl Sample {
             let request =
                 request.with_topic_data(vec![topic(TOPIC, self.id, vec![data(1, zstd.encode())])]);
             let response = wire.call(&request, version).await?;
-            let refused = &response.responses[0].partition_responses[0];
+            let rejected = &response.responses[0].partition_responses[0];
             let unsupported = code(ResponseError::UnsupportedCompressionType);
-            ensure_codes([refused.error_code], &[unsupported])?;
+            ensure_codes([rejected.error_code], &[unsupported])?;
         }
         Ok(())
     }
@@ -257,25 +261,25 @@ impl Sample {
 
     /// Builds a fetch of `partitions` from offset 0, which waits if they are empty.
     pub fn waiting_fetch(&self, wait_ms: i32, partitions: &[i32]) -> FetchRequest {
-        let asked: Vec<_> = partitions.iter().map(|p| (*p, 0, -1)).collect();
+        let requested: Vec<_> = partitions.iter().map(|p| (*p, 0, -1)).collect();
         FetchRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_max_wait_ms(wait_ms)
             .with_min_bytes(1)
             .with_max_bytes(1 << 20)
             .with_session_epoch(-1)
-            .with_topics(self.fetch_topics(false, &asked))
+            .with_topics(self.fetch_topics(false, &requested))
     }
 
     async fn fetch(&self, wire: &mut Wire, version: i16) -> Result<()> {
         let by_id = version >= 13;
         let (mut stale, mut ahead) = (-1, -1);
         let mut codes = vec![0, 0, code(ResponseError::OffsetOutOfRange)];
-        let mut asked = vec![(0, 0, -1), (1, 0, -1), (1, 1_000, -1)];
+        let mut requested = vec![(0, 0, -1), (1, 0, -1), (1, 1_000, -1)];
         if version >= 9 {
             stale = self.leader_epoch - 1;
             ahead = self.leader_epoch + 1;
-            asked.extend([(0, 0, stale), (0, 0, ahead)]);
+            requested.extend([(0, 0, stale), (0, 0, ahead)]);
             codes.extend([
                 code(ResponseError::FencedLeaderEpoch),
                 code(ResponseError::UnknownLeaderEpoch),
@@ -285,7 +289,7 @@ impl Sample {
             version < 9 || (stale >= 0 && ahead > 0),
             "epochs start at 1"
         );
-        let mut topics = self.fetch_topics(by_id, &asked);
+        let mut topics = self.fetch_topics(by_id, &requested);
         let missing = FetchTopic::default()
             .with_partitions(vec![FetchPartition::default().with_partition(3)]);
         topics.push(if by_id {
@@ -318,8 +322,8 @@ impl Sample {
         let records = first.records.as_ref().context("records")?;
         let batch = Batch::of(&[b"a record"]).encode().len();
         ensure!(records.len() == batch * usize::try_from(self.produced)?);
-        for (topic, asked) in response.responses.iter().zip(&request.topics) {
-            ensure!(topic.topic == asked.topic && topic.topic_id == asked.topic_id);
+        for (topic, requested) in response.responses.iter().zip(&request.topics) {
+            ensure!(topic.topic == requested.topic && topic.topic_id == requested.topic_id);
         }
         Ok(())
     }
@@ -383,10 +387,10 @@ impl Sample {
     async fn metadata(&self, wire: &mut Wire, version: i16) -> Result<()> {
         let named = |name: &str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         // A topic that is requested twice is described once.
-        let mut asked = vec![named(TOPIC), named("not/a topic"), named(TOPIC)];
+        let mut requested = vec![named(TOPIC), named("not/a topic"), named(TOPIC)];
         let mut codes = vec![0, code(ResponseError::InvalidTopicException)];
         if version >= 4 {
-            asked.push(named(MISSING));
+            requested.push(named(MISSING));
             codes.push(code(ResponseError::UnknownTopicOrPartition));
         }
         if version >= 12 {
@@ -396,10 +400,10 @@ impl Sample {
                     .with_topic_id(id)
             };
             let unknown = Uuid::from_u128(5);
-            asked.extend([by_id(self.id), by_id(unknown)]);
+            requested.extend([by_id(self.id), by_id(unknown)]);
             // The Java client sends this form when the broker resolves its subscription pattern.
             let nameless = |id| by_id(id).with_name(Some(topic_name("")));
-            asked.extend([nameless(self.id), nameless(unknown)]);
+            requested.extend([nameless(self.id), nameless(unknown)]);
             codes.extend([0, code(ResponseError::UnknownTopicId)].repeat(2));
         }
         if matches!(version, 10 | 11) {
@@ -407,11 +411,11 @@ impl Sample {
             let by_id = named("").with_topic_id(self.id);
             let request = MetadataRequest::default().with_topics(Some(vec![named(TOPIC), by_id]));
             let response = wire.call(&request, version).await?;
-            let refused = code(ResponseError::InvalidRequest);
-            ensure_codes(response.topics.iter().map(|t| t.error_code), &[refused; 2])?;
+            let rejected = code(ResponseError::InvalidRequest);
+            ensure_codes(response.topics.iter().map(|t| t.error_code), &[rejected; 2])?;
         }
         let request = MetadataRequest::default()
-            .with_topics(Some(asked))
+            .with_topics(Some(requested))
             .with_allow_auto_topic_creation(version < 4);
         let response = wire.call(&request, version).await?;
         ensure_codes(response.topics.iter().map(|t| t.error_code), &codes)?;
@@ -480,12 +484,12 @@ impl Sample {
                 .clone()
                 .with_topics(vec![topic(TOPIC, vec![partition(0, offset)])]);
             let response = wire.call(&request, version).await?;
-            let answer = &response.topics[0].partitions[0];
+            let result = &response.topics[0].partitions[0];
             ensure_codes(
-                [answer.error_code],
+                [result.error_code],
                 &[code(ResponseError::OffsetOutOfRange)],
             )?;
-            ensure!(answer.low_watermark == -1);
+            ensure!(result.low_watermark == -1);
         }
         Ok(())
     }
@@ -536,8 +540,8 @@ impl Sample {
         )?;
         ensure!(all[0].end_offset == self.produced && all[0].leader_epoch == epoch);
         // Neither a future epoch nor an undefined epoch has an end offset.
-        for endless in [all[1], all[5]] {
-            ensure!(endless.end_offset == -1 && endless.leader_epoch == -1);
+        for undefined in [all[1], all[5]] {
+            ensure!(undefined.end_offset == -1 && undefined.leader_epoch == -1);
         }
         Ok(())
     }
@@ -567,13 +571,13 @@ impl Sample {
         ensure!(response.topics[0].partitions[0].partition_index == 1);
         ensure!(response.next_cursor.is_none());
         for (name, partition) in [(TOPIC, -1), ("not-asked-for", 0)] {
-            let nowhere = Cursor::default()
+            let invalid_cursor = Cursor::default()
                 .with_topic_name(topic_name(name))
                 .with_partition_index(partition);
-            let request = request.clone().with_cursor(Some(nowhere));
+            let request = request.clone().with_cursor(Some(invalid_cursor));
             let response = wire.call(&request, version).await?;
-            let refused = code(ResponseError::InvalidRequest);
-            ensure_codes(response.topics.iter().map(|t| t.error_code), &[refused; 2])?;
+            let rejected = code(ResponseError::InvalidRequest);
+            ensure_codes(response.topics.iter().map(|t| t.error_code), &[rejected; 2])?;
         }
         Ok(())
     }
@@ -588,8 +592,11 @@ async fn init_producer_id(wire: &mut Wire, version: i16) -> Result<()> {
     ensure_codes([first.error_code, second.error_code], &[0, 0])?;
     ensure!(first.producer_id != second.producer_id && first.producer_epoch == 0);
     let empty = request.with_transactional_id(Some(TransactionalId(text(""))));
-    let refused = wire.call(&empty, version).await?;
-    ensure_codes([refused.error_code], &[code(ResponseError::InvalidRequest)])
+    let rejected = wire.call(&empty, version).await?;
+    ensure_codes(
+        [rejected.error_code],
+        &[code(ResponseError::InvalidRequest)],
+    )
 }
 
 async fn describe_log_dirs(wire: &mut Wire, version: i16) -> Result<()> {
@@ -597,10 +604,10 @@ async fn describe_log_dirs(wire: &mut Wire, version: i16) -> Result<()> {
         topic: text(name),
         partitions,
     };
-    let asked = vec![topic(TOPIC, vec![0, 9]), topic(MISSING, vec![0])];
-    for asked in [Some(asked), None] {
-        let all = asked.is_none();
-        let request = DescribeLogDirsRequest { topics: asked };
+    let requested = vec![topic(TOPIC, vec![0, 9]), topic(MISSING, vec![0])];
+    for requested in [Some(requested), None] {
+        let all = requested.is_none();
+        let request = DescribeLogDirsRequest { topics: requested };
         let response = wire.call(&request, version).await?;
         ensure!(response.error_code == 0 && response.results.len() == 1);
         let dir = &response.results[0];
@@ -615,14 +622,17 @@ async fn describe_log_dirs(wire: &mut Wire, version: i16) -> Result<()> {
 }
 
 async fn elect_leaders(wire: &mut Wire, version: i16) -> Result<()> {
-    let asked = |topic: &str, partitions: &[i32]| {
+    let requested = |topic: &str, partitions: &[i32]| {
         TopicPartitions::default()
             .with_topic(topic_name(topic))
             .with_partitions(partitions.to_vec())
     };
     let request = ElectLeadersRequest::default()
         .with_timeout_ms(TIMEOUT_MS)
-        .with_topic_partitions(Some(vec![asked(TOPIC, &[0, 9]), asked(MISSING, &[0])]));
+        .with_topic_partitions(Some(vec![
+            requested(TOPIC, &[0, 9]),
+            requested(MISSING, &[0]),
+        ]));
     let not_needed = code(ResponseError::ElectionNotNeeded);
     let unknown = code(ResponseError::UnknownTopicOrPartition);
     // Election type 0 is preferred and 1 is unclean. Version 0 supports only preferred elections.

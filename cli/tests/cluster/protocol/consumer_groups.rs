@@ -11,7 +11,7 @@ use tidelog_tests::read::topic_name;
 use tidelog_tests::wire::Wire;
 
 use super::calls::{TOPIC, code, ensure_codes, text};
-use super::groups::coordinator_serves;
+use super::groups::wait_for_coordinator;
 
 const RESOURCE_TOPIC: i8 = 2;
 const RESOURCE_BROKER: i8 = 4;
@@ -27,7 +27,7 @@ pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     }
 }
 
-fn joining(group: &str, member: &str) -> ConsumerGroupHeartbeatRequest {
+fn join_request(group: &str, member: &str) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_member_id(text(member))
@@ -38,73 +38,73 @@ fn joining(group: &str, member: &str) -> ConsumerGroupHeartbeatRequest {
 
 async fn heartbeat(wire: &mut Wire, version: i16) -> Result<()> {
     let group = format!("next-{version}");
-    coordinator_serves(wire, &group).await?;
+    wait_for_coordinator(wire, &group).await?;
     // Before version 1 the coordinator generates the member ID.
     let id = if version == 0 { "" } else { "me" };
-    let joined = wire.call(&joining(&group, id), version).await?;
+    let joined = wire.call(&join_request(&group, id), version).await?;
     ensure_codes([joined.error_code], &[0])?;
     ensure!(joined.member_epoch == 1 && joined.heartbeat_interval_ms == 5_000);
     let id = joined.member_id.context("no member id")?;
     ensure!((version == 0) == (id.len() == 36));
-    let told = joined.assignment.context("no assignment")?.topic_partitions;
-    ensure!(told.len() == 1 && !told[0].partitions.is_empty());
+    let assigned = joined.assignment.context("no assignment")?.topic_partitions;
+    ensure!(assigned.len() == 1 && !assigned[0].partitions.is_empty());
 
-    let held = TopicPartitions::default()
-        .with_topic_id(told[0].topic_id)
-        .with_partitions(told[0].partitions.clone());
-    let still = ConsumerGroupHeartbeatRequest::default()
+    let owned = TopicPartitions::default()
+        .with_topic_id(assigned[0].topic_id)
+        .with_partitions(assigned[0].partitions.clone());
+    let steady = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(GroupId(text(&group)))
         .with_member_id(id)
         .with_member_epoch(1)
-        .with_topic_partitions(Some(vec![held]));
-    let beat = wire.call(&still, version).await?;
-    ensure_codes([beat.error_code], &[0])?;
+        .with_topic_partitions(Some(vec![owned]));
+    let heartbeat_response = wire.call(&steady, version).await?;
+    ensure_codes([heartbeat_response.error_code], &[0])?;
     ensure!(
-        beat.assignment.is_none(),
+        heartbeat_response.assignment.is_none(),
         "an unchanged assignment must be omitted"
     );
 
-    let mut refused = vec![
+    let mut rejected = vec![
         (
-            still.clone().with_member_epoch(9),
+            steady.clone().with_member_epoch(9),
             ResponseError::FencedMemberEpoch,
         ),
         (
-            still.clone().with_member_id(text("nobody")),
+            steady.clone().with_member_id(text("nobody")),
             ResponseError::UnknownMemberId,
         ),
         (
-            still.clone().with_group_id(GroupId(text("none"))),
+            steady.clone().with_group_id(GroupId(text("none"))),
             ResponseError::GroupIdNotFound,
         ),
         (
-            still.clone().with_group_id(GroupId(text(""))),
+            steady.clone().with_group_id(GroupId(text(""))),
             ResponseError::InvalidRequest,
         ),
         (
-            joining(&group, "you").with_server_assignor(Some(text("sticky"))),
+            join_request(&group, "you").with_server_assignor(Some(text("sticky"))),
             ResponseError::UnsupportedAssignor,
         ),
     ];
     if version >= 1 {
-        let pattern = joining(&group, "you").with_subscribed_topic_regex(Some(text("(")));
-        refused.push((pattern, ResponseError::InvalidRegularExpression));
+        let pattern = join_request(&group, "you").with_subscribed_topic_regex(Some(text("(")));
+        rejected.push((pattern, ResponseError::InvalidRegularExpression));
     }
-    for (request, error) in refused {
-        let answer = wire.call(&request, version).await?;
-        ensure_codes([answer.error_code], &[code(error)])?;
-        ensure!(answer.error_message.is_some());
+    for (request, error) in rejected {
+        let response = wire.call(&request, version).await?;
+        ensure_codes([response.error_code], &[code(error)])?;
+        ensure!(response.error_message.is_some());
     }
     if version >= 1 {
         // Subscribes to the same topic by regex only.
-        let pattern = joining(&group, "you")
+        let pattern = join_request(&group, "you")
             .with_subscribed_topic_names(Some(Vec::new()))
             .with_subscribed_topic_regex(Some(text(format!(r"\Q{TOPIC}\E"))));
-        let answer = wire.call(&pattern, version).await?;
-        ensure_codes([answer.error_code], &[0])?;
-        ensure!(answer.member_epoch == 2);
+        let response = wire.call(&pattern, version).await?;
+        ensure_codes([response.error_code], &[0])?;
+        ensure!(response.member_epoch == 2);
     }
-    let left = wire.call(&still.with_member_epoch(-1), version).await?;
+    let left = wire.call(&steady.with_member_epoch(-1), version).await?;
     ensure_codes([left.error_code], &[0])?;
     ensure!(left.member_epoch == -1);
     Ok(())
@@ -112,9 +112,9 @@ async fn heartbeat(wire: &mut Wire, version: i16) -> Result<()> {
 
 async fn describe(wire: &mut Wire, version: i16) -> Result<()> {
     let group = format!("next-described-{version}");
-    coordinator_serves(wire, &group).await?;
+    wait_for_coordinator(wire, &group).await?;
     ensure_codes(
-        [wire.call(&joining(&group, "me"), 1).await?.error_code],
+        [wire.call(&join_request(&group, "me"), 1).await?.error_code],
         &[0],
     )?;
     let ids = [group.as_str(), "none", ""].map(|id| GroupId(text(id)));
@@ -184,6 +184,6 @@ async fn list_config_resources(wire: &mut Wire, version: i16) -> Result<()> {
         ensure!(found, "{name} is not among {:?}", listed.config_resources);
     }
     let unknown = ListConfigResourcesRequest::default().with_resource_types(vec![77]);
-    let refused = wire.call(&unknown, version).await?.error_code;
-    ensure_codes([refused], &[code(ResponseError::UnsupportedVersion)])
+    let rejected = wire.call(&unknown, version).await?.error_code;
+    ensure_codes([rejected], &[code(ResponseError::UnsupportedVersion)])
 }

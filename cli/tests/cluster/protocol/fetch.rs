@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::Target;
 use super::topics::create_topic_with;
-use crate::RECOVERY_LIMIT;
+use crate::RECOVERY_TIMEOUT;
 
 const VALUE: &[u8] = b"a record of some bytes";
 
@@ -43,7 +43,7 @@ impl Topic {
         let topic = Self { name, id };
         // Wait until the leaders serve requests.
         let all: Vec<_> = (0..partitions).map(|p| (p, 0)).collect();
-        wait::until("leaders", RECOVERY_LIMIT, async || {
+        wait::until("leaders", RECOVERY_TIMEOUT, async || {
             let request = topic.fetch(12, &all).with_max_wait_ms(0);
             let codes = codes(&wire.call(&request, 12).await?);
             Ok(codes.iter().all(|code| *code == 0).then_some(()))
@@ -82,7 +82,7 @@ impl Topic {
             })
     }
 
-    fn forget(&self, version: i16, partitions: &[i32]) -> Vec<ForgottenTopic> {
+    fn forgotten_topics(&self, version: i16, partitions: &[i32]) -> Vec<ForgottenTopic> {
         let forgotten = ForgottenTopic::default().with_partitions(partitions.to_vec());
         vec![if version >= 13 {
             forgotten.with_topic_id(self.id)
@@ -125,7 +125,7 @@ fn codes(response: &FetchResponse) -> Vec<i16> {
 }
 
 /// Returns the partitions in the response, each with the size of its records in bytes.
-fn told(response: &FetchResponse) -> Vec<(i32, usize)> {
+fn partition_sizes(response: &FetchResponse) -> Vec<(i32, usize)> {
     let topics = response.responses.iter();
     topics
         .flat_map(|t| &t.partitions)
@@ -134,7 +134,7 @@ fn told(response: &FetchResponse) -> Vec<(i32, usize)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_tell_only_what_changed() -> Result<()> {
+async fn incremental_fetches_return_only_changed_partitions() -> Result<()> {
     let target = Target::start().await?;
     let mut wire = Wire::connect(target.broker).await?;
     let batch = Batch::of(&[VALUE]).encode().len();
@@ -154,7 +154,7 @@ async fn sessions_tell_only_what_changed() -> Result<()> {
             id > 0 && response.error_code == 0,
             "v{version}: {response:?}"
         );
-        ensure!(told(&response) == [(0, 0), (1, 0), (2, 0)]);
+        ensure!(partition_sizes(&response) == [(0, 0), (1, 0), (2, 0)]);
         let next = |epoch, changed: &[(i32, i64)]| {
             topic
                 .fetch(version, changed)
@@ -162,18 +162,28 @@ async fn sessions_tell_only_what_changed() -> Result<()> {
                 .with_session_epoch(epoch)
         };
         let response = wire.call(&next(1, &[]), version).await?;
-        ensure!(told(&response).is_empty() && response.session_id == id);
+        ensure!(partition_sizes(&response).is_empty() && response.session_id == id);
 
         topic.produce(&mut wire, 1, 1).await?;
         let response = wire.call(&next(2, &[]), version).await?;
-        ensure!(told(&response) == [(1, batch)], "v{version}: {response:?}");
+        ensure!(
+            partition_sizes(&response) == [(1, batch)],
+            "v{version}: {response:?}"
+        );
         let response = wire.call(&next(3, &[(1, 1)]), version).await?;
-        ensure!(told(&response).is_empty(), "v{version}: {response:?}");
+        ensure!(
+            partition_sizes(&response).is_empty(),
+            "v{version}: {response:?}"
+        );
 
         topic.produce(&mut wire, 1, 1).await?;
-        let forgetful = next(4, &[]).with_forgotten_topics_data(topic.forget(version, &[1]));
-        let response = wire.call(&forgetful, version).await?;
-        ensure!(told(&response).is_empty(), "v{version}: {response:?}");
+        let with_forgotten =
+            next(4, &[]).with_forgotten_topics_data(topic.forgotten_topics(version, &[1]));
+        let response = wire.call(&with_forgotten, version).await?;
+        ensure!(
+            partition_sizes(&response).is_empty(),
+            "v{version}: {response:?}"
+        );
 
         let errors = [
             (
@@ -202,7 +212,7 @@ async fn sessions_tell_only_what_changed() -> Result<()> {
         }
         let last = topic.fetch(version, &[(1, 0)]).with_session_id(id);
         let response = wire.call(&last, version).await?;
-        ensure!(response.session_id == 0 && told(&response) == [(1, 2 * batch)]);
+        ensure!(response.session_id == 0 && partition_sizes(&response) == [(1, 2 * batch)]);
         let response = wire.call(&next(5, &[]), version).await?;
         ensure!(response.error_code == ResponseError::FetchSessionIdNotFound.code());
     }
@@ -229,15 +239,18 @@ async fn a_long_poll_ends_with_enough_bytes_from_all_its_partitions() -> Result<
         .with_session_epoch(1)
         .with_min_bytes(i32::try_from(2 * batch)?)
         .with_max_wait_ms(WAIT_MS);
-    let began = Instant::now();
+    let started = Instant::now();
     let (correlation_id, body) = wire.encode(&poll, 18)?;
     wire.send_frame(&body).await?;
     topic.produce(&mut producer, 0, 1).await?;
     topic.produce(&mut producer, 1, 1).await?;
     let mut frame = wire.receive_frame().await?.context("no response")?;
     let response = Wire::decode::<FetchRequest>(&mut frame, 18, correlation_id)?;
-    ensure!(told(&response) == [(0, batch), (1, batch)], "{response:?}");
-    ensure!(began.elapsed() < Duration::from_millis(WAIT_MS as u64));
+    ensure!(
+        partition_sizes(&response) == [(0, batch), (1, batch)],
+        "{response:?}"
+    );
+    ensure!(started.elapsed() < Duration::from_millis(WAIT_MS as u64));
 
     // A `min_bytes` large enough that the broker counts incoming bytes before it reads them.
     let large = vec![7; 50_000];
@@ -251,48 +264,54 @@ async fn a_long_poll_ends_with_enough_bytes_from_all_its_partitions() -> Result<
     }
     let mut frame = wire.receive_frame().await?.context("no response")?;
     let response = Wire::decode::<FetchRequest>(&mut frame, 12, correlation_id)?;
-    let got: usize = told(&response).iter().map(|(_, bytes)| bytes).sum();
+    let got: usize = partition_sizes(&response)
+        .iter()
+        .map(|(_, bytes)| bytes)
+        .sum();
     ensure!(got >= 200_000, "{got}");
-    ensure!(began.elapsed() < Duration::from_millis(WAIT_MS as u64));
+    ensure!(started.elapsed() < Duration::from_millis(WAIT_MS as u64));
 
     // Neither a fetch without partitions nor a fetch with an error may wait.
-    let began = Instant::now();
+    let started = Instant::now();
     let nothing = topic.fetch(18, &[]).with_max_wait_ms(WAIT_MS);
     ensure!(wire.call(&nothing, 18).await?.responses.is_empty());
     let beyond = topic.fetch(18, &[(0, 99)]).with_max_wait_ms(WAIT_MS);
     let response = wire.call(&beyond, 18).await?;
     ensure!(codes(&response) == [ResponseError::OffsetOutOfRange.code()]);
-    ensure!(began.elapsed() < Duration::from_millis(WAIT_MS as u64));
+    ensure!(started.elapsed() < Duration::from_millis(WAIT_MS as u64));
     Ok(())
 }
 
 /// A consumer whose `min_bytes` is close to the response size limit, to save requests, still
 /// catches up without waiting.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_waits_for_what_is_there_already() -> Result<()> {
+async fn a_fetch_does_not_wait_when_enough_data_is_available() -> Result<()> {
     const WAIT_MS: i32 = 20_000;
     let target = Target::start().await?;
     let mut wire = Wire::connect(target.broker).await?;
     let topic = Topic::create(&mut wire, "behind", 1).await?;
     topic.produce(&mut wire, 0, 8).await?;
     let batch = Batch::of(&[VALUE]).encode().len();
-    let began = Instant::now();
+    let started = Instant::now();
     // (min bytes, response limit, partition limit, expected whole batches)
     let mut cases = vec![
         (2 * batch + 5, 1 << 20, 2 * batch + 5, 2),
         (1 << 30, 3 * batch + 5, 1 << 20, 3),
     ];
-    if target.is_ours {
+    if target.is_tidelog {
         // Kafka waits here, although the partition limit allows no more data.
         cases.push((6 * batch, 1 << 20, 2 * batch + 5, 2));
     }
-    for (min, whole, each, expected) in cases {
+    for (min, response_limit, partition_limit, expected) in cases {
         let mut request = topic.fetch(12, &[(0, 0)]).with_max_wait_ms(WAIT_MS);
         request.min_bytes = min as i32;
-        request.max_bytes = whole as i32;
-        request.topics[0].partitions[0].partition_max_bytes = each as i32;
-        let got = told(&wire.call(&request, 12).await?)[0].1;
-        ensure!(got / batch == expected, "{min}, {whole}, {each}: {got}");
+        request.max_bytes = response_limit as i32;
+        request.topics[0].partitions[0].partition_max_bytes = partition_limit as i32;
+        let got = partition_sizes(&wire.call(&request, 12).await?)[0].1;
+        ensure!(
+            got / batch == expected,
+            "{min}, {response_limit}, {partition_limit}: {got}"
+        );
     }
 
     // Two segments: the first one can no longer grow.
@@ -306,14 +325,14 @@ async fn nobody_waits_for_what_is_there_already() -> Result<()> {
     request.min_bytes = 40 << 20;
     request.max_bytes = 50 << 20;
     request.topics[0].partitions[0].partition_max_bytes = 50 << 20;
-    let got = told(&wire.call(&request, 12).await?)[0].1;
+    let got = partition_sizes(&wire.call(&request, 12).await?)[0].1;
     ensure!(got >= 700_000, "{got}");
-    ensure!(began.elapsed() < Duration::from_millis(WAIT_MS as u64));
+    ensure!(started.elapsed() < Duration::from_millis(WAIT_MS as u64));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn size_limits_hold_with_one_batch_at_least() -> Result<()> {
+async fn size_limits_apply_but_allow_one_batch() -> Result<()> {
     let target = Target::start().await?;
     let mut wire = Wire::connect(target.broker).await?;
     let topic = Topic::create(&mut wire, "sized", 2).await?;
@@ -322,10 +341,10 @@ async fn size_limits_hold_with_one_batch_at_least() -> Result<()> {
     }
     let batch = Batch::of(&[VALUE]).encode().len();
     let both = [(0, 0), (1, 0)];
-    let limited = |whole: usize, each: usize| {
-        let mut request = topic.fetch(12, &both).with_max_bytes(whole as i32);
+    let limited = |response_limit: usize, partition_limit: usize| {
+        let mut request = topic.fetch(12, &both).with_max_bytes(response_limit as i32);
         for partition in &mut request.topics[0].partitions {
-            partition.partition_max_bytes = each as i32;
+            partition.partition_max_bytes = partition_limit as i32;
         }
         request
     };
@@ -340,20 +359,31 @@ async fn size_limits_hold_with_one_batch_at_least() -> Result<()> {
         (1 << 20, 1, [batch, 0]),
         (0, 0, [batch, 0]),
     ];
-    for (whole, each, expected) in cases {
-        let response = wire.call(&limited(whole, each), 12).await?;
-        let got: Vec<_> = told(&response).iter().map(|(_, bytes)| *bytes).collect();
+    for (response_limit, partition_limit, expected) in cases {
+        let response = wire
+            .call(&limited(response_limit, partition_limit), 12)
+            .await?;
+        let got: Vec<_> = partition_sizes(&response)
+            .iter()
+            .map(|(_, bytes)| *bytes)
+            .collect();
         // Kafka truncates a batch that exceeds the partition limit, and the client discards the
         // partial batch.
         let whole_batches: Vec<_> = got.iter().map(|bytes| bytes / batch * batch).collect();
-        ensure!(whole_batches == expected, "{whole}, {each}: {got:?}");
-        ensure!(!target.is_ours || got == expected, "partial batch: {got:?}");
+        ensure!(
+            whole_batches == expected,
+            "{response_limit}, {partition_limit}: {got:?}"
+        );
+        ensure!(
+            !target.is_tidelog || got == expected,
+            "partial batch: {got:?}"
+        );
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_knows_another_history_is_told_where_they_part() -> Result<()> {
+async fn a_diverged_client_receives_the_diverging_epoch() -> Result<()> {
     let target = Target::start().await?;
     let mut wire = Wire::connect(target.broker).await?;
     let topic = Topic::create(&mut wire, "diverged", 1).await?;
@@ -388,7 +418,7 @@ async fn a_client_that_knows_another_history_is_told_where_they_part() -> Result
 }
 
 /// Puts each broker in its own rack.
-async fn give_racks(cluster: &mut Cluster) -> Result<()> {
+async fn assign_racks(cluster: &mut Cluster) -> Result<()> {
     let seeds: Vec<_> = cluster
         .brokers
         .iter()
@@ -410,15 +440,15 @@ async fn give_racks(cluster: &mut Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
     let mut cluster = Cluster::start().await?;
-    give_racks(&mut cluster).await?;
+    assign_racks(&mut cluster).await?;
     topics::create(&cluster, "racked", 1, 3).await?;
-    let leader = wait::until("the leader serves requests", RECOVERY_LIMIT, async || {
+    let leader = wait::until("the leader serves requests", RECOVERY_TIMEOUT, async || {
         let leader = topics::leader_of(&cluster, "racked", 0).await?;
         let partition = ListOffsetsPartition::default().with_timestamp(-1);
-        let asked = ListOffsetsTopic::default()
+        let requested = ListOffsetsTopic::default()
             .with_name(topic_name("racked"))
             .with_partitions(vec![partition]);
-        let request = ListOffsetsRequest::default().with_topics(vec![asked]);
+        let request = ListOffsetsRequest::default().with_topics(vec![requested]);
         let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
         let response = wire.call(&request, 5).await?;
         Ok((response.topics[0].partitions[0].error_code == 0).then_some(leader))
@@ -440,7 +470,7 @@ async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
         ("rack-9".to_owned(), -1),
         (String::new(), -1),
     ] {
-        let began = Instant::now();
+        let started = Instant::now();
         let request = fetch(rack.clone()).with_max_wait_ms(20_000);
         let response = wire.call(&request, 12).await?;
         let partition = &response.responses[0].partitions[0];
@@ -451,17 +481,17 @@ async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
         let bytes = partition.records.as_ref().map_or(0, |r| r.len());
         ensure!(bytes == if expected == -1 { 2 * batch } else { 0 });
         ensure!(
-            began.elapsed() < Duration::from_secs(20),
+            started.elapsed() < Duration::from_secs(20),
             "the fetch waited until its timeout"
         );
     }
 
     let mut follower = Wire::connect(cluster.broker(near).kafka).await?;
-    wait::until("the follower serves", RECOVERY_LIMIT, async || {
+    wait::until("the follower serves", RECOVERY_TIMEOUT, async || {
         let response = follower.call(&fetch(format!("rack-{near}")), 12).await?;
         let partition = &response.responses[0].partitions[0];
         ensure!(partition.error_code == 0 && partition.preferred_read_replica == -1);
-        Ok((told(&response) == [(0, 2 * batch)]).then_some(()))
+        Ok((partition_sizes(&response) == [(0, 2 * batch)]).then_some(()))
     })
     .await?;
     // An offset that the leader may already have exposed must not cause an offset reset.
@@ -477,7 +507,7 @@ async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
 /// Otherwise kcat, and any other consumer that stops at the end, would mistake part of a partition
 /// for all of it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_that_may_be_behind_tells_of_no_end() -> Result<()> {
+async fn a_possibly_stale_replica_does_not_report_end_of_partition() -> Result<()> {
     const END: i64 = 2;
     let mut cluster = Cluster::start().await?;
     // Losing one of its two replicas leaves the partition leaderless while the cluster stays
@@ -490,45 +520,49 @@ async fn a_replica_that_may_be_behind_tells_of_no_end() -> Result<()> {
         name: "ends",
         id: Uuid::nil(),
     };
-    let ask = async |cluster: &Cluster, broker, offset| {
+    let fetch_from = async |cluster: &Cluster, broker, offset| {
         let mut wire = Wire::connect(cluster.broker(broker).kafka).await?;
         read::fetch(&mut wire, topic.name, 0, offset).await
     };
-    let refused = (ResponseError::NotLeaderOrFollower.code(), -1);
-    let until = async |cluster: &Cluster, broker, offset, expected| {
+    let rejected = (ResponseError::NotLeaderOrFollower.code(), -1);
+    let wait_for = async |cluster: &Cluster, broker, offset, expected| {
         let what = format!("{expected:?} from broker {broker}");
-        wait::until(&what, RECOVERY_LIMIT, async || {
-            let told = ask(cluster, broker, offset).await?;
-            Ok(((told.error_code, told.high_watermark) == expected).then_some(()))
+        wait::until(&what, RECOVERY_TIMEOUT, async || {
+            let fetched = fetch_from(cluster, broker, offset).await?;
+            Ok(((fetched.error_code, fetched.high_watermark) == expected).then_some(()))
         })
         .await
     };
-    wait::until("the preferred replica serves", RECOVERY_LIMIT, async || {
-        read::leaders_end_offset(cluster.broker(first).kafka, topic.name, 0).await?;
-        Ok(Some(()))
-    })
+    wait::until(
+        "the preferred replica serves",
+        RECOVERY_TIMEOUT,
+        async || {
+            read::leader_end_offset(cluster.broker(first).kafka, topic.name, 0).await?;
+            Ok(Some(()))
+        },
+    )
     .await?;
     let mut wire = Wire::connect(cluster.broker(first).kafka).await?;
     topic.produce(&mut wire, 0, 2).await?;
-    until(&cluster, second, END, (0, END)).await?;
+    wait_for(&cluster, second, END, (0, END)).await?;
 
     // Without a leader, a follower serves only the records that it has.
     cluster.broker_mut(first).kill()?;
-    until(&cluster, second, END, refused).await?;
-    until(&cluster, second, 0, (0, END)).await?;
+    wait_for(&cluster, second, END, rejected).await?;
+    wait_for(&cluster, second, 0, (0, END)).await?;
 
     // A restarted replica has the records in its journal, but does not know that they are
     // committed.
     cluster.broker_mut(second).kill()?;
     cluster.restart(first).await?;
     for offset in 0..=END {
-        let told = ask(&cluster, first, offset).await?;
-        let has_records = told.records.as_ref().is_some_and(|r| !r.is_empty());
-        let is_refused = told.error_code != 0 && told.high_watermark != offset;
-        ensure!(has_records || is_refused, "at {offset}: {told:?}");
+        let fetched = fetch_from(&cluster, first, offset).await?;
+        let has_records = fetched.records.as_ref().is_some_and(|r| !r.is_empty());
+        let is_rejected = fetched.error_code != 0 && fetched.high_watermark != offset;
+        ensure!(has_records || is_rejected, "at {offset}: {fetched:?}");
     }
 
     cluster.restart(second).await?;
-    until(&cluster, first, END, (0, END)).await?;
-    until(&cluster, second, END, (0, END)).await
+    wait_for(&cluster, first, END, (0, END)).await?;
+    wait_for(&cluster, second, END, (0, END)).await
 }

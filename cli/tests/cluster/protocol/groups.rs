@@ -52,7 +52,7 @@ pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
 }
 
 /// Waits until the group's coordinator serves requests. The first call creates the offsets topic.
-pub async fn coordinator_serves(wire: &mut Wire, group: &str) -> Result<()> {
+pub async fn wait_for_coordinator(wire: &mut Wire, group: &str) -> Result<()> {
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)]);
     let fetch = OffsetFetchRequest {
         group_id: text(group),
@@ -70,7 +70,7 @@ pub async fn coordinator_serves(wire: &mut Wire, group: &str) -> Result<()> {
 }
 
 async fn find_coordinator(wire: &mut Wire, version: i16) -> Result<()> {
-    coordinator_serves(wire, "found").await?;
+    wait_for_coordinator(wire, "found").await?;
     // The group and transaction key types are accepted, and an unknown type is rejected.
     let kinds: &[(i8, i16)] = match version {
         0 => &[(0, 0)],
@@ -132,7 +132,7 @@ fn join_request(group: &str, member: &str, version: i16) -> JoinGroupRequest {
 
 /// Joins as the only member.
 async fn join(wire: &mut Wire, group: &str, version: i16) -> Result<Joined> {
-    coordinator_serves(wire, group).await?;
+    wait_for_coordinator(wire, group).await?;
     let mut response = wire
         .call(&join_request(group, "", version), version)
         .await?;
@@ -188,7 +188,7 @@ fn sync_request(group: &str, joined: &Joined) -> SyncGroupRequest {
 }
 
 /// Joins and syncs as the only member.
-async fn stable(wire: &mut Wire, group: &str) -> Result<Joined> {
+async fn join_and_sync(wire: &mut Wire, group: &str) -> Result<Joined> {
     let joined = join(wire, group, 5).await?;
     let response = wire.call(&sync_request(group, &joined), 3).await?;
     ensure_codes([response.error_code], &[0])?;
@@ -226,7 +226,7 @@ async fn sync_group(wire: &mut Wire, version: i16) -> Result<()> {
 
 async fn heartbeat(wire: &mut Wire, version: i16) -> Result<()> {
     let group = format!("heartbeat-{version}");
-    let joined = stable(wire, &group).await?;
+    let joined = join_and_sync(wire, &group).await?;
     let request = |group: &str, generation, member: &str| {
         HeartbeatRequest::default()
             .with_group_id(group_id(group))
@@ -263,7 +263,7 @@ async fn heartbeat(wire: &mut Wire, version: i16) -> Result<()> {
 
 async fn leave_group(wire: &mut Wire, version: i16) -> Result<()> {
     let group = format!("leave-{version}");
-    let joined = stable(wire, &group).await?;
+    let joined = join_and_sync(wire, &group).await?;
     let unknown = code(ResponseError::UnknownMemberId);
     if version < 3 {
         let request = LeaveGroupRequest::default()
@@ -285,17 +285,17 @@ async fn leave_group(wire: &mut Wire, version: i16) -> Result<()> {
 }
 
 /// A topic's name and ID. Each request version serializes only one of them.
-type Named<'a> = (&'a str, Uuid);
+type TopicRef<'a> = (&'a str, Uuid);
 
 /// A topic that does not exist.
-const ABSENT: Named<'static> = (MISSING, Uuid::from_u128(5));
+const ABSENT: TopicRef<'static> = (MISSING, Uuid::from_u128(5));
 
 /// Index, offset and metadata of partitions.
 type Committed<'a> = [(i32, i64, &'a str)];
 
 fn commit_request(
     (group, generation, member): (&str, i32, &str),
-    topics: &[(Named<'_>, &Committed<'_>)],
+    topics: &[(TopicRef<'_>, &Committed<'_>)],
 ) -> OffsetCommitRequest {
     let topics = topics.iter().map(|((name, topic_id), partitions)| {
         let partitions =
@@ -324,7 +324,7 @@ fn commit_request(
 
 async fn offset_commit(wire: &mut Wire, version: i16) -> Result<()> {
     let group = format!("commit-{version}");
-    coordinator_serves(wire, &group).await?;
+    wait_for_coordinator(wire, &group).await?;
     let sample = (TOPIC, topic_id(wire, TOPIC).await?);
     let long = "x".repeat(5_000);
     // Commit as a non-member.
@@ -348,12 +348,12 @@ async fn offset_commit(wire: &mut Wire, version: i16) -> Result<()> {
     };
     ensure_codes(codes(&response), &[0, large, missing, absent])?;
     for (_, id) in [sample, ABSENT] {
-        let told = response.topics.iter().any(|t| t.topic_id == id);
-        ensure!(told == (version >= 10), "{response:?}");
+        let returned = response.topics.iter().any(|t| t.topic_id == id);
+        ensure!(returned == (version >= 10), "{response:?}");
     }
     // Commit as a member, with a stale generation, as an unknown member, and without a generation.
     let group = format!("commit-member-{version}");
-    let joined = stable(wire, &group).await?;
+    let joined = join_and_sync(wire, &group).await?;
     let illegal = code(ResponseError::IllegalGeneration);
     let unknown = code(ResponseError::UnknownMemberId);
     for (generation, member, expected) in [
@@ -366,9 +366,9 @@ async fn offset_commit(wire: &mut Wire, version: i16) -> Result<()> {
         let response = wire.call(&commit, version).await?;
         ensure_codes(codes(&response), &[expected])?;
     }
-    let gone = commit_request(("no-such-group", 3, "m"), &[(sample, &[(0, 1, "")])]);
-    coordinator_serves(wire, "no-such-group").await?;
-    let response = wire.call(&gone, version).await?;
+    let unknown_group = commit_request(("no-such-group", 3, "m"), &[(sample, &[(0, 1, "")])]);
+    wait_for_coordinator(wire, "no-such-group").await?;
+    let response = wire.call(&unknown_group, version).await?;
     let expected = if version >= 9 {
         ResponseError::GroupIdNotFound
     } else {
@@ -378,7 +378,7 @@ async fn offset_commit(wire: &mut Wire, version: i16) -> Result<()> {
 }
 
 async fn commit(wire: &mut Wire, group: &str, offset: i64) -> Result<()> {
-    coordinator_serves(wire, group).await?;
+    wait_for_coordinator(wire, group).await?;
     let sample = (TOPIC, Uuid::nil());
     let request = commit_request((group, -1, ""), &[(sample, &[(0, offset, "note")])]);
     let response = wire.call(&request, 8).await?;
@@ -389,7 +389,7 @@ async fn offset_fetch(wire: &mut Wire, version: i16) -> Result<()> {
     let group = format!("fetch-{version}");
     commit(wire, &group, 1).await?;
     if version >= 8 {
-        return offset_fetch_of_groups(wire, &group, version).await;
+        return offset_fetch_multiple_groups(wire, &group, version).await;
     }
     let topic = OffsetFetchRequestTopic {
         name: text(TOPIC),
@@ -418,14 +418,14 @@ async fn offset_fetch(wire: &mut Wire, version: i16) -> Result<()> {
     Ok(())
 }
 
-async fn offset_fetch_of_groups(wire: &mut Wire, group: &str, version: i16) -> Result<()> {
+async fn offset_fetch_multiple_groups(wire: &mut Wire, group: &str, version: i16) -> Result<()> {
     let sample = topic_id(wire, TOPIC).await?;
-    let topic = |(name, topic_id): Named<'_>, partitions: &[i32]| OffsetFetchRequestTopics {
+    let topic = |(name, topic_id): TopicRef<'_>, partitions: &[i32]| OffsetFetchRequestTopics {
         name: text(name),
         topic_id,
         partition_indexes: partitions.to_vec(),
     };
-    let asked = |name: &str, topics| OffsetFetchRequestGroup {
+    let requested = |name: &str, topics| OffsetFetchRequestGroup {
         group_id: text(name),
         topics,
         ..OffsetFetchRequestGroup::default()
@@ -433,19 +433,19 @@ async fn offset_fetch_of_groups(wire: &mut Wire, group: &str, version: i16) -> R
     let topics = vec![topic(ABSENT, &[3]), topic((TOPIC, sample), &[0, 1])];
     let request = OffsetFetchRequest {
         groups: vec![
-            asked(group, Some(topics)),
-            asked(group, None),
-            asked("nothing", None),
+            requested(group, Some(topics)),
+            requested(group, None),
+            requested("nothing", None),
         ],
         require_stable: true,
         ..OffsetFetchRequest::default()
     };
-    coordinator_serves(wire, "nothing").await?;
+    wait_for_coordinator(wire, "nothing").await?;
     let response = wire.call(&request, version).await?;
     ensure_codes(response.groups.iter().map(|g| g.error_code), &[0, 0, 0])?;
-    let of = |index: usize| {
+    let group_result = |index: usize| {
         let topics = response.groups[index].topics.iter();
-        let mut told: Vec<_> = topics
+        let mut returned: Vec<_> = topics
             .flat_map(|t| t.partitions.iter().map(move |p| (t.topic_id, p)))
             .map(|(id, p)| {
                 let metadata = p.metadata.as_deref().unwrap_or_default();
@@ -453,8 +453,8 @@ async fn offset_fetch_of_groups(wire: &mut Wire, group: &str, version: i16) -> R
                 (p.partition_index, committed, p.error_code, id)
             })
             .collect();
-        told.sort();
-        told
+        returned.sort();
+        returned
     };
     // An unknown topic name is not an error, but an unknown topic ID is.
     let (id, absent_id, absent) = match version {
@@ -467,8 +467,12 @@ async fn offset_fetch_of_groups(wire: &mut Wire, group: &str, version: i16) -> R
         (1, (-1, String::new()), 0, id),
         (3, (-1, String::new()), absent, absent_id),
     ];
-    ensure!(of(0) == expected, "{:?}", of(0));
-    ensure!(of(1) == [committed] && of(2).is_empty(), "{:?}", of(1));
+    ensure!(group_result(0) == expected, "{:?}", group_result(0));
+    ensure!(
+        group_result(1) == [committed] && group_result(2).is_empty(),
+        "{:?}",
+        group_result(1)
+    );
     Ok(())
 }
 
@@ -492,11 +496,11 @@ async fn offset_delete(wire: &mut Wire, version: i16) -> Result<()> {
     ensure_codes([response.error_code], &[0])?;
     ensure_codes(codes(&response), &[0, missing])?;
     // A member is subscribed to the topic.
-    stable(wire, "subscribed").await?;
+    join_and_sync(wire, "subscribed").await?;
     let response = wire.call(&delete("subscribed"), version).await?;
     let subscribed = code(ResponseError::GroupSubscribedToTopic);
     ensure_codes(codes(&response), &[subscribed, missing])?;
-    coordinator_serves(wire, "no-such-group").await?;
+    wait_for_coordinator(wire, "no-such-group").await?;
     let response = wire.call(&delete("no-such-group"), version).await?;
     let not_found = code(ResponseError::GroupIdNotFound);
     ensure_codes([response.error_code], &[not_found])
@@ -504,8 +508,8 @@ async fn offset_delete(wire: &mut Wire, version: i16) -> Result<()> {
 
 async fn describe_groups(wire: &mut Wire, version: i16) -> Result<()> {
     let (group, absent) = (format!("described-{version}"), "no-such-group");
-    let joined = stable(wire, &group).await?;
-    coordinator_serves(wire, absent).await?;
+    let joined = join_and_sync(wire, &group).await?;
+    wait_for_coordinator(wire, absent).await?;
     let request =
         DescribeGroupsRequest::default().with_groups(vec![group_id(&group), group_id(absent)]);
     let response = wire.call(&request, version).await?;
@@ -517,25 +521,25 @@ async fn describe_groups(wire: &mut Wire, version: i16) -> Result<()> {
         response.groups.iter().map(|g| g.error_code),
         &[0, not_found],
     )?;
-    let of = |name: &str| {
+    let group_result = |name: &str| {
         let mut groups = response.groups.iter();
         groups
             .find(|g| &*g.group_id.0 == name)
             .context("group missing from the response")
     };
-    let described = of(&group)?;
+    let described = group_result(&group)?;
     ensure!(&*described.group_state == "Stable" && &*described.protocol_type == "consumer");
     ensure!(&*described.protocol_data == "range" && described.members.len() == 1);
     let member = &described.members[0];
     ensure!(*member.member_id == *joined.member && &member.member_assignment[..] == b"yours");
     ensure!(member.member_metadata == subscription() && &*member.client_id == "tidelog-tests");
-    ensure!(&*of(absent)?.group_state == "Dead");
+    ensure!(&*group_result(absent)?.group_state == "Dead");
     Ok(())
 }
 
 async fn list_groups(wire: &mut Wire, version: i16) -> Result<()> {
     let (with_member, without) = (format!("listed-{version}"), format!("offsets-{version}"));
-    stable(wire, &with_member).await?;
+    join_and_sync(wire, &with_member).await?;
     commit(wire, &without, 1).await?;
     let request = ListGroupsRequest::default();
     let listed = |groups: &[ListedGroup], name: &str| groups.iter().any(|g| &*g.group_id.0 == name);
@@ -559,9 +563,9 @@ async fn list_groups(wire: &mut Wire, version: i16) -> Result<()> {
 
 async fn delete_groups(wire: &mut Wire, version: i16) -> Result<()> {
     let (full, empty) = (format!("full-{version}"), format!("empty-{version}"));
-    stable(wire, &full).await?;
+    join_and_sync(wire, &full).await?;
     commit(wire, &empty, 1).await?;
-    coordinator_serves(wire, "no-such-group").await?;
+    wait_for_coordinator(wire, "no-such-group").await?;
     let names = [full.as_str(), empty.as_str(), "no-such-group"].map(text);
     let request = DeleteGroupsRequest {
         groups_names: names.to_vec(),

@@ -89,11 +89,11 @@ async fn acls(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     };
     let expected = if api == ApiKey::DescribeAcls { 1 } else { 2 };
     ensure_codes(codes, &vec![disabled; expected])?;
-    let told = |message: &Option<StrBytes>| {
+    let names_authorizer = |message: &Option<StrBytes>| {
         let message = message.as_deref();
         message.is_some_and(|m| m.starts_with("No Authorizer is configured"))
     };
-    ensure!(messages.iter().all(told), "{messages:?}");
+    ensure!(messages.iter().all(names_authorizer), "{messages:?}");
     Ok(())
 }
 
@@ -126,11 +126,11 @@ async fn alter_reassignments(wire: &mut Wire, version: i16) -> Result<()> {
         ]);
     let response = wire.call(&request, version).await?;
     ensure!(response.error_code == 0, "{response:?}");
-    let answers = response.responses.iter().flat_map(|t| &t.partitions);
+    let results = response.responses.iter().flat_map(|t| &t.partitions);
     let invalid = code(ResponseError::InvalidReplicaAssignment);
     let unknown = code(ResponseError::UnknownTopicOrPartition);
     ensure_codes(
-        answers.map(|p| p.error_code),
+        results.map(|p| p.error_code),
         &[
             0,
             code(ResponseError::NoReassignmentInProgress),
@@ -160,10 +160,10 @@ async fn list_reassignments(wire: &mut Wire, version: i16) -> Result<()> {
 }
 
 async fn describe_quorum(wire: &mut Wire, version: i16) -> Result<()> {
-    let asked = TopicData::default()
+    let requested = TopicData::default()
         .with_topic_name(topic_name("__cluster_metadata"))
         .with_partitions(vec![PartitionData::default()]);
-    let request = DescribeQuorumRequest::default().with_topics(vec![asked]);
+    let request = DescribeQuorumRequest::default().with_topics(vec![requested]);
     let response = wire.call(&request, version).await?;
     ensure!(response.error_code == 0, "{response:?}");
     let partitions: Vec<_> = response.topics.iter().flat_map(|t| &t.partitions).collect();
@@ -180,11 +180,14 @@ async fn update_features(wire: &mut Wire, version: i16) -> Result<()> {
             .with_max_version_level(level)
             .with_upgrade_type(1)
     };
-    let refused = code(ResponseError::InvalidUpdateVersion);
+    let rejected = code(ResponseError::InvalidUpdateVersion);
     for (updates, expected) in [
         (vec![update("group.version", 1)], 0),
-        (vec![update("group.version", 1), update("none", 1)], refused),
-        (vec![update("group.version", 0)], refused),
+        (
+            vec![update("group.version", 1), update("none", 1)],
+            rejected,
+        ),
+        (vec![update("group.version", 0)], rejected),
         (vec![], code(ResponseError::InvalidRequest)),
     ] {
         let names: Vec<_> = updates.iter().map(|u| u.feature.clone()).collect();

@@ -14,7 +14,7 @@ const SCRAM_SHA_256: i8 = 1;
 
 pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     match api {
-        ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => login(wire, api, version).await,
+        ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => authenticate(wire, api, version).await,
         ApiKey::DescribeClientQuotas => {
             let request = DescribeClientQuotasRequest::default();
             let response = wire.call(&request, version).await?;
@@ -30,15 +30,15 @@ pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
 }
 
 /// A client cannot authenticate on a listener without SASL.
-async fn login(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
-    let told = if api == ApiKey::SaslHandshake {
+async fn authenticate(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
+    let actual = if api == ApiKey::SaslHandshake {
         let request = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
         wire.call(&request, version).await?.error_code
     } else {
         let request = SaslAuthenticateRequest::default().with_auth_bytes("\0ann\0secret".into());
         wire.call(&request, version).await?.error_code
     };
-    ensure_codes([told], &[code(ResponseError::IllegalSaslState)])
+    ensure_codes([actual], &[code(ResponseError::IllegalSaslState)])
 }
 
 async fn alter_quotas(wire: &mut Wire, version: i16) -> Result<()> {
@@ -58,35 +58,35 @@ async fn alter_quotas(wire: &mut Wire, version: i16) -> Result<()> {
         ])
         .with_validate_only(true);
     let response = wire.call(&request, version).await?;
-    let refused = code(ResponseError::InvalidRequest);
+    let rejected = code(ResponseError::InvalidRequest);
     // The order of the entries is unspecified.
     let mut codes: Vec<i16> = response.entries.iter().map(|e| e.error_code).collect();
     codes.sort_unstable();
-    ensure_codes(codes, &[0, refused])
+    ensure_codes(codes, &[0, rejected])
 }
 
 async fn unknown_user(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
-    let told = if api == ApiKey::DescribeUserScramCredentials {
-        let asked = vec![UserName::default().with_name(text("nobody"))];
-        let request = DescribeUserScramCredentialsRequest::default().with_users(Some(asked));
+    let actual = if api == ApiKey::DescribeUserScramCredentials {
+        let requested = vec![UserName::default().with_name(text("nobody"))];
+        let request = DescribeUserScramCredentialsRequest::default().with_users(Some(requested));
         let response = wire.call(&request, version).await?;
         ensure!(response.error_code == 0, "{response:?}");
         let results = response.results.iter();
         results.map(|r| r.error_code).collect::<Vec<_>>()
     } else {
-        let asked = ScramCredentialDeletion::default()
+        let requested = ScramCredentialDeletion::default()
             .with_name(text("nobody"))
             .with_mechanism(SCRAM_SHA_256);
-        let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![asked]);
+        let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![requested]);
         let response = wire.call(&request, version).await?;
         response.results.iter().map(|r| r.error_code).collect()
     };
-    ensure_codes(told, &[code(ResponseError::ResourceNotFound)])
+    ensure_codes(actual, &[code(ResponseError::ResourceNotFound)])
 }
 
 /// Delegation tokens require an authenticated principal.
 async fn delegation_token(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
-    let told = match api {
+    let actual = match api {
         ApiKey::CreateDelegationToken => {
             let request = CreateDelegationTokenRequest::default().with_max_lifetime_ms(-1);
             wire.call(&request, version).await?.error_code
@@ -106,7 +106,7 @@ async fn delegation_token(wire: &mut Wire, api: ApiKey, version: i16) -> Result<
         other => bail!("{other:?} is advertised, but no test sends it"),
     };
     ensure_codes(
-        [told],
+        [actual],
         &[code(ResponseError::DelegationTokenRequestNotAllowed)],
     )
 }

@@ -16,7 +16,7 @@ use tidelog_tests::read::topic_name;
 use tidelog_tests::wire::Wire;
 
 use super::calls::{MISSING, TOPIC, code, ensure_codes, text};
-use super::groups::coordinator_serves;
+use super::groups::wait_for_coordinator;
 
 /// First version of DescribeShareGroupOffsets that reports lag.
 const WITH_LAG: i16 = 1;
@@ -47,7 +47,7 @@ pub fn member(group: &str, id: &str, epoch: i32, topic: &str) -> ShareGroupHeart
 }
 
 /// Builds a request that resets an empty group's start offset to `start` in the given partitions.
-pub fn moving(
+pub fn reset_request(
     group: &str,
     topic: &str,
     partitions: &[i32],
@@ -68,7 +68,7 @@ pub fn moving(
 }
 
 /// Builds a request for the offsets of all partitions that the group uses.
-pub fn all_offsets(group: &str) -> DescribeShareGroupOffsetsRequest {
+pub fn all_offsets_request(group: &str) -> DescribeShareGroupOffsetsRequest {
     DescribeShareGroupOffsetsRequest {
         groups: vec![described::RequestGroup {
             group_id: text(group),
@@ -84,17 +84,17 @@ pub fn codes(altered: &AlterShareGroupOffsetsResponse) -> impl Iterator<Item = i
 }
 
 async fn heartbeat(wire: &mut Wire, version: i16) -> Result<()> {
-    coordinator_serves(wire, "share").await?;
+    wait_for_coordinator(wire, "share").await?;
     let joined = wire.call(&member("share", "me", 0, TOPIC), version).await?;
     ensure_codes([joined.error_code], &[0])?;
     let epoch = joined.member_epoch;
     ensure!(epoch > 0 && joined.heartbeat_interval_ms == 5_000);
     ensure!(joined.assignment.is_some(), "{joined:?}");
-    let beat = wire
+    let heartbeat_response = wire
         .call(&member("share", "me", epoch, ""), version)
         .await?;
-    ensure_codes([beat.error_code], &[0])?;
-    for (request, refused) in [
+    ensure_codes([heartbeat_response.error_code], &[0])?;
+    for (request, rejection) in [
         (
             member("share", "me", 99, ""),
             ResponseError::FencedMemberEpoch,
@@ -112,7 +112,7 @@ async fn heartbeat(wire: &mut Wire, version: i16) -> Result<()> {
         ),
     ] {
         let response = wire.call(&request, version).await?;
-        ensure_codes([response.error_code], &[code(refused)])?;
+        ensure_codes([response.error_code], &[code(rejection)])?;
     }
     Ok(())
 }
@@ -137,11 +137,13 @@ async fn describe(wire: &mut Wire, version: i16) -> Result<()> {
 }
 
 async fn describe_offsets(wire: &mut Wire, version: i16) -> Result<()> {
-    coordinator_serves(wire, "share-moved").await?;
-    let moved = wire.call(&moving("share-moved", TOPIC, &[0], 1), 0).await?;
+    wait_for_coordinator(wire, "share-moved").await?;
+    let moved = wire
+        .call(&reset_request("share-moved", TOPIC, &[0], 1), 0)
+        .await?;
     ensure_codes(codes(&moved), &[0, 0])?;
-    let mut request = all_offsets("share-moved");
-    request.groups.extend(all_offsets("none").groups);
+    let mut request = all_offsets_request("share-moved");
+    request.groups.extend(all_offsets_request("none").groups);
     let named = described::RequestTopic {
         topic_name: text(MISSING),
         partitions: vec![3],
@@ -170,11 +172,15 @@ async fn describe_offsets(wire: &mut Wire, version: i16) -> Result<()> {
 
 async fn alter_offsets(wire: &mut Wire, version: i16) -> Result<()> {
     let not_empty = code(ResponseError::NonEmptyGroup);
-    let refused = wire.call(&moving("share", TOPIC, &[0], 0), version).await?;
-    ensure_codes([refused.error_code], &[not_empty])?;
+    let rejection = wire
+        .call(&reset_request("share", TOPIC, &[0], 0), version)
+        .await?;
+    ensure_codes([rejection.error_code], &[not_empty])?;
     let unknown = code(ResponseError::UnknownTopicOrPartition);
-    let mut request = moving("share-moved", TOPIC, &[0, 9], 0);
-    request.topics.extend(moving("", MISSING, &[0], 0).topics);
+    let mut request = reset_request("share-moved", TOPIC, &[0, 9], 0);
+    request
+        .topics
+        .extend(reset_request("", MISSING, &[0], 0).topics);
     let response = wire.call(&request, version).await?;
     ensure_codes(codes(&response), &[0, 0, unknown, unknown])
 }
@@ -188,12 +194,12 @@ async fn delete_offsets(wire: &mut Wire, version: i16) -> Result<()> {
             .with_group_id(GroupId(text(group)))
             .with_topics(topics.into())
     };
-    for (group, refused) in [
+    for (group, rejection) in [
         ("share", ResponseError::NonEmptyGroup),
         ("none", ResponseError::GroupIdNotFound),
     ] {
         let response = wire.call(&delete(group), version).await?;
-        ensure_codes([response.error_code], &[code(refused)])?;
+        ensure_codes([response.error_code], &[code(rejection)])?;
     }
     let response = wire.call(&delete("share-moved"), version).await?;
     let unknown = code(ResponseError::UnknownTopicOrPartition);

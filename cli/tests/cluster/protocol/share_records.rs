@@ -37,10 +37,10 @@ async fn fetch(wire: &mut Wire, version: i16) -> Result<()> {
     };
     let wrong_epoch = ResponseError::InvalidShareSessionEpoch.code();
     for (epoch, expected) in [(0, 0), (1, 0), (1, wrong_epoch), (-1, 0)] {
-        let answer = wire.call(&request(epoch), version).await?;
-        ensure_codes([answer.error_code], &[expected])?;
-        let is_told = answer.acquisition_lock_timeout_ms == 30_000;
-        ensure!(is_told == (expected == 0), "{answer:?}");
+        let response = wire.call(&request(epoch), version).await?;
+        ensure_codes([response.error_code], &[expected])?;
+        let has_lock_timeout = response.acquisition_lock_timeout_ms == 30_000;
+        ensure!(has_lock_timeout == (expected == 0), "{response:?}");
     }
     Ok(())
 }
@@ -55,8 +55,8 @@ async fn acknowledge(wire: &mut Wire, version: i16) -> Result<()> {
             share_session_epoch,
             ..ShareAcknowledgeRequest::default()
         };
-        let answer = wire.call(&request, version).await?;
-        ensure_codes([answer.error_code], &[expected])?;
+        let response = wire.call(&request, version).await?;
+        ensure_codes([response.error_code], &[expected])?;
     }
     Ok(())
 }

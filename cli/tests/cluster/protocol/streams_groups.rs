@@ -15,12 +15,12 @@ use tidelog_tests::wait;
 use tidelog_tests::wire::Wire;
 
 use super::calls::{LEADER_LIMIT, TOPIC, code, ensure_codes, text};
-use super::groups::coordinator_serves;
+use super::groups::wait_for_coordinator;
 
 const RESOURCE_GROUP: i8 = 32;
 
 /// Whether `key` is a streams group API. `kafka-protocol` has no `ApiKey` variants for these.
-pub fn has(key: i16) -> bool {
+pub fn is_streams_api(key: i16) -> bool {
     matches!(
         key,
         StreamsGroupHeartbeatRequest::KEY | StreamsGroupDescribeRequest::KEY
@@ -35,17 +35,17 @@ pub async fn call(wire: &mut Wire, key: i16, version: i16) -> Result<()> {
     }
 }
 
-fn joining(group: &str, member: &str) -> StreamsGroupHeartbeatRequest {
-    application(group, member, TOPIC)
+fn join_request(group: &str, member: &str) -> StreamsGroupHeartbeatRequest {
+    join_request_for(group, member, TOPIC)
 }
 
 /// Builds a join heartbeat with one stateful subtopology that reads `topic`.
-pub fn application(group: &str, member: &str, topic: &str) -> StreamsGroupHeartbeatRequest {
+pub fn join_request_for(group: &str, member: &str, topic: &str) -> StreamsGroupHeartbeatRequest {
     let changelog = TopicInfo {
         name: text(format!("{group}-state-changelog")),
         ..TopicInfo::default()
     };
-    let part = Subtopology {
+    let subtopology = Subtopology {
         subtopology_id: text("0"),
         source_topics: vec![text(topic)],
         state_changelog_topics: vec![changelog],
@@ -57,7 +57,7 @@ pub fn application(group: &str, member: &str, topic: &str) -> StreamsGroupHeartb
         rebalance_timeout_ms: 30_000,
         topology: Some(Topology {
             epoch: 0,
-            subtopologies: vec![part],
+            subtopologies: vec![subtopology],
         }),
         active_tasks: Some(Vec::new()),
         standby_tasks: Some(Vec::new()),
@@ -68,7 +68,7 @@ pub fn application(group: &str, member: &str, topic: &str) -> StreamsGroupHeartb
     }
 }
 
-pub fn staying(
+pub fn heartbeat_request(
     joined: &StreamsGroupHeartbeatResponse,
     group: &str,
 ) -> StreamsGroupHeartbeatRequest {
@@ -95,7 +95,7 @@ pub async fn join_reading(
     topic: &str,
     version: i16,
 ) -> Result<(StreamsGroupHeartbeatResponse, Vec<TaskIds>)> {
-    coordinator_serves(wire, group).await?;
+    wait_for_coordinator(wire, group).await?;
     let config = AlterableConfig::default()
         .with_name(text("streams.initial.rebalance.delay.ms"))
         .with_value(Some(text("0")));
@@ -103,17 +103,21 @@ pub async fn join_reading(
         .with_resource_type(RESOURCE_GROUP)
         .with_resource_name(text(group))
         .with_configs(vec![config]);
-    let at_once = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let altered = wire.call(&at_once, 1).await?;
+    let no_delay = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let altered = wire.call(&no_delay, 1).await?;
     ensure_codes(altered.responses.iter().map(|r| r.error_code), &[0])?;
-    let mut reply = wire.call(&application(group, "me", topic), version).await?;
+    let mut reply = wire
+        .call(&join_request_for(group, "me", topic), version)
+        .await?;
     wait::until("tasks", LEADER_LIMIT, async || {
         ensure_codes([reply.error_code], &[0])?;
         let tasks = reply.active_tasks.clone().unwrap_or_default();
         if !tasks.is_empty() {
             return Ok(Some((reply.clone(), tasks)));
         }
-        reply = wire.call(&staying(&reply, group), version).await?;
+        reply = wire
+            .call(&heartbeat_request(&reply, group), version)
+            .await?;
         Ok(None)
     })
     .await
@@ -124,63 +128,65 @@ async fn heartbeat(wire: &mut Wire, version: i16) -> Result<()> {
     let (joined, tasks) = join(wire, &group, version).await?;
     ensure!(joined.heartbeat_interval_ms == 5_000 && joined.member_epoch > 1);
     ensure!(tasks.len() == 1 && &*tasks[0].subtopology_id == "0");
-    let still = StreamsGroupHeartbeatRequest {
+    let steady = StreamsGroupHeartbeatRequest {
         active_tasks: Some(tasks),
         standby_tasks: Some(Vec::new()),
         warmup_tasks: Some(Vec::new()),
-        ..staying(&joined, &group)
+        ..heartbeat_request(&joined, &group)
     };
-    let beat = wire.call(&still, version).await?;
-    ensure_codes([beat.error_code], &[0])?;
-    let beat = wire.call(&staying(&joined, &group), version).await?;
-    ensure_codes([beat.error_code], &[0])?;
+    let heartbeat_response = wire.call(&steady, version).await?;
+    ensure_codes([heartbeat_response.error_code], &[0])?;
+    let heartbeat_response = wire
+        .call(&heartbeat_request(&joined, &group), version)
+        .await?;
+    ensure_codes([heartbeat_response.error_code], &[0])?;
     ensure!(
-        beat.active_tasks.is_none(),
+        heartbeat_response.active_tasks.is_none(),
         "an unchanged assignment must be omitted"
     );
 
-    let mut internal = joining(&group, "you");
+    let mut internal = join_request(&group, "you");
     let topology = internal.topology.as_mut().context("no topology")?;
     topology.subtopologies[0].source_topics = vec![text("__consumer_offsets")];
-    let refused = [
+    let rejected = [
         (
             StreamsGroupHeartbeatRequest {
                 member_epoch: 99,
-                ..still.clone()
+                ..steady.clone()
             },
             ResponseError::FencedMemberEpoch,
         ),
         (
             StreamsGroupHeartbeatRequest {
                 member_id: text("nobody"),
-                ..still.clone()
+                ..steady.clone()
             },
             ResponseError::UnknownMemberId,
         ),
         (
             StreamsGroupHeartbeatRequest {
                 group_id: text("none"),
-                ..still.clone()
+                ..steady.clone()
             },
             ResponseError::GroupIdNotFound,
         ),
         (
             StreamsGroupHeartbeatRequest {
                 warmup_tasks: None,
-                ..still.clone()
+                ..steady.clone()
             },
             ResponseError::InvalidRequest,
         ),
         (internal, ResponseError::StreamsInvalidTopology),
     ];
-    for (request, error) in refused {
-        let answer = wire.call(&request, version).await?;
-        ensure_codes([answer.error_code], &[code(error)])?;
-        ensure!(answer.error_message.is_some());
+    for (request, error) in rejected {
+        let response = wire.call(&request, version).await?;
+        ensure_codes([response.error_code], &[code(error)])?;
+        ensure!(response.error_message.is_some());
     }
     let leaving = StreamsGroupHeartbeatRequest {
         member_epoch: -1,
-        ..staying(&joined, &group)
+        ..heartbeat_request(&joined, &group)
     };
     let left = wire.call(&leaving, version).await?;
     ensure_codes([left.error_code], &[0])?;
@@ -203,8 +209,8 @@ async fn describe(wire: &mut Wire, version: i16) -> Result<()> {
     let known = known.context("group missing from the response")?;
     ensure!(&*known.group_state == "Stable" && known.assignment_epoch == known.group_epoch);
     let topology = known.topology.as_ref().context("no topology")?;
-    let parts = topology.subtopologies.as_ref().context("subtopologies")?;
-    let changelog = &parts[0].state_changelog_topics[0];
+    let subtopologies = topology.subtopologies.as_ref().context("subtopologies")?;
+    let changelog = &subtopologies[0].state_changelog_topics[0];
     ensure!(changelog.partitions as usize == tasks[0].partitions.len());
     let member = &known.members[0];
     ensure!(member.member_epoch == joined.member_epoch && &*member.process_id == "process");

@@ -37,7 +37,7 @@ pub fn check_document(advertised: &Advertised) -> Result<()> {
 }
 
 /// Whether the document lists this API version as supported by Tidelog.
-pub fn documented_here(key: i16, version: i16) -> bool {
+pub fn is_documented(key: i16, version: i16) -> bool {
     documented().is_ok_and(|table| {
         let range = table.get(&key);
         range.is_some_and(|(min, max)| (*min..=*max).contains(&version))

@@ -87,10 +87,11 @@ pub async fn create_topics(wire: &mut Wire, version: i16) -> Result<()> {
         code(ResponseError::InvalidPartitions),
         code(ResponseError::InvalidRequest),
     ];
-    let dry = wire
+    let dry_run = wire
         .call(&request.clone().with_validate_only(true), version)
         .await?;
-    ensure_codes(dry.topics.iter().map(|t| t.error_code), &expected).context("validate only")?;
+    ensure_codes(dry_run.topics.iter().map(|t| t.error_code), &expected)
+        .context("validate only")?;
     let response = wire.call(&request, version).await?;
     ensure_codes(response.topics.iter().map(|t| t.error_code), &expected)?;
     let created = &response.topics[0];
@@ -109,7 +110,7 @@ pub async fn delete_topics(wire: &mut Wire, version: i16) -> Result<()> {
     let id = create_topic(wire, &name, 1).await?;
     let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS);
     let unknown = code(ResponseError::UnknownTopicOrPartition);
-    let refused = code(ResponseError::InvalidRequest);
+    let rejected = code(ResponseError::InvalidRequest);
     if version >= 6 {
         let by_id = |id| {
             DeleteTopicState::default()
@@ -117,14 +118,14 @@ pub async fn delete_topics(wire: &mut Wire, version: i16) -> Result<()> {
                 .with_topic_id(id)
         };
         // Duplicate, ambiguous and empty identifiers are rejected, and no topic is deleted.
-        let in_two_ways = by_id(id).with_name(Some(topic_name(&name)));
-        let wrong = vec![in_two_ways, by_id(Uuid::nil()), by_id(id), by_id(id)];
+        let by_name_and_id = by_id(id).with_name(Some(topic_name(&name)));
+        let wrong = vec![by_name_and_id, by_id(Uuid::nil()), by_id(id), by_id(id)];
         let response = wire
             .call(&request.clone().with_topics(wrong), version)
             .await?;
         ensure_codes(
             response.responses.iter().map(|r| r.error_code),
-            &[refused; 3],
+            &[rejected; 3],
         )?;
         let by_name = DeleteTopicState::default().with_name(Some(topic_name(MISSING)));
         let request = request.with_topics(vec![by_id(id), by_id(Uuid::from_u128(5)), by_name]);
@@ -137,7 +138,7 @@ pub async fn delete_topics(wire: &mut Wire, version: i16) -> Result<()> {
     }
     let twice = request.clone().with_topic_names(vec![topic_name(&name); 2]);
     let response = wire.call(&twice, version).await?;
-    ensure_codes(response.responses.iter().map(|r| r.error_code), &[refused])?;
+    ensure_codes(response.responses.iter().map(|r| r.error_code), &[rejected])?;
     let request = request.with_topic_names(vec![topic_name(&name), topic_name(MISSING)]);
     let response = wire.call(&request, version).await?;
     ensure_codes(
@@ -171,8 +172,8 @@ pub async fn create_partitions(wire: &mut Wire, version: i16) -> Result<()> {
         code(ResponseError::UnknownTopicOrPartition),
         code(ResponseError::InvalidRequest),
     ];
-    let dry = request.clone().with_validate_only(true);
-    let response = wire.call(&dry, version).await?;
+    let dry_run = request.clone().with_validate_only(true);
+    let response = wire.call(&dry_run, version).await?;
     ensure_codes(response.results.iter().map(|r| r.error_code), &expected)?;
     let response = wire.call(&request, version).await?;
     ensure_codes(response.results.iter().map(|r| r.error_code), &expected)

@@ -20,7 +20,7 @@ use tidelog_tests::wire::Wire;
 use uuid::Uuid;
 
 use super::calls::{LEADER_LIMIT, MISSING, TIMEOUT_MS, code, ensure_codes, text, topic_id};
-use super::groups::coordinator_serves;
+use super::groups::wait_for_coordinator;
 use super::topics::create_topic;
 
 /// A separate topic, because transaction markers consume offsets.
@@ -60,19 +60,19 @@ async fn producer(wire: &mut Wire, name: &str, version: i16) -> Result<Producer>
     let init = InitProducerIdRequest::default()
         .with_transactional_id(Some(id.clone()))
         .with_transaction_timeout_ms(60_000);
-    let answer = wait::until("a transaction coordinator", LEADER_LIMIT, async || {
+    let response = wait::until("a transaction coordinator", LEADER_LIMIT, async || {
         let found = wire.call(&find, 4).await?;
         if found.coordinators[0].error_code != 0 {
             return Ok(None);
         }
-        let answer = wire.call(&init, 4).await?;
-        Ok((answer.error_code == 0).then_some(answer))
+        let response = wire.call(&init, 4).await?;
+        Ok((response.error_code == 0).then_some(response))
     })
     .await?;
     Ok(Producer {
         id,
-        producer_id: answer.producer_id,
-        epoch: answer.producer_epoch,
+        producer_id: response.producer_id,
+        epoch: response.producer_epoch,
     })
 }
 
@@ -85,13 +85,13 @@ fn topic(name: &str) -> AddPartitionsToTxnTopic {
 /// Builds the request with the producer's epoch plus `epoch_delta`.
 fn add_request(
     producer: &Producer,
-    ahead: i16,
+    epoch_delta: i16,
     verify_only: bool,
     topics: &[&str],
     version: i16,
 ) -> AddPartitionsToTxnRequest {
     let topics: Vec<_> = topics.iter().map(|t| topic(t)).collect();
-    let epoch = producer.epoch + ahead;
+    let epoch = producer.epoch + epoch_delta;
     if version < 4 {
         return AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(producer.id.clone())
@@ -113,10 +113,10 @@ async fn add(
     request: &AddPartitionsToTxnRequest,
     version: i16,
 ) -> Result<Vec<i16>> {
-    let answer = wire.call(request, version).await?;
-    let batched = answer.results_by_transaction;
+    let response = wire.call(request, version).await?;
+    let batched = response.results_by_transaction;
     let topics = batched.into_iter().flat_map(|t| t.topic_results);
-    let topics = topics.chain(answer.results_by_topic_v3_and_below);
+    let topics = topics.chain(response.results_by_topic_v3_and_below);
     Ok(topics
         .flat_map(|t| t.results_by_partition)
         .map(|p| p.partition_error_code)
@@ -125,8 +125,9 @@ async fn add(
 
 async fn add_partitions(wire: &mut Wire, version: i16) -> Result<()> {
     let producer = producer(wire, "add", version).await?;
-    let request =
-        |ahead, verify, topics: &[&str]| add_request(&producer, ahead, verify, topics, version);
+    let request = |epoch_delta, verify, topics: &[&str]| {
+        add_request(&producer, epoch_delta, verify, topics, version)
+    };
     let fenced = if version < 2 {
         ResponseError::InvalidProducerEpoch
     } else {
@@ -172,17 +173,17 @@ async fn add_partitions(wire: &mut Wire, version: i16) -> Result<()> {
 async fn abort(wire: &mut Wire, producer: &Producer) -> Result<()> {
     let request = end_request(producer, 0, false);
     wait::until("the abort", LEADER_LIMIT, async || {
-        let answer = wire.call(&request, 3).await?;
-        Ok((answer.error_code == 0).then_some(()))
+        let response = wire.call(&request, 3).await?;
+        Ok((response.error_code == 0).then_some(()))
     })
     .await
 }
 
-fn end_request(producer: &Producer, ahead: i16, commit: bool) -> EndTxnRequest {
+fn end_request(producer: &Producer, epoch_delta: i16, commit: bool) -> EndTxnRequest {
     EndTxnRequest::default()
         .with_transactional_id(producer.id.clone())
         .with_producer_id(producer.producer_id)
-        .with_producer_epoch(producer.epoch + ahead)
+        .with_producer_epoch(producer.epoch + epoch_delta)
         .with_committed(commit)
 }
 
@@ -214,16 +215,19 @@ async fn end(wire: &mut Wire, version: i16) -> Result<()> {
     .await?;
     ensure_codes([again.error_code], &[0])?;
     if version >= 5 {
-        for answer in [&committed, &again] {
-            ensure!(answer.producer_id == producer.producer_id, "{answer:?}");
-            ensure!(answer.producer_epoch == producer.epoch + 1, "{answer:?}");
+        for response in [&committed, &again] {
+            ensure!(response.producer_id == producer.producer_id, "{response:?}");
+            ensure!(
+                response.producer_epoch == producer.epoch + 1,
+                "{response:?}"
+            );
         }
     }
     Ok(())
 }
 
 async fn add_offsets(wire: &mut Wire, version: i16) -> Result<()> {
-    coordinator_serves(wire, "txn-group").await?;
+    wait_for_coordinator(wire, "txn-group").await?;
     let producer = producer(wire, "offsets", version).await?;
     let request = |epoch| {
         AddOffsetsToTxnRequest::default()
@@ -245,7 +249,7 @@ async fn add_offsets(wire: &mut Wire, version: i16) -> Result<()> {
 
 async fn offset_commit(wire: &mut Wire, version: i16) -> Result<()> {
     let group = format!("txn-group-{version}");
-    coordinator_serves(wire, &group).await?;
+    wait_for_coordinator(wire, &group).await?;
     let producer = producer(wire, "commit", version).await?;
     let offset = |index, offset| TxnOffsetCommitRequestPartition {
         partition_index: index,
@@ -268,8 +272,8 @@ async fn offset_commit(wire: &mut Wire, version: i16) -> Result<()> {
         ..TxnOffsetCommitRequest::default()
     };
     let send = async |wire: &mut Wire, request: &TxnOffsetCommitRequest| -> Result<Vec<i16>> {
-        let answer = wire.call(request, version).await?;
-        let partitions = answer.topics.into_iter().flat_map(|t| t.partitions);
+        let response = wire.call(request, version).await?;
+        let partitions = response.topics.into_iter().flat_map(|t| t.partitions);
         Ok(partitions.map(|p| p.error_code).collect())
     };
     let commit = async |wire: &mut Wire, topics| send(wire, &request(topics)).await;
@@ -304,8 +308,8 @@ async fn offset_commit(wire: &mut Wire, version: i16) -> Result<()> {
     };
     if version >= 5 {
         // A member of a group that does not exist.
-        coordinator_serves(wire, "no-such-group").await?;
-        let gone = TxnOffsetCommitRequest {
+        wait_for_coordinator(wire, "no-such-group").await?;
+        let unknown_group = TxnOffsetCommitRequest {
             group_id: text("no-such-group"),
             generation_id_or_member_epoch: 3,
             member_id: text("m"),
@@ -315,7 +319,7 @@ async fn offset_commit(wire: &mut Wire, version: i16) -> Result<()> {
             6.. => ResponseError::GroupIdNotFound,
             _ => ResponseError::IllegalGeneration,
         };
-        ensure_codes(send(wire, &gone).await?, &[code(expected)])?;
+        ensure_codes(send(wire, &unknown_group).await?, &[code(expected)])?;
     }
     let pending = wire.call(&fetch(false), 7).await?;
     ensure!(pending.topics.is_empty(), "{pending:?}");
@@ -348,8 +352,8 @@ async fn write_markers(wire: &mut Wire, version: i16) -> Result<()> {
         }
     };
     let send = async |wire: &mut Wire, request: &WriteTxnMarkersRequest| -> Result<Vec<i16>> {
-        let answer = wire.call(request, version).await?;
-        let topics = answer.markers.into_iter().flat_map(|m| m.topics);
+        let response = wire.call(request, version).await?;
+        let topics = response.markers.into_iter().flat_map(|m| m.topics);
         let partitions = topics.flat_map(|t| t.partitions);
         Ok(partitions.map(|p| p.error_code).collect())
     };
@@ -365,8 +369,8 @@ async fn write_markers(wire: &mut Wire, version: i16) -> Result<()> {
     begin(wire, &producer).await?;
     let early = send(wire, &marker(id, epoch, 2, &[TOPIC])).await?;
     ensure_codes(early, &[code(ResponseError::InvalidProducerEpoch)])?;
-    let taken = send(wire, &marker(id, epoch, 1, &[TOPIC])).await?;
-    ensure_codes(taken, &[0])?;
+    let accepted = send(wire, &marker(id, epoch, 1, &[TOPIC])).await?;
+    ensure_codes(accepted, &[0])?;
     abort(wire, &producer).await
 }
 
@@ -374,7 +378,8 @@ async fn write_markers(wire: &mut Wire, version: i16) -> Result<()> {
 async fn begin(wire: &mut Wire, producer: &Producer) -> Result<()> {
     let added = add(wire, &add_request(producer, 0, false, &[TOPIC], 3), 3).await?;
     ensure_codes(added, &[0])?;
-    let mut batch = Batch::of(&[b"a record"]).by(producer.producer_id.0, producer.epoch, 0);
+    let mut batch =
+        Batch::of(&[b"a record"]).with_producer(producer.producer_id.0, producer.epoch, 0);
     batch.attributes = TRANSACTIONAL;
     let data = PartitionProduceData::default().with_records(Some(batch.encode()));
     let topic = TopicProduceData::default()
@@ -385,8 +390,8 @@ async fn begin(wire: &mut Wire, producer: &Producer) -> Result<()> {
         .with_acks(-1)
         .with_timeout_ms(TIMEOUT_MS)
         .with_topic_data(vec![topic]);
-    let answer = wire.call(&request, 10).await?;
-    let written = answer.responses[0].partition_responses[0].error_code;
+    let response = wire.call(&request, 10).await?;
+    let written = response.responses[0].partition_responses[0].error_code;
     ensure_codes([written], &[0])
 }
 
@@ -398,8 +403,8 @@ async fn describe_producers(wire: &mut Wire, version: i16) -> Result<()> {
     };
     let request =
         DescribeProducersRequest::default().with_topics(vec![topic(TOPIC), topic(MISSING)]);
-    let answer = wire.call(&request, version).await?;
-    let partitions = answer.topics.into_iter().flat_map(|t| t.partitions);
+    let response = wire.call(&request, version).await?;
+    let partitions = response.topics.into_iter().flat_map(|t| t.partitions);
     let codes = partitions.map(|p| p.error_code);
     ensure_codes(codes, &[0, code(ResponseError::UnknownTopicOrPartition)])
 }
@@ -409,8 +414,8 @@ async fn describe_transactions(wire: &mut Wire, version: i16) -> Result<()> {
     let missing = TransactionalId(text("nobody"));
     let request = DescribeTransactionsRequest::default()
         .with_transactional_ids(vec![producer.id.clone(), missing]);
-    let answer = wire.call(&request, version).await?;
-    let states = &answer.transaction_states;
+    let response = wire.call(&request, version).await?;
+    let states = &response.transaction_states;
     ensure_codes(
         states.iter().map(|s| s.error_code),
         &[0, code(ResponseError::TransactionalIdNotFound)],
@@ -420,18 +425,18 @@ async fn describe_transactions(wire: &mut Wire, version: i16) -> Result<()> {
         known
             .is_some_and(|s| s.transaction_state.as_str() == "Empty"
                 && s.producer_id == producer.producer_id),
-        "{answer:?}"
+        "{response:?}"
     );
     Ok(())
 }
 
 async fn list_transactions(wire: &mut Wire, version: i16) -> Result<()> {
-    let ours = producer(wire, "list", version).await?;
+    let matching = producer(wire, "list", version).await?;
     let other = producer(wire, "other", version).await?;
     let mut request = ListTransactionsRequest::default()
         .with_state_filters(vec![text("Empty")])
-        .with_producer_id_filters(vec![ours.producer_id, other.producer_id]);
-    let mut expected = vec![ours.id.clone(), other.id];
+        .with_producer_id_filters(vec![matching.producer_id, other.producer_id]);
+    let mut expected = vec![matching.id.clone(), other.id];
     if version >= 1 {
         request.duration_filter = -1;
     }
@@ -440,11 +445,11 @@ async fn list_transactions(wire: &mut Wire, version: i16) -> Result<()> {
         expected.truncate(1);
     }
     // Coordinators other than those of the two producers may still be loading.
-    let answer = wait::until("all coordinators", LEADER_LIMIT, async || {
-        let answer = wire.call(&request, version).await?;
-        Ok((answer.error_code == 0).then_some(answer))
+    let response = wait::until("all coordinators", LEADER_LIMIT, async || {
+        let response = wire.call(&request, version).await?;
+        Ok((response.error_code == 0).then_some(response))
     });
-    let mut listed: Vec<_> = answer
+    let mut listed: Vec<_> = response
         .await?
         .transaction_states
         .into_iter()
@@ -453,10 +458,10 @@ async fn list_transactions(wire: &mut Wire, version: i16) -> Result<()> {
     listed.sort();
     ensure!(listed == expected, "{listed:?}");
     let unknown = ListTransactionsRequest::default().with_state_filters(vec![text("Sleeping")]);
-    let answer = wire.call(&unknown, version).await?;
+    let response = wire.call(&unknown, version).await?;
     ensure!(
-        answer.unknown_state_filters == [text("Sleeping")],
-        "{answer:?}"
+        response.unknown_state_filters == [text("Sleeping")],
+        "{response:?}"
     );
     Ok(())
 }

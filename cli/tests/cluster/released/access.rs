@@ -12,35 +12,35 @@ use tidelog_tests::client_suite::ground::client;
 use super::{EVENTS, text};
 
 /// Address of the SASL listener: the broker's HTTP port number on a second loopback address.
-fn login(broker: &Broker) -> String {
+fn sasl_address(broker: &Broker) -> String {
     format!("127.0.0.2:{}", broker.http.port())
 }
 
 /// Adds a SASL listener, which takes effect at the broker's next start.
-pub(super) fn open_login(broker: &Broker) -> Result<()> {
+pub(super) fn add_sasl_listener(broker: &Broker) -> Result<()> {
     let file = fs::read_to_string(&broker.config_path)?;
     let before = format!("listeners = \"{}\"\n", broker.kafka);
     ensure!(file.contains(&before), "{file}");
-    let (plain, login) = (broker.kafka, login(broker));
-    let after = format!("listeners = \"PLAINTEXT://{plain},SASL_PLAINTEXT://{login}\"\n");
+    let (plain, sasl) = (broker.kafka, sasl_address(broker));
+    let after = format!("listeners = \"PLAINTEXT://{plain},SASL_PLAINTEXT://{sasl}\"\n");
     fs::write(&broker.config_path, file.replace(&before, &after))?;
     Ok(())
 }
 
 /// Checks that the CLI lists the same ACLs and quotas as the older release. Entries may have
 /// additional fields.
-pub(super) fn is_listed(cluster: &Cluster, access: &Value) -> Result<()> {
-    for what in ["acl", "quota"] {
-        let expected = access[what].as_array().context(what)?;
-        let found = cluster.command(&[what, "list", "--output", "json"])?;
+pub(super) fn check_listings(cluster: &Cluster, access: &Value) -> Result<()> {
+    for kind in ["acl", "quota"] {
+        let expected = access[kind].as_array().context(kind)?;
+        let found = cluster.command(&[kind, "list", "--output", "json"])?;
         let found: Result<Vec<Value>, _> = found.lines().map(serde_json::from_str).collect();
         let found = found?;
-        ensure!(found.len() == expected.len(), "{what}: {found:?}");
+        ensure!(found.len() == expected.len(), "{kind}: {found:?}");
         for (found, expected) in found.iter().zip(expected) {
-            let mut fields = expected.as_object().context(what)?.iter();
+            let mut fields = expected.as_object().context(kind)?.iter();
             ensure!(
                 fields.all(|(name, value)| found[name] == *value),
-                "{what}: found {found}, expected {expected}"
+                "{kind}: found {found}, expected {expected}"
             );
         }
     }
@@ -48,7 +48,7 @@ pub(super) fn is_listed(cluster: &Cluster, access: &Value) -> Result<()> {
 }
 
 /// Checks that existing credentials still authenticate, with the same permissions.
-pub(super) async fn lets_in(cluster: &Cluster, access: &Value) -> Result<()> {
+pub(super) async fn check_authentication(cluster: &Cluster, access: &Value) -> Result<()> {
     let (user, password) = (text(&access["user"])?, text(&access["password"])?);
     let token = &access["token"];
     let hmac = text(&token["hmac"])?;
@@ -57,19 +57,19 @@ pub(super) async fn lets_in(cluster: &Cluster, access: &Value) -> Result<()> {
         .map(|at| u8::from_str_radix(&hmac[at..at + 2], 16))
         .collect();
     let hash = ScramHash::Sha256;
-    for (how, sasl) in [
+    for (credential, sasl) in [
         ("a password", Sasl::scram(hash, user, password)),
         (
             "a token",
             Sasl::delegation_token(hash, text(&token["name"])?, &bytes?),
         ),
     ] {
-        let client = client(&login(cluster.broker(1))).with_sasl(sasl);
-        let admin = Admin::new(client).await.context(how)?;
-        let topics = admin.list_topics().await.context(how)?;
+        let client = client(&sasl_address(cluster.broker(1))).with_sasl(sasl);
+        let admin = Admin::new(client).await.context(credential)?;
+        let topics = admin.list_topics().await.context(credential)?;
         let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
         // The user may also write to one other topic, but not from this host.
-        ensure!(names == [EVENTS], "with {how}: {names:?}");
+        ensure!(names == [EVENTS], "with {credential}: {names:?}");
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use tidelog_tests::client_suite::released_v6::released_queue;
 use tokio::time::timeout;
 
 use super::text;
-use crate::RECOVERY_LIMIT;
+use crate::RECOVERY_TIMEOUT;
 
 const TOPIC: &str = "jobs";
 
@@ -50,7 +50,7 @@ async fn drain(cluster: &Cluster, queue: &str, depth: usize) -> Result<BTreeSet<
     let consumer = ShareConsumer::new(client, ShareConfig::new(queue), [TOPIC]).await?;
     let mut deliveries = BTreeSet::new();
     for _ in 0..depth {
-        let job = timeout(RECOVERY_LIMIT, consumer.next()).await;
+        let job = timeout(RECOVERY_TIMEOUT, consumer.next()).await;
         let job = job.with_context(|| format!("{queue} delivered only {deliveries:?}"))??;
         deliveries.insert((job.offset, job.deliveries()));
         job.ack().await?;
@@ -62,5 +62,5 @@ async fn drain(cluster: &Cluster, queue: &str, depth: usize) -> Result<BTreeSet<
 #[tokio::test(flavor = "multi_thread")]
 async fn the_queue_example_of_version_6_still_works() -> Result<()> {
     let cluster = Cluster::start().await?;
-    timeout(RECOVERY_LIMIT, released_queue(&cluster.bootstrap())).await?
+    timeout(RECOVERY_TIMEOUT, released_queue(&cluster.bootstrap())).await?
 }

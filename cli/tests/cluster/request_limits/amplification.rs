@@ -22,7 +22,7 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use tidelog_client::NewTopic;
 use tidelog_tests::read::topic_name;
 
-use super::{GUEST, call, capped_broker, is_unharmed, send};
+use super::{GUEST, call, capped_broker, ensure_healthy, send};
 use crate::revocation::sasl_cluster::{ADMIN, SaslCluster};
 
 const TOPIC: &str = "orders";
@@ -45,7 +45,7 @@ fn group(name: &'static str) -> GroupId {
 }
 
 /// Checks that the broker closes the connection, logs `reason` and keeps serving.
-async fn refuses<R: Request>(
+async fn ensure_rejected<R: Request>(
     cluster: &SaslCluster,
     user: &str,
     (request, version): (R, i16),
@@ -55,11 +55,11 @@ async fn refuses<R: Request>(
     let mut wire = cluster.connect(user).await?;
     let (_, frame) = wire.encode(&request, version)?;
     ensure!(send(&mut wire, &frame).await?.is_none(), "API {}", R::KEY);
-    is_unharmed(cluster).await?;
+    ensure_healthy(cluster).await?;
     cluster.wait_for_log(reason, logged + 1).await
 }
 
-fn offsets_of(partitions: Vec<i32>) -> OffsetFetchRequest {
+fn offset_fetch_request(partitions: Vec<i32>) -> OffsetFetchRequest {
     let topic = OffsetFetchRequestTopic::default()
         .with_name(topic_name(TOPIC))
         .with_partition_indexes(partitions);
@@ -68,7 +68,7 @@ fn offsets_of(partitions: Vec<i32>) -> OffsetFetchRequest {
         .with_topics(Some(vec![topic]))
 }
 
-fn configs_of_topic(times: usize) -> DescribeConfigsRequest {
+fn describe_configs_request(times: usize) -> DescribeConfigsRequest {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(2)
         .with_resource_name(TOPIC.into())
@@ -90,17 +90,23 @@ fn null_records(topic: &str, partitions: usize) -> ProduceRequest {
 async fn requests_beyond_the_limits_close_only_their_connection() -> Result<()> {
     let cluster = &with_topic(&[]).await?;
     let long_name = null_records(&"x".repeat(30_000), 100_000);
-    refuses(cluster, GUEST, (long_name, 9), "bytes of names").await?;
+    ensure_rejected(cluster, GUEST, (long_name, 9), "bytes of names").await?;
     let groups = DescribeGroupsRequest::default().with_groups(vec![group("ab"); 1_500_000]);
-    refuses(cluster, GUEST, (groups, 5), ELEMENTS).await?;
+    ensure_rejected(cluster, GUEST, (groups, 5), ELEMENTS).await?;
     let topic = TopicRequest::default()
         .with_name(topic_name(TOPIC))
         .with_partition_indexes(vec![0; 8_000_000]);
     let producers = DescribeProducersRequest::default().with_topics(vec![topic]);
-    refuses(cluster, GUEST, (producers, 0), ELEMENTS).await?;
-    let offsets = offsets_of(vec![0; 24_000_000]);
-    refuses(cluster, GUEST, (offsets, 1), "the request is larger").await?;
-    refuses(cluster, ADMIN, (configs_of_topic(200_000), 4), RESPONSE).await
+    ensure_rejected(cluster, GUEST, (producers, 0), ELEMENTS).await?;
+    let offsets = offset_fetch_request(vec![0; 24_000_000]);
+    ensure_rejected(cluster, GUEST, (offsets, 1), "the request is larger").await?;
+    ensure_rejected(
+        cluster,
+        ADMIN,
+        (describe_configs_request(200_000), 4),
+        RESPONSE,
+    )
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,13 +122,13 @@ async fn large_state_is_not_multiplied_by_naming_it_repeatedly() -> Result<()> {
         .with_group_id(group("readers"))
         .with_topics(vec![topic]);
     ensure!(call(&mut wire, &commit, 8).await?.topics[0].partitions[0].error_code == 0);
-    let fetched = call(&mut wire, &offsets_of(vec![0; 240_000]), 7).await?;
+    let fetched = call(&mut wire, &offset_fetch_request(vec![0; 240_000]), 7).await?;
     ensure!(fetched.topics[0].partitions.len() == 1);
     let all = OffsetFetchRequestGroup::default()
         .with_group_id(group("readers"))
         .with_topics(None);
     let groups = OffsetFetchRequest::default().with_groups(vec![all; 240_000]);
-    refuses(cluster, ADMIN, (groups, 8), RESPONSE).await?;
+    ensure_rejected(cluster, ADMIN, (groups, 8), RESPONSE).await?;
 
     // A member id and an instance id of 30 KB each.
     let protocol = JoinGroupRequestProtocol::default().with_name("range".into());
@@ -135,7 +141,7 @@ async fn large_state_is_not_multiplied_by_naming_it_repeatedly() -> Result<()> {
         .with_protocols(vec![protocol]);
     ensure!(call(&mut wire, &join, 5).await?.error_code == 0);
     let groups = DescribeGroupsRequest::default().with_groups(vec![group("members"); 100_000]);
-    refuses(cluster, ADMIN, (groups, 5), RESPONSE).await?;
+    ensure_rejected(cluster, ADMIN, (groups, 5), RESPONSE).await?;
 
     // Topics are deduplicated by ID, regardless of the accompanying name.
     let id = cluster.topic_id(TOPIC).await?;
@@ -158,11 +164,11 @@ async fn filters_and_names_are_not_copied_for_every_part_of_a_response() -> Resu
     let denied = call(&mut wire, &null_records(&"\u{1}".repeat(30_000), 2000), 9).await?;
     let message = &denied.responses[0].partition_responses[0].error_message;
     ensure!(message.as_ref().is_some_and(|message| message.len() < 400));
-    is_unharmed(&cluster).await
+    ensure_healthy(&cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_of_large_installations_are_answered() -> Result<()> {
+async fn requests_of_large_installations_are_served() -> Result<()> {
     const PARTITIONS: i32 = 100_000;
     const TOPICS: usize = 10_000;
     let cluster = with_topic(&[]).await?;
@@ -175,9 +181,14 @@ async fn requests_of_large_installations_are_answered() -> Result<()> {
     });
     let fetch = FetchRequest::default().with_topics(topics.collect());
     ensure!(call(&mut wire, &fetch, 12).await?.responses.len() == TOPICS);
-    let offsets = call(&mut wire, &offsets_of((0..PARTITIONS).collect()), 7).await?;
+    let offsets = call(
+        &mut wire,
+        &offset_fetch_request((0..PARTITIONS).collect()),
+        7,
+    )
+    .await?;
     ensure!(offsets.topics[0].partitions.len() == PARTITIONS as usize);
-    let configs = configs_of_topic(TOPICS).with_include_synonyms(true);
+    let configs = describe_configs_request(TOPICS).with_include_synonyms(true);
     ensure!(call(&mut wire, &configs, 4).await?.results.len() == TOPICS);
     Ok(())
 }

@@ -4,8 +4,8 @@ use anyhow::{Context, Result};
 use bytes::BufMut;
 use tidelog_broker::connections::limits::{ELEMENTS_MAX, REQUEST_BYTES_MAX, TEXT_BYTES_MAX};
 use tidelog_broker::protocols::kafka::api::table::Api;
+use tidelog_broker::protocols::kafka::wire::bounds_check;
 use tidelog_broker::protocols::kafka::wire::layout::{Field, Kind};
-use tidelog_broker::protocols::kafka::wire::shape;
 use uuid::Uuid;
 
 /// The longest string of the protocol.
@@ -38,7 +38,7 @@ pub type Topics = [(String, Uuid)];
 pub fn versions(api: &Api) -> Vec<i16> {
     let mut versions = vec![api.versions.1];
     visit(api.layout.fields, None, &mut |field| {
-        versions.extend(Some(field.until).filter(|until| api.serves(*until)));
+        versions.extend(Some(field.until).filter(|until| api.supports(*until)));
     });
     versions.sort_unstable();
     versions.dedup();
@@ -100,13 +100,13 @@ pub fn request(api: &Api, version: i16, fill: Fill, topics: &Topics) -> Result<V
         let sampled = elements.div_ceil(100);
         let sample = write(topic, sampled, *name_bytes, 0);
         let scaled = |bytes: usize| bytes * elements / sampled.max(1);
-        shape::measure(api.layout, version, &sample).is_ok_and(|extent| {
+        bounds_check::measure(api.layout, version, &sample).is_ok_and(|extent| {
             scaled(extent.bytes) <= bytes_max && scaled(extent.text_bytes) <= TEXT_BYTES_MAX
         })
     });
     let (topic, (elements, name_bytes)) = choice.context("no request fits")?;
     let body = write(topic, elements, name_bytes, data_bytes);
-    shape::check(api.layout, version, &body)?;
+    bounds_check::check(api.layout, version, &body)?;
     let mut frame = Vec::new();
     frame.put_i16(api.key);
     frame.put_i16(version);

@@ -7,13 +7,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use tidelog_broker::protocols::kafka::api::served;
+use tidelog_broker::protocols::kafka::api::supported;
 use tidelog_broker::protocols::kafka::api::table::Api;
 use tidelog_client::NewTopic;
 use tokio::time::sleep;
 
 use super::generator::{self, Fill, Topics};
-use super::{GUEST, capped_broker, is_unharmed, send, small_request};
+use super::{GUEST, capped_broker, ensure_healthy, send, small_request};
 use crate::revocation::sasl_cluster::{ADMIN, SaslCluster};
 
 /// APIs with a high memory cost per element.
@@ -21,13 +21,13 @@ const COSTLIEST: [&str; 3] = ["Produce", "DescribeConfigs", "DescribeGroups"];
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes several minutes in a debug build"]
-async fn the_largest_request_of_every_api_is_answered_or_refused() -> Result<()> {
+async fn the_largest_request_of_every_api_is_served_or_rejected() -> Result<()> {
     run(largest).await
 }
 
 /// A variant that takes about a minute: most APIs get a tenth of the elements.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_request_of_every_api_is_answered_or_refused() -> Result<()> {
+async fn a_large_request_of_every_api_is_served_or_rejected() -> Result<()> {
     run(|api| {
         let version = api.versions.1;
         let first = generator::fills(api, version).into_iter().take(1);
@@ -69,7 +69,7 @@ async fn run(cases: Cases) -> Result<()> {
         failed = other_client => failed,
     };
     outcome.with_context(|| cluster.broker().log_tail())?;
-    is_unharmed(&cluster).await
+    ensure_healthy(&cluster).await
 }
 
 fn largest(api: &Api) -> Vec<(i16, Fill)> {
@@ -91,16 +91,16 @@ fn largest(api: &Api) -> Vec<(i16, Fill)> {
 }
 
 async fn send_all(cluster: &SaslCluster, topics: &Topics, cases: Cases) -> Result<()> {
-    for api in served::all() {
+    for api in supported::all() {
         for (version, fill) in cases(api) {
             let case = format!("{} v{version} {fill:?}", api.name());
             let frame = generator::request(api, version, fill, topics).context(case.clone())?;
             for user in [GUEST, ADMIN] {
-                let began = Instant::now();
+                let started = Instant::now();
                 let response = send(&mut cluster.connect(user).await?, &frame).await;
                 let response = response.with_context(|| format!("{case} as {user}"))?;
                 let bytes = response.map(|response| response.len());
-                let (sent, took) = (frame.len(), began.elapsed());
+                let (sent, took) = (frame.len(), started.elapsed());
                 println!("{case} as {user}: {sent} bytes, response {bytes:?} after {took:.1?}");
             }
         }

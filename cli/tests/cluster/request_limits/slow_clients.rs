@@ -12,14 +12,14 @@ use tidelog_tests::wait;
 use tidelog_tests::wire::Wire;
 use tokio::time::{sleep, timeout};
 
-use super::{GUEST, capped_broker, is_unharmed, small_request};
-use crate::RECOVERY_LIMIT;
+use super::{GUEST, capped_broker, ensure_healthy, small_request};
+use crate::RECOVERY_TIMEOUT;
 use crate::revocation::sasl_cluster::{ADMIN, SaslCluster, authenticate};
 
 const TIMED_OUT: &str = "timed out after receiving";
 
 /// Sends a length prefix of `length`, followed by only `sent` bytes of the message.
-async fn begin(wire: &mut Wire, length: u32, sent: usize) -> Result<()> {
+async fn send_partial(wire: &mut Wire, length: u32, sent: usize) -> Result<()> {
     wire.send_bytes(&length.to_be_bytes()).await?;
     wire.send_bytes(&vec![0; sent]).await
 }
@@ -38,7 +38,7 @@ async fn slow_senders_of_large_requests_delay_no_producer() -> Result<()> {
     let mut senders = Vec::new();
     for _ in 0..2 {
         let mut wire = cluster.connect(GUEST).await?;
-        begin(&mut wire, 70_000_000, 8000).await?;
+        send_partial(&mut wire, 70_000_000, 8000).await?;
         senders.push(wire);
     }
     // At this rate the senders stay connected for longer than the producer waits for a response.
@@ -51,11 +51,11 @@ async fn slow_senders_of_large_requests_delay_no_producer() -> Result<()> {
         anyhow::Ok(())
     };
     tokio::select! {
-        answered = requests => answered?,
+        result = requests => result?,
         _ = steady => bail!("the slow senders delayed the producer"),
     }
     let trickles = join_all(senders.iter_mut().map(|wire| keep_sending(wire, 1)));
-    timeout(RECOVERY_LIMIT, trickles).await?;
+    timeout(RECOVERY_TIMEOUT, trickles).await?;
     cluster.wait_for_log(TIMED_OUT, 2).await
 }
 
@@ -72,14 +72,14 @@ async fn partly_received_requests_do_not_wait_for_each_other_forever() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unauthenticated_clients_do_not_delay_long_logins() -> Result<()> {
+async fn unauthenticated_clients_do_not_delay_large_sasl_messages() -> Result<()> {
     let cluster = SaslCluster::start(1, &[]).await?;
     let address = cluster.broker().kafka;
-    let mut strangers = Vec::new();
+    let mut unauthenticated = Vec::new();
     for _ in 0..300 {
         let mut wire = Wire::connect(address).await?;
-        begin(&mut wire, 500_000, 5000).await?;
-        strangers.push(wire);
+        send_partial(&mut wire, 500_000, 5000).await?;
+        unauthenticated.push(wire);
     }
     // A response shows that the message was read, although the password is wrong.
     for bytes in [20_000, 400_000] {
@@ -101,7 +101,7 @@ async fn a_client_that_reads_no_responses_is_disconnected() -> Result<()> {
         .with_resources(vec![broker; 500])
         .with_include_documentation(true);
     // On a busy machine the connection may be idle for too long before the request is sent.
-    let _connection = wait::until("a request", RECOVERY_LIMIT, async || {
+    let _connection = wait::until("a request", RECOVERY_TIMEOUT, async || {
         let mut wire = cluster.connect(ADMIN).await?;
         let (_, frame) = wire.encode(&request, 4)?;
         for _ in 0..4 {
@@ -129,12 +129,12 @@ async fn pipelined_requests_are_charged_for_their_decoded_size() -> Result<()> {
     }
     // The broker stops processing these requests, so memory pressure is its only reason to close a
     // connection.
-    let waited = wait::until("a closed connection", 5 * RECOVERY_LIMIT, async || {
+    let waited = wait::until("a closed connection", 5 * RECOVERY_TIMEOUT, async || {
         small_request(&mut other).await?;
         Ok(senders.iter().any(|s| s.is_finished()).then_some(()))
     });
     waited.await?;
     cluster.wait_for_log("other clients need it", 1).await?;
     senders.iter().for_each(|sender| sender.abort());
-    is_unharmed(&cluster).await
+    ensure_healthy(&cluster).await
 }

@@ -15,7 +15,7 @@ use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, wait};
 use uuid::Uuid;
 
-use crate::RECOVERY_LIMIT;
+use crate::RECOVERY_TIMEOUT;
 
 /// The super user.
 pub const ADMIN: &str = "admin";
@@ -99,7 +99,7 @@ impl SaslCluster {
 
     /// Waits until the coordinators of groups and transactions exist.
     pub async fn start_coordinators(&self) -> Result<()> {
-        wait::until("coordinators", RECOVERY_LIMIT, async || {
+        wait::until("coordinators", RECOVERY_TIMEOUT, async || {
             let mut wire = self.connect(ADMIN).await?;
             for key_type in [0, 1] {
                 let find = FindCoordinatorRequest::default().with_key("any".into());
@@ -124,7 +124,7 @@ impl SaslCluster {
 
     /// Waits until `text` occurs at least `times` times in the log of broker 1.
     pub async fn wait_for_log(&self, text: &str, times: usize) -> Result<()> {
-        wait::until(text, RECOVERY_LIMIT, async || {
+        wait::until(text, RECOVERY_TIMEOUT, async || {
             Ok((self.log()?.matches(text).count() >= times).then_some(()))
         })
         .await

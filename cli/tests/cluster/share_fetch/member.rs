@@ -18,7 +18,7 @@ use tidelog_tests::wire::Wire;
 use uuid::Uuid;
 
 pub const VERSION: i16 = 2;
-pub const LAST: i32 = -1;
+pub const FINAL_EPOCH: i32 = -1;
 
 pub const ACCEPT: i8 = 1;
 pub const RELEASE: i8 = 2;
@@ -26,26 +26,26 @@ pub const REJECT: i8 = 3;
 pub const RENEW: i8 = 4;
 
 /// First offset, last offset and delivery count.
-pub type Range = (i64, i64, i16);
+pub type AcquiredRange = (i64, i64, i16);
 
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
 /// Builds an acknowledgement batch with one acknowledge type for the whole range.
-pub fn said(first_offset: i64, last_offset: i64, how: i8) -> AcknowledgementBatch {
+pub fn ack_batch(first_offset: i64, last_offset: i64, ack_type: i8) -> AcknowledgementBatch {
     AcknowledgementBatch {
         first_offset,
         last_offset,
-        acknowledge_types: vec![how],
+        acknowledge_types: vec![ack_type],
     }
 }
 
 pub async fn topic_id(wire: &mut Wire, topic: &str) -> Result<Uuid> {
-    let asked = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
-    let request = MetadataRequest::default().with_topics(Some(vec![asked]));
-    let answer = wire.call(&request, 12).await?;
-    Ok(answer
+    let requested = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+    let request = MetadataRequest::default().with_topics(Some(vec![requested]));
+    let response = wire.call(&request, 12).await?;
+    Ok(response
         .topics
         .first()
         .context("topic missing from the response")?
@@ -63,8 +63,13 @@ pub struct Member {
 }
 
 impl Member {
-    pub async fn connect(at: SocketAddr, topic: &str, group: &str, id: &str) -> Result<Member> {
-        let mut wire = Wire::connect(at).await?;
+    pub async fn connect(
+        address: SocketAddr,
+        topic: &str,
+        group: &str,
+        id: &str,
+    ) -> Result<Member> {
+        let mut wire = Wire::connect(address).await?;
         Ok(Member {
             topic: topic_id(&mut wire, topic).await?,
             wire,
@@ -98,26 +103,29 @@ impl Member {
 
     /// Sends the session's next request, and advances the epoch on success.
     pub async fn send(&mut self, request: &ShareFetchRequest) -> Result<ShareFetchResponse> {
-        let answer = self.wire.call(request, VERSION).await?;
-        if answer.error_code == 0 {
+        let response = self.wire.call(request, VERSION).await?;
+        if response.error_code == 0 {
             self.epoch += 1;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Sends the acknowledgements with a fetch, and returns the acquired ranges.
-    pub async fn fetch(&mut self, batches: Vec<AcknowledgementBatch>) -> Result<Vec<Range>> {
+    pub async fn fetch(
+        &mut self,
+        batches: Vec<AcknowledgementBatch>,
+    ) -> Result<Vec<AcquiredRange>> {
         let request = self.request(batches);
-        handed(&self.send(&request).await?)
+        acquired_ranges(&self.send(&request).await?)
     }
 
     /// Like [`fetch`](Self::fetch), but waits up to `max_wait_ms` for records.
-    pub async fn fetch_in(&mut self, max_wait_ms: i32) -> Result<Vec<Range>> {
+    pub async fn fetch_within(&mut self, max_wait_ms: i32) -> Result<Vec<AcquiredRange>> {
         let request = ShareFetchRequest {
             max_wait_ms,
             ..self.request(Vec::new())
         };
-        handed(&self.send(&request).await?)
+        acquired_ranges(&self.send(&request).await?)
     }
 
     /// Acknowledges without fetching. Returns the response and the partition's error code.
@@ -139,24 +147,27 @@ impl Member {
                 }],
             }],
         };
-        let answer = self.wire.call(&request, VERSION).await?;
-        if answer.error_code == 0 {
+        let response = self.wire.call(&request, VERSION).await?;
+        if response.error_code == 0 {
             self.epoch += 1;
         }
-        let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        let partitions = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
         let error = partitions.map(|partition| partition.error_code).next();
-        Ok((answer, error.unwrap_or(0)))
+        Ok((response, error.unwrap_or(0)))
     }
 }
 
 /// Returns the only partition, if the response includes it.
-pub fn partition(answer: &ShareFetchResponse) -> Option<&PartitionData> {
-    answer.responses.first()?.partitions.first()
+pub fn partition(response: &ShareFetchResponse) -> Option<&PartitionData> {
+    response.responses.first()?.partitions.first()
 }
 
-pub fn handed(answer: &ShareFetchResponse) -> Result<Vec<Range>> {
-    ensure!(answer.error_code == 0, "{answer:?}");
-    let Some(partition) = partition(answer) else {
+pub fn acquired_ranges(response: &ShareFetchResponse) -> Result<Vec<AcquiredRange>> {
+    ensure!(response.error_code == 0, "{response:?}");
+    let Some(partition) = partition(response) else {
         return Ok(Vec::new());
     };
     let errors = (partition.error_code, partition.acknowledge_error_code);

@@ -11,15 +11,15 @@ use anyhow::{Context, Result, bail, ensure};
 pub const PARTITIONS: i32 = 3;
 pub const WORKERS: i32 = 3;
 /// Accounts per worker. A worker's first and last account share a partition.
-pub const ACCOUNTS_EACH: i32 = 4;
-pub const OPENING: i64 = 1_000;
+pub const ACCOUNTS_PER_WORKER: i32 = 4;
+pub const OPENING_BALANCE: i64 = 1_000;
 
 pub fn partition_of(account: i32) -> i32 {
     account % PARTITIONS
 }
 
 pub fn accounts_of(worker: i32) -> std::ops::Range<i32> {
-    worker * ACCOUNTS_EACH..(worker + 1) * ACCOUNTS_EACH
+    worker * ACCOUNTS_PER_WORKER..(worker + 1) * ACCOUNTS_PER_WORKER
 }
 
 /// The state of one account after an order. It is written to the log with the account as key.
@@ -55,7 +55,7 @@ impl Entry {
     }
 
     pub fn worker(self) -> i32 {
-        self.account / ACCOUNTS_EACH
+        self.account / ACCOUNTS_PER_WORKER
     }
 }
 
@@ -81,7 +81,7 @@ impl Ledger {
         let opening = accounts_of(worker).map(|account| Entry {
             account,
             version: 0,
-            balance: OPENING,
+            balance: OPENING_BALANCE,
         });
         Ledger {
             worker,
@@ -95,7 +95,7 @@ impl Ledger {
             let number = self.states.len() as u64 - 1;
             let mut state = self.states[number as usize].clone();
             for (account, delta) in order(self.worker, number) {
-                let entry = &mut state[(account % ACCOUNTS_EACH) as usize];
+                let entry = &mut state[(account % ACCOUNTS_PER_WORKER) as usize];
                 entry.version = number + 1;
                 entry.balance += delta;
             }
@@ -106,23 +106,23 @@ impl Ledger {
 
     /// Returns one account after `orders` orders.
     pub fn entry(&mut self, account: i32, orders: u64) -> Entry {
-        self.after(orders)[(account % ACCOUNTS_EACH) as usize]
+        self.after(orders)[(account % ACCOUNTS_PER_WORKER) as usize]
     }
 }
 
 /// The result of one complete read of a partition.
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct PartitionRead {
     pub entries: Vec<Entry>,
     /// Last stable offset and high watermark.
-    pub stable: i64,
-    pub end: i64,
+    pub last_stable_offset: i64,
+    pub high_watermark: i64,
 }
 
-impl Seen {
+impl PartitionRead {
     /// Whether no transaction was open.
     fn is_settled(&self) -> bool {
-        self.stable == self.end
+        self.last_stable_offset == self.high_watermark
     }
 }
 
@@ -134,10 +134,10 @@ pub struct Reader {
     /// Per worker: the number of orders seen, including a last one that was only partly seen.
     orders: Vec<u64>,
     /// Number of rounds in which the accounts of every worker formed a consistent state.
-    pub whole: u64,
+    pub consistent_rounds: u64,
     /// Number of partition reads without an open transaction, which were checked for partial
     /// transfers.
-    pub settled: u64,
+    pub settled_reads: u64,
 }
 
 impl Reader {
@@ -146,8 +146,8 @@ impl Reader {
             ledgers: (0..WORKERS).map(Ledger::of).collect(),
             latest: BTreeMap::new(),
             orders: vec![0; WORKERS as usize],
-            whole: 0,
-            settled: 0,
+            consistent_rounds: 0,
+            settled_reads: 0,
         }
     }
 
@@ -166,14 +166,14 @@ impl Reader {
     ///   previous one is committed everywhere.
     ///
     /// Compaction may remove any entry except the last one of an account.
-    pub fn take(&mut self, partition: i32, seen: &Seen) -> Result<()> {
+    pub fn observe(&mut self, partition: i32, seen: &PartitionRead) -> Result<()> {
         let before = self.orders.clone();
         let mut here: BTreeMap<i32, Entry> = BTreeMap::new();
         for entry in &seen.entries {
-            let due = self
+            let expected = self
                 .ledger(entry.worker())?
                 .entry(entry.account, entry.version);
-            ensure!(*entry == due, "found {entry:?}, expected {due:?}");
+            ensure!(*entry == expected, "found {entry:?}, expected {expected:?}");
             ensure!(partition_of(entry.account) == partition, "{entry:?}");
             if let Some(older) = here.insert(entry.account, *entry) {
                 ensure!(older.version < entry.version, "{entry:?} after {older:?}");
@@ -190,39 +190,42 @@ impl Reader {
             let certain = seen_here.max(before[worker as usize].saturating_sub(1));
             let accounts = accounts_of(worker).filter(|a| partition_of(*a) == partition);
             for account in accounts {
-                let due = self.ledger(worker)?.entry(account, certain);
+                let expected = self.ledger(worker)?.entry(account, certain);
                 let opening = self.ledger(worker)?.entry(account, 0);
                 let last = here.get(&account).copied().unwrap_or(opening);
                 ensure!(
-                    !seen.is_settled() || last.version >= due.version,
+                    !seen.is_settled() || last.version >= expected.version,
                     "a part of a transfer in partition {partition}: found {last:?}, but \
-                     {due:?} is committed"
+                     {expected:?} is committed"
                 );
                 let known = self.latest.insert(account, last).unwrap_or(opening);
                 ensure!(last.version >= known.version, "{last:?} after {known:?}");
             }
         }
-        self.settled += u64::from(seen.is_settled());
+        self.settled_reads += u64::from(seen.is_settled());
         Ok(())
     }
 
     /// Ends a round in which the partitions were read in sequence. If a worker's latest entries
     /// form a consistent state, their sum must equal the opening sum.
     pub fn end_round(&mut self) -> Result<()> {
-        let mut whole = true;
+        let mut is_consistent = true;
         for worker in 0..WORKERS {
             let own = accounts_of(worker).filter_map(|a| self.latest.get(&a).copied());
             let own: Vec<Entry> = own.collect();
             let orders = own.iter().map(|e| e.version).max().unwrap_or(0);
             let after = self.ledger(worker)?.after(orders);
             if own != after {
-                whole = false;
+                is_consistent = false;
                 continue;
             }
             let sum: i64 = own.iter().map(|e| e.balance).sum();
-            ensure!(sum == OPENING * i64::from(ACCOUNTS_EACH), "{sum}: {own:?}");
+            ensure!(
+                sum == OPENING_BALANCE * i64::from(ACCOUNTS_PER_WORKER),
+                "{sum}: {own:?}"
+            );
         }
-        self.whole += u64::from(whole);
+        self.consistent_rounds += u64::from(is_consistent);
         Ok(())
     }
 
@@ -231,10 +234,10 @@ impl Reader {
         for (worker, &orders) in (0..).zip(orders) {
             let own = accounts_of(worker).filter_map(|a| self.latest.get(&a).copied());
             let own: Vec<Entry> = own.collect();
-            let due = self.ledger(worker)?.after(orders);
+            let expected = self.ledger(worker)?.after(orders);
             ensure!(
-                own == due,
-                "worker {worker}: found {own:?}, expected {due:?}"
+                own == expected,
+                "worker {worker}: found {own:?}, expected {expected:?}"
             );
         }
         Ok(())
@@ -261,7 +264,7 @@ mod tests {
     use super::*;
 
     /// Returns all entries of a partition for the given orders of worker 0, uncompacted.
-    fn seen(partition: i32, orders: std::ops::Range<u64>) -> Seen {
+    fn seen(partition: i32, orders: std::ops::Range<u64>) -> PartitionRead {
         let mut ledger = Ledger::of(0);
         let mut entries = Vec::new();
         for number in orders {
@@ -271,10 +274,10 @@ mod tests {
                 }
             }
         }
-        Seen {
+        PartitionRead {
             entries,
-            stable: 100,
-            end: 100,
+            last_stable_offset: 100,
+            high_watermark: 100,
         }
     }
 
@@ -283,7 +286,7 @@ mod tests {
         let mut ledger = Ledger::of(1);
         for n in 0..100 {
             let sum: i64 = ledger.after(n).iter().map(|e| e.balance).sum();
-            assert_eq!(sum, OPENING * i64::from(ACCOUNTS_EACH));
+            assert_eq!(sum, OPENING_BALANCE * i64::from(ACCOUNTS_PER_WORKER));
             let [(from, _), (to, _)] = order(1, n);
             assert_ne!(from, to);
         }
@@ -295,12 +298,12 @@ mod tests {
     }
 
     #[test]
-    fn whole_transfers_are_taken_compacted_or_not() {
+    fn whole_transfers_are_accepted_compacted_or_not() {
         let mut reader = Reader::new();
         for until in [5, 20] {
             for partition in 0..PARTITIONS {
                 reader
-                    .take(partition, &seen(partition, 0..until))
+                    .observe(partition, &seen(partition, 0..until))
                     .expect("whole transfers are accepted");
             }
             reader.end_round().expect("the sum is conserved");
@@ -310,28 +313,28 @@ mod tests {
             let keep = |e: &Entry| e.version > 12;
             compacted.entries.retain(keep);
             reader
-                .take(partition, &compacted)
+                .observe(partition, &compacted)
                 .expect("compacted transfers are accepted");
         }
-        assert_eq!((reader.whole, reader.settled), (2, 9));
+        assert_eq!((reader.consistent_rounds, reader.settled_reads), (2, 9));
         assert!(reader.check_end(&[20, 0, 0]).is_ok());
         assert!(reader.check_end(&[19, 0, 0]).is_err());
     }
 
     #[test]
-    fn parts_of_transfers_are_noticed() {
+    fn partial_transfers_are_detected() {
         // Within a partition: accounts 0 and 3 share one.
         let within = (0..).find(|n| order(0, *n).iter().all(|o| partition_of(o.0) == 0));
         let within = within.expect("some transfer stays within a partition");
         let mut half = seen(0, 0..within + 1);
         half.entries.pop();
         let error = Reader::new()
-            .take(0, &half)
+            .observe(0, &half)
             .expect_err("a partial transfer is rejected");
         assert!(error.to_string().contains("a part of"), "{error}");
-        half.stable = 99;
+        half.last_stable_offset = 99;
         Reader::new()
-            .take(0, &half)
+            .observe(0, &half)
             .expect("an open transaction may hide part of a transfer");
 
         // Across partitions: every order preceding the last one seen anywhere must be present.
@@ -341,28 +344,28 @@ mod tests {
         let until = from.expect("some order touches partition 0") + 1;
         let mut reader = Reader::new();
         reader
-            .take(0, &seen(0, 0..until))
+            .observe(0, &seen(0, 0..until))
             .expect("whole transfers are accepted");
         let mut lost = seen(1, 0..missing);
         let newest = lost.entries.iter().map(|e| e.version).max();
         lost.entries.retain(|e| Some(e.version) < newest);
-        assert!(reader.take(1, &lost).is_err());
+        assert!(reader.observe(1, &lost).is_err());
     }
 
     #[test]
-    fn what_was_never_committed_or_comes_again_is_noticed() {
+    fn uncommitted_duplicate_and_regressed_entries_are_detected() {
         let mut wrong = seen(1, 0..9);
         wrong.entries[0].balance += 1;
-        assert!(Reader::new().take(1, &wrong).is_err());
+        assert!(Reader::new().observe(1, &wrong).is_err());
         let mut again = seen(1, 0..9);
         again.entries.push(again.entries[0]);
-        assert!(Reader::new().take(1, &again).is_err());
+        assert!(Reader::new().observe(1, &again).is_err());
         let mut reader = Reader::new();
         reader
-            .take(1, &seen(1, 0..9))
+            .observe(1, &seen(1, 0..9))
             .expect("whole transfers are accepted");
         let mut back = seen(1, 0..5);
-        back.stable = 99;
-        assert!(reader.take(1, &back).is_err());
+        back.last_stable_offset = 99;
+        assert!(reader.observe(1, &back).is_err());
     }
 }

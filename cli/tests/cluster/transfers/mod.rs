@@ -13,14 +13,14 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use ledger::{Entry, Ledger, PARTITIONS, Reader, Seen, WORKERS, order, partition_of};
+use ledger::{Entry, Ledger, PARTITIONS, PartitionRead, Reader, WORKERS, order, partition_of};
 use tidelog_tests::batch::Batch;
 use tidelog_tests::txn::{TxnProducer, read_committed};
 use tidelog_tests::txn_offsets::stable_offset;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 use tokio::sync::RwLock;
 
-use super::RECOVERY_LIMIT;
+use super::RECOVERY_TIMEOUT;
 
 const TOPIC: &str = "accounts";
 /// The order topic, with one partition per worker. Only its committed offsets are used.
@@ -52,9 +52,9 @@ struct Bank {
     /// Workers take the read lock for each step. Restarting a broker takes the write lock.
     cluster: RwLock<Cluster>,
     /// Per partition: the highest end offset that any response has confirmed.
-    ends: Vec<AtomicI64>,
+    known_ends: Vec<AtomicI64>,
     /// Per worker: the number of orders that it knows to be committed.
-    done: Vec<AtomicU64>,
+    committed_orders: Vec<AtomicU64>,
     committed: AtomicU64,
     aborted: AtomicU64,
     closed: AtomicBool,
@@ -64,8 +64,8 @@ impl Bank {
     fn new(cluster: Cluster) -> Bank {
         Bank {
             cluster: RwLock::new(cluster),
-            ends: (0..PARTITIONS).map(|_| AtomicI64::new(0)).collect(),
-            done: (0..WORKERS).map(|_| AtomicU64::new(0)).collect(),
+            known_ends: (0..PARTITIONS).map(|_| AtomicI64::new(0)).collect(),
+            committed_orders: (0..WORKERS).map(|_| AtomicU64::new(0)).collect(),
             committed: AtomicU64::new(0),
             aborted: AtomicU64::new(0),
             closed: AtomicBool::new(false),
@@ -78,10 +78,10 @@ impl Bank {
 
     /// Reads all committed entries of a partition. A deposed leader may not know yet that it was
     /// replaced, so a result that ends below a known end offset is discarded.
-    async fn read(&self, partition: i32) -> Result<Seen> {
-        let known = &self.ends[partition as usize];
+    async fn read(&self, partition: i32) -> Result<PartitionRead> {
+        let known = &self.known_ends[partition as usize];
         let least = known.load(Ordering::Acquire);
-        wait::until("an up-to-date read", RECOVERY_LIMIT, async || {
+        wait::until("an up-to-date read", RECOVERY_TIMEOUT, async || {
             let cluster = self.cluster.read().await;
             let leader = topics::leader_of(&cluster, TOPIC, partition).await?;
             let read = read_committed(cluster.broker(leader), TOPIC, partition).await?;
@@ -90,25 +90,25 @@ impl Bank {
             }
             known.fetch_max(read.high_watermark, Ordering::AcqRel);
             let entries = read.values.iter().map(|text| Entry::parse(text));
-            Ok(Some(Seen {
+            Ok(Some(PartitionRead {
                 entries: entries.collect::<Result<_>>()?,
-                stable: read.last_stable_offset,
-                end: read.high_watermark,
+                last_stable_offset: read.last_stable_offset,
+                high_watermark: read.high_watermark,
             }))
         })
         .await
     }
 
     /// Reads a partition once all transactions below its current high watermark are decided.
-    async fn read_decided(&self, partition: i32) -> Result<Seen> {
+    async fn read_decided(&self, partition: i32) -> Result<PartitionRead> {
         let mut until = None;
         wait::until(
             "all transactions to be decided",
-            RECOVERY_LIMIT,
+            RECOVERY_TIMEOUT,
             async || {
                 let seen = self.read(partition).await?;
-                let until = *until.get_or_insert(seen.end);
-                Ok((seen.stable >= until).then_some(seen))
+                let until = *until.get_or_insert(seen.high_watermark);
+                Ok((seen.last_stable_offset >= until).then_some(seen))
             },
         )
         .await
@@ -123,10 +123,10 @@ impl Bank {
 }
 
 /// How a worker's session with one producer epoch ended.
-enum Turn {
+enum SessionEnd {
     Closed,
     /// The worker discards its state and restarts, as after a crash.
-    Again,
+    Restart,
 }
 
 /// Runs transfers until the bank closes. After any failure the worker restarts, and its next
@@ -135,22 +135,22 @@ async fn work(bank: &Bank, worker: i32) -> Result<()> {
     let mut last_error = None;
     let mut failed_since = None;
     let mut before = 0;
-    let mut turns = 0;
+    let mut sessions = 0;
     while bank.is_open() {
-        turns += 1;
-        match turn(bank, worker, turns).await {
-            Ok(Turn::Closed) => break,
-            Ok(Turn::Again) => failed_since = None,
+        sessions += 1;
+        match run_session(bank, worker, sessions).await {
+            Ok(SessionEnd::Closed) => break,
+            Ok(SessionEnd::Restart) => failed_since = None,
             // An invariant violation is permanent, so do not retry.
-            Err(error) if error.is::<Wrong>() => return Err(error),
+            Err(error) if error.is::<InvariantViolation>() => return Err(error),
             Err(error) => last_error = Some(error),
         }
-        let done = bank.done[worker as usize].load(Ordering::Relaxed);
+        let done = bank.committed_orders[worker as usize].load(Ordering::Relaxed);
         if done > before {
             (failed_since, before) = (None, done);
         }
         let since = *failed_since.get_or_insert_with(Instant::now);
-        if since.elapsed() > RECOVERY_LIMIT * 2 {
+        if since.elapsed() > RECOVERY_TIMEOUT * 2 {
             let error = last_error.unwrap_or_else(|| anyhow::anyhow!("no error"));
             return Err(error.context(format!("worker {worker} makes no progress")));
         }
@@ -163,15 +163,15 @@ async fn work(bank: &Bank, worker: i32) -> Result<()> {
 
 /// A worker read a state that violates the invariants.
 #[derive(Debug)]
-struct Wrong(String);
+struct InvariantViolation(String);
 
-impl std::fmt::Display for Wrong {
+impl std::fmt::Display for InvariantViolation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for Wrong {}
+impl std::error::Error for InvariantViolation {}
 
 /// Checks that a worker's balances in the log equal those expected after its committed orders.
 async fn check_balances(bank: &Bank, worker: i32, ledger: &mut Ledger, orders: u64) -> Result<()> {
@@ -179,20 +179,20 @@ async fn check_balances(bank: &Bank, worker: i32, ledger: &mut Ledger, orders: u
     for partition in 0..PARTITIONS {
         for entry in bank.read_decided(partition).await?.entries {
             if entry.worker() == worker {
-                found[(entry.account % ledger::ACCOUNTS_EACH) as usize] = entry;
+                found[(entry.account % ledger::ACCOUNTS_PER_WORKER) as usize] = entry;
             }
         }
     }
-    let due = ledger.after(orders);
-    if found != due {
+    let expected = ledger.after(orders);
+    if found != expected {
         let text =
-            format!("worker {worker} read {found:?} after {orders} orders, expected {due:?}");
-        return Err(Wrong(text).into());
+            format!("worker {worker} read {found:?} after {orders} orders, expected {expected:?}");
+        return Err(InvariantViolation(text).into());
     }
     Ok(())
 }
 
-async fn turn(bank: &Bank, worker: i32, number: u64) -> Result<Turn> {
+async fn run_session(bank: &Bank, worker: i32, number: u64) -> Result<SessionEnd> {
     let id = format!("worker-{worker}");
     // One worker uses the protocol from before transaction version 2.
     let old = worker == 0;
@@ -201,12 +201,12 @@ async fn turn(bank: &Bank, worker: i32, number: u64) -> Result<Turn> {
         TxnProducer::init(&cluster, &id, TIMEOUT_MS, old).await?
     };
     let mut orders = bank.orders(worker).await?;
-    let known = bank.done[worker as usize].load(Ordering::Relaxed);
+    let known = bank.committed_orders[worker as usize].load(Ordering::Relaxed);
     if orders < known {
         let text = format!(
             "worker {worker} committed {known} orders, but the coordinator reports {orders}"
         );
-        return Err(Wrong(text).into());
+        return Err(InvariantViolation(text).into());
     }
     let mut ledger = Ledger::of(worker);
     check_balances(bank, worker, &mut ledger, orders).await?;
@@ -215,7 +215,7 @@ async fn turn(bank: &Bank, worker: i32, number: u64) -> Result<Turn> {
         attempt += 1;
         let after = ledger.after(orders + 1).to_vec();
         for (account, _) in order(worker, orders) {
-            let entry = after[(account % ledger::ACCOUNTS_EACH) as usize];
+            let entry = after[(account % ledger::ACCOUNTS_PER_WORKER) as usize];
             let partition = partition_of(account);
             let key = account.to_string();
             let value = entry.to_text();
@@ -225,10 +225,10 @@ async fn turn(bank: &Bank, worker: i32, number: u64) -> Result<Turn> {
                 .produce_batch(&cluster, TOPIC, partition, batch)
                 .await?;
             ensure!(code == 0, "order {orders}: error {code}");
-            bank.ends[partition as usize].fetch_max(base + 1, Ordering::AcqRel);
+            bank.known_ends[partition as usize].fetch_max(base + 1, Ordering::AcqRel);
             if attempt % 11 == 5 {
                 bank.aborted.fetch_add(1, Ordering::Relaxed);
-                return Ok(Turn::Again);
+                return Ok(SessionEnd::Restart);
             }
         }
         let commit = attempt % 7 != 3;
@@ -242,13 +242,13 @@ async fn turn(bank: &Bank, worker: i32, number: u64) -> Result<Turn> {
         ensure!(code == 0, "end of order {orders}: error {code}");
         if commit {
             orders += 1;
-            bank.done[worker as usize].store(orders, Ordering::Relaxed);
+            bank.committed_orders[worker as usize].store(orders, Ordering::Relaxed);
             bank.committed.fetch_add(1, Ordering::Relaxed);
         } else {
             bank.aborted.fetch_add(1, Ordering::Relaxed);
         }
     }
-    Ok(Turn::Closed)
+    Ok(SessionEnd::Closed)
 }
 
 /// Reads and checks all partitions until the bank closes.
@@ -257,7 +257,7 @@ async fn watch(bank: &Bank) -> Result<Reader> {
     while bank.is_open() {
         for partition in 0..PARTITIONS {
             let seen = bank.read(partition).await?;
-            reader.take(partition, &seen)?;
+            reader.observe(partition, &seen)?;
         }
         reader.end_round()?;
     }
@@ -267,7 +267,7 @@ async fn watch(bank: &Bank) -> Result<Reader> {
 /// Waits until the workers have committed `STEP` more transfers.
 async fn progress(bank: &Bank) -> Result<()> {
     let goal = bank.committed.load(Ordering::Relaxed) + STEP;
-    wait::until("further transfers", RECOVERY_LIMIT, async || {
+    wait::until("further transfers", RECOVERY_TIMEOUT, async || {
         let done = bank.committed.load(Ordering::Relaxed) >= goal;
         Ok(done.then_some(()))
     })
@@ -276,23 +276,23 @@ async fn progress(bank: &Bank) -> Result<()> {
 
 /// Alternately kills and pauses brokers until `end`, at least once each, then closes the bank even
 /// on failure. Returns the number of faults injected.
-async fn strike(bank: &Bank, end: Instant) -> Result<u64> {
-    let mut struck = 0;
-    let result = strike_until(bank, end, &mut struck).await;
+async fn inject_faults(bank: &Bank, end: Instant) -> Result<u64> {
+    let mut faults = 0;
+    let result = inject_faults_until(bank, end, &mut faults).await;
     bank.closed.store(true, Ordering::Relaxed);
-    result.map(|()| struck)
+    result.map(|()| faults)
 }
 
-async fn strike_until(bank: &Bank, end: Instant, struck: &mut u64) -> Result<()> {
-    while *struck < 2 || Instant::now() < end {
+async fn inject_faults_until(bank: &Bank, end: Instant, faults: &mut u64) -> Result<()> {
+    while *faults < 2 || Instant::now() < end {
         progress(bank).await?;
-        let victim = (*struck % 3) as i32 + 1;
-        if struck.is_multiple_of(2) {
-            bank.cluster.read().await.broker(victim).strike()?;
+        let victim = (*faults % 3) as i32 + 1;
+        if faults.is_multiple_of(2) {
+            bank.cluster.read().await.broker(victim).send_sigkill()?;
             progress(bank).await?;
             let mut cluster = bank.cluster.write().await;
-            wait::until("the broker to exit", RECOVERY_LIMIT, async || {
-                Ok(cluster.broker_mut(victim).take_ended()?.map(drop))
+            wait::until("the broker to exit", RECOVERY_TIMEOUT, async || {
+                Ok(cluster.broker_mut(victim).take_exit_status()?.map(drop))
             })
             .await?;
             cluster.restart(victim).await?;
@@ -302,7 +302,7 @@ async fn strike_until(bank: &Bank, end: Instant, struck: &mut u64) -> Result<()>
             tokio::time::sleep(PAUSE).await;
             bank.cluster.read().await.broker(victim).resume()?;
         }
-        *struck += 1;
+        *faults += 1;
     }
     progress(bank).await
 }
@@ -311,7 +311,7 @@ async fn strike_until(bank: &Bank, end: Instant, struck: &mut u64) -> Result<()>
 /// compaction has removed entries.
 async fn check_end(bank: &Bank, reader: &mut Reader) -> Result<usize> {
     let mut orders = Vec::new();
-    for (worker, done) in (0..).zip(&bank.done) {
+    for (worker, done) in (0..).zip(&bank.committed_orders) {
         let committed = bank.orders(worker).await?;
         let done = done.load(Ordering::Relaxed);
         ensure!(
@@ -323,44 +323,44 @@ async fn check_end(bank: &Bank, reader: &mut Reader) -> Result<usize> {
     let mut left = 0;
     for partition in 0..PARTITIONS {
         let written = ledger::committed_entries(partition, &orders);
-        let seen = wait::until("the log to be compacted", RECOVERY_LIMIT, async || {
+        let seen = wait::until("the log to be compacted", RECOVERY_TIMEOUT, async || {
             let seen = bank.read_decided(partition).await?;
             Ok((seen.entries.len() < written).then_some(seen))
         })
         .await?;
         left += seen.entries.len();
-        reader.take(partition, &seen)?;
+        reader.observe(partition, &seen)?;
     }
     reader.check_end(&orders)?;
     Ok(left)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transfers_are_whole_while_brokers_are_killed_and_paused() -> Result<()> {
+async fn transfers_are_atomic_while_brokers_are_killed_and_paused() -> Result<()> {
     let seconds = std::env::var("TRANSFER_SECONDS").unwrap_or_else(|_| "8".to_owned());
     let cluster = Cluster::start_with(options()).await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
     topics::create(&cluster, ORDERS, WORKERS, 3).await?;
     let bank = Bank::new(cluster);
     let end = Instant::now() + Duration::from_secs(seconds.parse()?);
-    let (a, b, c, reader, struck) = tokio::join!(
+    let (a, b, c, reader, faults) = tokio::join!(
         work(&bank, 0),
         work(&bank, 1),
         work(&bank, WORKERS - 1),
         watch(&bank),
-        strike(&bank, end),
+        inject_faults(&bank, end),
     );
     a.and(b).and(c).context("a worker")?;
-    let (mut reader, struck) = (reader.context("the reader")?, struck.context("faults")?);
+    let (mut reader, faults) = (reader.context("the reader")?, faults.context("faults")?);
     let left = check_end(&bank, &mut reader).await?;
     println!(
-        "{} transfers committed, {} aborted, {struck} faults; {} settled partition reads, {} \
+        "{} transfers committed, {} aborted, {faults} faults; {} settled partition reads, {} \
          consistent rounds; {left} entries remain",
         bank.committed.load(Ordering::Relaxed),
         bank.aborted.load(Ordering::Relaxed),
-        reader.settled,
-        reader.whole,
+        reader.settled_reads,
+        reader.consistent_rounds,
     );
-    ensure!(struck > 0 && reader.settled > 0);
+    ensure!(faults > 0 && reader.settled_reads > 0);
     Ok(())
 }

@@ -6,20 +6,23 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use tidelog_client::{
-    Admin, ClientConfig, Error, GroupConfig, NamePattern, Operation, QuotaEntity, ResourceType,
-    Rule, RuleFilter, Sasl, ScramCredential, ScramHash,
+    AclBinding, AclBindingFilter, Admin, ClientConfig, Error, GroupConfig, NamePattern, Operation,
+    QuotaEntity, ResourceType, Sasl, ScramCredential, ScramHash,
 };
-use tidelog_test_certificates::Authority;
+use tidelog_test_certificates::TestCa;
 use tidelog_tests::broker::BrokerId;
 use tidelog_tests::cluster::{binary, free_port, previous_binary};
 use tidelog_tests::load::Load;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
 use super::queue_load::{self, QueueLoad};
-use super::{PARTITIONS, Reader, TOPIC, change, everything_works, raise, release_is_refused};
+use super::{
+    PARTITIONS, Reader, TOPIC, ensure_release_rejected, exercise_clients, raise_metadata_version,
+    rolling_restart,
+};
 use crate::features::{METADATA, NEWEST, level};
-use crate::peer_tls::{keystore, set};
-use crate::{RECOVERY_LIMIT, judge};
+use crate::peer_tls::{keystore, write_tls_config};
+use crate::{RECOVERY_TIMEOUT, verify_topic_history};
 
 /// The `metadata.version` of the latest release, as in `.ci/run`.
 const LATEST: u32 = 6;
@@ -49,7 +52,7 @@ impl SecuredCluster {
             ..ClusterOptions::default()
         })
         .await?;
-        let authority = Authority::new("CA")?;
+        let ca = TestCa::new("CA")?;
         let mut sasl_listeners = BTreeMap::new();
         for broker in &mut cluster.brokers {
             broker.kill()?;
@@ -58,13 +61,8 @@ impl SecuredCluster {
             let before = format!("listeners = \"{plain}\"\n");
             ensure!(config.contains(&before), "{config}");
             let after = format!("listeners = 'PLAINTEXT://{plain},SASL_PLAINTEXT://{sasl}'\n");
-            fs::write(keystore(broker), authority.certify("broker")?.keystore())?;
-            set(
-                broker,
-                &config.replace(&before, &after),
-                "require",
-                &authority,
-            )?;
+            fs::write(keystore(broker), ca.certify("broker")?.keystore())?;
+            write_tls_config(broker, &config.replace(&before, &after), "require", &ca)?;
             sasl_listeners.insert(broker.id, sasl);
         }
         cluster.start_all().await?;
@@ -84,14 +82,14 @@ impl SecuredCluster {
         let admin = Admin::new(ClientConfig::new(&self.cluster.bootstrap())).await?;
         let credential = ScramCredential::new(ScramHash::Sha256);
         admin.set_password(user, PASSWORD, credential).await?;
-        admin.create_rules(&acls(user)).await?;
+        admin.create_acls(&acls(user)).await?;
         let rate = BYTE_RATE.to_string();
         self.cluster
             .command(&["quota", "set", "--user", user, "--produce", &rate])?;
         self.users.push(user.to_owned());
         for id in self.sasl_listeners.keys() {
             let what = format!("broker {id} to enforce the access of {:?}", self.users);
-            wait::until(&what, RECOVERY_LIMIT, async || {
+            wait::until(&what, RECOVERY_TIMEOUT, async || {
                 self.check_access(*id).await.map(Some)
             })
             .await?;
@@ -104,7 +102,7 @@ impl SecuredCluster {
         let listener = &self.sasl_listeners[&id];
         let plain = self.cluster.broker(id).kafka.to_string();
         let admin = Admin::new(ClientConfig::new(&plain)).await?;
-        let stored = admin.describe_rules(&RuleFilter::default()).await?;
+        let stored = admin.describe_acls(&AclBindingFilter::default()).await?;
         let quotas = admin.describe_quotas(&QuotaEntity::default()).await?;
         let rates = quotas
             .iter()
@@ -118,8 +116,8 @@ impl SecuredCluster {
                 acls(user).iter().all(|acl| stored.contains(acl)),
                 "{stored:?}"
             );
-            let own = Admin::new(client(listener, user, PASSWORD)).await?;
-            let topics = own.list_topics().await?;
+            let user_admin = Admin::new(client(listener, user, PASSWORD)).await?;
+            let topics = user_admin.list_topics().await?;
             let visible: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
             ensure!(visible == [queue_load::TOPIC], "{user} sees {visible:?}");
         }
@@ -134,14 +132,14 @@ fn client(bootstrap: &str, user: &str, password: &str) -> ClientConfig {
     ClientConfig::new(bootstrap).with_sasl(Sasl::scram(ScramHash::Sha256, user, password))
 }
 
-fn acls(user: &str) -> [Rule; 3] {
+fn acls(user: &str) -> [AclBinding; 3] {
     [
         (Operation::Write, ResourceType::Topic, queue_load::TOPIC),
         (Operation::Read, ResourceType::Topic, queue_load::TOPIC),
         (Operation::Read, ResourceType::Group, queue_load::GROUP),
     ]
     .map(|(operation, kind, name)| {
-        Rule::allow(user, operation, kind, NamePattern::Literal(name.into()))
+        AclBinding::allow(user, operation, kind, NamePattern::Literal(name.into()))
     })
 }
 
@@ -157,7 +155,7 @@ async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
     let reader = Reader::start(&secured.cluster, "reader", GroupConfig::new("reader"));
     let queue = QueueLoad::start(secured.client("worker")).await?;
     let progress = async || {
-        load.progress(100, RECOVERY_LIMIT).await?;
+        load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
         reader.progress().await?;
         queue.progress().await
     };
@@ -173,9 +171,9 @@ async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
     ] {
         secured.cluster.use_binary(build);
         let step = async {
-            change(&mut secured.cluster, id).await?;
+            rolling_restart(&mut secured.cluster, id).await?;
             progress().await?;
-            everything_works(&secured.cluster, stage).await?;
+            exercise_clients(&secured.cluster, stage).await?;
             secured.add_user(stage).await
         };
         step.await.context(stage)?;
@@ -186,7 +184,7 @@ async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
     progress().await.context("with one broker of each build")?;
     secured.cluster.use_binary(&new);
     secured.cluster.restart(2).await?;
-    change(&mut secured.cluster, 1).await?;
+    rolling_restart(&mut secured.cluster, 1).await?;
 
     let found = level(&secured.cluster, 1, METADATA).await?.0;
     ensure!(
@@ -194,8 +192,8 @@ async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
         "metadata.version was raised to {found} automatically"
     );
     if NEWEST > LATEST {
-        raise(&secured.cluster).await?;
-        release_is_refused(&mut secured.cluster, 3, LATEST).await?;
+        raise_metadata_version(&secured.cluster).await?;
+        ensure_release_rejected(&mut secured.cluster, 3, LATEST).await?;
     }
     secured.add_user("finished").await?;
     progress().await?;
@@ -204,6 +202,6 @@ async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
     queue.finish(cluster).await?;
     let written = load.finish().await?;
     reader.finish(cluster).await?;
-    judge(cluster, TOPIC, PARTITIONS, written.history).await?;
+    verify_topic_history(cluster, TOPIC, PARTITIONS, written.history).await?;
     Ok(())
 }

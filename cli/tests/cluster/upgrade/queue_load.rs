@@ -13,7 +13,7 @@ use tidelog_client::{
 use tidelog_tests::{Cluster, topics, wait};
 use tokio::task::JoinHandle;
 
-use crate::RECOVERY_LIMIT;
+use crate::RECOVERY_TIMEOUT;
 
 pub(super) const TOPIC: &str = "jobs";
 pub(super) const GROUP: &str = "workers";
@@ -78,12 +78,16 @@ impl QueueLoad {
     /// Waits until a newly produced job has been acknowledged in every partition.
     pub(super) async fn progress(&self) -> Result<()> {
         let earlier = self.shared.history().produced.clone();
-        wait::until("new jobs to be acknowledged", RECOVERY_LIMIT, async || {
-            let history = self.shared.history();
-            let new = history.acknowledged.difference(&earlier);
-            let partitions: BTreeSet<i32> = new.map(|(partition, _)| *partition).collect();
-            Ok(partitions.into_iter().eq(0..PARTITIONS).then_some(()))
-        })
+        wait::until(
+            "new jobs to be acknowledged",
+            RECOVERY_TIMEOUT,
+            async || {
+                let history = self.shared.history();
+                let new = history.acknowledged.difference(&earlier);
+                let partitions: BTreeSet<i32> = new.map(|(partition, _)| *partition).collect();
+                Ok(partitions.into_iter().eq(0..PARTITIONS).then_some(()))
+            },
+        )
         .await
     }
 
@@ -92,7 +96,7 @@ impl QueueLoad {
         self.shared.stop_producing.store(true, Ordering::Relaxed);
         self.producer.await?.context("the producer of jobs")?;
         let admin = Admin::new(ClientConfig::new(&cluster.bootstrap())).await?;
-        wait::until("an empty queue", RECOVERY_LIMIT, async || {
+        wait::until("an empty queue", RECOVERY_TIMEOUT, async || {
             let partitions = admin.share_group_progress(GROUP).await?;
             let lags = partitions
                 .values()

@@ -9,8 +9,10 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{GroupId, ShareGroupHeartbeatRequest};
 use kafka_protocol::protocol::StrBytes;
 use tidelog_client::{Admin, ClientConfig};
-use tidelog_jepsen::history::{Settled, Taken};
-use tidelog_jepsen::run::share_session::{Appetite, Opening, Said, ShareSession};
+use tidelog_jepsen::history::{AckType, AcquiredRecord};
+use tidelog_jepsen::run::share_session::{
+    Acknowledgements, FetchLimits, SessionParams, ShareSession,
+};
 use tidelog_proto_kafka::{ShareAcknowledgeRequest, ShareFetchRequest};
 use tidelog_tests::broker::Broker;
 use tidelog_tests::cluster::{binary, previous_binary};
@@ -20,19 +22,19 @@ use tidelog_tests::{Cluster, ClusterOptions, read, topics, wait};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{UPGRADE, change, raise, release_is_refused};
+use super::{UPGRADE, ensure_release_rejected, raise_metadata_version, rolling_restart};
 use crate::features::{level, update};
 use crate::tool_requests::{SET, alter};
-use crate::{RECOVERY_LIMIT, judge};
+use crate::{RECOVERY_TIMEOUT, verify_topic_history};
 
 /// The newest `metadata.version` of the older build.
-const BEFORE: u32 = 5;
+const PREVIOUS_VERSION: u32 = 5;
 const SHARE: &str = "share.version";
 const TOPIC: &str = "jobs";
 const PARTITIONS: i32 = 3;
 const GROUP: &str = "workers";
 /// A member retries if it gets no response within this time.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Kafka's config resource type for groups.
 const GROUP_RESOURCE: i8 = 32;
 
@@ -42,7 +44,7 @@ fn text(text: &str) -> StrBytes {
 
 /// Checks that members are rejected as by Apache Kafka with the feature disabled, and that the
 /// feature cannot be enabled.
-async fn nothing_new_is_written(cluster: &Cluster, broker: &Broker) -> Result<()> {
+async fn ensure_share_groups_disabled(cluster: &Cluster, broker: &Broker) -> Result<()> {
     let mut wire = Wire::connect(broker.kafka).await?;
     let join = ShareGroupHeartbeatRequest::default()
         .with_group_id(GroupId(text(GROUP)))
@@ -69,14 +71,14 @@ async fn nothing_new_is_written(cluster: &Cluster, broker: &Broker) -> Result<()
     );
     // Older builds do not know this config, but preserve it. Retry, because metadata leadership may
     // be changing.
-    wait::until("the group config to be set", RECOVERY_LIMIT, async || {
+    wait::until("the group config to be set", RECOVERY_TIMEOUT, async || {
         let earliest = [("share.auto.offset.reset", SET, Some("earliest"))];
         let (code, _) = alter(&mut wire, GROUP_RESOURCE, GROUP, &earliest).await?;
         Ok((code == 0).then_some(()))
     })
     .await?;
-    let refused = update(cluster, SHARE, 1, UPGRADE, false).await?;
-    ensure!(refused != 0, "{SHARE} was enabled");
+    let error_code = update(cluster, SHARE, 1, UPGRADE, false).await?;
+    ensure!(error_code != 0, "{SHARE} was enabled");
     Ok(())
 }
 
@@ -85,7 +87,7 @@ async fn member(cluster: &Cluster, name: &str, partition: i32) -> Result<ShareSe
     let leader = topics::leader_of(cluster, TOPIC, partition).await?;
     let stream = TcpStream::connect(cluster.broker(leader).kafka).await?;
     let admin = Admin::new(ClientConfig::new(&cluster.bootstrap())).await?;
-    Ok(ShareSession::new(Opening {
+    Ok(ShareSession::new(SessionParams {
         stream: Box::new(stream),
         group: GROUP.to_owned(),
         member: name.to_owned(),
@@ -95,29 +97,31 @@ async fn member(cluster: &Cluster, name: &str, partition: i32) -> Result<ShareSe
 }
 
 /// Waits until a member acquires records of a partition, accepts them and returns them.
-async fn work(cluster: &Cluster, name: &str, partition: i32) -> Result<Vec<Taken>> {
-    let appetite = Appetite {
+async fn work(cluster: &Cluster, name: &str, partition: i32) -> Result<Vec<AcquiredRecord>> {
+    let limits = FetchLimits {
         records: 50,
-        strictly: true,
+        is_strict: true,
         wait_ms: 500,
     };
-    wait::until("records for a member", RECOVERY_LIMIT, async || {
+    wait::until("records for a member", RECOVERY_TIMEOUT, async || {
         // The partition's leader may just have changed.
         let attempt = async {
             let mut session = member(cluster, name, partition).await?;
-            let answer = session.fetch(appetite, &Said::new()).await?;
-            let taken = answer
-                .taken()?
+            let response = session.fetch(limits, &Acknowledgements::new()).await?;
+            let acquired = response
+                .acquired_records()?
                 .remove(&partition)
                 .context("no records yet")?;
-            let accepted = taken.iter().map(|one| (one.offset, Settled::Accept));
-            let said = BTreeMap::from([(partition, accepted.collect())]);
-            let told = session.close(&said).await?.told;
-            let is_taken = told.get(&partition).is_some_and(|code| code.0 == 0);
-            ensure!(is_taken, "{told:?}");
-            anyhow::Ok(taken)
+            let accepted = acquired
+                .iter()
+                .map(|record| (record.offset, AckType::Accept));
+            let acks = BTreeMap::from([(partition, accepted.collect())]);
+            let ack_results = session.close(&acks).await?.ack_results;
+            let is_accepted = ack_results.get(&partition).is_some_and(|code| code.0 == 0);
+            ensure!(is_accepted, "{ack_results:?}");
+            anyhow::Ok(acquired)
         };
-        let done = timeout(ANSWER_LIMIT, attempt).await;
+        let done = timeout(RESPONSE_TIMEOUT, attempt).await;
         let done = done.context("response timed out").flatten();
         Ok(done.inspect_err(|error| println!("{name}: {error:#}")).ok())
     })
@@ -136,10 +140,10 @@ async fn share_groups_work(cluster: &mut Cluster) -> Result<()> {
         }
         for partition in 0..PARTITIONS {
             for name in ["ann", "ben"] {
-                let taken = work(cluster, name, partition).await?;
-                for one in taken {
-                    let place = (partition, one.offset);
-                    ensure!(done.insert(place), "{place:?} was delivered twice");
+                let acquired = work(cluster, name, partition).await?;
+                for record in acquired {
+                    let position = (partition, record.offset);
+                    ensure!(done.insert(position), "{position:?} was delivered twice");
                 }
             }
         }
@@ -152,9 +156,9 @@ async fn share_groups_work(cluster: &mut Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs an older release: `.ci/full upgrades` runs it"]
-async fn share_groups_wait_until_no_older_build_can_come_back() -> Result<()> {
+async fn share_groups_stay_disabled_while_rollback_is_possible() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
-        previous: Some(BEFORE),
+        previous: Some(PREVIOUS_VERSION),
         ..ClusterOptions::default()
     })
     .await?;
@@ -162,38 +166,38 @@ async fn share_groups_wait_until_no_older_build_can_come_back() -> Result<()> {
     let load = Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
     cluster.use_binary(binary()?);
     for id in 1..=3 {
-        change(&mut cluster, id).await?;
-        load.progress(100, RECOVERY_LIMIT).await?;
-        nothing_new_is_written(&cluster, cluster.broker(id)).await?;
+        rolling_restart(&mut cluster, id).await?;
+        load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
+        ensure_share_groups_disabled(&cluster, cluster.broker(id)).await?;
     }
     // Roll back one broker, which must be able to read everything that the others have written.
     for old in [true, false] {
         let binary = if old {
-            previous_binary(BEFORE)?
+            previous_binary(PREVIOUS_VERSION)?
         } else {
             binary()?.to_owned()
         };
         cluster.use_binary(&binary);
-        change(&mut cluster, 1).await?;
-        load.progress(100, RECOVERY_LIMIT).await?;
+        rolling_restart(&mut cluster, 1).await?;
+        load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
     }
 
-    raise(&cluster).await?;
+    raise_metadata_version(&cluster).await?;
     ensure!(
         level(&cluster, 1, SHARE).await?.0 == 0,
         "share groups were enabled automatically"
     );
-    wait::until("share groups to be enabled", RECOVERY_LIMIT, async || {
+    wait::until("share groups to be enabled", RECOVERY_TIMEOUT, async || {
         // This succeeds once all brokers have reported their supported features.
         let code = update(&cluster, SHARE, 2, UPGRADE, false).await?;
         Ok((code == 0).then_some(()))
     })
     .await?;
     share_groups_work(&mut cluster).await?;
-    release_is_refused(&mut cluster, 3, BEFORE).await?;
+    ensure_release_rejected(&mut cluster, 3, PREVIOUS_VERSION).await?;
 
-    load.progress(100, RECOVERY_LIMIT).await?;
+    load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
     let written = load.finish().await?;
-    judge(&cluster, TOPIC, PARTITIONS, written.history).await?;
+    verify_topic_history(&cluster, TOPIC, PARTITIONS, written.history).await?;
     Ok(())
 }

@@ -11,42 +11,42 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterUserScramCredentialsRequest};
 use tidelog_client::{Admin, ClientConfig, Sasl, ScramHash};
-use tidelog_test_certificates::Authority;
+use tidelog_test_certificates::TestCa;
 use tidelog_tests::broker::Broker;
 use tidelog_tests::cluster::{binary, previous_binary};
 use tidelog_tests::load::Load;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
-use super::{OLDEST, change, raise};
-use crate::peer_tls::{keystore, set, tells};
+use super::{OLDEST, raise_metadata_version, rolling_restart};
+use crate::peer_tls::{keystore, wait_for_log, write_tls_config};
 use crate::tool_requests::{BROKER_RESOURCE, SET, alter};
-use crate::{RECOVERY_LIMIT, judge};
+use crate::{RECOVERY_TIMEOUT, verify_topic_history};
 
 const TOPIC: &str = "guarded";
 const PARTITIONS: i32 = 3;
 
 /// Address of the SASL listener: the broker's HTTP port number on a second loopback address.
-fn with_login(broker: &Broker) -> SocketAddr {
+fn sasl_address(broker: &Broker) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 2], broker.http.port()))
 }
 
 /// Adds a SASL listener to a broker, and makes it accept TLS from peers that support it.
-fn secure(broker: &Broker, plain: &str, authority: &Authority) -> Result<()> {
-    fs::write(keystore(broker), authority.certify("broker")?.keystore())?;
+fn secure(broker: &Broker, base_config: &str, ca: &TestCa) -> Result<()> {
+    fs::write(keystore(broker), ca.certify("broker")?.keystore())?;
     let before = format!("listeners = \"{}\"\n", broker.kafka);
-    ensure!(plain.contains(&before), "{plain}");
+    ensure!(base_config.contains(&before), "{base_config}");
     let after = format!(
         "listeners = 'PLAINTEXT://{},SASL_PLAINTEXT://{}'\nfirst.user = 'admin:secret'\n",
         broker.kafka,
-        with_login(broker)
+        sasl_address(broker)
     );
-    set(broker, &plain.replace(&before, &after), "accept", authority)
+    write_tls_config(broker, &base_config.replace(&before, &after), "accept", ca)
 }
 
 /// Checks that a broker of the current build rejects user and quota changes until the level is
 /// raised.
-async fn nothing_new_is_written(broker: &Broker) -> Result<()> {
+async fn ensure_users_and_quotas_disabled(broker: &Broker) -> Result<()> {
     let mut wire = Wire::connect(broker.kafka).await?;
     let ann = EntityData::default()
         .with_entity_type("user".into())
@@ -73,14 +73,14 @@ async fn nothing_new_is_written(broker: &Broker) -> Result<()> {
 
     // Older builds do not know this config, but preserve it.
     let hosts = [("peer.hosts", SET, Some("*.example.com"))];
-    let (code, told) = alter(&mut wire, BROKER_RESOURCE, "", &hosts).await?;
-    ensure!(code == 0, "{told}");
-    tells(broker, "as first.user yet: this needs metadata.version 5").await
+    let (code, message) = alter(&mut wire, BROKER_RESOURCE, "", &hosts).await?;
+    ensure!(code == 0, "{message}");
+    wait_for_log(broker, "as first.user yet: this needs metadata.version 5").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs an older release: `.ci/full upgrades` runs it"]
-async fn users_wait_until_no_older_build_can_come_back() -> Result<()> {
+async fn users_stay_disabled_while_rollback_is_possible() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         previous: Some(OLDEST),
         ..ClusterOptions::default()
@@ -88,34 +88,34 @@ async fn users_wait_until_no_older_build_can_come_back() -> Result<()> {
     .await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
     let load = Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
-    let authority = Authority::new("CA")?;
+    let ca = TestCa::new("CA")?;
     let files = cluster.brokers.iter();
     let files = files.map(|broker| fs::read_to_string(&broker.config_path));
     let files = files.collect::<Result<Vec<String>, _>>()?;
-    for goes_back in [true, false] {
+    for rolls_back in [true, false] {
         cluster.use_binary(binary()?);
-        for (id, plain) in (1..).zip(&files) {
-            secure(cluster.broker(id), plain, &authority)?;
-            change(&mut cluster, id).await?;
-            load.progress(100, RECOVERY_LIMIT).await?;
-            nothing_new_is_written(cluster.broker(id)).await?;
+        for (id, base_config) in (1..).zip(&files) {
+            secure(cluster.broker(id), base_config, &ca)?;
+            rolling_restart(&mut cluster, id).await?;
+            load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
+            ensure_users_and_quotas_disabled(cluster.broker(id)).await?;
         }
-        if goes_back {
+        if rolls_back {
             cluster.use_binary(&previous_binary(OLDEST)?);
-            for (id, plain) in (1..).zip(&files) {
-                fs::write(&cluster.broker(id).config_path, plain)?;
-                change(&mut cluster, id).await?;
-                load.progress(100, RECOVERY_LIMIT).await?;
+            for (id, base_config) in (1..).zip(&files) {
+                fs::write(&cluster.broker(id).config_path, base_config)?;
+                rolling_restart(&mut cluster, id).await?;
+                load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
             }
         }
     }
 
-    raise(&cluster).await?;
+    raise_metadata_version(&cluster).await?;
     wait::until(
         "the first user to authenticate",
-        RECOVERY_LIMIT,
+        RECOVERY_TIMEOUT,
         async || {
-            let client = ClientConfig::new(&with_login(cluster.broker(2)).to_string());
+            let client = ClientConfig::new(&sasl_address(cluster.broker(2)).to_string());
             let sasl = Sasl::scram(ScramHash::Sha256, "admin", "secret");
             let Ok(admin) = Admin::new(client.with_sasl(sasl)).await else {
                 return Ok(None);
@@ -127,6 +127,6 @@ async fn users_wait_until_no_older_build_can_come_back() -> Result<()> {
     cluster.command(&["quota", "set", "--user", "admin", "--produce", "1GB"])?;
 
     let written = load.finish().await?;
-    judge(&cluster, TOPIC, PARTITIONS, written.history).await?;
+    verify_topic_history(&cluster, TOPIC, PARTITIONS, written.history).await?;
     Ok(())
 }

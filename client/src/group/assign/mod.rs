@@ -45,7 +45,7 @@ impl Assignor {
         }
     }
 
-    pub(super) fn of_name(name: &str) -> Option<Assignor> {
+    pub(super) fn from_name(name: &str) -> Option<Assignor> {
         Assignor::ALL.into_iter().find(|a| a.name() == name)
     }
 
@@ -66,7 +66,7 @@ impl Assignor {
             Assignor::Sticky => sticky::assign(members, topics),
             Assignor::CooperativeSticky => {
                 let mut assignment = sticky::assign(members, topics);
-                sticky::hold_back(&mut assignment, members);
+                sticky::withhold_owned(&mut assignment, members);
                 assignment
             }
         }
@@ -110,7 +110,7 @@ fn ranked(members: &[MemberView]) -> Vec<&MemberView> {
     ranked
 }
 
-fn nothing_for(members: &[MemberView]) -> Assignment {
+fn empty_assignment(members: &[MemberView]) -> Assignment {
     let ids = members.iter().map(|m| m.member_id.clone());
     ids.map(|id| (id, BTreeSet::new())).collect()
 }

@@ -6,21 +6,21 @@
 //! balance is optimal (these are the augmenting paths of optimal semi-matchings). If all members
 //! have the same subscription, every chain has one link.
 
-use super::{Assignment, MemberView, nothing_for, ranked};
+use super::{Assignment, MemberView, empty_assignment, ranked};
 use crate::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 pub(super) fn assign(members: &[MemberView], topics: &BTreeMap<String, i32>) -> Assignment {
     let mut state = State::new(members, topics);
-    state.keep_what_they_have(topics);
-    state.give_out(topics);
-    while state.pass_on() {}
-    let mut assignment = nothing_for(members);
+    state.retain_owned(topics);
+    state.assign_unowned(topics);
+    while state.improve_balance() {}
+    let mut assignment = empty_assignment(members);
     for (member, owned) in state.members.iter().zip(state.owned) {
-        let places = owned.into_values().flatten();
+        let assigned = owned.into_values().flatten();
         if let Some(of_member) = assignment.get_mut(&member.member_id) {
-            of_member.extend(places);
+            of_member.extend(assigned);
         }
     }
     assignment
@@ -28,7 +28,7 @@ pub(super) fn assign(members: &[MemberView], topics: &BTreeMap<String, i32>) -> 
 
 /// Withholds partitions that another member still owns. That member revokes them first, and the
 /// next rebalance assigns them (KIP-429).
-pub(super) fn hold_back(assignment: &mut Assignment, members: &[MemberView]) {
+pub(super) fn withhold_owned(assignment: &mut Assignment, members: &[MemberView]) {
     let newest = members.iter().map(|m| m.generation).max().unwrap_or(-1);
     // A member that missed a generation has lost its partitions.
     let current = members.iter().filter(|m| m.generation == newest);
@@ -36,8 +36,12 @@ pub(super) fn hold_back(assignment: &mut Assignment, members: &[MemberView]) {
     for member in current {
         owner.extend(member.owned.iter().map(|p| (p, member.member_id.as_str())));
     }
-    for (member_id, places) in assignment {
-        places.retain(|place| owner.get(place).is_none_or(|owner| owner == member_id));
+    for (member_id, assigned) in assignment {
+        assigned.retain(|topic_partition| {
+            owner
+                .get(topic_partition)
+                .is_none_or(|owner| owner == member_id)
+        });
     }
 }
 
@@ -47,71 +51,79 @@ struct State<'a> {
     owned: Vec<BTreeMap<Arc<str>, BTreeSet<TopicPartition>>>,
     loads: Vec<usize>,
     /// The subscribers of each topic.
-    wanting: BTreeMap<Arc<str>, Vec<usize>>,
+    subscribers: BTreeMap<Arc<str>, Vec<usize>>,
 }
 
 impl<'a> State<'a> {
     fn new(members: &'a [MemberView], topics: &BTreeMap<String, i32>) -> State<'a> {
         let members = ranked(members);
-        let wanting = topics.keys().map(|topic| {
-            let wanting = members.iter().enumerate();
-            let wanting = wanting.filter(|(_, m)| m.topics.contains(topic));
-            (topic.as_str().into(), wanting.map(|(at, _)| at).collect())
+        let subscribers = topics.keys().map(|topic| {
+            let subscribers = members.iter().enumerate();
+            let subscribers = subscribers.filter(|(_, m)| m.topics.contains(topic));
+            (
+                topic.as_str().into(),
+                subscribers.map(|(index, _)| index).collect(),
+            )
         });
         State {
             owned: vec![BTreeMap::new(); members.len()],
             loads: vec![0; members.len()],
-            wanting: wanting.collect(),
+            subscribers: subscribers.collect(),
             members,
         }
     }
 
-    fn give(&mut self, at: usize, place: TopicPartition) {
-        self.loads[at] += 1;
-        let topic = self.owned[at].entry(place.topic.clone()).or_default();
-        topic.insert(place);
+    fn assign_to(&mut self, index: usize, topic_partition: TopicPartition) {
+        self.loads[index] += 1;
+        let topic = self.owned[index]
+            .entry(topic_partition.topic.clone())
+            .or_default();
+        topic.insert(topic_partition);
     }
 
     /// Lets members keep their partitions. If two members claim a partition, the newer generation
     /// wins; within the same generation, neither keeps it.
-    fn keep_what_they_have(&mut self, topics: &BTreeMap<String, i32>) {
+    fn retain_owned(&mut self, topics: &BTreeMap<String, i32>) {
         let mut claims: BTreeMap<&TopicPartition, (i32, Option<usize>)> = BTreeMap::new();
-        for (at, member) in self.members.iter().enumerate() {
-            for place in &member.owned {
+        for (index, member) in self.members.iter().enumerate() {
+            for topic_partition in &member.owned {
                 let exists = topics
-                    .get(&*place.topic)
-                    .is_some_and(|&n| place.partition < n);
-                if !exists || place.partition < 0 || !member.topics.contains(&*place.topic) {
+                    .get(&*topic_partition.topic)
+                    .is_some_and(|&n| topic_partition.partition < n);
+                if !exists
+                    || topic_partition.partition < 0
+                    || !member.topics.contains(&*topic_partition.topic)
+                {
                     continue;
                 }
-                let claim = (member.generation, Some(at));
-                let known = claims.entry(place).or_insert(claim);
+                let claim = (member.generation, Some(index));
+                let known = claims.entry(topic_partition).or_insert(claim);
                 if known.0 < member.generation {
                     *known = claim;
-                } else if known.0 == member.generation && known.1 != Some(at) {
+                } else if known.0 == member.generation && known.1 != Some(index) {
                     known.1 = None;
                 }
             }
         }
-        for (place, (_, at)) in claims {
-            if let Some(at) = at {
-                self.give(at, place.clone());
+        for (topic_partition, (_, index)) in claims {
+            if let Some(index) = index {
+                self.assign_to(index, topic_partition.clone());
             }
         }
     }
 
-    fn give_out(&mut self, topics: &BTreeMap<String, i32>) {
+    fn assign_unowned(&mut self, topics: &BTreeMap<String, i32>) {
         let mut taken: BTreeSet<TopicPartition> = BTreeSet::new();
         for owned in &self.owned {
             taken.extend(owned.values().flatten().cloned());
         }
-        for (topic, wanting) in self.wanting.clone() {
+        for (topic, subscribers) in self.subscribers.clone() {
             let partitions = topics.get(&*topic).copied().unwrap_or(0);
             for partition in 0..partitions {
-                let place = TopicPartition::new(topic.clone(), partition);
-                let least = wanting.iter().min_by_key(|&&at| self.loads[at]);
-                if let (Some(&at), false) = (least, taken.contains(&place)) {
-                    self.give(at, place);
+                let topic_partition = TopicPartition::new(topic.clone(), partition);
+                let least = subscribers.iter().min_by_key(|&&index| self.loads[index]);
+                if let (Some(&index), false) = (least, taken.contains(&topic_partition)) {
+                    self.assign_to(index, topic_partition);
                 }
             }
         }
@@ -119,9 +131,9 @@ impl<'a> State<'a> {
 
     /// Moves one partition along each link of a chain that improves the balance. Returns `false` if
     /// there is no such chain.
-    fn pass_on(&mut self) -> bool {
+    fn improve_balance(&mut self) -> bool {
         let mut fullest: Vec<usize> = (0..self.members.len()).collect();
-        fullest.sort_by_key(|&at| std::cmp::Reverse(self.loads[at]));
+        fullest.sort_by_key(|&index| std::cmp::Reverse(self.loads[index]));
         let least = self.loads.iter().min().copied().unwrap_or(0);
         for from in fullest {
             if self.loads[from] < least + 2 {
@@ -129,7 +141,7 @@ impl<'a> State<'a> {
             }
             if let Some(chain) = self.chain(from) {
                 for link in chain.windows(2) {
-                    self.hand_on(link[0], link[1]);
+                    self.move_partition(link[0], link[1]);
                 }
                 return true;
             }
@@ -142,9 +154,9 @@ impl<'a> State<'a> {
     fn chain(&self, from: usize) -> Option<Vec<usize>> {
         let mut before: Vec<Option<usize>> = vec![None; self.members.len()];
         let mut queue = VecDeque::from([from]);
-        while let Some(at) = queue.pop_front() {
-            if self.loads[at] + 2 <= self.loads[from] {
-                let mut chain = vec![at];
+        while let Some(index) = queue.pop_front() {
+            if self.loads[index] + 2 <= self.loads[from] {
+                let mut chain = vec![index];
                 while let Some(&last) = chain.last()
                     && last != from
                 {
@@ -153,15 +165,15 @@ impl<'a> State<'a> {
                 chain.reverse();
                 return Some(chain);
             }
-            let topics = self.owned[at]
+            let topics = self.owned[index]
                 .iter()
-                .filter(|(_, places)| !places.is_empty());
-            let next = topics.filter_map(|(topic, _)| self.wanting.get(topic));
+                .filter(|(_, assigned)| !assigned.is_empty());
+            let next = topics.filter_map(|(topic, _)| self.subscribers.get(topic));
             let mut next: Vec<usize> = next.flatten().copied().collect();
             next.sort_by_key(|&to| self.loads[to]);
             for to in next {
                 if to != from && before[to].is_none() {
-                    before[to] = Some(at);
+                    before[to] = Some(index);
                     queue.push_back(to);
                 }
             }
@@ -169,24 +181,24 @@ impl<'a> State<'a> {
         None
     }
 
-    fn hand_on(&mut self, from: usize, to: usize) {
+    fn move_partition(&mut self, from: usize, to: usize) {
         let topics = &self.members[to].topics;
-        let had = &self.members[to].owned;
+        let previously_owned = &self.members[to].owned;
         let movable = || {
             let owned = self.owned[from].iter();
-            let wanted = owned.filter(|(topic, _)| topics.contains(&***topic));
-            wanted.flat_map(|(_, places)| places)
+            let subscribed = owned.filter(|(topic, _)| topics.contains(&***topic));
+            subscribed.flat_map(|(_, assigned)| assigned)
         };
         // Prefer a partition that the new owner previously owned, to minimize movement.
-        let place = movable()
-            .find(|p| had.contains(p))
+        let topic_partition = movable()
+            .find(|p| previously_owned.contains(p))
             .or_else(|| movable().last());
-        if let Some(place) = place.cloned()
-            && let Some(places) = self.owned[from].get_mut(&place.topic)
+        if let Some(topic_partition) = topic_partition.cloned()
+            && let Some(assigned) = self.owned[from].get_mut(&topic_partition.topic)
         {
-            places.remove(&place);
+            assigned.remove(&topic_partition);
             self.loads[from] -= 1;
-            self.give(to, place);
+            self.assign_to(to, topic_partition);
         }
     }
 }

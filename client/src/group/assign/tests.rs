@@ -18,9 +18,9 @@ fn topics(of: &[(&str, i32)]) -> BTreeMap<String, i32> {
 }
 
 fn show(assignment: &Assignment) -> Vec<String> {
-    let shown = assignment.iter().map(|(id, places)| {
-        let places: Vec<_> = places.iter().map(ToString::to_string).collect();
-        format!("{id}: {}", places.join(" "))
+    let shown = assignment.iter().map(|(id, partitions)| {
+        let partitions: Vec<_> = partitions.iter().map(ToString::to_string).collect();
+        format!("{id}: {}", partitions.join(" "))
     });
     shown.collect()
 }
@@ -28,7 +28,7 @@ fn show(assignment: &Assignment) -> Vec<String> {
 /// The example from the documentation of Kafka's `RangeAssignor`, plus the ordering of static
 /// members.
 #[test]
-fn range_gives_runs_of_each_topic() {
+fn range_assigns_contiguous_ranges_per_topic() {
     let mut members = [member("c1", "t0 t1"), member("c0", "t0 t1")];
     let topics = topics(&[("t0", 3), ("t1", 3), ("unwanted", 3)]);
     let assigned = show(&Assignor::Range.assign(&members, &topics));
@@ -41,7 +41,7 @@ fn range_gives_runs_of_each_topic() {
 
 /// The two examples in the documentation of Kafka's `RoundRobinAssignor`.
 #[test]
-fn round_robin_deals_and_passes_over_who_does_not_want() {
+fn round_robin_skips_members_that_are_not_subscribed() {
     let members = [member("c0", "t0 t1"), member("c1", "t0 t1")];
     let assigned = Assignor::RoundRobin.assign(&members, &topics(&[("t0", 3), ("t1", 3)]));
     let expected = ["c0: t0-0 t0-2 t1-1", "c1: t0-1 t1-0 t1-2"];
@@ -52,22 +52,22 @@ fn round_robin_deals_and_passes_over_who_does_not_want() {
         member("c1", "t0 t1"),
         member("c2", "t0 t1 t2"),
     ];
-    let wanted = topics(&[("t0", 1), ("t1", 2), ("t2", 3)]);
-    let assigned = show(&Assignor::RoundRobin.assign(&members, &wanted));
+    let subscribed = topics(&[("t0", 1), ("t1", 2), ("t2", 3)]);
+    let assigned = show(&Assignor::RoundRobin.assign(&members, &subscribed));
     let expected = ["c0: t0-0", "c1: t1-0", "c2: t1-1 t2-0 t2-1 t2-2"];
     assert_eq!(assigned, expected);
 }
 
 #[test]
-fn sticky_is_even_through_chains_of_members_with_different_wishes() {
+fn sticky_balances_across_different_subscriptions() {
     // Only c2 subscribes to t2, so c1 must take t1 from c2, and c0 must take t0 from c1.
     let members = [
         member("c0", "t0"),
         member("c1", "t0 t1"),
         member("c2", "t1 t2"),
     ];
-    let wanted = topics(&[("t0", 3), ("t1", 3), ("t2", 3)]);
-    let assigned = Assignor::Sticky.assign(&members, &wanted);
+    let subscribed = topics(&[("t0", 3), ("t1", 3), ("t2", 3)]);
+    let assigned = Assignor::Sticky.assign(&members, &subscribed);
     let loads: Vec<_> = assigned.values().map(BTreeSet::len).collect();
     assert_eq!(loads, [3, 3, 3], "{:?}", show(&assigned));
 }
@@ -81,28 +81,28 @@ fn rejoin(members: &mut [MemberView], assignment: &Assignment, generation: i32) 
 }
 
 #[test]
-fn sticky_moves_only_what_it_must_when_a_member_comes_or_goes() {
-    let wanted = topics(&[("t", 12)]);
+fn sticky_minimizes_movement_when_a_member_joins_or_leaves() {
+    let subscribed = topics(&[("t", 12)]);
     let mut members: Vec<_> = (0..3).map(|i| member(&format!("c{i}"), "t")).collect();
-    let first = Assignor::Sticky.assign(&members, &wanted);
+    let first = Assignor::Sticky.assign(&members, &subscribed);
     rejoin(&mut members, &first, 1);
     members.push(member("c3", "t"));
-    let second = Assignor::Sticky.assign(&members, &wanted);
-    assert!(second.values().all(|places| places.len() == 3));
+    let second = Assignor::Sticky.assign(&members, &subscribed);
+    assert!(second.values().all(|partitions| partitions.len() == 3));
     for id in ["c0", "c1", "c2"] {
         assert!(second[id].is_subset(&first[id]), "{id} gained a partition");
     }
     rejoin(&mut members, &second, 2);
     members.remove(0);
-    let third = Assignor::Sticky.assign(&members, &wanted);
+    let third = Assignor::Sticky.assign(&members, &subscribed);
     for id in ["c1", "c2", "c3"] {
         assert!(third[id].is_superset(&second[id]), "{id} lost a partition");
     }
 }
 
 #[test]
-fn of_two_owners_the_newer_generation_is_believed() {
-    let wanted = topics(&[("t", 2)]);
+fn the_newer_generation_wins_conflicting_ownership() {
+    let subscribed = topics(&[("t", 2)]);
     let mut members = [member("old", "t"), member("new", "t")];
     for (at, member) in members.iter_mut().enumerate() {
         member.generation = at as i32;
@@ -110,7 +110,7 @@ fn of_two_owners_the_newer_generation_is_believed() {
     }
     // "old" has lost both partitions. Balancing gives one back, but it is withheld until "new"
     // revokes it.
-    let assigned = Assignor::CooperativeSticky.assign(&members, &wanted);
+    let assigned = Assignor::CooperativeSticky.assign(&members, &subscribed);
     assert_eq!(assigned["new"].len(), 1);
     assert!(
         assigned["old"].is_empty(),
@@ -119,16 +119,16 @@ fn of_two_owners_the_newer_generation_is_believed() {
 }
 
 #[test]
-fn cooperative_hands_on_only_what_was_given_back() {
-    let wanted = topics(&[("t", 4)]);
+fn cooperative_reassigns_only_revoked_partitions() {
+    let subscribed = topics(&[("t", 4)]);
     let mut members = vec![member("a", "t")];
-    let first = Assignor::CooperativeSticky.assign(&members, &wanted);
+    let first = Assignor::CooperativeSticky.assign(&members, &subscribed);
     rejoin(&mut members, &first, 1);
     members.push(member("b", "t"));
-    let second = Assignor::CooperativeSticky.assign(&members, &wanted);
+    let second = Assignor::CooperativeSticky.assign(&members, &subscribed);
     assert_eq!((second["a"].len(), second["b"].len()), (2, 0));
     rejoin(&mut members, &second, 2);
-    let third = Assignor::CooperativeSticky.assign(&members, &wanted);
+    let third = Assignor::CooperativeSticky.assign(&members, &subscribed);
     assert_eq!(third["a"], second["a"]);
     assert_eq!(third["b"].len(), 2);
 }
@@ -136,7 +136,7 @@ fn cooperative_hands_on_only_what_was_given_back() {
 fn group() -> impl Strategy<Value = (Vec<MemberView>, BTreeMap<String, i32>)> {
     let names = ["t0", "t1", "t2", "t3"];
     let counts = proptest::collection::vec(0i32..8, names.len());
-    let wishes = proptest::collection::vec(
+    let subscriptions = proptest::collection::vec(
         (
             proptest::collection::vec(any::<bool>(), names.len()),
             0..3i32,
@@ -144,22 +144,25 @@ fn group() -> impl Strategy<Value = (Vec<MemberView>, BTreeMap<String, i32>)> {
         1..7,
     );
     let owners = proptest::collection::vec(proptest::option::of(0usize..7), 32);
-    (counts, wishes, owners).prop_map(move |(counts, wishes, owners)| {
-        let mut members: Vec<_> = wishes
+    (counts, subscriptions, owners).prop_map(move |(counts, subscriptions, owners)| {
+        let mut members: Vec<_> = subscriptions
             .iter()
             .enumerate()
-            .map(|(at, (wish, generation))| {
-                let wanted = names.iter().zip(wish).filter(|(_, wanted)| **wanted);
-                let wanted: Vec<_> = wanted.map(|(name, _)| *name).collect();
-                let mut member = member(&format!("m{at}"), &wanted.join(" "));
+            .map(|(at, (subscription, generation))| {
+                let subscribed = names
+                    .iter()
+                    .zip(subscription)
+                    .filter(|(_, subscribed)| **subscribed);
+                let subscribed: Vec<_> = subscribed.map(|(name, _)| *name).collect();
+                let mut member = member(&format!("m{at}"), &subscribed.join(" "));
                 member.generation = *generation;
                 member
             })
             .collect();
         for (at, owner) in owners.into_iter().enumerate() {
-            let place = TopicPartition::new(names[at / 8], (at % 8) as i32);
+            let partition = TopicPartition::new(names[at / 8], (at % 8) as i32);
             if let Some(member) = owner.and_then(|owner| members.get_mut(owner)) {
-                member.owned.insert(place);
+                member.owned.insert(partition);
             }
         }
         let topics = names.iter().zip(counts);
@@ -171,23 +174,23 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn every_wanted_partition_has_one_reader_who_wants_it((members, topics) in group()) {
+    fn every_subscribed_partition_is_assigned_to_one_subscriber((members, topics) in group()) {
         for assignor in [Assignor::Range, Assignor::RoundRobin, Assignor::Sticky] {
             let assignment = assignor.assign(&members, &topics);
             let mut seen = BTreeSet::new();
             for member in &members {
-                for place in &assignment[&member.member_id] {
-                    prop_assert!(member.topics.contains(&*place.topic));
-                    prop_assert!(seen.insert(place.clone()), "{place} assigned twice by {assignor}");
+                for partition in &assignment[&member.member_id] {
+                    prop_assert!(member.topics.contains(&*partition.topic));
+                    prop_assert!(seen.insert(partition.clone()), "{partition} assigned twice by {assignor}");
                 }
             }
-            let wanted = topics.iter().filter(|(t, _)| members.iter().any(|m| m.topics.contains(*t)));
-            prop_assert_eq!(seen.len() as i32, wanted.map(|(_, n)| n).sum::<i32>());
+            let subscribed = topics.iter().filter(|(t, _)| members.iter().any(|m| m.topics.contains(*t)));
+            prop_assert_eq!(seen.len() as i32, subscribed.map(|(_, n)| n).sum::<i32>());
         }
     }
 
     #[test]
-    fn sticky_leaves_no_single_move_that_would_be_more_even((members, topics) in group()) {
+    fn no_single_move_improves_a_sticky_assignment((members, topics) in group()) {
         let assignment = Assignor::Sticky.assign(&members, &topics);
         for from in &members {
             for to in &members {
@@ -199,7 +202,7 @@ proptest! {
     }
 
     #[test]
-    fn sticky_keeps_an_even_assignment_as_it_is((members, topics) in group()) {
+    fn sticky_keeps_a_balanced_assignment((members, topics) in group()) {
         let first = Assignor::Sticky.assign(&members, &topics);
         let mut members = members;
         rejoin(&mut members, &first, 9);
@@ -207,7 +210,7 @@ proptest! {
     }
 
     #[test]
-    fn cooperative_never_gives_one_partition_to_two_and_settles((members, topics) in group()) {
+    fn cooperative_never_assigns_a_partition_twice_and_converges((members, topics) in group()) {
         let mut members = members;
         // Start from a group in which all members share a generation and each partition has one
         // owner.
@@ -217,8 +220,8 @@ proptest! {
         let mut assignment = Assignor::CooperativeSticky.assign(&members, &topics);
         for member in &members {
             for other in members.iter().filter(|o| o.member_id != member.member_id) {
-                let given = &assignment[&member.member_id];
-                prop_assert!(given.is_disjoint(&other.owned), "assigned while still owned by another member");
+                let assigned = &assignment[&member.member_id];
+                prop_assert!(assigned.is_disjoint(&other.owned), "assigned while still owned by another member");
             }
         }
         for generation in 2..4 {

@@ -4,9 +4,9 @@
 
 use super::{Event, Sender, cannot_compress};
 use crate::TopicPartition;
-use crate::batch::{BatchBuilder, ClosedBatch, DamagedBatch, size_bound, split_batches};
+use crate::batch::{BatchBuilder, ClosedBatch, CorruptBatch, size_bound, split_batches};
 use crate::error::Error;
-use crate::producer::slot::{Batch, BatchId, Payload};
+use crate::producer::partition_state::{Batch, BatchId, Payload};
 use crate::record::Record;
 use bytes::Bytes;
 use std::io;
@@ -14,36 +14,38 @@ use tidelog_records::Compression;
 use tokio::time::Instant;
 
 /// The upper bound on a batch's size, since its length is an `i32`.
-const PLAIN_BYTES_MAX: usize = i32::MAX as usize;
+const UNCOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
 
 /// The parts of a batch, each with its uncompressed size.
-pub(super) type Divided = io::Result<Vec<(ClosedBatch, usize)>>;
+pub(super) type SplitResult = io::Result<Vec<(ClosedBatch, usize)>>;
 
 impl Sender {
     /// Starts splitting a too-large batch, which holds its position in the queue meanwhile. Also
     /// reduces the size of the topic's later batches.
-    pub(super) fn divide(&mut self, mut batch: Batch, error: Error) {
+    pub(super) fn split_batch(&mut self, mut batch: Batch, error: Error) {
         let Payload::Sealed(sealed) = std::mem::replace(&mut batch.payload, Payload::Packing)
         else {
-            return self.give_up(batch, error);
+            return self.abandon(batch, error);
         };
         let (at, id, codec) = (batch.slot, batch.id, self.config.compression);
         let slot = &mut self.slots[at];
-        let bytes_max = self.accumulator.keep_small(&slot.topic, batch.plain_bytes);
+        let bytes_max = self
+            .accumulator
+            .reduce_batch_size(&slot.topic, batch.uncompressed_bytes);
         tracing::debug!("splitting a batch into parts of {bytes_max} bytes: {error}");
-        batch.causes.note(&error, &self.waits);
-        slot.put_back(batch);
+        batch.causes.record(&error, &self.waits);
+        slot.requeue(batch);
         // Resend only after all in-flight batches have completed.
         slot.retry_at = Some(Instant::now());
-        let dividing = tokio::task::spawn_blocking(move || divide(sealed, bytes_max, codec));
+        let splitting = tokio::task::spawn_blocking(move || split_batch(sealed, bytes_max, codec));
         self.events.push(Box::pin(async move {
-            let parts = dividing.await.unwrap_or_else(|e| Err(io::Error::other(e)));
-            Event::Divided(at, id, parts)
+            let parts = splitting.await.unwrap_or_else(|e| Err(io::Error::other(e)));
+            Event::Split(at, id, parts)
         }));
     }
 
     /// Replaces the batch with its parts, unless it has failed in the meantime.
-    pub(super) fn divided(&mut self, at: usize, id: BatchId, parts: Divided) {
+    pub(super) fn on_split(&mut self, at: usize, id: BatchId, parts: SplitResult) {
         let queue = &mut self.slots[at].queue;
         let found = queue.binary_search_by_key(&id, |batch| batch.id);
         let Some(batch) = found.ok().and_then(|found| queue.remove(found)) else {
@@ -52,22 +54,22 @@ impl Sender {
         match parts {
             Ok(parts) => {
                 for part in batch.into_parts(parts) {
-                    self.slots[at].put_back(part);
+                    self.slots[at].requeue(part);
                 }
             }
-            Err(error) => self.give_up(batch, cannot_compress(&error)),
+            Err(error) => self.abandon(batch, cannot_compress(&error)),
         }
     }
 }
 
 /// Repacks a batch's records into batches of at most `bytes_max` uncompressed bytes.
-fn divide(sealed: Bytes, bytes_max: usize, codec: Compression) -> Divided {
-    let damaged = |damaged: DamagedBatch| io::Error::other(damaged.reason);
-    let place = TopicPartition::new("", 0);
+fn split_batch(sealed: Bytes, bytes_max: usize, codec: Compression) -> SplitResult {
+    let corrupt = |corrupt: CorruptBatch| io::Error::other(corrupt.reason);
+    let topic_partition = TopicPartition::new("", 0);
     let mut records = Vec::new();
-    for batch in split_batches(sealed).map_err(damaged)? {
-        let read = batch.read(&place, 0, PLAIN_BYTES_MAX, &mut records);
-        read.map_err(damaged)?;
+    for batch in split_batches(sealed).map_err(corrupt)? {
+        let read = batch.read(&topic_partition, 0, UNCOMPRESSED_BYTES_MAX, &mut records);
+        read.map_err(corrupt)?;
     }
     let mut parts = Vec::new();
     let mut open: Option<BatchBuilder> = None;
@@ -99,12 +101,12 @@ fn divide(sealed: Bytes, bytes_max: usize, codec: Compression) -> Divided {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::ProducerMark;
-    use crate::producer::outcome::Teller;
-    use crate::waits::Causes;
+    use crate::batch::ProducerStamp;
+    use crate::producer::outcome::Notifier;
+    use crate::waits::FailureHistory;
     use proptest::prelude::*;
 
-    const MARK: ProducerMark = ProducerMark {
+    const STAMP: ProducerStamp = ProducerStamp {
         id: 7,
         epoch: 1,
         sequence: i32::MAX - 2,
@@ -114,8 +116,10 @@ mod tests {
     fn values(sealed: Bytes) -> Vec<(Option<Bytes>, i64)> {
         let mut records = Vec::new();
         for batch in split_batches(sealed).unwrap() {
-            let place = TopicPartition::new("t", 0);
-            batch.read(&place, 0, 1 << 20, &mut records).unwrap();
+            let topic_partition = TopicPartition::new("t", 0);
+            batch
+                .read(&topic_partition, 0, 1 << 20, &mut records)
+                .unwrap();
         }
         let values = records.into_iter().map(|r| (r.value, r.timestamp_ms));
         values.collect()
@@ -125,7 +129,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn parts_are_small_and_have_the_records_in_order_under_their_numbers(
+        fn parts_fit_the_limit_and_keep_record_order_and_sequence_numbers(
             sizes in proptest::collection::vec(0usize..300, 2..30),
             codec in 0usize..5,
             numbered in any::<bool>(),
@@ -141,34 +145,34 @@ mod tests {
             }
             let builder = builder.unwrap();
             let (plain_bytes, count) = (builder.len(), builder.count());
-            let mark = if numbered { MARK } else { ProducerMark::NONE };
-            let sealed = builder.close(codec).unwrap().seal(mark);
+            let stamp = if numbered { STAMP } else { ProducerStamp::NONE };
+            let sealed = builder.close(codec).unwrap().seal(stamp);
             let batch = Batch {
                 id: BatchId { number: 3, first: 10 },
                 slot: 0,
                 payload: Payload::Packing,
                 count,
-                plain_bytes,
-                mark: Some(mark),
+                uncompressed_bytes: plain_bytes,
+                stamp: Some(stamp),
                 maybe_written: false,
                 deadline: Instant::now(),
                 reserved_bytes: 1001,
-                teller: Teller::new().0,
-                causes: Causes::default(),
+                notifier: Notifier::new().0,
+                causes: FailureHistory::default(),
             };
-            let parts = batch.into_parts(divide(sealed.clone(), plain_bytes / 2, codec).unwrap());
+            let parts = batch.into_parts(split_batch(sealed.clone(), plain_bytes / 2, codec).unwrap());
             prop_assert!(parts.len() > 1);
             prop_assert_eq!(parts.iter().map(|part| part.reserved_bytes).sum::<usize>(), 1001);
             let mut together = Vec::new();
             for part in parts {
-                prop_assert!(part.count == 1 || part.plain_bytes <= plain_bytes / 2);
+                prop_assert!(part.count == 1 || part.uncompressed_bytes <= plain_bytes / 2);
                 let first = together.len() as i32;
                 prop_assert_eq!(part.id, BatchId { number: 3, first: 10 + first });
-                prop_assert_eq!(part.mark, Some(mark.after(first)));
+                prop_assert_eq!(part.stamp, Some(stamp.after(first)));
                 let Payload::Packed(closed) = part.payload else {
                     panic!("not packed");
                 };
-                together.extend(values(closed.seal(mark)));
+                together.extend(values(closed.seal(stamp)));
                 prop_assert_eq!(together.len() as i32, first + part.count);
             }
             prop_assert_eq!(together, values(sealed));

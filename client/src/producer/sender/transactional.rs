@@ -7,12 +7,12 @@ use crate::error::{Error, Result};
 impl Sender {
     /// Adopts a new producer ID or epoch. All earlier batches have completed, so every partition
     /// restarts at sequence 0.
-    pub(super) fn take_new_mark(&mut self) {
+    pub(super) fn adopt_new_stamp(&mut self) {
         let Some(transactional) = &self.transactional else {
             return;
         };
-        if let Some(mark) = transactional.take_new_mark() {
-            self.producer = Some(mark);
+        if let Some(stamp) = transactional.take_new_stamp() {
+            self.producer = Some(stamp);
             for slot in &mut self.slots {
                 slot.producer = None;
                 slot.gap = false;
@@ -43,23 +43,25 @@ impl Sender {
         let Some(transactional) = &self.transactional else {
             return true;
         };
-        let place = |slot: &super::Slot| TopicPartition {
+        let topic_partition = |slot: &super::PartitionState| TopicPartition {
             topic: slot.topic.clone(),
             partition: slot.partition,
         };
-        if transactional.knows(&place(&self.slots[slot])) {
-            transactional.note_begun();
+        if transactional.has_partition(&topic_partition(&self.slots[slot])) {
+            transactional.mark_begun();
             return true;
         }
         if !self.adding {
             self.adding = true;
             let waiting = self.slots.iter().filter(|slot| !slot.queue.is_empty());
-            let places = waiting.map(place);
-            let places = places.filter(|place| !transactional.knows(place)).collect();
+            let topic_partitions = waiting.map(topic_partition);
+            let topic_partitions = topic_partitions
+                .filter(|topic_partition| !transactional.has_partition(topic_partition))
+                .collect();
             let transactional = transactional.clone();
             let number = transactional.number();
             self.events.push(Box::pin(async move {
-                let added = transactional.add_partitions(number, places).await;
+                let added = transactional.add_partitions(number, topic_partitions).await;
                 Event::Added(number, added)
             }));
         }

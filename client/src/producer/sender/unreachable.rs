@@ -15,7 +15,7 @@ impl Unreachable {
     pub(super) const ANY: i32 = -1;
 
     /// Blocks attempts to reach the broker before `until`.
-    pub(super) fn leave_alone(&mut self, broker: i32, until: Instant) {
+    pub(super) fn back_off(&mut self, broker: i32, until: Instant) {
         self.0.insert(broker, until);
     }
 
@@ -41,12 +41,12 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_broker_that_refused_is_tried_again_after_its_pause_and_not_before() {
+    fn an_unreachable_broker_is_retried_only_after_its_backoff() {
         let now = Instant::now();
         let later = now + Duration::from_millis(50);
         let mut unreachable = Unreachable::default();
         assert!(unreachable.may_try(3, now));
-        unreachable.leave_alone(3, later);
+        unreachable.back_off(3, later);
         assert!(!unreachable.may_try(3, now));
         assert!(unreachable.may_try(2, now), "other brokers are unaffected");
         assert_eq!(unreachable.next_due(now), Some(later));

@@ -61,30 +61,34 @@ pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/assets/{version}/{name}", get(asset))
 }
 
-async fn asset(Path((_, name)): Path<(String, String)>, asked: HeaderMap) -> Response {
-    let Some(place) = ASSETS.iter().position(|asset| asset.name == name) else {
+async fn asset(Path((_, name)): Path<(String, String)>, headers: HeaderMap) -> Response {
+    let Some(index) = ASSETS.iter().position(|asset| asset.name == name) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    let asset = &ASSETS[place];
+    let asset = &ASSETS[index];
     let kind = (header::CONTENT_TYPE, asset.kind);
     let no_sniffing = (header::X_CONTENT_TYPE_OPTIONS, "nosniff");
     if cfg!(debug_assertions) {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/assets/");
-        if let Ok(bytes) = std::fs::read(format!("{folder}{name}")) {
-            let keep = (header::CACHE_CONTROL, "no-store");
-            return ([kind, keep, no_sniffing], bytes).into_response();
+        let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/assets/");
+        if let Ok(bytes) = std::fs::read(format!("{dir}{name}")) {
+            let cache_control = (header::CACHE_CONTROL, "no-store");
+            return ([kind, cache_control, no_sniffing], bytes).into_response();
         }
     }
-    let keep = (header::CACHE_CONTROL, "public, max-age=31536000, immutable");
-    if takes_gzip(&asked) {
+    let cache_control = (header::CACHE_CONTROL, "public, max-age=31536000, immutable");
+    if accepts_gzip(&headers) {
         let encoding = (header::CONTENT_ENCODING, "gzip");
-        return ([kind, keep, no_sniffing, encoding], &*COMPRESSED[place]).into_response();
+        return (
+            [kind, cache_control, no_sniffing, encoding],
+            &*COMPRESSED[index],
+        )
+            .into_response();
     }
-    ([kind, keep, no_sniffing], asset.bytes).into_response()
+    ([kind, cache_control, no_sniffing], asset.bytes).into_response()
 }
 
-pub fn takes_gzip(asked: &HeaderMap) -> bool {
-    let accepted = asked.get(header::ACCEPT_ENCODING);
+pub fn accepts_gzip(headers: &HeaderMap) -> bool {
+    let accepted = headers.get(header::ACCEPT_ENCODING);
     accepted.is_some_and(|a| a.to_str().is_ok_and(|a| a.contains("gzip")))
 }
 
@@ -107,9 +111,9 @@ mod tests {
     }
 
     /// The names and contents of the files in a directory of this crate.
-    fn files(folder: &str) -> Vec<(String, String)> {
-        let folder = format!("{}/{folder}", env!("CARGO_MANIFEST_DIR"));
-        let files = std::fs::read_dir(folder).expect("the directory exists");
+    fn files(dir: &str) -> Vec<(String, String)> {
+        let dir = format!("{}/{dir}", env!("CARGO_MANIFEST_DIR"));
+        let files = std::fs::read_dir(dir).expect("the directory exists");
         let files = files.map(|file| {
             let path = file.expect("a file").path();
             let name = path.file_name().expect("a name").to_string_lossy();
@@ -129,19 +133,19 @@ mod tests {
     /// No template or script may turn user input into markup, and none may use inline scripts or
     /// styles, which browsers would block.
     #[test]
-    fn text_stays_text() {
+    fn templates_and_scripts_avoid_unsafe_html() {
         let unsafe_in_templates =
             regex::Regex::new(r#"\|\s*safe\b|<script>|<style|\s(style|on\w+)=""#);
         let unsafe_in_scripts = regex::Regex::new(
             r"(inner|outer)HTML\s*=|insertAdjacentHTML|document\.write|\beval\(|DOMParser",
         );
-        for (folder, count_min, expression) in [
+        for (dir, count_min, expression) in [
             ("templates", 20, unsafe_in_templates),
             ("assets", 5, unsafe_in_scripts),
         ] {
             let expression = expression.expect("an expression");
-            let files = files(folder);
-            assert!(files.len() > count_min, "{folder}");
+            let files = files(dir);
+            assert!(files.len() > count_min, "{dir}");
             for (name, text) in files {
                 let found = expression.find(&text);
                 assert!(found.is_none(), "{name} has {found:?}");

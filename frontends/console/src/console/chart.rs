@@ -4,9 +4,9 @@
 //! The image is stretched to fit its container, so it contains only curves. All labels are outside
 //! it, at normal text size.
 
-use super::amounts;
+use super::format;
 use super::time::Moment;
-use crate::figures::Series;
+use crate::stats::Series;
 use std::fmt::Write as _;
 
 /// The height of the image; its width is the number of points.
@@ -31,8 +31,8 @@ impl Unit {
     #[must_use]
     pub fn text(self, value: f64) -> String {
         match self {
-            Unit::Bytes => amounts::size(value.round() as i64),
-            Unit::BytesPerSecond => format!("{}/s", amounts::size(value.round() as i64)),
+            Unit::Bytes => format::size(value.round() as i64),
+            Unit::BytesPerSecond => format!("{}/s", format::size(value.round() as i64)),
             Unit::Count => short(value),
             Unit::PerSecond => format!("{}/s", short(value)),
             Unit::Milliseconds if value >= 1000.0 => format!("{} s", short(value / 1000.0)),
@@ -72,7 +72,7 @@ fn short(value: f64) -> String {
         return trimmed(value, 2);
     }
     if value.abs() < 9_999.5 {
-        return amounts::count(value.round() as i64);
+        return format::count(value.round() as i64);
     }
     let unit = LARGE.iter().find(|(unit, _)| value.abs() >= *unit * 0.9995);
     let (unit, name) = unit.copied().unwrap_or((1.0, ""));
@@ -95,7 +95,7 @@ pub struct Line {
 pub struct Chart {
     pub title: String,
     /// A text description for screen readers.
-    pub told: String,
+    pub description: String,
     pub lines: Vec<Line>,
     /// The labels of the grid lines, from the top.
     pub scale: Vec<String>,
@@ -116,16 +116,19 @@ impl Chart {
     /// A chart with up to two named curves over the same hour.
     #[must_use]
     pub fn of(title: &str, unit: Unit, all: &[(&str, &Series)]) -> Chart {
-        let thin: Vec<_> = all.iter().map(|(name, s)| (*name, *s, thin(s))).collect();
-        let values = thin.iter().flat_map(|(_, _, points)| points);
+        let sampled: Vec<_> = all
+            .iter()
+            .map(|(name, s)| (*name, *s, downsample(s)))
+            .collect();
+        let values = sampled.iter().flat_map(|(_, _, points)| points);
         let max = values
             .flatten()
             .fold(0.0, |max: f64, value| max.max(*value));
         let step = unit.step(max);
         let steps = (max / step).ceil().clamp(1.0, STEPS_MAX);
-        let width = thin.iter().map(|(_, _, points)| points.len()).max();
+        let width = sampled.iter().map(|(_, _, points)| points.len()).max();
         let width = width.unwrap_or(0).saturating_sub(1).max(1);
-        let lines = thin.iter().map(|(name, series, points)| {
+        let lines = sampled.iter().map(|(name, series, points)| {
             let (curve, area) = paths(points, step * steps);
             Line {
                 name: (*name).to_owned(),
@@ -141,7 +144,7 @@ impl Chart {
         let grid = 0..=steps as usize;
         Chart {
             title: title.to_owned(),
-            told: told(title, unit, all, (begin, end)),
+            description: description(title, unit, all, (begin, end)),
             lines: lines.collect(),
             scale: grid
                 .clone()
@@ -163,10 +166,10 @@ impl Chart {
 }
 
 /// Averages neighbouring samples to limit the number of points.
-fn thin(series: &Series) -> Vec<Option<f64>> {
-    let together = series.values.len().div_ceil(POINTS_MAX).max(1);
+fn downsample(series: &Series) -> Vec<Option<f64>> {
+    let group_size = series.values.len().div_ceil(POINTS_MAX).max(1);
     // Group from the end, so that the last point is as recent as possible.
-    let groups = series.values.rchunks(together);
+    let groups = series.values.rchunks(group_size);
     let means = groups.map(|group| {
         let known = group.iter().flatten().count();
         (known > 0).then(|| group.iter().flatten().sum::<f64>() / known as f64)
@@ -190,9 +193,9 @@ fn paths(points: &[Option<f64>], top: f64) -> (String, String) {
         if let Some(first) = heights.first() {
             let _ = write!(curve, "M{begin} {first:.1}");
             let _ = write!(area, "M{begin} {HEIGHT}V{first:.1}");
-            for (place, height) in heights.iter().enumerate().skip(1) {
-                let _ = write!(curve, "L{} {height:.1}", begin + place);
-                let _ = write!(area, "L{} {height:.1}", begin + place);
+            for (index, height) in heights.iter().enumerate().skip(1) {
+                let _ = write!(curve, "L{} {height:.1}", begin + index);
+                let _ = write!(area, "L{} {height:.1}", begin + index);
             }
             if heights.len() == 1 {
                 // A single point would be invisible.
@@ -205,7 +208,7 @@ fn paths(points: &[Option<f64>], top: f64) -> (String, String) {
     (curve, area)
 }
 
-fn told(title: &str, unit: Unit, all: &[(&str, &Series)], span: (Moment, Moment)) -> String {
+fn description(title: &str, unit: Unit, all: &[(&str, &Series)], span: (Moment, Moment)) -> String {
     let mut text = format!("{title}, {} to {}", span.0.clock(), span.1.clock());
     for (name, series) in all {
         let values = series.values.iter().copied().flatten();
@@ -252,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_stays_a_gap() {
+    fn gaps_are_not_interpolated() {
         let values = [Some(1.0), Some(2.0), None, None, Some(4.0)];
         let chart = Chart::new("Lag", Unit::Count, &series(&values));
         assert_eq!(chart.lines[0].curve, "M0 75.0L1 50.0M4 0.0h-.5");
@@ -262,14 +265,14 @@ mod tests {
         );
         assert_eq!(chart.scale, ["4", "3", "2", "1", "0"]);
         assert_eq!(
-            chart.told,
+            chart.description,
             "Lag, 00:59 UTC to 01:00 UTC; 1 to 4, 4 at the end"
         );
         assert!(!chart.is_empty());
     }
 
     #[test]
-    fn without_values_there_is_nothing_to_see() {
+    fn a_chart_without_values_is_empty() {
         for values in [&[][..], &[None, None]] {
             let chart = Chart::new("Lag", Unit::Count, &series(values));
             assert!(chart.is_empty());
@@ -280,9 +283,9 @@ mod tests {
     #[test]
     fn many_values_become_fewer_points() {
         let values: Vec<_> = (0..361).map(|n| Some(f64::from(n))).collect();
-        let thin = thin(&series(&values));
-        assert_eq!(thin.len(), 121);
-        assert_eq!((thin[0], thin[120]), (Some(0.0), Some(359.0)));
+        let sampled = downsample(&series(&values));
+        assert_eq!(sampled.len(), 121);
+        assert_eq!((sampled[0], sampled[120]), (Some(0.0), Some(359.0)));
     }
 
     proptest! {

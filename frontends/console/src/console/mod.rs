@@ -1,60 +1,60 @@
 //! The web console: server-rendered pages that work without JavaScript.
 //!
-//! A request passes [`guard`], which blocks cross-site requests, and becomes a [`Visit`]: the user,
+//! A request passes [`csrf`], which blocks cross-site requests, and becomes a [`PageRequest`]: the user,
 //! and a cluster client that acts on the user's behalf. [`pages`] has one file per page; each fills
 //! a template inside the shared [`frame`](page::Frame). Errors are rendered as pages too
-//! ([`trouble`]). [`assets`] holds the style sheet and the few scripts for what HTML cannot do.
+//! ([`error`]). [`assets`] holds the style sheet and the few scripts for what HTML cannot do.
 
-mod amounts;
 mod assets;
 mod chart;
 mod cookie;
-mod guard;
-mod notices;
+mod csrf;
+mod error;
+mod flash;
+mod format;
 mod page;
 mod pages;
 mod records;
+mod request;
 mod revocation;
 mod sessions;
 mod time;
-mod trouble;
-mod visit;
 
+pub use error::{PageError, Result};
 pub use page::{Frame, Notice, Section, encoded, render};
-pub use trouble::{Result, Trouble};
-pub use visit::Visit;
+pub use request::PageRequest;
 
-use crate::House;
+use crate::BrokerHandle;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::response::Redirect;
 use axum::routing::get;
-use notices::Notices;
+use flash::FlashStore;
+use request::AdminCache;
 use sessions::Sessions;
 use std::sync::Arc;
-use visit::Admins;
 
 /// State shared by all requests.
 pub struct Console {
-    house: Arc<dyn House>,
+    broker: Arc<dyn BrokerHandle>,
     sessions: Sessions,
-    notices: Notices,
-    admins: Admins,
+    flash: FlashStore,
+    admins: AdminCache,
 }
 
 /// All console routes, under `/ui/`.
-pub fn routes(house: Arc<dyn House>) -> Router {
+pub fn routes(broker: Arc<dyn BrokerHandle>) -> Router {
     let console = Arc::new(Console {
-        house,
+        broker,
         sessions: Sessions::default(),
-        notices: Notices::default(),
-        admins: Admins::default(),
+        flash: FlashStore::default(),
+        admins: AdminCache::default(),
     });
     let to_console = || async { Redirect::temporary("/ui/") };
     Router::new()
         .merge(pages::routes())
         .layer(from_fn_with_state(console.clone(), revocation::watch))
-        .layer(from_fn_with_state(console.clone(), guard::check))
+        .layer(from_fn_with_state(console.clone(), csrf::check))
         .merge(assets::routes())
         .route("/", get(to_console))
         .route("/ui", get(to_console))

@@ -1,6 +1,6 @@
 //! Types and helpers shared by all pages.
 
-use super::{Result, Trouble, Visit, assets};
+use super::{PageError, PageRequest, Result, assets};
 use askama::Template;
 use axum::http::header;
 use axum::response::{Html, IntoResponse, Response};
@@ -33,7 +33,7 @@ impl Section {
 /// A success or error message at the top of a page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notice {
-    pub is_good: bool,
+    pub is_success: bool,
     pub text: String,
 }
 
@@ -44,7 +44,7 @@ pub struct Frame {
     pub title: String,
     pub section: Section,
     /// The name of the logged-in user.
-    pub person: Option<String>,
+    pub user: Option<String>,
     /// Whether to offer login to an anonymous user.
     pub may_log_in: bool,
     pub notice: Option<Notice>,
@@ -54,11 +54,11 @@ pub struct Frame {
 impl Frame {
     /// The frame of a page without a known user.
     #[must_use]
-    pub fn of_nobody(title: impl Into<String>) -> Frame {
+    pub fn anonymous(title: impl Into<String>) -> Frame {
         Frame {
             title: title.into(),
             section: Section::None,
-            person: None,
+            user: None,
             may_log_in: false,
             notice: None,
             version: &assets::VERSION,
@@ -83,11 +83,11 @@ pub fn encoded(text: &str) -> String {
 ///
 /// # Errors
 /// Fails if the template cannot be rendered.
-pub fn render(visit: &Visit, page: &impl Template) -> Result<Response> {
+pub fn render(visit: &PageRequest, page: &impl Template) -> Result<Response> {
     let text = page
         .render()
-        .map_err(|error| Trouble::Failed(error.to_string()))?;
-    if !visit.takes_gzip {
+        .map_err(|error| PageError::Failed(error.to_string()))?;
+    if !visit.accepts_gzip {
         return Ok(Html(text).into_response());
     }
     let encoding = [(header::CONTENT_ENCODING, "gzip")];

@@ -4,7 +4,7 @@
 //! checked again before each chunk, and periodically while the stream is idle.
 
 use super::Console;
-use super::visit::logged_in;
+use super::request::logged_in;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -26,7 +26,7 @@ pub async fn watch(State(console): State<Arc<Console>>, request: Request, next: 
         return response;
     };
     let is_valid = move || {
-        let credentials = |name: &str| console.house.credentials(name);
+        let credentials = |name: &str| console.broker.credentials(name);
         console.sessions.is_valid(&secret, credentials)
     };
     response.map(|body| while_valid(body, is_valid))

@@ -8,16 +8,16 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 /// The idle timeout.
-const IDLE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(12 * 60 * 60);
 /// The maximum lifetime of a session.
-const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// At this limit, the least recently used session is evicted.
-const SESSIONS_MAX: usize = 10_000;
+const MAX_SESSIONS: usize = 10_000;
 
 struct Session {
     name: String,
     /// The version of the credentials used to log in
-    /// ([`House::credentials`](crate::House::credentials)).
+    /// ([`BrokerHandle::credentials`](crate::BrokerHandle::credentials)).
     credentials: u64,
     began: Instant,
     used: Instant,
@@ -25,7 +25,7 @@ struct Session {
 
 impl Session {
     fn has_ended(&self, now: Instant) -> bool {
-        now.duration_since(self.used) >= IDLE_MAX || now.duration_since(self.began) >= AGE_MAX
+        now.duration_since(self.used) >= IDLE_TIMEOUT || now.duration_since(self.began) >= MAX_AGE
     }
 }
 
@@ -49,10 +49,10 @@ impl Sessions {
         let secret = secret()?;
         let now = Instant::now();
         let mut sessions = self.0.lock();
-        if sessions.len() >= SESSIONS_MAX {
+        if sessions.len() >= MAX_SESSIONS {
             sessions.retain(|_, session| !session.has_ended(now));
         }
-        if sessions.len() >= SESSIONS_MAX {
+        if sessions.len() >= MAX_SESSIONS {
             let oldest = sessions.iter().min_by_key(|(_, session)| session.used);
             let oldest = oldest.map(|(secret, _)| secret.clone());
             oldest.map(|secret| sessions.remove(&secret));
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_ends_with_the_password_and_with_its_time() {
+    fn a_session_ends_on_password_change_and_on_timeout() {
         let sessions = Sessions::default();
         let begin = || sessions.begin("ann", 1).expect("random numbers");
         let find = |secret: &str, credentials| sessions.find(secret, |_| credentials);
@@ -126,26 +126,26 @@ mod tests {
         // An active user stays logged in for a week.
         let mut often = (1..15).map(|times| Duration::from_secs(11 * 60 * 60) * times);
         assert!(often.all(|time| find_after(time).is_some()));
-        assert_eq!(find_after(AGE_MAX + Duration::from_secs(1)), None);
+        assert_eq!(find_after(MAX_AGE + Duration::from_secs(1)), None);
         let secret = begin();
         assert_eq!(
-            sessions.find_at(&secret, |_| Some(1), Instant::now() + IDLE_MAX),
+            sessions.find_at(&secret, |_| Some(1), Instant::now() + IDLE_TIMEOUT),
             None
         );
     }
 
     #[test]
-    fn sessions_take_bounded_memory_and_the_one_used_last_stays() {
+    fn sessions_are_bounded_and_recently_used_ones_stay() {
         let sessions = Sessions::default();
         let first = sessions.begin("ann", 1).expect("random numbers");
-        for _ in 1..SESSIONS_MAX {
+        for _ in 1..MAX_SESSIONS {
             sessions.begin("bob", 1);
         }
         sessions
             .find(&first, |_| Some(1))
             .expect("the session exists");
         sessions.begin("bob", 1);
-        assert_eq!(sessions.0.lock().len(), SESSIONS_MAX);
+        assert_eq!(sessions.0.lock().len(), MAX_SESSIONS);
         sessions.find(&first, |_| Some(1)).expect("it was used");
     }
 }

@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_may_write_any_number_as_a_time() {
+    fn out_of_range_timestamps_are_clamped() {
         assert!(Moment::of_ms(i64::MIN) < Moment::of_ms(-1));
         assert!(Moment::of_ms(i64::MAX).text().starts_with("9999-"));
     }

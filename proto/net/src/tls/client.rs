@@ -1,7 +1,7 @@
 //! The client side of TLS handshakes.
 
-use super::reasons::reason;
-use super::server::{Offer, provider, versions};
+use super::errors::reason;
+use super::server::{TlsOptions, provider, versions};
 use super::{LARGE_WRITE_BYTES, READ_AHEAD_BYTES};
 use crate::Stream;
 use std::sync::Arc;
@@ -22,12 +22,12 @@ impl Connector {
     ///
     /// # Errors
     /// Fails if no protocol version is compatible with any of the cipher suites.
-    pub fn new(offer: &Offer) -> Result<Connector, String> {
-        let trusted = offer.client_auth.as_ref();
-        let trusted = trusted.map(|auth| auth.authorities.clone());
-        let key = SingleCertAndKey::from(offer.identity.key.clone());
-        let mut config = ClientConfig::builder_with_provider(provider(&offer.cipher_suites))
-            .with_protocol_versions(&versions(&offer.versions))
+    pub fn new(options: &TlsOptions) -> Result<Connector, String> {
+        let trusted = options.client_auth.as_ref();
+        let trusted = trusted.map(|auth| auth.truststore.clone());
+        let key = SingleCertAndKey::from(options.identity.key.clone());
+        let mut config = ClientConfig::builder_with_provider(provider(&options.cipher_suites))
+            .with_protocol_versions(&versions(&options.versions))
             .map_err(|error| error.to_string())?
             .dangerous()
             .with_custom_certificate_verifier(trusted.unwrap_or_default().server_verifier())
@@ -47,12 +47,12 @@ impl Connector {
         let name = ServerName::try_from(host.to_owned());
         let name = name.map_err(|_| format!("{host} is not a valid TLS server name"))?;
         let stream = BufReader::with_capacity(READ_AHEAD_BYTES, stream);
-        let shaken = TlsConnector::from(self.0.clone())
+        let handshake = TlsConnector::from(self.0.clone())
             .connect_with(name, stream, |session| {
                 session.set_buffer_limit(Some(LARGE_WRITE_BYTES));
             })
             .await;
-        match shaken {
+        match handshake {
             Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()))),
             Err(error) => Err(reason(&error)),
         }

@@ -13,7 +13,7 @@ use tokio_rustls::rustls::{
 };
 
 /// Decides whether a client with this subject name is admitted.
-pub type Admits = dyn Fn(&str) -> bool + Send + Sync;
+pub type SubjectFilter = dyn Fn(&str) -> bool + Send + Sync;
 
 tokio::task_local! {
     /// Describes the certificate that the client presented in this handshake. A failed handshake
@@ -22,7 +22,7 @@ tokio::task_local! {
 }
 
 /// Runs a handshake. Returns its result and the subject of the presented certificate.
-pub async fn noting<T>(handshake: impl Future<Output = T>) -> (T, Option<String>) {
+pub async fn capture_subject<T>(handshake: impl Future<Output = T>) -> (T, Option<String>) {
     let noted = async {
         let done = handshake.await;
         (done, SHOWN.with(RefCell::take))
@@ -38,7 +38,7 @@ pub fn of(certificate: &CertificateDer<'_>) -> Option<String> {
 /// Delegates certificate verification, then checks the subject name.
 pub struct NameCheck {
     pub certificates: Arc<dyn ClientCertVerifier>,
-    pub admits: Arc<Admits>,
+    pub subject_filter: Arc<SubjectFilter>,
 }
 
 impl fmt::Debug for NameCheck {
@@ -68,18 +68,18 @@ impl ClientCertVerifier for NameCheck {
     ) -> Result<ClientCertVerified, Error> {
         let name = of(end_entity);
         let version = Certificate::read(end_entity).map_or(0, |c| c.version);
-        let _ = SHOWN.try_with(|shown| {
+        let _ = SHOWN.try_with(|presented| {
             let name = name.as_deref().unwrap_or("an unreadable subject");
             let hint = match version {
                 1 => ", in X.509 version 1, which is not accepted: reissue it with extensions",
                 _ => "",
             };
-            shown.replace(Some(format!("{name}{hint}")))
+            presented.replace(Some(format!("{name}{hint}")))
         });
         let certificates = &self.certificates;
         let verified = certificates.verify_client_cert(end_entity, intermediates, now)?;
         let name = name.ok_or(CertificateError::BadEncoding)?;
-        if (self.admits)(&name) {
+        if (self.subject_filter)(&name) {
             Ok(verified)
         } else {
             Err(CertificateError::ApplicationVerificationFailure.into())

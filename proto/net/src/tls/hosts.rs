@@ -22,7 +22,7 @@ impl Hosts {
 
     /// Whether the certificate is valid for `host` or, if `host` is `*.DOMAIN`, names a host
     /// directly below that domain.
-    pub fn fit(&self, host: &str) -> bool {
+    pub fn matches_pattern(&self, host: &str) -> bool {
         let Some(domain) = host.strip_prefix('*') else {
             return self.include(host);
         };
@@ -43,14 +43,14 @@ impl Hosts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidelog_test_certificates::Authority;
+    use tidelog_test_certificates::TestCa;
     use tokio_rustls::rustls::pki_types::pem::PemObject;
 
     #[test]
-    fn a_certificate_stands_for_the_hosts_that_it_names() {
-        let authority = Authority::new("CA").expect("a CA");
+    fn a_certificate_matches_the_hosts_that_it_names() {
+        let ca = TestCa::new("CA").expect("a CA");
         let hosts = |names: &[&str]| {
-            let certified = authority.certify_hosts("broker", 2020..2090, names);
+            let certified = ca.certify_hosts("broker", 2020..2090, names);
             let pem = certified.expect("a certificate").certificate;
             Hosts(Some(
                 CertificateDer::from_pem_slice(pem.as_bytes()).expect("PEM"),
@@ -59,10 +59,10 @@ mod tests {
         let one = hosts(&["B1.example.com", "10.0.0.1", "::1"]);
         assert_eq!(one.names(), ["b1.example.com", "10.0.0.1", "::1"]);
         for host in ["b1.example.com", "B1.EXAMPLE.com", "10.0.0.1", "::1"] {
-            assert!(one.include(host) && one.fit(host), "{host}");
+            assert!(one.include(host) && one.matches_pattern(host), "{host}");
         }
         for host in ["b2.example.com", "example.com", "10.0.0.2", "", "*"] {
-            assert!(!one.include(host) && !one.fit(host), "{host}");
+            assert!(!one.include(host) && !one.matches_pattern(host), "{host}");
         }
         let all = hosts(&["*.example.com"]);
         assert!(all.include("b7.example.com") && !all.include("example.com"));
@@ -74,20 +74,20 @@ mod tests {
             ("*", false),
             ("*.", false),
         ] {
-            assert_eq!(one.fit(domain), expected, "{domain}");
-            assert_eq!(all.fit(domain), expected, "{domain}");
+            assert_eq!(one.matches_pattern(domain), expected, "{domain}");
+            assert_eq!(all.matches_pattern(domain), expected, "{domain}");
         }
         // No corruption causes a panic.
         let whole = one.0.as_ref().expect("a certificate");
         for at in 0..whole.len() {
-            let mut damaged = whole.to_vec();
-            damaged[at] ^= 0x55;
-            let damaged = Hosts(Some(damaged.into()));
-            let _ = (damaged.names(), damaged.include("b1.example.com"));
+            let mut corrupted = whole.to_vec();
+            corrupted[at] ^= 0x55;
+            let corrupted = Hosts(Some(corrupted.into()));
+            let _ = (corrupted.names(), corrupted.include("b1.example.com"));
         }
-        for nobody in [hosts(&[]), Hosts::default()] {
-            assert!(nobody.names().is_empty());
-            assert!(!nobody.fit("*.example.com") && !nobody.include("b1.example.com"));
+        for empty in [hosts(&[]), Hosts::default()] {
+            assert!(empty.names().is_empty());
+            assert!(!empty.matches_pattern("*.example.com") && !empty.include("b1.example.com"));
         }
     }
 }

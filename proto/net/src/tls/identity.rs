@@ -1,6 +1,6 @@
 //! A server's identity: its certificate chain and private key.
 
-use super::reasons::of_certificate;
+use super::errors::certificate_reason;
 use super::{Hosts, Store, TrustStore};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -123,7 +123,7 @@ fn unix_time(seconds: i64) -> UnixTime {
 
 fn explain(error: &Error) -> String {
     match error {
-        Error::InvalidCertificate(error) => of_certificate(error),
+        Error::InvalidCertificate(error) => certificate_reason(error),
         error => error.to_string(),
     }
 }
@@ -133,11 +133,11 @@ fn chain(leaf: usize, all: &[Certificate<'_>], now: i64) -> Vec<usize> {
     let mut chain = vec![leaf];
     let mut last = leaf;
     while all[last].issuer != all[last].subject {
-        let wanted = all[last].issuer;
+        let issuer_name = all[last].issuer;
         // Several certificates may share a subject. Among the valid ones, prefer the next in the
         // file, where the issuer usually is.
         let others = (last + 1..all.len()).chain(0..last);
-        let named = others.filter(|at| all[*at].subject == wanted && !chain.contains(at));
+        let named = others.filter(|at| all[*at].subject == issuer_name && !chain.contains(at));
         match named.min_by_key(|at| !all[*at].is_valid_at(now)) {
             Some(issuer) => last = issuer,
             None => break,
@@ -149,13 +149,13 @@ fn chain(leaf: usize, all: &[Certificate<'_>], now: i64) -> Vec<usize> {
 
 /// The signing key for `key`, if it matches `public_key`.
 fn signing_key(key: &PrivateKeyDer<'static>, public_key: &[u8]) -> Option<Arc<dyn SigningKey>> {
-    let belongs = |key: &Arc<dyn SigningKey>| {
+    let matches_public_key = |key: &Arc<dyn SigningKey>| {
         let own = key.public_key();
         own.is_some_and(|own| own.as_ref() == public_key)
     };
     let whole = any_supported_type(key).ok();
     let completed = || any_supported_type(&completed(key, public_key)?).ok();
-    whole.or_else(completed).filter(belongs)
+    whole.or_else(completed).filter(matches_public_key)
 }
 
 /// Adds the public key to an ECDSA private key. Java omits it, and ring requires it.

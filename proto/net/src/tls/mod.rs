@@ -9,19 +9,20 @@
 
 mod client;
 mod client_names;
+mod errors;
 mod hosts;
 mod identity;
-mod reasons;
 mod server;
 #[cfg(test)]
 mod tests;
 
 pub use client::Connector;
+pub use errors::{NOT_TLS, reason};
 pub use hosts::Hosts;
 pub use identity::Identity;
-pub use reasons::{NOT_TLS, reason};
 pub use server::{
-    Acceptor, Client, ClientAuth, HANDSHAKE, Load, Offer, Refused, Version, cipher_suites,
+    Acceptor, Client, ClientAuth, HANDSHAKE, HandshakeError, Load, TlsOptions, Version,
+    cipher_suites,
 };
 pub use tidelog_keystore::{Certificate, Passwords, Store, StoreKind};
 pub use tidelog_trust::TrustStore;

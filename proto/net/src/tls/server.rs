@@ -1,7 +1,7 @@
 //! The server side of TLS handshakes.
 
-use super::client_names::{self, Admits, NameCheck};
-use super::reasons::reason;
+use super::client_names::{self, NameCheck, SubjectFilter};
+use super::errors::reason;
 use super::{Hosts, Identity, LARGE_WRITE_BYTES, READ_AHEAD_BYTES, Store, TrustStore};
 use crate::Stream;
 use std::io;
@@ -19,7 +19,7 @@ use tokio_rustls::rustls::{ServerConfig, SupportedCipherSuite, SupportedProtocol
 /// The first byte of a TLS handshake. No Kafka or HTTP request starts with it.
 pub const HANDSHAKE: u8 = 0x16;
 /// How long a rejected client has to read the alert.
-const FAREWELL: Duration = Duration::from_secs(1);
+const LINGER: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Version {
@@ -28,7 +28,7 @@ pub enum Version {
 }
 
 /// The TLS settings of a listener.
-pub struct Offer {
+pub struct TlsOptions {
     pub identity: Identity,
     /// `None` if no client certificate is requested.
     pub client_auth: Option<ClientAuth>,
@@ -51,11 +51,11 @@ pub enum Load {
 #[derive(Clone)]
 pub struct ClientAuth {
     /// The trusted CAs, and certificates that are trusted directly.
-    pub authorities: TrustStore,
+    pub truststore: TrustStore,
     /// Whether clients without a certificate are rejected.
     pub is_required: bool,
     /// Decides which certificate subjects are admitted.
-    pub admits: Arc<Admits>,
+    pub subject_filter: Arc<SubjectFilter>,
 }
 
 impl ClientAuth {
@@ -63,7 +63,7 @@ impl ClientAuth {
     ///
     /// # Errors
     /// Fails if the store has no parsable certificate.
-    pub fn authorities(store: Store) -> Result<TrustStore, String> {
+    pub fn truststore(store: Store) -> Result<TrustStore, String> {
         if store.certificates.is_empty() {
             return Err("the truststore contains no certificate".to_owned());
         }
@@ -95,10 +95,10 @@ pub struct Client {
 
 /// The reason why a handshake failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum HandshakeError {
     /// The client sent nothing, as port probes do.
     #[error("no TLS handshake received from client")]
-    Silent,
+    NoHandshake,
     #[error("the client does not use TLS, which this listener requires")]
     PlainText,
     #[error("{0}")]
@@ -118,14 +118,14 @@ fn standard_name(suite: &SupportedCipherSuite) -> String {
 pub(super) fn provider(cipher_suites: &[String]) -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     if !cipher_suites.is_empty() {
-        let is_wanted = |s: &SupportedCipherSuite| cipher_suites.contains(&standard_name(s));
-        provider.cipher_suites.retain(is_wanted);
+        let is_enabled = |s: &SupportedCipherSuite| cipher_suites.contains(&standard_name(s));
+        provider.cipher_suites.retain(is_enabled);
     }
     Arc::new(provider)
 }
 
-pub(super) fn versions(wanted: &[Version]) -> Vec<&'static SupportedProtocolVersion> {
-    let versions = wanted.iter().map(|version| match version {
+pub(super) fn versions(enabled: &[Version]) -> Vec<&'static SupportedProtocolVersion> {
+    let versions = enabled.iter().map(|version| match version {
         Version::Tls12 => &TLS12,
         Version::Tls13 => &TLS13,
     });
@@ -135,23 +135,23 @@ pub(super) fn versions(wanted: &[Version]) -> Vec<&'static SupportedProtocolVers
 impl Acceptor {
     /// # Errors
     /// Fails if no protocol version is compatible with any of the cipher suites.
-    pub fn new(offer: Offer) -> Result<Acceptor, String> {
-        let provider = provider(&offer.cipher_suites);
+    pub fn new(options: TlsOptions) -> Result<Acceptor, String> {
+        let provider = provider(&options.cipher_suites);
         let config = ServerConfig::builder_with_provider(provider)
-            .with_protocol_versions(&versions(&offer.versions))
+            .with_protocol_versions(&versions(&options.versions))
             .map_err(|error| error.to_string())?;
-        let asks = offer.client_auth.is_some();
-        let config = match offer.client_auth {
+        let requests_certificate = options.client_auth.is_some();
+        let config = match options.client_auth {
             None => config.with_no_client_auth(),
             Some(clients) => config.with_client_cert_verifier(Arc::new(NameCheck {
-                certificates: clients.authorities.client_verifier(clients.is_required),
-                admits: clients.admits,
+                certificates: clients.truststore.client_verifier(clients.is_required),
+                subject_filter: clients.subject_filter,
             })),
         };
-        let expires_at = offer.identity.expires_at;
-        let key = SingleCertAndKey::from(offer.identity.key);
+        let expires_at = options.identity.expires_at;
+        let key = SingleCertAndKey::from(options.identity.key);
         let mut config = config.with_cert_resolver(Arc::new(key));
-        if asks {
+        if requests_certificate {
             // Disable resumption: a resumed session presents no certificate, which may have expired
             // since.
             config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -159,7 +159,7 @@ impl Acceptor {
         }
         Ok(Acceptor {
             config: Arc::new(config),
-            load: offer.load,
+            load: options.load,
             expires_at,
         })
     }
@@ -169,41 +169,41 @@ impl Acceptor {
     /// # Errors
     /// Fails if either side rejects the other. The client has been sent an alert where TLS allows
     /// one.
-    pub async fn accept(&self, mut stream: Stream) -> Result<Client, Refused> {
+    pub async fn accept(&self, mut stream: Stream) -> Result<Client, HandshakeError> {
         match stream.peek().await {
             Ok(Some(HANDSHAKE)) => {}
             Ok(Some(_)) => {
-                say_farewell(stream).await;
-                return Err(Refused::PlainText);
+                close_gracefully(stream).await;
+                return Err(HandshakeError::PlainText);
             }
-            Ok(None) | Err(_) => return Err(Refused::Silent),
+            Ok(None) | Err(_) => return Err(HandshakeError::NoHandshake),
         }
-        let (ahead, write) = match self.load {
+        let (read_ahead, write) = match self.load {
             // The buffer cannot be empty, but reads larger than it bypass it.
             Load::Clients => (1, None),
             Load::Bulk => (READ_AHEAD_BYTES, Some(LARGE_WRITE_BYTES)),
         };
-        let stream = BufReader::with_capacity(ahead, stream);
+        let stream = BufReader::with_capacity(read_ahead, stream);
         let acceptor = TlsAcceptor::from(self.config.clone());
         let accept = acceptor.accept_with(stream, |session| {
             if write.is_some() {
                 session.set_buffer_limit(write);
             }
         });
-        match client_names::noting(accept.into_fallible()).await {
+        match client_names::capture_subject(accept.into_fallible()).await {
             (Ok(stream), _) => {
                 let (_, session) = stream.get_ref();
-                let shown = session.peer_certificates().and_then(<[_]>::first);
+                let presented = session.peer_certificates().and_then(<[_]>::first);
                 Ok(Client {
-                    name: shown.and_then(client_names::of),
-                    hosts: Hosts(shown.cloned().map(|der| der.into_owned())),
+                    name: presented.and_then(client_names::of),
+                    hosts: Hosts(presented.cloned().map(|der| der.into_owned())),
                     stream: Stream::Tls(Box::new(stream.into())),
                 })
             }
-            (Err((error, stream)), shown) => {
-                say_farewell(stream.into_inner()).await;
+            (Err((error, stream)), presented) => {
+                close_gracefully(stream.into_inner()).await;
                 let reason = reason(&error);
-                Err(Refused::Handshake(match shown {
+                Err(HandshakeError::Handshake(match presented {
                     Some(name) => format!("{reason}; the certificate's subject is {name}"),
                     None => reason,
                 }))
@@ -214,12 +214,12 @@ impl Acceptor {
 
 /// Closes a connection so that the alert arrives. With unread input, the kernel would reset the
 /// connection and discard pending data on both sides.
-async fn say_farewell(mut stream: Stream) {
+async fn close_gracefully(mut stream: Stream) {
     let rest = async {
         stream.shutdown().await?;
         let mut rest = [0; 1024];
         while stream.read(&mut rest).await? > 0 {}
         io::Result::Ok(())
     };
-    let _ = timeout(FAREWELL, rest).await;
+    let _ = timeout(LINGER, rest).await;
 }

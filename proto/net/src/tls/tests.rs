@@ -1,5 +1,5 @@
 use super::*;
-use crate::pieces::tests::TestBuffer;
+use crate::vectored::tests::TestBuffer;
 use crate::{Network, Stream};
 use std::fs;
 use std::io;
@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_test_certificates::rcgen::IsCa;
-use tidelog_test_certificates::{Authority, Certified};
+use tidelog_test_certificates::{CertifiedKeyPem, TestCa};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -25,18 +25,18 @@ const NO_PASSWORDS: Passwords<'_> = Passwords {
     key: None,
 };
 
-fn authority(name: &str) -> Authority {
-    Authority::new(name).expect("a CA")
+fn authority(name: &str) -> TestCa {
+    TestCa::new(name).expect("a CA")
 }
 
 fn pem(text: &str) -> Store {
     Store::read(StoreKind::Pem, text.as_bytes(), NO_PASSWORDS).expect("PEM")
 }
 
-fn openssl(folder: &Path, arguments: &str) {
+fn openssl(dir: &Path, arguments: &str) {
     let run = Command::new("openssl")
         .args(arguments.split(' '))
-        .current_dir(folder)
+        .current_dir(dir)
         .output()
         .expect("openssl is installed");
     assert!(run.status.success(), "{arguments}: {run:?}");
@@ -44,22 +44,22 @@ fn openssl(folder: &Path, arguments: &str) {
 
 /// Some wrong passwords happen to yield valid padding.
 #[test]
-fn every_wrong_password_is_told_as_such() {
+fn every_wrong_password_is_reported_as_wrong() {
     let certified = authority("CA").certify("broker").expect("a certificate");
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let path = |name: &str| folder.path().join(name);
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = |name: &str| dir.path().join(name);
     fs::write(path("all.pem"), certified.keystore()).expect("written");
     let quick = "-v2 aes-128-cbc -iter 1";
     let arguments = format!("pkcs8 -topk8 -in all.pem -passout pass:right -out key.pem {quick}");
-    openssl(folder.path(), &arguments);
+    openssl(dir.path(), &arguments);
     let bytes = fs::read(path("key.pem")).expect("read");
     for number in 0..2000 {
         let passwords = Passwords {
             store: &format!("wrong-{number}"),
             key: None,
         };
-        let refused = Store::read(StoreKind::Pem, &bytes, passwords).expect_err("a wrong password");
-        assert!(refused.contains("password is wrong"), "{refused}");
+        let error = Store::read(StoreKind::Pem, &bytes, passwords).expect_err("a wrong password");
+        assert!(error.contains("password is wrong"), "{error}");
     }
 }
 
@@ -68,8 +68,8 @@ fn every_wrong_password_is_told_as_such() {
 fn keystores_are_read_with_their_passwords_only() {
     let authority = authority("CA");
     let broker = authority.certify("broker").expect("a certificate");
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let path = |name: &str| folder.path().join(name);
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = |name: &str| dir.path().join(name);
     fs::write(path("all.pem"), broker.keystore() + &authority.pem()).expect("written");
     let expected = pem(&(broker.keystore() + &authority.pem()));
     let export = "pkcs12 -export -in all.pem -passout pass:sécret -out";
@@ -88,7 +88,7 @@ fn keystores_are_read_with_their_passwords_only() {
         (format!("{topk8} new.pem -v2 aes-192-cbc"), StoreKind::Pem),
         (format!("{topk8} old.pem -v1 PBE-SHA1-3DES"), StoreKind::Pem),
     ] {
-        openssl(folder.path(), &arguments);
+        openssl(dir.path(), &arguments);
         let file = arguments.split(' ').find(|word| {
             let ends = |ending| word.ends_with(ending);
             *word != "all.pem" && (ends(".p12") || ends(".pem"))
@@ -110,16 +110,13 @@ fn keystores_are_read_with_their_passwords_only() {
                 store: "sécret",
                 key: Some("another"),
             };
-            let refused = Store::read(kind, &bytes, passwords).expect_err(&arguments);
-            assert!(refused.contains("private key: the password"), "{refused}");
+            let error = Store::read(kind, &bytes, passwords).expect_err(&arguments);
+            assert!(error.contains("private key: the password"), "{error}");
         }
-        let refused = read("secret").map(drop).expect_err(&arguments);
-        assert!(
-            refused.contains("password is wrong"),
-            "{arguments}: {refused}"
-        );
-        let refused = read("").map(drop).expect_err(&arguments);
-        assert!(refused.contains("password"), "{arguments}: {refused}");
+        let error = read("secret").map(drop).expect_err(&arguments);
+        assert!(error.contains("password is wrong"), "{arguments}: {error}");
+        let error = read("").map(drop).expect_err(&arguments);
+        assert!(error.contains("password"), "{arguments}: {error}");
         for length in 0..bytes.len() {
             let passwords = Passwords {
                 store: "sécret",
@@ -135,52 +132,52 @@ fn keystores_are_read_with_their_passwords_only() {
 fn a_certificate_and_its_key_are_found_among_others() {
     let (root, other) = (authority("CA"), authority("Other"));
     let broker = root.certify("broker").expect("a certificate");
-    let stranger = other.certify("stranger").expect("a certificate");
+    let untrusted = other.certify("stranger").expect("a certificate");
     let text = [
-        &stranger.certificate,
+        &untrusted.certificate,
         &root.pem(),
         &broker.key,
         &broker.certificate,
     ];
     let identity = Identity::of(&pem(&text.map(String::as_str).concat())).expect("an identity");
-    let shown: Vec<_> = identity.key.cert.iter().map(client_names::of).collect();
-    let shown: Vec<_> = shown.iter().flatten().map(String::as_str).collect();
-    assert_eq!(shown, ["CN=broker,O=Tests", "CN=CA,O=Tests"]);
+    let presented: Vec<_> = identity.key.cert.iter().map(client_names::of).collect();
+    let presented: Vec<_> = presented.iter().flatten().map(String::as_str).collect();
+    assert_eq!(presented, ["CN=broker,O=Tests", "CN=CA,O=Tests"]);
     // The first day of 2090.
     assert_eq!(identity.expires_at, 3_786_912_000);
     for (text, reason) in [
         (&broker.certificate, "no private key"),
         (&broker.key, "no certificate"),
         (
-            &(broker.key.clone() + &stranger.certificate),
+            &(broker.key.clone() + &untrusted.certificate),
             "no certificate in the keystore matches its private key",
         ),
     ] {
-        let refused = Identity::of(&pem(text)).expect_err(reason);
-        assert!(refused.contains(reason), "{refused}");
+        let error = Identity::of(&pem(text)).expect_err(reason);
+        assert!(error.contains(reason), "{error}");
     }
 }
 
 /// An acceptor that admits clients whose subject does not contain "mallory".
-fn acceptor(broker: &Certified, authority: &Authority, is_required: bool) -> Acceptor {
-    let authorities = ClientAuth::authorities(pem(&authority.pem()));
-    let offer = Offer {
+fn acceptor(broker: &CertifiedKeyPem, authority: &TestCa, is_required: bool) -> Acceptor {
+    let authorities = ClientAuth::truststore(pem(&authority.pem()));
+    let options = TlsOptions {
         identity: Identity::of(&pem(&broker.keystore())).expect("an identity"),
         client_auth: Some(ClientAuth {
-            authorities: authorities.expect("a truststore"),
+            truststore: authorities.expect("a truststore"),
             is_required,
-            admits: Arc::new(|name| !name.contains("mallory")),
+            subject_filter: Arc::new(|name| !name.contains("mallory")),
         }),
         versions: vec![Version::Tls12, Version::Tls13],
         cipher_suites: Vec::new(),
         load: Load::Clients,
     };
-    Acceptor::new(offer).expect("an acceptor")
+    Acceptor::new(options).expect("an acceptor")
 }
 
 fn client(
-    trusts: &Authority,
-    shows: Option<&Certified>,
+    trusts: &TestCa,
+    presents: Option<&CertifiedKeyPem>,
     version: &'static SupportedProtocolVersion,
 ) -> ClientConfig {
     let mut roots = RootCertStore::empty();
@@ -190,7 +187,7 @@ fn client(
         .with_protocol_versions(&[version])
         .expect("a version")
         .with_root_certificates(roots);
-    match shows {
+    match presents {
         None => config.with_no_client_auth(),
         Some(own) => {
             let key = PrivateKeyDer::from_pem_slice(own.key.as_bytes()).expect("a key");
@@ -211,7 +208,10 @@ async fn connection() -> (Stream, TcpStream) {
 
 /// Performs a handshake. Returns the server's result and the error that ends the client's first
 /// read.
-async fn shake(acceptor: &Acceptor, client: ClientConfig) -> (Result<Client, Refused>, io::Error) {
+async fn handshake(
+    acceptor: &Acceptor,
+    client: ClientConfig,
+) -> (Result<Client, HandshakeError>, io::Error) {
     let (server, stream) = connection().await;
     let talk = async {
         let name = ServerName::try_from("localhost").expect("a name");
@@ -228,28 +228,28 @@ async fn shake(acceptor: &Acceptor, client: ClientConfig) -> (Result<Client, Ref
         }
         accepted
     };
-    let (accepted, heard) = tokio::join!(serve, talk);
-    (accepted, heard.expect_err("the server sends no data"))
+    let (accepted, received) = tokio::join!(serve, talk);
+    (accepted, received.expect_err("the server sends no data"))
 }
 
 #[tokio::test]
-async fn clients_are_known_by_their_certificates_or_told_why_not() {
+async fn clients_are_identified_by_certificate_or_rejected_with_an_alert() {
     let (ours, other) = (authority("CA"), authority("Other"));
     let broker = ours.certify("broker").expect("a certificate");
     let certify = |name, years| ours.certify_for(name, years).expect("a certificate");
     let ann = certify("ann", 2020..2090);
-    let stranger = other.certify("ann").expect("a certificate");
+    let untrusted = other.certify("ann").expect("a certificate");
     let required = acceptor(&broker, &ours, true);
     let requested = acceptor(&broker, &ours, false);
     for version in [&TLS12, &TLS13] {
-        let (accepted, _) = shake(&required, client(&ours, Some(&ann), version)).await;
+        let (accepted, _) = handshake(&required, client(&ours, Some(&ann), version)).await;
         let name = accepted
             .map(|client| client.name)
             .expect("the client is accepted");
         assert_eq!(name.as_deref(), Some("CN=ann,O=Tests"));
-        let (accepted, _) = shake(&requested, client(&ours, None, version)).await;
+        let (accepted, _) = handshake(&requested, client(&ours, None, version)).await;
         assert_eq!(accepted.map(|client| client.name), Ok(None));
-        for (shown, reason, alert) in [
+        for (presented, reason, alert) in [
             (None, "no certificate", ""),
             (
                 Some(certify("ann", 2020..2021)),
@@ -267,55 +267,56 @@ async fn clients_are_known_by_their_certificates_or_told_why_not() {
                  certificate's subject is CN=mallory,O=Tests",
                 "AccessDenied",
             ),
-            (Some(stranger.clone()), "is not trusted", "UnknownCA"),
+            (Some(untrusted.clone()), "is not trusted", "UnknownCA"),
         ] {
-            let (accepted, heard) = shake(&required, client(&ours, shown.as_ref(), version)).await;
-            let refused = accepted.map(drop).expect_err(reason).to_string();
-            assert!(refused.contains(reason), "{refused}");
-            assert!(heard.to_string().contains(alert), "{heard}");
+            let (accepted, received) =
+                handshake(&required, client(&ours, presented.as_ref(), version)).await;
+            let error = accepted.map(drop).expect_err(reason).to_string();
+            assert!(error.contains(reason), "{error}");
+            assert!(received.to_string().contains(alert), "{received}");
         }
-        let (accepted, _) = shake(&required, client(&other, Some(&ann), version)).await;
-        let refused = accepted.map(drop).expect_err("not trusted").to_string();
+        let (accepted, _) = handshake(&required, client(&other, Some(&ann), version)).await;
+        let error = accepted.map(drop).expect_err("not trusted").to_string();
         assert!(
-            refused.contains("rejected this broker's certificate"),
-            "{refused}"
+            error.contains("rejected this broker's certificate"),
+            "{error}"
         );
     }
 }
 
 #[tokio::test]
-async fn who_does_not_speak_tls_is_told_apart() {
+async fn non_tls_clients_get_distinct_errors() {
     let ours = authority("CA");
     let broker = ours.certify("broker").expect("a certificate");
     let acceptor = acceptor(&broker, &ours, false);
-    for (said, expected) in [
-        (&b""[..], Refused::Silent),
+    for (sent, expected) in [
+        (&b""[..], HandshakeError::NoHandshake),
         // A Kafka request and an HTTP request.
-        (&[0, 0, 0, 30, 0, 18, 0, 3], Refused::PlainText),
-        (b"GET / HTTP/1.1\r\n\r\n", Refused::PlainText),
+        (&[0, 0, 0, 30, 0, 18, 0, 3], HandshakeError::PlainText),
+        (b"GET / HTTP/1.1\r\n\r\n", HandshakeError::PlainText),
         (
             &[0x16, 3, 1, 2, 0, 1],
-            Refused::Handshake(
+            HandshakeError::Handshake(
                 "the peer closed the connection during the TLS handshake".to_owned(),
             ),
         ),
     ] {
         let (server, mut client) = connection().await;
-        client.write_all(said).await.expect("written");
+        client.write_all(sent).await.expect("written");
         client.shutdown().await.expect("closed");
-        let refused = acceptor.accept(server).await.map(drop);
-        assert_eq!(refused, Err(expected));
+        let error = acceptor.accept(server).await.map(drop);
+        assert_eq!(error, Err(expected));
         // The server closes without sending bytes that a plaintext client could mistake for a
         // response.
-        let mut heard = Vec::new();
-        client.read_to_end(&mut heard).await.expect("an end");
-        assert_eq!(heard, [], "{said:?}");
+        let mut received = Vec::new();
+        client.read_to_end(&mut received).await.expect("an end");
+        assert_eq!(received, [], "{sent:?}");
     }
 }
 
 /// Includes partial writes.
 #[tokio::test]
-async fn pieces_arrive_in_order() {
+async fn slices_arrive_in_order() {
     let ours = authority("CA");
     let broker = ours.certify("broker").expect("a certificate");
     let acceptor = acceptor(&broker, &ours, false);
@@ -330,8 +331,8 @@ async fn pieces_arrive_in_order() {
     let send = async {
         let accepted = acceptor.accept(server).await.map_err(io::Error::other)?;
         let (_read, mut write) = accepted.stream.into_split();
-        write.write_pieces(pieces).await?;
-        write.say_goodbye().await;
+        write.write_slices(pieces).await?;
+        write.send_close_notify().await;
         io::Result::Ok(())
     };
     let receive = async {
@@ -352,48 +353,48 @@ async fn pieces_arrive_in_order() {
 /// Connects one server to another by `name`. Returns the number of bytes that the caller received,
 /// and the caller's host names as the callee saw them.
 async fn call(
-    own: &Certified,
-    called: &Certified,
-    authority: &Authority,
+    own: &CertifiedKeyPem,
+    called: &CertifiedKeyPem,
+    authority: &TestCa,
     name: &str,
-) -> (Result<usize, String>, Result<Vec<String>, Refused>) {
-    let offer = |own: &Certified| {
-        let authorities = ClientAuth::authorities(pem(&authority.pem()));
-        Offer {
+) -> (Result<usize, String>, Result<Vec<String>, HandshakeError>) {
+    let options = |own: &CertifiedKeyPem| {
+        let authorities = ClientAuth::truststore(pem(&authority.pem()));
+        TlsOptions {
             identity: Identity::of(&pem(&own.keystore())).expect("an identity"),
             client_auth: Some(ClientAuth {
-                authorities: authorities.expect("a truststore"),
+                truststore: authorities.expect("a truststore"),
                 is_required: true,
-                admits: Arc::new(|_| true),
+                subject_filter: Arc::new(|_| true),
             }),
             versions: vec![Version::Tls12, Version::Tls13],
             cipher_suites: Vec::new(),
             load: Load::Bulk,
         }
     };
-    let connector = Connector::new(&offer(own)).expect("a connector");
-    let acceptor = Acceptor::new(offer(called)).expect("an acceptor");
+    let connector = Connector::new(&options(own)).expect("a connector");
+    let acceptor = Acceptor::new(options(called)).expect("an acceptor");
     let (server, client) = connection().await;
     let serve = async {
         let mut client = acceptor.accept(server).await?;
-        let said = client.stream.write_all(&vec![7; MUCH]).await;
-        said.expect("written");
+        let sent = client.stream.write_all(&vec![7; PAYLOAD_BYTES]).await;
+        sent.expect("written");
         client.stream.shutdown().await.expect("closed");
         Ok(client.hosts.names())
     };
     let listen = async {
         let mut stream = connector.connect(name, Stream::Tcp(client)).await?;
-        let mut heard = Vec::new();
-        let read = stream.read_to_end(&mut heard).await;
+        let mut received = Vec::new();
+        let read = stream.read_to_end(&mut received).await;
         read.map_err(|error| reason(&error))
     };
     tokio::join!(listen, serve)
 }
 
-const MUCH: usize = 3 << 20;
+const PAYLOAD_BYTES: usize = 3 << 20;
 
 #[tokio::test]
-async fn servers_call_each_other_and_both_show_certificates() {
+async fn servers_authenticate_each_other() {
     let (ours, other) = (authority("CA"), authority("Other"));
     let certify = |hosts: &[&str], years| {
         let certified = ours.certify_hosts("broker", years, hosts);
@@ -403,59 +404,59 @@ async fn servers_call_each_other_and_both_show_certificates() {
     let second = certify(&["b2.example.com", "10.0.0.2"], 2020..2090);
     let late = certify(&["b2.example.com"], 2020..2021);
     for name in ["b2.example.com", "10.0.0.2"] {
-        let (heard, let_in) = call(&first, &second, &ours, name).await;
-        assert_eq!(heard, Ok(MUCH));
-        assert_eq!(let_in, Ok(vec!["b1.example.com".to_owned()]));
+        let (received, accepted_hosts) = call(&first, &second, &ours, name).await;
+        assert_eq!(received, Ok(PAYLOAD_BYTES));
+        assert_eq!(accepted_hosts, Ok(vec!["b1.example.com".to_owned()]));
     }
-    let (heard, _) = call(&first, &second, &ours, "b3.example.com").await;
-    let refused = heard.expect_err("another name");
+    let (received, _) = call(&first, &second, &ours, "b3.example.com").await;
+    let error = received.expect_err("another name");
     assert!(
-        refused.contains("not valid for b3.example.com, only for"),
-        "{refused}"
+        error.contains("not valid for b3.example.com, only for"),
+        "{error}"
     );
     assert!(
-        refused.ends_with("only for b2.example.com, 10.0.0.2"),
-        "{refused}"
+        error.ends_with("only for b2.example.com, 10.0.0.2"),
+        "{error}"
     );
-    let (heard, _) = call(&first, &late, &ours, "b2.example.com").await;
-    assert_eq!(heard, Err("the certificate has expired".to_owned()));
-    let (heard, let_in) = call(&late, &second, &ours, "b2.example.com").await;
-    let refused = heard.expect_err("expired");
+    let (received, _) = call(&first, &late, &ours, "b2.example.com").await;
+    assert_eq!(received, Err("the certificate has expired".to_owned()));
+    let (received, accepted_hosts) = call(&late, &second, &ours, "b2.example.com").await;
+    let error = received.expect_err("expired");
     assert!(
-        refused.contains("rejected this broker's certificate"),
-        "{refused}"
+        error.contains("rejected this broker's certificate"),
+        "{error}"
     );
     assert!(
-        let_in
+        accepted_hosts
             .expect_err("expired")
             .to_string()
             .contains("has expired")
     );
-    let stranger = other.certify("broker").expect("a certificate");
-    let (heard, _) = call(&stranger, &second, &ours, "b2.example.com").await;
-    assert!(heard.is_err());
+    let untrusted = other.certify("broker").expect("a certificate");
+    let (received, _) = call(&untrusted, &second, &ours, "b2.example.com").await;
+    assert!(received.is_err());
 }
 
 #[tokio::test]
 async fn a_trusted_certificate_that_is_no_ca_cannot_issue_others() {
-    let ann = Authority::with("ann", |params| params.is_ca = IsCa::ExplicitNoCa);
+    let ann = TestCa::with("ann", |params| params.is_ca = IsCa::ExplicitNoCa);
     let ann = ann.expect("a certificate");
     let (own, forged) = (ann.own(), ann.certify("admin").expect("a certificate"));
-    let (heard, _) = call(&own, &own, &ann, "localhost").await;
-    assert_eq!(heard, Ok(MUCH));
+    let (received, _) = call(&own, &own, &ann, "localhost").await;
+    assert_eq!(received, Ok(PAYLOAD_BYTES));
     let (_, accepted) = call(&forged, &own, &ann, "localhost").await;
     let rejected = accepted.expect_err("a forged client").to_string();
     assert!(rejected.contains("is not trusted"), "{rejected}");
-    let (heard, _) = call(&own, &forged, &ann, "localhost").await;
-    let rejected = heard.expect_err("a forged server");
+    let (received, _) = call(&own, &forged, &ann, "localhost").await;
+    let rejected = received.expect_err("a forged server");
     assert!(rejected.contains("is not trusted"), "{rejected}");
 }
 
 #[tokio::test]
 async fn a_self_signed_ca_certificate_in_the_truststore_is_accepted_from_its_holder() {
     let ann = authority("ann");
-    let (heard, accepted) = call(&ann.own(), &ann.own(), &ann, "localhost").await;
-    assert_eq!((heard, accepted.map(drop)), (Ok(MUCH), Ok(())));
+    let (received, accepted) = call(&ann.own(), &ann.own(), &ann, "localhost").await;
+    assert_eq!((received, accepted.map(drop)), (Ok(PAYLOAD_BYTES), Ok(())));
 }
 
 #[test]
@@ -497,10 +498,10 @@ fn a_keystore_with_indefinite_lengths_is_read() {
 async fn a_client_with_a_p521_key_is_rejected_with_the_supported_keys() {
     let ours = authority("CA");
     let acceptor = acceptor(&ours.certify("broker").expect("issued"), &ours, true);
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    fs::write(folder.path().join("ca.pem"), ours.own().keystore()).expect("written");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    fs::write(dir.path().join("ca.pem"), ours.own().keystore()).expect("written");
     openssl(
-        folder.path(),
+        dir.path(),
         "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -subj /CN=ann -CA ca.pem \
          -addext basicConstraints=CA:FALSE -keyout ann.key -out ann.pem",
     );
@@ -510,7 +511,7 @@ async fn a_client_with_a_p521_key_is_rejected_with_the_supported_keys() {
         let _client = tokio::process::Command::new("openssl")
             .args(["s_client", version, "-connect", &address])
             .args(["-cert", "ann.pem", "-key", "ann.key"])
-            .current_dir(folder.path())
+            .current_dir(dir.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())

@@ -108,7 +108,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_pushed_is_read_back(
+        fn pushed_records_round_trip(
             pairs in prop::collection::vec((prop::collection::vec(any::<u8>(), 0..200), prop::option::of(prop::collection::vec(any::<u8>(), 0..300))), 1..20),
             base in 0_i64..1 << 40, epoch in 0_i32..1000, timestamp in 0_i64..1 << 42,
         ) {
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transactional_batch_says_so() {
+    fn a_transactional_batch_has_its_attributes_set() {
         let mark = TransactionMark {
             producer_id: 7,
             producer_epoch: 3,

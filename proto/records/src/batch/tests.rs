@@ -36,7 +36,7 @@ fn expected(sample: &Sample) -> Seen {
 }
 
 #[test]
-fn records_come_back_from_every_codec() {
+fn records_round_trip_through_every_codec() {
     for codec in CODECS {
         let sample = Sample::of(100, 700, 5_000).compressed(codec);
         let batch = sample.build();
@@ -60,7 +60,7 @@ fn with_headers(headers: &[u8]) -> bytes::Bytes {
 }
 
 #[test]
-fn headers_come_back_in_order_and_malformed_ones_are_told() {
+fn headers_are_read_in_order_and_malformed_ones_are_rejected() {
     let headers = |tail: &[u8]| {
         let mut found = None;
         for_each_record(&with_headers(tail), |record| {
@@ -86,7 +86,7 @@ fn headers_come_back_in_order_and_malformed_ones_are_told() {
 }
 
 #[test]
-fn records_come_back_from_xerial_snappy() {
+fn records_round_trip_through_xerial_snappy() {
     let plain = Sample::of(300, 400, 1).build();
     let body = &plain[HEADER_BYTES..];
     let sample = Sample::of(300, 400, 1).compressed(Compression::Snappy);
@@ -136,7 +136,7 @@ fn decompression_is_bounded() {
 }
 
 #[test]
-fn a_length_that_cannot_be_true_takes_no_memory() {
+fn an_impossible_length_allocates_no_memory() {
     // Five bytes that declare 200 MiB.
     let mut block = Vec::new();
     let mut length = 200_u32 << 20;
@@ -152,7 +152,7 @@ fn a_length_that_cannot_be_true_takes_no_memory() {
 }
 
 #[test]
-fn every_broken_rule_has_its_error() {
+fn each_validation_failure_has_its_error() {
     let check = |bytes: &[u8]| validate_produced(bytes, 4_096).map(drop);
     let good = Sample::of(3, 20, 9).by_producer(7, 0, 0).build();
     assert_eq!(check(&good), Ok(()));
@@ -246,7 +246,7 @@ fn every_broken_rule_has_its_error() {
 }
 
 #[test]
-fn every_flipped_bit_behind_the_checksum_is_noticed() {
+fn every_flipped_bit_under_the_checksum_is_detected() {
     let good = Sample::of(2, 30, 9).build();
     for at in 17..good.len() {
         for bit in 0..8 {
@@ -284,7 +284,7 @@ fn log_append_time_replaces_all_timestamps_and_keeps_the_batch_valid() {
 }
 
 #[test]
-fn a_largest_timestamp_that_was_left_out_is_found_in_the_records() {
+fn a_missing_max_timestamp_is_computed_from_the_records() {
     let newest_timestamp = |batch: &[u8]| {
         let header = BatchHeader::parse(batch)?;
         validate_records(&header, batch, 1 << 20, |_| {}).map(|records| records.max_timestamp)

@@ -106,7 +106,7 @@ pub enum Action {
     Purge,
     FinishSnapshot,
     /// Restarts with a corrupt journal.
-    Damage,
+    CorruptJournal,
     /// A removed replica is deleted, and an empty one takes its place.
     Recreate,
 }

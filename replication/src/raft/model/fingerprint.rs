@@ -4,9 +4,9 @@ use super::invariants::value_of;
 use super::world::{EPOCH_SHIFT, World};
 use crate::ids::BrokerId;
 use crate::raft::tests::cluster::Packet;
-use crate::raft::tests::node::{Node, Record, To};
+use crate::raft::tests::node::{Node, Record, ReplyAddress};
 use crate::raft::types::RaftEntry;
-use crate::raft::{Ask, Role, Then};
+use crate::raft::{AfterWrite, Request, Role};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 fn hash_entries(entries: &[RaftEntry], hasher: &mut DefaultHasher) {
@@ -38,80 +38,93 @@ impl World {
 
     /// The round or in-flight slot that `request` occupies at its sender, if the sender still
     /// awaits the response.
-    fn meaning(&self, (from, to): (BrokerId, BrokerId), request: u64) -> Option<usize> {
+    fn request_slot(&self, (from, to): (BrokerId, BrokerId), request: u64) -> Option<usize> {
         match &self.node(from).raft.role {
-            Role::Following => None,
-            Role::Standing(standing) => [&standing.question, &standing.election]
+            Role::Follower => None,
+            Role::Candidate(candidate) => [&candidate.pre_vote, &candidate.election]
                 .iter()
                 .position(|round| round.as_ref().is_some_and(|r| r.request == request)),
-            Role::Leading(_) => {
+            Role::Leader(_) => {
                 let followers = self.node(from).raft.followers();
                 let follower = followers.iter().find(|follower| follower.id == to)?;
-                follower.under_way.iter().position(|a| a.request == request)
+                follower.in_flight.iter().position(|a| a.request == request)
             }
         }
     }
 
     /// The same for a request that `responder` has yet to respond to.
-    fn awaited(&self, responder: BrokerId, (sender, tagged): To) -> Option<(BrokerId, usize)> {
+    fn awaited(
+        &self,
+        responder: BrokerId,
+        (sender, tagged): ReplyAddress,
+    ) -> Option<(BrokerId, usize)> {
         let request = tagged ^ self.link(sender, responder).epoch << EPOCH_SHIFT;
-        Some((sender, self.meaning((sender, responder), request)?))
+        Some((sender, self.request_slot((sender, responder), request)?))
     }
 
     fn hash_packet(&self, link: (BrokerId, BrokerId), packet: &Packet, hasher: &mut DefaultHasher) {
-        let (Packet::Ask(request, _) | Packet::Offer(request, ..) | Packet::Answer(request, _)) =
-            packet;
-        (*request > 0, self.meaning(link, *request)).hash(hasher);
+        let (Packet::Request(request, _)
+        | Packet::Snapshot(request, ..)
+        | Packet::Response(request, _)) = packet;
+        (*request > 0, self.request_slot(link, *request)).hash(hasher);
         match packet {
-            Packet::Ask(_, Ask::Append { append, .. }) => {
+            Packet::Request(_, Request::Append { append, .. }) => {
                 (0, append.vote, append.prev, append.commit).hash(hasher);
                 hash_entries(&append.entries, hasher);
             }
-            Packet::Ask(_, Ask::Vote(ballot)) => (1, ballot).hash(hasher),
-            Packet::Ask(_, Ask::HandOver { from, to, last }) => (2, from, to, last).hash(hasher),
-            Packet::Offer(_, vote, snapshot) => (3, vote, snapshot).hash(hasher),
-            Packet::Answer(_, answer) => (4, answer).hash(hasher),
+            Packet::Request(_, Request::Vote(vote_request)) => (1, vote_request).hash(hasher),
+            Packet::Request(_, Request::TransferLeader { from, to, last }) => {
+                (2, from, to, last).hash(hasher)
+            }
+            Packet::Snapshot(_, vote, snapshot) => (3, vote, snapshot).hash(hasher),
+            Packet::Response(_, response) => (4, response).hash(hasher),
         }
     }
 
     fn hash_core(&self, id: BrokerId, hasher: &mut DefaultHasher) {
         let raft = &self.node(id).raft;
         (raft.vote, &raft.terms, raft.committed, &raft.memberships).hash(hasher);
-        (raft.heir_from, raft.vote_write > raft.written).hash(hasher);
-        raft.copying.map(|to| self.awaited(id, to)).hash(hasher);
-        raft.then.len().hash(hasher);
-        for (_, then) in &raft.then {
-            match then {
-                Then::Answer(to, answer) => (0, self.awaited(id, *to), answer).hash(hasher),
-                Then::Stand(term) => (1, term).hash(hasher),
-                Then::Reach(end) => (2, end).hash(hasher),
+        (raft.transfer_end, raft.vote_write > raft.written).hash(hasher);
+        raft.pending_snapshot
+            .map(|to| self.awaited(id, to))
+            .hash(hasher);
+        raft.after_write.len().hash(hasher);
+        for (_, after_write) in &raft.after_write {
+            match after_write {
+                AfterWrite::Response(to, response) => {
+                    (0, self.awaited(id, *to), response).hash(hasher)
+                }
+                AfterWrite::CountOwnVote(term) => (1, term).hash(hasher),
+                AfterWrite::LeaderDurable(end) => (2, end).hash(hasher),
             }
         }
         match &raft.role {
-            Role::Following => 0.hash(hasher),
-            Role::Standing(standing) => {
-                for round in [&standing.question, &standing.election] {
+            Role::Follower => 0.hash(hasher),
+            Role::Candidate(candidate) => {
+                for round in [&candidate.pre_vote, &candidate.election] {
                     let round = round.as_ref().map(|r| (r.term, r.has_voted, &r.voters));
                     (1, round).hash(hasher);
                 }
             }
-            Role::Leading(lead) => (2, lead.first, raft.reaches(), raft.gives_up()).hash(hasher),
+            Role::Leader(leader) => {
+                (2, leader.first, raft.durable_end(), raft.is_transferring()).hash(hasher)
+            }
         }
         for f in raft.followers() {
-            (f.id, f.matched, f.next, f.pace, f.is_held).hash(hasher);
-            (f.untold.is_some(), f.under_way.len()).hash(hasher);
-            f.under_way.iter().for_each(|a| a.entries.hash(hasher));
+            (f.id, f.matched, f.next, f.state, f.is_paused).hash(hasher);
+            (f.commit_unsent_since.is_some(), f.in_flight.len()).hash(hasher);
+            f.in_flight.iter().for_each(|a| a.entries.hash(hasher));
         }
     }
 }
 
 fn hash_storage(node: &Node, hasher: &mut DefaultHasher) {
-    let hands = &node.hands;
-    (hands.applied, hands.durable.vote, &hands.durable.checkpoint).hash(hasher);
-    hash_entries(&hands.log, hasher);
-    hash_entries(&hands.durable.log, hasher);
-    hands.unsynced.len().hash(hasher);
-    for (_, record) in &hands.unsynced {
+    let io = &node.io;
+    (io.applied, io.durable.vote, &io.durable.checkpoint).hash(hasher);
+    hash_entries(&io.log, hasher);
+    hash_entries(&io.durable.log, hasher);
+    io.unsynced.len().hash(hasher);
+    for (_, record) in &io.unsynced {
         match record {
             Record::Vote(vote) => (0, vote).hash(hasher),
             Record::Entries(entries) => hash_entries(entries, hasher),

@@ -3,11 +3,11 @@
 use super::action::Set;
 use super::world::World;
 use crate::ids::BrokerId;
-use crate::raft::CopyOf;
-use crate::raft::members::{GroupMembership, Membership};
+use crate::raft::SnapshotMeta;
+use crate::raft::configuration::{GroupMembership, Membership};
 use crate::raft::tests::node::membership_in;
 use crate::raft::types::{Command, LogId, Payload, RaftEntry, end_of};
-use crate::rebuild::Request;
+use crate::rebuild::GuardedRequest;
 
 /// The global history of the group, which no single replica knows.
 #[derive(Clone, Hash)]
@@ -37,12 +37,12 @@ pub fn value_of(entry: &RaftEntry) -> i64 {
 }
 
 impl History {
-    pub fn new(founders: Set) -> History {
+    pub fn new(initial_voters: Set) -> History {
         History {
             committed: Vec::new(),
             members: GroupMembership {
                 log_id: None,
-                members: Membership::of_voters(founders.iter().collect()).into(),
+                members: Membership::of_voters(initial_voters.iter().collect()).into(),
             },
             leaders: Vec::new(),
             proposed: 0,
@@ -63,7 +63,7 @@ impl History {
         }
     }
 
-    pub fn check_snapshot(&self, snapshot: &CopyOf) {
+    pub fn check_snapshot(&self, snapshot: &SnapshotMeta) {
         assert_eq!(
             self.committed[snapshot.last.index as usize].id,
             snapshot.last
@@ -76,14 +76,14 @@ impl World {
     pub fn check_election(&mut self, id: BrokerId) {
         let raft = &self.node(id).raft;
         let term = raft.term();
-        if !raft.leads() || self.history.leaders.contains(&(term, id)) {
+        if !raft.is_leader() || self.history.leaders.contains(&(term, id)) {
             return;
         }
         let other = self.history.leaders.iter().find(|(led, _)| *led == term);
         assert_eq!(other, None, "broker {id} leads in the term of another");
         let has_voted = |voter| {
             let replica = self.replica(voter);
-            let vote = replica.node.hands.durable.vote.unwrap_or_default();
+            let vote = replica.node.io.durable.vote.unwrap_or_default();
             vote.term > term || (vote.term, vote.node) == (term, id) || replica.recovery.was_emptied
         };
         let is_elected = raft.members().configs.iter().all(|voters| {
@@ -104,10 +104,10 @@ impl World {
     /// A replica uses the last membership in its log.
     fn check_membership(&self, id: BrokerId) {
         let node = self.node(id);
-        let unapplied = node.hands.log.iter().rev();
-        let mut unapplied = unapplied.take_while(|e| Some(e.log_id) > node.hands.applied);
+        let unapplied = node.io.log.iter().rev();
+        let mut unapplied = unapplied.take_while(|e| Some(e.log_id) > node.io.applied);
         let in_log = unapplied.find_map(membership_in);
-        let expected = in_log.as_ref().unwrap_or(&node.hands.members);
+        let expected = in_log.as_ref().unwrap_or(&node.io.members);
         assert_eq!(node.raft.membership(), expected, "members of broker {id}");
     }
 
@@ -115,7 +115,7 @@ impl World {
     fn check_leader_is_complete(&self, id: BrokerId) {
         let raft = &self.node(id).raft;
         let mut committed = self.history.committed.iter();
-        if raft.leads()
+        if raft.is_leader()
             && let Some(last) = committed.rfind(|entry| entry.term <= raft.term())
         {
             let index = last.id.index;
@@ -130,7 +130,7 @@ impl World {
         let Some(committed) = self.history.committed.last().map(|entry| entry.id) else {
             return;
         };
-        let stored = &self.node(id).hands.durable;
+        let stored = &self.node(id).io.durable;
         let checkpointed = end_of(stored.checkpoint.as_ref().map(|state| state.last));
         if committed.index < checkpointed || stored.log.iter().any(|e| e.log_id == committed) {
             return;
@@ -142,8 +142,8 @@ impl World {
                 phase if phase.is_lost() => phase,
                 _ => replica.recovery.phase_after_crash(&replica.node),
             };
-            phase.admits(Request::Candidate { term, last })
-                && last >= replica.node.hands.durable.last()
+            phase.admits(GuardedRequest::Candidate { term, last })
+                && last >= replica.node.io.durable.last()
         };
         let memberships = stored.memberships();
         let members = memberships.members();

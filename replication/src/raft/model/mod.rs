@@ -16,9 +16,9 @@ mod scripts;
 mod search;
 mod world;
 
-use super::tests::number;
+use super::tests::env_number;
 use crate::ids::BrokerId;
-use crate::rebuild::Known;
+use crate::rebuild::ReplicaSource;
 use action::{Action, Operation, Scope, Set};
 use search::{Allowance, Exhaustive, Walk};
 use world::{Setup, World};
@@ -27,7 +27,7 @@ use world::{Setup, World};
 const STEPS: usize = 120;
 
 fn scale() -> u64 {
-    number("RAFT_MODEL_SCALE", 1)
+    env_number("RAFT_MODEL_SCALE", 1)
 }
 
 /// `short` by default, `long` in a long run.
@@ -35,21 +35,21 @@ fn bound(short: u8, long: u8) -> Option<u8> {
     Some(if scale() > 1 { long } else { short })
 }
 
-fn partition(brokers: i32, founders: &[i32]) -> Setup {
+fn partition(brokers: i32, initial_voters: &[i32]) -> Setup {
     Setup {
         brokers,
-        founders: Set::of(founders),
+        initial_voters: Set::of(initial_voters),
         batch: 1,
-        known: Known::Replicas,
+        known: ReplicaSource::Replicas,
     }
 }
 
 /// A group in which broker 1 leads, and every other broker is ready to follow.
-fn led(setup: Setup) -> World {
+fn with_leader(setup: Setup) -> World {
     let mut world = World::new(setup);
     let scope = Scope::all_of(world.all());
     world.step((BrokerId(1), Action::Run(Operation::Campaign, scope)));
-    for id in world.all().minus(setup.founders).iter() {
+    for id in world.all().minus(setup.initial_voters).iter() {
         let step = (id, Action::Run(Operation::Recover, scope));
         if world.enables(step) {
             world.step(step);
@@ -106,7 +106,7 @@ fn every_order_of_the_messages_of_an_election() {
 
 #[test]
 fn every_order_of_the_messages_of_a_write_and_a_crash() {
-    let mut world = led(partition(3, &[1, 2, 3]));
+    let mut world = with_leader(partition(3, &[1, 2, 3]));
     world.connect(world.all());
     world.deliver_all(Scope::all_of(world.all()));
     let allowances = [
@@ -119,7 +119,7 @@ fn every_order_of_the_messages_of_a_write_and_a_crash() {
 
 #[test]
 fn every_sequence_of_partial_elections_writes_and_crashes() {
-    let world = led(partition(3, &[1, 2, 3]));
+    let world = with_leader(partition(3, &[1, 2, 3]));
     let elected = [(Set(0), 4), (Set(0), 8), (Set(0), u8::MAX)];
     let written = [(Set(0), u8::MAX), (Set::of(&[2, 3]), u8::MAX)];
     let allowances = [
@@ -138,7 +138,7 @@ fn every_sequence_of_partial_elections_writes_and_crashes() {
 
 #[test]
 fn every_sequence_of_a_reassignment_with_crashes_and_snapshots() {
-    let mut world = led(partition(3, &[1, 2]));
+    let mut world = with_leader(partition(3, &[1, 2]));
     let reassign = Operation::Reassign(Set::of(&[1, 3]));
     world.step((
         BrokerId(1),
@@ -161,7 +161,7 @@ fn every_sequence_of_a_reassignment_with_crashes_and_snapshots() {
 
 #[test]
 fn every_sequence_of_the_move_of_a_single_replica() {
-    let world = led(partition(2, &[1]));
+    let world = with_leader(partition(2, &[1]));
     let unsynced = world.all().subsets().map(|unsynced| (unsynced, u8::MAX));
     let written: Vec<_> = unsynced.collect();
     let reassign = Operation::Reassign(Set::of(&[2]));
@@ -179,14 +179,14 @@ fn every_sequence_of_the_move_of_a_single_replica() {
 fn walk(setup: Setup, sizes: &[usize]) {
     let all = Set::first(setup.brokers).subsets();
     let targets: Vec<Set> = all.filter(|s| sizes.contains(&s.iter().count())).collect();
-    let (first, walks) = (number("RAFT_SEED", 1), 100 * scale());
+    let (first, walks) = (env_number("RAFT_SEED", 1), 100 * scale());
     let mut reassigned = 0;
     for seed in first..first + walks {
         let _seed = FailedSeed(seed);
         let batch = 1 + seed as usize % 3;
-        let world = Walk::run(led(Setup { batch, ..setup }), &targets, seed, STEPS);
+        let world = Walk::run(with_leader(Setup { batch, ..setup }), &targets, seed, STEPS);
         let voters = world.history.members.members.configs.iter().flatten();
-        reassigned += u64::from(voters.copied().collect::<Set>() != setup.founders);
+        reassigned += u64::from(voters.copied().collect::<Set>() != setup.initial_voters);
     }
     assert!(reassigned * 4 > walks, "{reassigned} walks changed voters");
 }
@@ -215,7 +215,7 @@ fn random_walks_of_a_partition_with_one_or_two_replicas() {
 #[test]
 fn random_walks_of_the_metadata_group() {
     let setup = Setup {
-        known: Known::Seeds,
+        known: ReplicaSource::Seeds,
         ..partition(5, &[1, 2, 3])
     };
     walk(setup, &[3, 4, 5]);

@@ -3,7 +3,7 @@
 use super::action::{Action, Operation, Scope, Set};
 use super::world::World;
 use crate::ids::BrokerId;
-use crate::raft::members::Membership;
+use crate::raft::configuration::Membership;
 use crate::rebuild::Phase;
 
 const ROUNDS_MAX: usize = 12;
@@ -22,11 +22,11 @@ impl World {
             // A limit of Raft with learners: a learner whose promotion is not committed may have
             // entries of a later leader that is dead. It then neither votes nor campaigns.
             let is_ahead = |other: &BrokerId| {
-                let theirs = &self.node(*other).raft;
-                !theirs.members().is_voter(*other) && theirs.last() > raft.last()
+                let other_raft = &self.node(*other).raft;
+                !other_raft.members().is_voter(*other) && other_raft.last() > raft.last()
             };
-            let refusing = self.all().iter().filter(is_ahead).fold(dead, Set::with);
-            raft.membership().log_id <= committed.log_id || has_majority(raft.members(), refusing)
+            let denying = self.all().iter().filter(is_ahead).fold(dead, Set::with);
+            raft.membership().log_id <= committed.log_id || has_majority(raft.members(), denying)
         };
         let mut alive = self.all().minus(dead).iter();
         dead == Set(0) || has_majority(&committed.members, dead) && alive.all(can_win)
@@ -51,16 +51,16 @@ impl World {
     fn take_turn(&mut self, id: BrokerId, alive: Set) {
         let run = |operation| Action::Run(operation, Scope::all_of(alive));
         let raft = &self.node(id).raft;
-        let leader_lives = raft.leader().is_some_and(|leader| {
-            let theirs = &self.node(leader).raft;
-            alive.has(leader) && theirs.leads() && theirs.term() >= raft.term()
+        let is_leader_alive = raft.leader().is_some_and(|leader| {
+            let other_raft = &self.node(leader).raft;
+            alive.has(leader) && other_raft.is_leader() && other_raft.term() >= raft.term()
         });
         let candidates = raft.followers().iter().filter(|f| alive.has(f.id));
         let voters = candidates.filter(|f| raft.members().is_voter(f.id));
         let operation = match voters.max_by_key(|follower| follower.matched) {
-            Some(transferee) if raft.gives_up() => Operation::Transfer(transferee.id),
-            _ if raft.leads() => Operation::Propose,
-            _ if leader_lives => Operation::Replicate,
+            Some(transferee) if raft.is_transferring() => Operation::Transfer(transferee.id),
+            _ if raft.is_leader() => Operation::Propose,
+            _ if is_leader_alive => Operation::Replicate,
             _ => Operation::Campaign,
         };
         let recover = run(Operation::Recover);
@@ -84,9 +84,9 @@ impl World {
         let members = self.history.members.members.nodes.iter();
         members.filter(|id| alive.has(**id)).all(|id| {
             let replica = self.replica(*id);
-            let applied = replica.node.hands.applied;
+            let applied = replica.node.io.applied;
             applied.is_some_and(|last| last.index >= index as u64)
-                && replica.recovery.phase == Phase::Whole
+                && replica.recovery.phase == Phase::Member
         })
     }
 
@@ -97,7 +97,7 @@ impl World {
                 "{id}: {:?} {:?}, leads {}, last {:?}, committed {}, {:?}\n",
                 replica.recovery.phase,
                 raft.vote,
-                raft.leads(),
+                raft.is_leader(),
                 raft.last(),
                 raft.committed(),
                 raft.members()

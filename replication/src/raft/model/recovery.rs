@@ -6,14 +6,14 @@ use crate::group::survey::ReplicaState;
 use crate::ids::BrokerId;
 use crate::raft::tests::node::{Node, membership_in};
 use crate::raft::types::{LogId, end_of};
-use crate::rebuild::{Barrier, Conclusion, Known, Phase, Survey, floor_of};
+use crate::rebuild::{Barrier, Conclusion, Phase, ReplicaSource, Survey, floor_of};
 use tokio::time::Instant;
 
 /// A replica's state outside the Raft core.
 #[derive(Clone, Hash)]
 pub struct Recovery {
     id: BrokerId,
-    known: Known,
+    known: ReplicaSource,
     pub phase: Phase,
     /// Durable together with the vote.
     floor: Option<LogId>,
@@ -26,14 +26,14 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    pub fn new(id: BrokerId, is_founder: bool, known: Known) -> Recovery {
+    pub fn new(id: BrokerId, is_initial_voter: bool, known: ReplicaSource) -> Recovery {
         Recovery {
             id,
             known,
-            phase: match (is_founder, known) {
-                (true, _) => Phase::Whole,
-                (false, Known::Seeds) => Phase::FIRST_JOIN,
-                (false, Known::Replicas) => Phase::New,
+            phase: match (is_initial_voter, known) {
+                (true, _) => Phase::Member,
+                (false, ReplicaSource::Seeds) => Phase::FIRST_JOIN,
+                (false, ReplicaSource::Replicas) => Phase::New,
             },
             floor: None,
             is_marked: false,
@@ -45,35 +45,35 @@ impl Recovery {
 
     /// The phase in which the replica would restart with its durable state.
     pub fn phase_after_crash(&self, node: &Node) -> Phase {
-        let stored = &node.hands.durable;
+        let stored = &node.io.durable;
         let phase = match (stored.vote, self.floor) {
             _ if self.is_marked => Phase::Lost,
             (Some(_), Some(floor)) => Phase::Joining(floor),
             (Some(_), None) => Phase::FIRST_JOIN,
-            (None, _) => Recovery::new(self.id, node.is_founder, self.known).phase,
+            (None, _) => Recovery::new(self.id, node.is_initial_voter, self.known).phase,
         };
         phase.with_log(stored.last())
     }
 
     pub fn restart(&mut self, node: &Node) {
         self.phase = self.phase_after_crash(node);
-        self.floor = self.floor.filter(|_| node.hands.durable.vote.is_some());
+        self.floor = self.floor.filter(|_| node.io.durable.vote.is_some());
         self.survey = Survey::new(self.id, self.known);
         self.barrier = Barrier::default();
     }
 }
 
 impl Replica {
-    fn empty(&mut self, now: Instant, is_founder: bool) {
-        let (id, batch) = (self.recovery.id, self.node.hands.batch);
-        self.node = Node::new(id, now, is_founder);
-        self.node.hands.batch = batch;
-        self.recovery = Recovery::new(id, is_founder, self.recovery.known);
+    fn empty(&mut self, now: Instant, is_initial_voter: bool) {
+        let (id, batch) = (self.recovery.id, self.node.io.batch);
+        self.node = Node::new(id, now, is_initial_voter);
+        self.node.io.batch = batch;
+        self.recovery = Recovery::new(id, is_initial_voter, self.recovery.known);
         self.recovery.was_emptied = true;
     }
 
-    pub fn damage(&mut self, now: Instant) {
-        self.empty(now, self.node.is_founder);
+    pub fn corrupt_journal(&mut self, now: Instant) {
+        self.empty(now, self.node.is_initial_voter);
         self.recovery.is_marked = true;
         self.recovery.phase = Phase::Lost;
     }
@@ -85,7 +85,7 @@ impl Replica {
 
 impl World {
     /// One member at a time loses its journal.
-    pub fn may_damage(&self, id: BrokerId) -> bool {
+    pub fn may_corrupt(&self, id: BrokerId) -> bool {
         let none_lost = self.replicas.iter().all(|r| !r.recovery.phase.is_lost());
         none_lost && self.history.members.members.nodes.contains(&id)
     }
@@ -93,10 +93,10 @@ impl World {
     /// A partition's replica is deleted once its removal is committed.
     pub fn may_recreate(&self, id: BrokerId) -> bool {
         let committed = &self.history.members;
-        let logs = self.replicas.iter().flat_map(|r| &r.node.hands.log);
+        let logs = self.replicas.iter().flat_map(|r| &r.node.io.log);
         let later = logs.filter(|entry| entry.log_id.index >= end_of(committed.log_id));
         let mut later = later.filter_map(membership_in);
-        self.setup.known == Known::Replicas
+        self.setup.known == ReplicaSource::Replicas
             && self.node(id).raft.end() > 0
             && !committed.members.nodes.contains(&id)
             && !later.any(|membership| membership.members.nodes.contains(&id))
@@ -105,17 +105,17 @@ impl World {
     /// The replicas listed in the settings or the metadata.
     fn known(&self) -> Vec<BrokerId> {
         match self.setup.known {
-            Known::Seeds => self.setup.founders.iter().collect(),
-            Known::Replicas => self.history.members.members.nodes.iter().copied().collect(),
+            ReplicaSource::Seeds => self.setup.initial_voters.iter().collect(),
+            ReplicaSource::Replicas => self.history.members.members.nodes.iter().copied().collect(),
         }
     }
 
-    fn ask_state(&mut self, id: BrokerId, other: BrokerId) -> ReplicaState {
+    fn request_state(&mut self, id: BrokerId, other: BrokerId) -> ReplicaState {
         self.with(other, |node, now| {
-            node.raft.forget_follower(now, id, &mut node.hands);
+            node.raft.reset_follower(now, id, &mut node.io);
         });
         let replica = self.replica(other);
-        let applied_term = replica.node.hands.applied.map_or(0, |last| last.term);
+        let applied_term = replica.node.io.applied.map_or(0, |last| last.term);
         ReplicaState::of(
             &replica.node.raft,
             other,
@@ -125,13 +125,13 @@ impl World {
     }
 
     /// A leader in scope that a majority confirms, and the last index of its log.
-    fn ask_leader(&mut self, id: BrokerId, scope: Scope) -> Option<(BrokerId, u64)> {
+    fn request_barrier(&mut self, id: BrokerId, scope: Scope) -> Option<(BrokerId, u64)> {
         for other in scope.reachable.iter().filter(|other| *other != id) {
-            if self.node(other).raft.leads() {
-                self.with(other, |n, now| n.raft.ask_followers(now, &mut n.hands));
+            if self.node(other).raft.is_leader() {
+                self.with(other, |n, now| n.raft.send_heartbeats(now, &mut n.io));
                 self.deliver_all(scope);
                 let raft = &self.node(other).raft;
-                if raft.followed(self.now) == Some(self.now) {
+                if raft.quorum_ack_time(self.now) == Some(self.now) {
                     return Some((other, raft.end() - 1));
                 }
             }
@@ -143,7 +143,7 @@ impl World {
         match self.replica(id).recovery.phase {
             Phase::New => self.learn_floor(id, scope),
             Phase::Lost => self.survey(id, scope.reachable),
-            _ => match self.ask_leader(id, scope) {
+            _ => match self.request_barrier(id, scope) {
                 Some((_, index)) => self.replica_mut(id).recovery.barrier.record(index),
                 None => self.survey(id, scope.reachable),
             },
@@ -156,12 +156,12 @@ impl World {
         let responds =
             |o: &BrokerId| scope.reachable.has(*o) && !self.replica(*o).recovery.phase.is_lost();
         if !others.iter().all(responds) {
-            let Some((leader, _)) = self.ask_leader(id, scope) else {
+            let Some((leader, _)) = self.request_barrier(id, scope) else {
                 return;
             };
             others = vec![leader];
         }
-        let states: Vec<_> = others.iter().map(|o| self.ask_state(id, *o)).collect();
+        let states: Vec<_> = others.iter().map(|o| self.request_state(id, *o)).collect();
         let (floor, phase) = floor_of(id, &states);
         let recovery = &mut self.replica_mut(id).recovery;
         (recovery.floor, recovery.phase) = (Some(floor), phase);
@@ -171,7 +171,7 @@ impl World {
         let known = self.known();
         for other in self.replica(id).recovery.survey.required(&known) {
             if reachable.has(other) {
-                let state = self.ask_state(id, other);
+                let state = self.request_state(id, other);
                 self.replica_mut(id).recovery.survey.record(other, state);
             }
         }
@@ -191,14 +191,14 @@ impl World {
     pub fn end_rebuilds(&mut self) {
         for Replica { node, recovery, .. } in &mut self.replicas {
             if let Phase::CatchingUp(bounds) = recovery.phase {
-                let (raft, applied) = (&node.raft, node.hands.applied);
-                let is_ready = raft.leads() && applied.is_some_and(|id| id.term == raft.term());
+                let (raft, applied) = (&node.raft, node.io.applied);
+                let is_ready = raft.is_leader() && applied.is_some_and(|id| id.term == raft.term());
                 if recovery
                     .barrier
                     .is_passed(bounds, raft.term(), end_of(applied))
                     || is_ready
                 {
-                    recovery.phase = Phase::Whole;
+                    recovery.phase = Phase::Member;
                 }
             }
             recovery.is_marked &= recovery.phase.is_lost() || !node.is_synced();

@@ -1,17 +1,17 @@
 //! Sequences of faults that each need a particular rule of the core.
 
-use super::action::Action::{Checkpoint, Crash, Damage, FinishSnapshot, Purge, Recreate};
+use super::action::Action::{Checkpoint, CorruptJournal, Crash, FinishSnapshot, Purge, Recreate};
 use super::action::Operation::{Campaign, Propose, Reassign, Recover, Replicate, Transfer};
 use super::action::{Action, Operation, Scope, Set};
 use super::search::Trace;
 use super::world::{Setup, World};
-use super::{led, partition};
+use super::{partition, with_leader};
 use crate::ids::BrokerId;
 use crate::raft::Raft;
-use crate::raft::lead::Refused;
-use crate::raft::members::Change;
-use crate::raft::tests::node::To;
-use crate::rebuild::{Known, Phase};
+use crate::raft::configuration::Change;
+use crate::raft::leader::ProposalRejection;
+use crate::raft::tests::node::ReplyAddress;
+use crate::rebuild::{Phase, ReplicaSource};
 
 /// The number of hops after which a candidate has won but has replicated nothing.
 const ELECTED: u8 = 4;
@@ -39,7 +39,7 @@ impl Scope {
 impl Script {
     fn new(setup: Setup) -> Script {
         Script {
-            world: led(setup),
+            world: with_leader(setup),
             trace: Trace::default(),
         }
     }
@@ -59,11 +59,11 @@ impl Script {
     fn elect(&mut self, id: i32, scope: Scope) {
         // The first attempt may only teach the candidate the current term.
         for _ in 0..2 {
-            if !self.raft(id).leads() {
+            if !self.raft(id).is_leader() {
                 self.run(id, Campaign, scope);
             }
         }
-        assert!(self.raft(id).leads(), "broker {id} is not elected");
+        assert!(self.raft(id).is_leader(), "broker {id} is not elected");
     }
 
     /// Takes `steps` steps towards `voters`: learners, the joint membership, the final one.
@@ -85,7 +85,7 @@ impl Script {
         assert_eq!(self.raft(follower).end(), 1);
     }
 
-    fn raft(&self, id: i32) -> &Raft<To> {
+    fn raft(&self, id: i32) -> &Raft<ReplyAddress> {
         &self.world.node(BrokerId(id)).raft
     }
 
@@ -104,7 +104,7 @@ impl Script {
         self.world.replica(BrokerId(id)).snapshot.is_some()
     }
 
-    fn goes_on_without(&self, dead: &[i32]) {
+    fn assert_progress_without(&self, dead: &[i32]) {
         self.world.check_progress(Set::of(dead));
     }
 }
@@ -124,7 +124,7 @@ fn an_entry_of_an_earlier_term_is_not_committed_by_counting_replicas() {
         "two of three replicas have the entry"
     );
     assert!(s.raft(1).committed() < 3);
-    s.goes_on_without(&[1]);
+    s.assert_progress_without(&[1]);
 }
 
 #[test]
@@ -136,12 +136,12 @@ fn a_joint_membership_needs_the_votes_of_both_majorities() {
     s.act(1, Crash);
     s.run(4, Campaign, with(&[1, 5]));
     s.run(1, Campaign, with(&[2, 3]));
-    assert!(!s.raft(4).leads() && !s.raft(1).leads());
-    s.goes_on_without(&[]);
+    assert!(!s.raft(4).is_leader() && !s.raft(1).is_leader());
+    s.assert_progress_without(&[]);
 }
 
 #[test]
-fn a_truncated_membership_is_forgotten() {
+fn a_truncated_membership_is_discarded() {
     let mut s = Script::new(partition(4, &[1, 2, 3]));
     s.reassign(1, &[1, 2, 4], 1, with(&[]));
     assert_eq!(s.raft(1).members().nodes.len(), 4);
@@ -154,13 +154,13 @@ fn a_truncated_membership_is_forgotten() {
 fn a_leader_that_crashes_before_the_final_membership_is_durable_is_elected_again() {
     let mut s = Script::new(partition(2, &[1]));
     s.reassign(1, &[2], 4, with(&[2]));
-    assert!(s.raft(2).leads());
+    assert!(s.raft(2).is_leader());
     s.reassign(2, &[2], 1, with(&[1]));
     s.reassign(2, &[2], 1, with(&[1]).unsynced(&[2]));
     assert_eq!(s.voters(2), [Set::of(&[2])]);
     s.act(2, Crash);
     assert_eq!(s.voters(2).len(), 2);
-    s.goes_on_without(&[]);
+    s.assert_progress_without(&[]);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn removed_voters_do_not_block_the_election_after_a_crash() {
     for id in [1, 4, 5] {
         s.act(id, Crash);
     }
-    s.goes_on_without(&[]);
+    s.assert_progress_without(&[]);
 }
 
 #[test]
@@ -183,8 +183,8 @@ fn a_leader_does_not_remove_itself() {
     s.world.change_members(BrokerId(1), &change);
     s.run(1, Replicate, with(&[2]));
     s.world.with(BrokerId(1), |node, now| {
-        let changed = node.raft.change_members(now, &change, &mut node.hands);
-        assert_eq!(changed, Err(Refused::RemovesLeader));
+        let changed = node.raft.change_members(now, &change, &mut node.io);
+        assert_eq!(changed, Err(ProposalRejection::RemovesLeader));
     });
 }
 
@@ -206,7 +206,7 @@ fn a_learner_that_missed_its_promotion_votes_while_the_old_leader_is_dead() {
     s.reassign(1, &[1, 2, 4], 1, with(&[2, 3, 4]).unsynced(&[4]));
     s.act(4, Crash);
     assert_eq!((s.voters(2).len(), s.voters(4).len()), (2, 1));
-    s.goes_on_without(&[1]);
+    s.assert_progress_without(&[1]);
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn a_conflicting_snapshot_keeps_the_entries_before_the_conflict() {
     assert!(s.has_snapshot(3));
     assert_eq!(s.voters(3), [Set::of(&[1, 3, 4])]);
     s.run(2, Campaign, with(&[3]));
-    assert!(!s.raft(2).leads());
+    assert!(!s.raft(2).is_leader());
 }
 
 #[test]
@@ -235,18 +235,18 @@ fn a_snapshot_keeps_every_membership_after_it() {
     s.reassign(1, &[1, 3, 4], 1, with(&[3, 4]).unsynced(&[4]));
     assert_eq!(s.voters(3), [Set::of(&[1, 3, 4])]);
     s.act(3, Crash);
-    let older = s.world.node(BrokerId(4)).hands.durable.checkpoint.clone();
+    let older = s.world.node(BrokerId(4)).io.durable.checkpoint.clone();
     let older = older.expect("a checkpoint");
     s.world.with(BrokerId(3), |node, now| {
-        let (vote, hands) = (node.raft.vote, &mut node.hands);
+        let (vote, io) = (node.raft.vote, &mut node.io);
         assert!(
             node.raft
-                .offered(now, vote, &older, (BrokerId(1), 0), hands)
+                .handle_snapshot(now, vote, &older, (BrokerId(1), 0), io)
         );
-        node.copied(now, older);
+        node.install_snapshot(now, older);
         // The final membership was never committed.
         let end = node.raft.end() - 1;
-        node.raft.truncate(end, &mut node.hands);
+        node.raft.truncate(end, &mut node.io);
     });
     assert_eq!(s.voters(3), [Set::of(&[1, 2, 3]), Set::of(&[1, 3, 4])]);
 }
@@ -290,8 +290,8 @@ fn a_replica_that_is_added_again_does_not_vote_by_an_old_membership() {
     assert_eq!(s.voters(3), [Set::of(&[1, 2, 3])]);
     s.act(3, Crash);
     s.run(2, Campaign, with(&[3]));
-    assert!(!s.raft(2).leads());
-    s.goes_on_without(&[2]);
+    assert!(!s.raft(2).is_leader());
+    s.assert_progress_without(&[2]);
 }
 
 #[test]
@@ -310,48 +310,48 @@ fn a_replica_that_is_added_again_does_not_follow_a_stale_leader() {
 #[test]
 fn a_lost_seed_waits_for_the_voters_that_joined_later() {
     let mut s = Script::new(Setup {
-        known: Known::Seeds,
+        known: ReplicaSource::Seeds,
         ..partition(5, &[1, 2, 3])
     });
     s.reassign(1, &[1, 2, 3, 4, 5], 3, with(&[2, 3, 4, 5]));
     s.run(1, Propose, with(&[4, 5]));
-    s.act(1, Damage);
+    s.act(1, CorruptJournal);
     for _ in 0..4 {
         s.run(1, Recover, with(&[2, 3]));
     }
     assert_eq!(s.phase(1), Phase::Lost);
-    s.goes_on_without(&[]);
+    s.assert_progress_without(&[]);
 }
 
 #[test]
 fn a_lost_replica_votes_although_an_entry_that_it_heard_of_was_never_durable() {
     let mut s = Script::new(partition(2, &[1, 2]));
     s.run(1, Propose, with(&[]).unsynced(&[1]));
-    s.act(2, Damage);
+    s.act(2, CorruptJournal);
     while s.phase(2) == Phase::Lost {
         s.run(2, Recover, with(&[1]).unsynced(&[1]).hops(0));
     }
     s.act(1, Crash);
-    s.goes_on_without(&[]);
+    s.assert_progress_without(&[]);
 }
 
 #[test]
 fn a_rebuild_ends_although_its_leader_is_transferring_to_it() {
     let mut s = Script::new(partition(2, &[1, 2]));
     s.act(1, Purge);
-    s.act(2, Damage);
+    s.act(2, CorruptJournal);
     s.run(1, Transfer(BrokerId(2)), with(&[2]));
     while !s.has_snapshot(2) {
         s.run(2, Recover, with(&[1]));
     }
     s.act(2, FinishSnapshot);
-    s.goes_on_without(&[]);
+    s.assert_progress_without(&[]);
 }
 
 #[test]
 fn a_rebuild_ends_although_the_entries_that_its_first_leader_named_are_truncated() {
     let mut s = Script::new(partition(3, &[1, 2, 3]));
-    s.act(3, Damage);
+    s.act(3, CorruptJournal);
     while s.phase(3) == Phase::Lost {
         s.run(3, Recover, with(&[1, 2]).hops(0));
     }
@@ -364,7 +364,7 @@ fn a_rebuild_ends_although_the_entries_that_its_first_leader_named_are_truncated
     s.run(2, Replicate, with(&[1, 3]));
     assert!(s.phase(3).is_lost());
     s.run(3, Recover, with(&[1, 2]));
-    assert_eq!(s.phase(3), Phase::Whole);
+    assert_eq!(s.phase(3), Phase::Member);
 }
 
 #[test]
@@ -381,6 +381,6 @@ fn a_replica_that_replaces_a_voter_does_not_vote_after_an_interrupted_rebuild() 
     s.replicate_first_entry(1, 3);
     s.act(3, Crash);
     s.run(2, Campaign, with(&[3]));
-    assert!(!s.raft(2).leads());
-    s.goes_on_without(&[]);
+    assert!(!s.raft(2).is_leader());
+    s.assert_progress_without(&[]);
 }

@@ -3,7 +3,7 @@
 use super::action::{Action, Operation, Scope, Set, Step};
 use super::world::World;
 use crate::ids::BrokerId;
-use crate::raft::tests::cluster::Numbers;
+use crate::raft::tests::cluster::Rng;
 use std::collections::HashMap;
 
 /// The steps that led to the current state. Prints them when a check fails.
@@ -92,25 +92,25 @@ fn is_canonical((id, action): Step) -> bool {
 
 /// A random walk over coarse steps.
 pub struct Walk {
-    numbers: Numbers,
+    rng: Rng,
     /// The voters that reassignments may have as their target.
     targets: Vec<Set>,
     target: Set,
     /// Replicas that are usually unreachable for a while, and so fall behind.
     isolated: Set,
-    damages: bool,
+    corrupts_journals: bool,
 }
 
 impl Walk {
     /// Takes `steps` steps, and checks progress along the way. Returns the final state.
     pub fn run(mut world: World, targets: &[Set], seed: u64, steps: usize) -> World {
         let mut walk = Walk {
-            numbers: Numbers(seed),
+            rng: Rng(seed),
             targets: targets.to_vec(),
-            target: world.setup.founders,
+            target: world.setup.initial_voters,
             isolated: Set(0),
             // The only replica of a partition cannot be rebuilt.
-            damages: targets.iter().all(|voters| voters.iter().count() > 1),
+            corrupts_journals: targets.iter().all(|voters| voters.iter().count() > 1),
         };
         let mut trace = Trace::default();
         while trace.0.len() < steps {
@@ -120,7 +120,7 @@ impl Walk {
             }
             trace.0.push(step);
             world.step(step);
-            if matches!(step.1, Action::Crash) || walk.numbers.one_in(10) {
+            if matches!(step.1, Action::Crash) || walk.rng.one_in(10) {
                 let mut tolerated: Vec<Set> = world.all().subsets().collect();
                 tolerated.retain(|dead| world.tolerates(*dead));
                 world.check_progress(walk.pick(&tolerated));
@@ -130,27 +130,24 @@ impl Walk {
     }
 
     fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.numbers.below(choices.len() as u64) as usize]
+        choices[self.rng.below(choices.len() as u64) as usize]
     }
 
     /// Each of `brokers` with a probability of one in `times`.
     fn some(&mut self, brokers: Set, times: u64) -> Set {
-        brokers
-            .iter()
-            .filter(|_| self.numbers.one_in(times))
-            .collect()
+        brokers.iter().filter(|_| self.rng.one_in(times)).collect()
     }
 
     fn scope(&mut self, all: Set) -> Scope {
         let mut scope = Scope::all_of(all.minus(self.isolated));
-        if self.numbers.one_in(3) {
+        if self.rng.one_in(3) {
             scope.reachable = all.minus(self.some(all, 2));
         }
-        if self.numbers.one_in(4) {
+        if self.rng.one_in(4) {
             scope.unsynced = self.some(all, 2);
         }
-        if self.numbers.one_in(3) {
-            scope.hops = self.numbers.below(10) as u8;
+        if self.rng.one_in(3) {
+            scope.hops = self.rng.below(10) as u8;
         }
         scope
     }
@@ -159,13 +156,13 @@ impl Walk {
         let brokers: Vec<BrokerId> = world.all().iter().collect();
         let (id, other) = (self.pick(&brokers), self.pick(&brokers));
         let scope = self.scope(world.all());
-        if self.numbers.one_in(50) {
+        if self.rng.one_in(50) {
             self.isolated = self.some(world.all(), 4);
         }
-        if self.numbers.one_in(80) {
+        if self.rng.one_in(80) {
             self.target = self.pick(&self.targets.clone());
         }
-        let action = match self.numbers.below(100) {
+        let action = match self.rng.below(100) {
             0..8 => Action::Run(Operation::Campaign, scope),
             8..16 => Action::Run(Operation::Propose, scope),
             16..22 => Action::Run(Operation::Replicate, scope),
@@ -177,7 +174,7 @@ impl Walk {
             78..82 => Action::Purge,
             82..90 => Action::FinishSnapshot,
             90..97 => Action::Recreate,
-            97 if self.damages && self.numbers.one_in(2) => Action::Damage,
+            97 if self.corrupts_journals && self.rng.one_in(2) => Action::CorruptJournal,
             _ => Action::Sync,
         };
         (id, action)

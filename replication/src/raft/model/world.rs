@@ -5,13 +5,13 @@ use super::invariants::History;
 use super::recovery::Recovery;
 use crate::ids::BrokerId;
 use crate::node::membership;
-use crate::node::membership::{Members, Standing, Wanted, next_step};
-use crate::raft::members::Change;
+use crate::node::membership::{Members, ReplicaStatus, TargetMembers, next_step};
+use crate::raft::configuration::Change;
 use crate::raft::tests::cluster::Packet;
-use crate::raft::tests::node::{Effect, Node, To};
+use crate::raft::tests::node::{Effect, Node, ReplyAddress};
 use crate::raft::types::{Command, Payload, end_of};
-use crate::raft::{Answer, Ask, CopyOf, LEASE};
-use crate::rebuild::{Known, Phase, Request};
+use crate::raft::{LEASE, Request, Response, SnapshotMeta};
+use crate::rebuild::{GuardedRequest, Phase, ReplicaSource};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -20,11 +20,11 @@ use tokio::time::Instant;
 #[derive(Debug, Clone, Copy)]
 pub struct Setup {
     pub brokers: i32,
-    pub founders: Set,
+    pub initial_voters: Set,
     /// Entries per message.
     pub batch: usize,
-    /// `Known::Seeds` models the metadata group, `Known::Replicas` a partition.
-    pub known: Known,
+    /// `ReplicaSource::Seeds` models the metadata group, `ReplicaSource::Replicas` a partition.
+    pub known: ReplicaSource,
 }
 
 #[derive(Clone)]
@@ -32,7 +32,7 @@ pub struct Replica {
     pub node: Node,
     pub recovery: Recovery,
     /// The snapshot that is being transferred.
-    pub snapshot: Option<CopyOf>,
+    pub snapshot: Option<SnapshotMeta>,
 }
 
 /// The connection on which one replica sends requests to another.
@@ -62,16 +62,16 @@ impl World {
     /// A group whose initial voters have the first entry, and no leader.
     pub fn new(setup: Setup) -> World {
         let now = Instant::now();
-        let founders: Vec<BrokerId> = setup.founders.iter().collect();
+        let initial_voters: Vec<BrokerId> = setup.initial_voters.iter().collect();
         let replica = |id| {
-            let mut node = Node::new(id, now, setup.founders.has(id));
-            node.hands.batch = setup.batch;
-            if node.is_founder {
-                node.raft.form(&founders, &mut node.hands);
+            let mut node = Node::new(id, now, setup.initial_voters.has(id));
+            node.io.batch = setup.batch;
+            if node.is_initial_voter {
+                node.raft.bootstrap(&initial_voters, &mut node.io);
                 node.sync(now, usize::MAX);
             }
             Replica {
-                recovery: Recovery::new(id, node.is_founder, setup.known),
+                recovery: Recovery::new(id, node.is_initial_voter, setup.known),
                 node,
                 snapshot: None,
             }
@@ -80,7 +80,7 @@ impl World {
             setup,
             replicas: Set::first(setup.brokers).iter().map(replica).collect(),
             links: vec![Link::default(); (setup.brokers * setup.brokers) as usize],
-            history: History::new(setup.founders),
+            history: History::new(setup.initial_voters),
             now,
             connected: Set::first(setup.brokers),
         }
@@ -122,11 +122,15 @@ impl World {
             Action::Run(operation, _) | Action::Start(operation) => match operation {
                 Operation::Campaign => {
                     let may = recovery.phase.may_campaign(raft.term(), raft.last());
-                    may && !raft.leads() && raft.members().is_voter(id)
+                    may && !raft.is_leader() && raft.members().is_voter(id)
                 }
-                Operation::Propose | Operation::Reassign(_) => raft.leads() && !raft.gives_up(),
-                Operation::Replicate => raft.leads(),
-                Operation::Transfer(to) => raft.leads() && to != id && raft.members().is_voter(to),
+                Operation::Propose | Operation::Reassign(_) => {
+                    raft.is_leader() && !raft.is_transferring()
+                }
+                Operation::Replicate => raft.is_leader(),
+                Operation::Transfer(to) => {
+                    raft.is_leader() && to != id && raft.members().is_voter(to)
+                }
                 Operation::Recover => recovery.phase == Phase::New || recovery.phase.is_lost(),
             },
             Action::Request(to) => !self.link(id, to).requests.is_empty(),
@@ -134,15 +138,15 @@ impl World {
             Action::Sync => !node.is_synced(),
             Action::Crash => true,
             Action::Checkpoint => {
-                let checkpoint = node.hands.durable.checkpoint.as_ref();
-                node.is_synced() && checkpoint.map(|state| state.last) != node.hands.applied
+                let checkpoint = node.io.durable.checkpoint.as_ref();
+                node.is_synced() && checkpoint.map(|state| state.last) != node.io.applied
             }
             Action::Purge => {
-                let first = node.hands.log.first();
-                first.is_some_and(|entry| entry.log_id.index < end_of(node.hands.applied))
+                let first = node.io.log.first();
+                first.is_some_and(|entry| entry.log_id.index < end_of(node.io.applied))
             }
             Action::FinishSnapshot => snapshot.is_some(),
-            Action::Damage => self.may_damage(id),
+            Action::CorruptJournal => self.may_corrupt(id),
             Action::Recreate => self.may_recreate(id),
         }
     }
@@ -179,9 +183,9 @@ impl World {
             Action::FinishSnapshot => {
                 let snapshot = self.replica_mut(id).snapshot.take().expect("enabled");
                 self.history.check_snapshot(&snapshot);
-                self.with(id, |node, now| node.copied(now, snapshot));
+                self.with(id, |node, now| node.install_snapshot(now, snapshot));
             }
-            Action::Damage => self.restart(id, Replica::damage),
+            Action::CorruptJournal => self.restart(id, Replica::corrupt_journal),
             Action::Recreate => self.restart(id, Replica::recreate),
         }
         self.end_rebuilds();
@@ -190,16 +194,18 @@ impl World {
 
     fn start(&mut self, id: BrokerId, operation: Operation, scope: Scope) {
         match operation {
-            Operation::Campaign => self.with(id, |n, now| n.raft.ask_around(now, &mut n.hands)),
+            Operation::Campaign => self.with(id, |n, now| n.raft.pre_vote(now, &mut n.io)),
             Operation::Propose => {
                 self.history.proposed += 1;
                 let payload = Payload::Normal(Command::LogStart(self.history.proposed));
                 self.with(id, |node, now| {
-                    let _ = node.raft.propose(now, vec![payload], &mut node.hands);
+                    let _ = node.raft.propose(now, vec![payload], &mut node.io);
                 });
             }
-            Operation::Replicate => self.with(id, |n, now| n.raft.ask_followers(now, &mut n.hands)),
-            Operation::Transfer(to) => self.with(id, |n, _| n.raft.hand_over(to, &mut n.hands)),
+            Operation::Replicate => self.with(id, |n, now| n.raft.send_heartbeats(now, &mut n.io)),
+            Operation::Transfer(to) => {
+                self.with(id, |n, _| n.raft.transfer_leadership(to, &mut n.io))
+            }
             Operation::Reassign(voters) => self.reassign(id, voters),
             Operation::Recover => self.recover(id, scope),
         }
@@ -213,25 +219,27 @@ impl World {
             learners: raft.members().learners().collect(),
             committed: raft.members_are_committed(),
         };
-        let standing = |broker| match raft.followers().iter().find(|f| f.id == broker) {
-            _ if broker == id => Standing::CaughtUp,
-            _ if !self.connected.has(broker) => Standing::Away,
-            Some(follower) if follower.matched >= raft.end() => Standing::CaughtUp,
+        let status = |broker| match raft.followers().iter().find(|f| f.id == broker) {
+            _ if broker == id => ReplicaStatus::CaughtUp,
+            _ if !self.connected.has(broker) => ReplicaStatus::Unavailable,
+            Some(follower) if follower.matched >= raft.end() => ReplicaStatus::CaughtUp,
             Some(follower) if follower.matched >= end_of(raft.membership().log_id) => {
-                Standing::Informed
+                ReplicaStatus::Lagging
             }
-            _ => Standing::Uninformed,
+            _ => ReplicaStatus::MissingConfig,
         };
-        let wanted = Wanted {
+        let desired = TargetMembers {
             voters: voters.iter().collect(),
-            ..Wanted::default()
+            ..TargetMembers::default()
         };
-        let change = match next_step(&wanted, &members, id, standing) {
+        let change = match next_step(&desired, &members, id, status) {
             membership::Step::AddLearners(new) => Change::AddLearners(new),
             membership::Step::ChangeVoters(voters) => Change::Voters(voters),
-            membership::Step::RemoveLearners(gone) => Change::RemoveLearners(gone),
-            membership::Step::HandOver(to) => {
-                return self.with(id, |node, _| node.raft.hand_over(to, &mut node.hands));
+            membership::Step::RemoveLearners(removed) => Change::RemoveLearners(removed),
+            membership::Step::TransferLeader(to) => {
+                return self.with(id, |node, _| {
+                    node.raft.transfer_leadership(to, &mut node.io)
+                });
             }
             membership::Step::Wait | membership::Step::Done => return,
         };
@@ -240,7 +248,7 @@ impl World {
 
     pub fn change_members(&mut self, id: BrokerId, change: &Change) {
         self.with(id, |node, now| {
-            let _ = node.raft.change_members(now, change, &mut node.hands);
+            let _ = node.raft.change_members(now, change, &mut node.io);
         });
     }
 
@@ -248,22 +256,22 @@ impl World {
     pub fn with(&mut self, id: BrokerId, act: impl FnOnce(&mut Node, Instant)) {
         let (now, connected) = (self.now, self.connected);
         let node = &mut self.replica_mut(id).node;
-        node.hands.reached.clear();
+        node.io.reachable.clear();
         if connected.has(id) {
-            node.hands.reached.extend(connected.iter());
+            node.io.reachable.extend(connected.iter());
         }
         act(node, now);
-        for effect in std::mem::take(&mut node.hands.effects) {
+        for effect in std::mem::take(&mut node.io.effects) {
             match effect {
-                Effect::Ask(to, request, ask) => {
-                    let packet = Packet::Ask(request, ask);
+                Effect::Request(to, request, message) => {
+                    let packet = Packet::Request(request, message);
                     self.link_mut(id, to).requests.push_back(packet);
                 }
-                Effect::Offer(to, request, vote, snapshot) => {
-                    let packet = Packet::Offer(request, vote, snapshot);
+                Effect::Snapshot(to, request, vote, snapshot) => {
+                    let packet = Packet::Snapshot(request, vote, snapshot);
                     self.link_mut(id, to).requests.push_back(packet);
                 }
-                Effect::Answer(to, answer) => self.respond(id, to, answer),
+                Effect::Response(to, response) => self.respond(id, to, response),
             }
         }
         let replica = &mut self.replicas[id.0 as usize - 1];
@@ -277,11 +285,12 @@ impl World {
         self.check_election(id);
     }
 
-    fn respond(&mut self, from: BrokerId, (to, tagged): To, answer: Answer) {
+    fn respond(&mut self, from: BrokerId, (to, tagged): ReplyAddress, response: Response) {
         let link = self.link_mut(to, from);
         let request = tagged ^ link.epoch << EPOCH_SHIFT;
         if request > 0 && request >> EPOCH_SHIFT == 0 {
-            link.responses.push_back(Packet::Answer(request, answer));
+            link.responses
+                .push_back(Packet::Response(request, response));
         }
     }
 
@@ -291,54 +300,61 @@ impl World {
         let Some(packet) = link.requests.pop_front() else {
             return;
         };
-        let leader = |term| Request::Leader { term };
+        let leader = |term| GuardedRequest::Leader { term };
         let (request, guarded) = match &packet {
-            Packet::Ask(request, Ask::Append { append, .. }) => (request, leader(append.vote.term)),
-            Packet::Ask(request, Ask::HandOver { from, .. }) => (request, leader(from.term)),
-            Packet::Offer(request, vote, _) => (request, leader(vote.term)),
-            Packet::Ask(request, Ask::Vote(ballot)) => {
-                let (term, last) = (ballot.vote.term, ballot.last);
-                (request, Request::Candidate { term, last })
+            Packet::Request(request, Request::Append { append, .. }) => {
+                (request, leader(append.vote.term))
             }
-            Packet::Answer(..) => unreachable!("responses have their own queue"),
+            Packet::Request(request, Request::TransferLeader { from, .. }) => {
+                (request, leader(from.term))
+            }
+            Packet::Snapshot(request, vote, _) => (request, leader(vote.term)),
+            Packet::Request(request, Request::Vote(vote_request)) => {
+                let (term, last) = (vote_request.vote.term, vote_request.last);
+                (request, GuardedRequest::Candidate { term, last })
+            }
+            Packet::Response(..) => unreachable!("responses have their own queue"),
         };
         let sender = (from, request | epoch);
         if !self.replica(to).recovery.phase.admits(guarded) {
-            return self.respond(to, sender, Answer::Refused("guarded"));
+            return self.respond(to, sender, Response::Rejected("guarded"));
         }
         match packet {
-            Packet::Ask(_, ask) => self.with(to, |node, now| {
-                let (raft, hands) = (&mut node.raft, &mut node.hands);
-                match ask {
-                    Ask::Append { append, .. } => raft.append(now, append, sender, hands),
-                    Ask::Vote(ballot) => raft.asked_to_vote(now, &ballot, sender, hands),
-                    Ask::HandOver { from, to, last } => {
-                        raft.handed_over(now, (from, to), last, hands);
+            Packet::Request(_, message) => self.with(to, |node, now| {
+                let (raft, io) = (&mut node.raft, &mut node.io);
+                match message {
+                    Request::Append { append, .. } => raft.append(now, append, sender, io),
+                    Request::Vote(vote_request) => {
+                        raft.handle_vote_request(now, &vote_request, sender, io)
+                    }
+                    Request::TransferLeader { from, to, last } => {
+                        raft.handle_leader_transfer(now, (from, to), last, io);
                     }
                 }
             }),
-            Packet::Offer(_, vote, snapshot) => {
+            Packet::Snapshot(_, vote, snapshot) => {
                 let mut accepted = false;
                 self.with(to, |node, now| {
-                    accepted = node
-                        .raft
-                        .offered(now, vote, &snapshot, sender, &mut node.hands);
+                    accepted =
+                        node.raft
+                            .handle_snapshot(now, vote, &snapshot, sender, &mut node.io);
                 });
                 if accepted {
                     self.replica_mut(to).snapshot = Some(snapshot);
                 }
             }
-            Packet::Answer(..) => {}
+            Packet::Response(..) => {}
         }
     }
 
     fn deliver_response(&mut self, from: BrokerId, to: BrokerId) {
-        if let Some(Packet::Answer(request, answer)) = self.link_mut(from, to).responses.pop_front()
+        if let Some(Packet::Response(request, response)) =
+            self.link_mut(from, to).responses.pop_front()
         {
             // A follower that rejects a request is retried after the next reconnect.
             self.with(from, |node, now| {
                 node.raft
-                    .answered(now, to, request, answer, &mut node.hands);
+                    .handle_response(now, to, request, response, &mut node.io);
             });
         }
     }
@@ -351,10 +367,10 @@ impl World {
                 if !scope.unsynced.has(id) && !self.node(id).is_synced() {
                     self.with(id, |node, now| node.sync(now, usize::MAX));
                 }
-                if self.node(id).raft.untold().is_some() {
+                if self.node(id).raft.pending_commit_notification().is_some() {
                     self.with(id, |node, now| {
                         let at_once = |_| Duration::ZERO;
-                        node.raft.tell_commits(now, at_once, &mut node.hands);
+                        node.raft.notify_commit(now, at_once, &mut node.io);
                     });
                 }
             }
@@ -383,10 +399,10 @@ impl World {
         self.disconnect(self.all());
         self.connected = replicas;
         for id in replicas.iter() {
-            if self.node(id).raft.leads() {
+            if self.node(id).raft.is_leader() {
                 self.with(id, |node, now| {
                     for to in replicas.iter() {
-                        node.raft.connected(now, to, &mut node.hands);
+                        node.raft.connected(now, to, &mut node.io);
                     }
                 });
             }
@@ -418,7 +434,7 @@ impl World {
         self.disconnect(Set(0).with(id));
         for other in self.connected.iter() {
             self.with(other, |node, now| {
-                node.raft.connected(now, id, &mut node.hands);
+                node.raft.connected(now, id, &mut node.io);
             });
         }
     }

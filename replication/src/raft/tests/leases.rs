@@ -1,6 +1,6 @@
 //! The follower's side of the broker lease.
 
-use super::super::{Answer, Append, Ballot, LEASE};
+use super::super::{Append, LEASE, Response, VoteRequest};
 use super::node::{Effect, Node};
 use crate::ids::BrokerId;
 use crate::raft::types::Vote;
@@ -12,21 +12,27 @@ const LEADER: BrokerId = BrokerId(1);
 const CANDIDATE: BrokerId = BrokerId(3);
 
 fn grants_vote(node: &mut Node, now: Instant) -> bool {
-    let ballot = Ballot {
+    let request = VoteRequest {
         vote: Vote {
             term: 2,
             node: CANDIDATE,
             committed: false,
         },
         last: None,
-        as_heir: false,
-        as_question: true,
+        is_transfer: false,
+        is_pre_vote: true,
     };
-    let hands = &mut node.hands;
-    hands.effects.clear();
-    node.raft.asked_to_vote(now, &ballot, (CANDIDATE, 3), hands);
-    let granted = |e: &Effect| matches!(e, Effect::Answer(_, Answer::Voted { granted: true, .. }));
-    hands.effects.iter().any(granted)
+    let io = &mut node.io;
+    io.effects.clear();
+    node.raft
+        .handle_vote_request(now, &request, (CANDIDATE, 3), io);
+    let granted = |e: &Effect| {
+        matches!(
+            e,
+            Effect::Response(_, Response::Voted { granted: true, .. })
+        )
+    };
+    io.effects.iter().any(granted)
 }
 
 #[test]
@@ -34,7 +40,7 @@ fn a_broker_lease_delays_an_election_once_however_often_it_is_renewed() {
     let start = Instant::now();
     let leases = Arc::new(BrokerLeases::new(0));
     let mut node = Node::new(BrokerId(2), start, true);
-    node.hands.leases = Some(leases.clone());
+    node.io.leases = Some(leases.clone());
     let append = Append {
         vote: Vote {
             term: 1,
@@ -45,8 +51,7 @@ fn a_broker_lease_delays_an_election_once_however_often_it_is_renewed() {
         commit: None,
         entries: Vec::new(),
     };
-    node.raft
-        .append(start, append, (LEADER, 1), &mut node.hands);
+    node.raft.append(start, append, (LEADER, 1), &mut node.io);
     node.sync(start, usize::MAX);
     let idle = start + 10 * LEASE;
     let generation = leases.grant(LEADER, idle);

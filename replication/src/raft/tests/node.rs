@@ -1,7 +1,7 @@
 //! One test replica: a Raft core, its in-memory log and a lagging disk.
 
-use super::super::members::{GroupMembership, Memberships};
-use super::super::{Answer, Ask, CopyOf, Outside, Raft, Sent, Terms};
+use super::super::configuration::{GroupMembership, Memberships};
+use super::super::{Raft, RaftIo, Request, Response, SendResult, SnapshotMeta, Terms};
 use crate::ids::BrokerId;
 use crate::raft::types::{LogId, RaftEntry, Vote, end_of};
 use crate::transport::broker_lease::BrokerLeases;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// The address of a response: the requester and its request id.
-pub type To = (BrokerId, u64);
+pub type ReplyAddress = (BrokerId, u64);
 
 /// A write to the disk.
 #[derive(Debug, Clone)]
@@ -19,22 +19,22 @@ pub enum Record {
     Entries(Vec<RaftEntry>),
     Truncate(u64),
     /// The state that includes all entries up to its last.
-    Checkpoint(CopyOf),
+    Checkpoint(SnapshotMeta),
 }
 
 /// An outgoing message.
 #[derive(Clone)]
 pub enum Effect {
-    Ask(BrokerId, u64, Ask),
-    Offer(BrokerId, u64, Vote, CopyOf),
-    Answer(To, Answer),
+    Request(BrokerId, u64, Request),
+    Snapshot(BrokerId, u64, Vote, SnapshotMeta),
+    Response(ReplyAddress, Response),
 }
 
 /// The durable state, which survives a crash.
 #[derive(Clone, Default)]
 pub struct Stored {
     pub vote: Option<Vote>,
-    pub checkpoint: Option<CopyOf>,
+    pub checkpoint: Option<SnapshotMeta>,
     /// The entries after the checkpoint.
     pub log: Vec<RaftEntry>,
 }
@@ -77,7 +77,7 @@ pub fn membership_in(entry: &RaftEntry) -> Option<GroupMembership> {
 
 /// The I/O implementation for a test replica's core.
 #[derive(Clone)]
-pub struct Hands {
+pub struct TestIo {
     me: BrokerId,
     pub durable: Stored,
     /// Writes that are not durable yet, with their numbers; 0 where the core expects no completion.
@@ -87,7 +87,7 @@ pub struct Hands {
     /// Entries per message.
     pub batch: usize,
     /// The reachable peers.
-    pub reached: Vec<BrokerId>,
+    pub reachable: Vec<BrokerId>,
     pub effects: Vec<Effect>,
     /// The last applied entry, and the configuration as of that entry.
     pub applied: Option<LogId>,
@@ -97,30 +97,30 @@ pub struct Hands {
 
 #[derive(Clone)]
 pub struct Node {
-    pub raft: Raft<To>,
-    pub hands: Hands,
+    pub raft: Raft<ReplyAddress>,
+    pub io: TestIo,
     pub started: Instant,
-    pub is_founder: bool,
+    pub is_initial_voter: bool,
 }
 
 impl Node {
-    pub fn new(me: BrokerId, now: Instant, is_founder: bool) -> Node {
-        Node::start(me, Stored::default(), now, is_founder)
+    pub fn new(me: BrokerId, now: Instant, is_initial_voter: bool) -> Node {
+        Node::start(me, Stored::default(), now, is_initial_voter)
     }
 
     /// Restarts from the durable state. `kept` chooses how many unsynced writes survive.
     pub fn crash(self, now: Instant, kept: impl FnOnce(usize) -> usize) -> Node {
-        let mut hands = self.hands;
-        let kept = kept(hands.unsynced.len());
-        for (_, record) in hands.unsynced.drain(..kept) {
-            hands.durable.write(record);
+        let mut test_io = self.io;
+        let kept = kept(test_io.unsynced.len());
+        for (_, record) in test_io.unsynced.drain(..kept) {
+            test_io.durable.write(record);
         }
-        let mut node = Node::start(hands.me, hands.durable, now, self.is_founder);
-        node.hands.batch = hands.batch;
+        let mut node = Node::start(test_io.me, test_io.durable, now, self.is_initial_voter);
+        node.io.batch = test_io.batch;
         node
     }
 
-    fn start(me: BrokerId, stored: Stored, now: Instant, is_founder: bool) -> Node {
+    fn start(me: BrokerId, stored: Stored, now: Instant, is_initial_voter: bool) -> Node {
         let checkpoint = stored.checkpoint.clone();
         let applied = checkpoint.as_ref().map(|state| state.last);
         let terms = Terms::new(applied, stored.log.iter().map(|e| e.log_id));
@@ -132,84 +132,84 @@ impl Node {
                 end_of(applied),
                 stored.memberships(),
             ),
-            hands: Hands {
+            io: TestIo {
                 me,
                 log: stored.log.clone(),
                 durable: stored,
                 unsynced: VecDeque::new(),
                 batch: 3,
-                reached: Vec::new(),
+                reachable: Vec::new(),
                 effects: Vec::new(),
                 applied,
                 members: checkpoint.map(|state| state.members).unwrap_or_default(),
                 leases: None,
             },
             started: now,
-            is_founder,
+            is_initial_voter,
         }
     }
 
     /// Makes up to `writes` more writes durable.
     pub fn sync(&mut self, now: Instant, writes: usize) {
-        let hands = &mut self.hands;
+        let test_io = &mut self.io;
         let mut written = 0;
-        for (io, record) in hands.unsynced.drain(..writes.min(hands.unsynced.len())) {
-            hands.durable.write(record);
+        for (io, record) in test_io.unsynced.drain(..writes.min(test_io.unsynced.len())) {
+            test_io.durable.write(record);
             written = written.max(io);
         }
-        self.raft.written(now, written, hands);
+        self.raft.written(now, written, test_io);
     }
 
     pub fn is_synced(&self) -> bool {
-        self.hands.unsynced.is_empty()
+        self.io.unsynced.is_empty()
     }
 
     /// Writes a checkpoint of the applied state. After a crash the replica knows no more than that to
     /// be committed.
     pub fn checkpoint(&mut self) {
-        if let Some(last) = self.hands.applied {
-            let members = self.hands.members.clone();
-            let record = Record::Checkpoint(CopyOf { last, members });
-            self.hands.unsynced.push_back((0, record));
+        if let Some(last) = self.io.applied {
+            let members = self.io.members.clone();
+            let record = Record::Checkpoint(SnapshotMeta { last, members });
+            self.io.unsynced.push_back((0, record));
         }
     }
 
     /// Installs a snapshot from the leader and makes it durable.
-    pub fn copied(&mut self, now: Instant, copy: CopyOf) {
-        self.hands.applied = Some(copy.last);
-        self.hands.members = copy.members.clone();
+    pub fn install_snapshot(&mut self, now: Instant, snapshot: SnapshotMeta) {
+        self.io.applied = Some(snapshot.last);
+        self.io.members = snapshot.members.clone();
         self.checkpoint();
         self.sync(now, usize::MAX);
-        self.hands.log.retain(|e| e.log_id.index > copy.last.index);
-        self.raft.copied(copy, &mut self.hands);
+        self.io.log.retain(|e| e.log_id.index > snapshot.last.index);
+        self.raft.snapshot_installed(snapshot, &mut self.io);
     }
 
     /// The next committed entry that is not applied.
     pub fn next_to_apply(&mut self) -> Option<RaftEntry> {
-        let next = end_of(self.hands.applied);
+        let next = end_of(self.io.applied);
         if next >= self.raft.committed() {
             return None;
         }
-        let entry = self.hands.log.iter().find(|e| e.log_id.index == next);
+        let entry = self.io.log.iter().find(|e| e.log_id.index == next);
         let entry = entry.expect("committed entries are in the log").clone();
-        self.hands.applied = Some(entry.log_id);
+        self.io.applied = Some(entry.log_id);
         if let Some(membership) = membership_in(&entry) {
-            self.hands.members = membership;
+            self.io.members = membership;
         }
         Some(entry)
     }
 
     /// Purges all but the last `kept` applied entries.
     pub fn purge(&mut self, kept: u64) {
-        let end = end_of(self.hands.applied).saturating_sub(kept);
+        let end = end_of(self.io.applied).saturating_sub(kept);
         if let Some(last) = self.raft.entry_before(end) {
-            self.hands.log.retain(|e| e.log_id.index > last.index);
-            self.raft.forget_before(last.index);
+            self.io.log.retain(|e| e.log_id.index > last.index);
+            self.raft.purge_before(last.index);
         }
     }
 }
 
-impl Outside<To> for Hands {
+impl RaftIo<ReplyAddress> for TestIo {
     fn save_vote(&mut self, vote: Vote, io: u64) {
         self.unsynced.push_back((io, Record::Vote(vote)));
     }
@@ -240,27 +240,33 @@ impl Outside<To> for Hands {
         )
     }
 
-    fn send(&mut self, to: BrokerId, request: u64, ask: Ask) -> Sent {
-        if !self.reached.contains(&to) {
-            return Sent::Away;
+    fn send(&mut self, to: BrokerId, request: u64, message: Request) -> SendResult {
+        if !self.reachable.contains(&to) {
+            return SendResult::Disconnected;
         }
-        self.effects.push(Effect::Ask(to, request, ask));
-        Sent::Now
+        self.effects.push(Effect::Request(to, request, message));
+        SendResult::Sent
     }
 
-    fn offer_copy(&mut self, to: BrokerId, request: u64, vote: Vote) -> Result<LogId, Sent> {
-        let last = self.applied.ok_or(Sent::Away)?;
-        if !self.reached.contains(&to) {
-            return Err(Sent::Away);
+    fn send_snapshot(
+        &mut self,
+        to: BrokerId,
+        request: u64,
+        vote: Vote,
+    ) -> Result<LogId, SendResult> {
+        let last = self.applied.ok_or(SendResult::Disconnected)?;
+        if !self.reachable.contains(&to) {
+            return Err(SendResult::Disconnected);
         }
         let members = self.members.clone();
-        let copy = CopyOf { last, members };
-        self.effects.push(Effect::Offer(to, request, vote, copy));
+        let snapshot = SnapshotMeta { last, members };
+        self.effects
+            .push(Effect::Snapshot(to, request, vote, snapshot));
         Ok(last)
     }
 
-    fn answer(&mut self, to: To, answer: Answer) {
-        self.effects.push(Effect::Answer(to, answer));
+    fn respond(&mut self, to: ReplyAddress, response: Response) {
+        self.effects.push(Effect::Response(to, response));
     }
 
     fn revoke_lease(&mut self, leader: BrokerId) -> Option<Instant> {

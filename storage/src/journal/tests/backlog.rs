@@ -15,8 +15,8 @@ fn submission(group: u64, tag: u64, bytes: usize) -> Submission {
         records: vec![entry(group, tag, Vec::new())],
         bytes,
         done: None,
-        of_checkpoints: false,
-        can_wait: false,
+        checkpoints_only: false,
+        is_deferred: false,
     }
 }
 
@@ -27,8 +27,8 @@ fn barrier(tag: u64, run: &Arc<Mutex<Vec<u64>>>) -> Submission {
         records: Vec::new(),
         bytes: 0,
         done: Some(Box::new(move || run.lock().push(tag))),
-        of_checkpoints: false,
-        can_wait: false,
+        checkpoints_only: false,
+        is_deferred: false,
     }
 }
 
@@ -41,7 +41,7 @@ fn name(submission: &Submission) -> Option<(u64, u64)> {
 }
 
 #[test]
-fn a_little_does_not_wait_behind_a_lot() {
+fn a_small_submission_is_not_starved_by_busy_groups() {
     let mut backlog = Backlog::default();
     let mut bulk: Vec<_> = (0..600).map(|i| submission(i % 6, i, BATCH / 5)).collect();
     backlog.extend(&mut bulk);
@@ -95,7 +95,7 @@ fn take(
     for completion in batch.into_iter().filter_map(|s| s.done) {
         completion();
     }
-    for completion in backlog.passed() {
+    for completion in backlog.take_passed_barriers() {
         completion();
     }
     Ok(())
@@ -103,7 +103,7 @@ fn take(
 
 proptest! {
     #[test]
-    fn groups_keep_their_order_and_barriers_wait_for_all_before(steps in prop::collection::vec(step(), 1..200)) {
+    fn groups_keep_their_order_and_barriers_wait_for_earlier_submissions(steps in prop::collection::vec(step(), 1..200)) {
         let mut backlog = Backlog::default();
         let mut waiting = VecDeque::new();
         let passed = Arc::new(Mutex::new(Vec::new()));
@@ -171,7 +171,7 @@ impl History {
 proptest! {
     /// Power may be lost after any batch.
     #[test]
-    fn after_each_batch_all_that_is_acknowledged_is_there(steps in prop::collection::vec(change(), 1..200)) {
+    fn all_acknowledged_state_is_durable_after_each_batch(steps in prop::collection::vec(change(), 1..200)) {
         const BATCH: usize = 4_000;
         let mut backlog = Backlog::default();
         let (mut groups, mut disk) = (Groups::new(), Groups::new());
@@ -182,13 +182,13 @@ proptest! {
             if number % 5 == 0 {
                 let before = histories.values().map(|h| (h.acknowledged.clone(), h.states.len()));
                 let before: Vec<_> = before.collect();
-                let all_are = move || before.iter().all(|(acknowledged, number)| *acknowledged.lock() >= *number);
+                let all_acknowledged = move || before.iter().all(|(acknowledged, number)| *acknowledged.lock() >= *number);
                 backlog.extend(&mut vec![Submission {
                     records: Vec::new(),
                     bytes: 0,
-                    done: Some(Box::new(move || assert!(all_are(), "a barrier passed too early"))),
-                    of_checkpoints: false,
-                    can_wait: false,
+                    done: Some(Box::new(move || assert!(all_acknowledged(), "a barrier passed too early"))),
+                    checkpoints_only: false,
+                    is_deferred: false,
                 }]);
             }
             let records = records_of(&step, &groups);
@@ -208,8 +208,8 @@ proptest! {
                         let last = std::mem::replace(&mut *acknowledged.lock(), number);
                         assert_eq!(last + 1, number, "completions run in the group's order");
                     })),
-                    of_checkpoints: false,
-                    can_wait: false,
+                    checkpoints_only: false,
+                    is_deferred: false,
                 }]);
             }
             let mut checkpoints = None;
@@ -219,8 +219,8 @@ proptest! {
                 Change::Reopen => {
                     let all = Arc::new(Mutex::new(Vec::new()));
                     backlog.extend(&mut vec![Submission {
-                        of_checkpoints: true,
-                        can_wait: false,
+                        checkpoints_only: true,
+                        is_deferred: false,
                         ..barrier(0, &all)
                     }]);
                     let batch = backlog.take(BATCH);
@@ -237,7 +237,7 @@ proptest! {
                 settled += submission.bytes;
                 submission.done.into_iter().for_each(|done| done());
             }
-            backlog.passed().into_iter().for_each(|done| done());
+            backlog.take_passed_barriers().into_iter().for_each(|done| done());
             if let Some(passed) = checkpoints {
                 prop_assert_eq!(&*passed.lock(), &[0], "no checkpoint waits for anything else");
             }
@@ -254,7 +254,7 @@ proptest! {
 }
 
 #[test]
-fn what_a_checkpoint_says_is_not_written_before_it() {
+fn records_superseded_by_a_checkpoint_are_not_written() {
     let mut backlog = Backlog::default();
     let other = submission(2, 0, BATCH * 2);
     let waiting = (10..40).map(|index| submission(1, index, 100));
@@ -271,8 +271,8 @@ fn what_a_checkpoint_says_is_not_written_before_it() {
         records,
         bytes,
         done: None,
-        of_checkpoints: false,
-        can_wait: false,
+        checkpoints_only: false,
+        is_deferred: false,
     });
     backlog.extend(&mut arrived);
     let mut written = Vec::new();
@@ -288,7 +288,7 @@ fn what_a_checkpoint_says_is_not_written_before_it() {
 /// Files are recycled once checkpoints are durable. A removed group has no checkpoint, so unless
 /// its removal is durable too, its records in later files would have lost their prefix.
 #[test]
-fn files_are_not_given_up_before_a_removal_is_durable() {
+fn files_are_not_recycled_before_a_removal_is_durable() {
     let mut backlog = Backlog::default();
     let passed = Arc::new(Mutex::new(Vec::new()));
     let removal = Submission {
@@ -296,8 +296,8 @@ fn files_are_not_given_up_before_a_removal_is_durable() {
         ..submission(1, 0, 100)
     };
     let barrier = Submission {
-        of_checkpoints: true,
-        can_wait: false,
+        checkpoints_only: true,
+        is_deferred: false,
         ..barrier(0, &passed)
     };
     let bulk = (0..20).map(|tag| submission(2, tag, BATCH / 2));
@@ -309,13 +309,19 @@ fn files_are_not_given_up_before_a_removal_is_durable() {
         backlog.take_checkpoints(0).is_empty(),
         "there is no space yet"
     );
-    backlog.passed().into_iter().for_each(|done| done());
+    backlog
+        .take_passed_barriers()
+        .into_iter()
+        .for_each(|done| done());
     assert!(passed.lock().is_empty(), "the removal is not durable");
     // The removal depends on no earlier record, even on a full disk.
     let batch = backlog.take_checkpoints(BATCH);
     assert!(
         matches!(batch[..], [Submission { ref records, .. }] if matches!(records[..], [Record::Remove { .. }]))
     );
-    backlog.passed().into_iter().for_each(|done| done());
+    backlog
+        .take_passed_barriers()
+        .into_iter()
+        .for_each(|done| done());
     assert_eq!(*passed.lock(), [0]);
 }

@@ -1,6 +1,6 @@
 //! Recovery after a crash or disk fault: torn tails are truncated, corruption is reported.
 
-use super::super::format::{BatchHead, FILE_HEADER};
+use super::super::format::{FILE_HEADER, JournalBatchHeader};
 use super::*;
 
 /// One acknowledged batch.
@@ -123,7 +123,7 @@ fn positions(written: &Written) -> Vec<usize> {
 }
 
 #[test]
-fn cut_at_every_byte_all_that_was_acknowledged_before_is_there() {
+fn truncation_at_any_byte_keeps_all_earlier_batches() {
     let written = written();
     for cut in positions(&written) {
         let whole = written.whole_before(cut);
@@ -132,17 +132,17 @@ fn cut_at_every_byte_all_that_was_acknowledged_before_is_there() {
         for bytes in [&written.bytes[..cut], &zeroed] {
             // Recovery repairs the tail; a second recovery must find the same state.
             let first = written.recover_from(bytes);
-            assert_eq!(first.damage, None, "cut at {cut}");
+            assert_eq!(first.corruption, None, "cut at {cut}");
             assert_eq!(first.groups, written.states[whole], "cut at {cut}");
             let (second, _) = recover(written.dir.path()).expect("readable");
-            assert_eq!(second.damage, None, "cut at {cut}, second start");
+            assert_eq!(second.corruption, None, "cut at {cut}, second start");
             assert_eq!(second.groups, written.states[whole], "cut at {cut}");
         }
     }
 }
 
 #[test]
-fn writing_goes_on_after_a_cut_and_survives_further_starts() {
+fn writes_after_a_truncation_survive_further_restarts() {
     let written = written();
     for cut in positions(&written).into_iter().step_by(97) {
         std::fs::write(written.path(), &written.bytes[..cut]).expect("written");
@@ -150,7 +150,7 @@ fn writing_goes_on_after_a_cut_and_survives_further_starts() {
         let mut expected = written.states[written.whole_before(cut)].clone();
         for start in 0..3_u8 {
             let (journal, recovered) = open(dir.path());
-            assert_eq!(recovered.damage, None, "cut at {cut}, start {start}");
+            assert_eq!(recovered.corruption, None, "cut at {cut}, start {start}");
             assert_eq!(recovered.groups, expected, "cut at {cut}, start {start}");
             let record = vote(9, &[start]);
             apply(&mut expected, &record);
@@ -186,7 +186,7 @@ fn any_blocks_of_an_unfinished_batch_are_a_torn_tail() {
                 all - 1
             };
             let recovered = written.recover_from(&bytes);
-            assert_eq!(recovered.damage, None, "blocks {present:b}");
+            assert_eq!(recovered.corruption, None, "blocks {present:b}");
             assert_eq!(
                 recovered.groups, written.states[whole],
                 "blocks {present:b}"
@@ -198,10 +198,10 @@ fn any_blocks_of_an_unfinished_batch_are_a_torn_tail() {
 /// Clients control record contents. Stale records in a recycled file must not become part of the
 /// journal, even if they were crafted to look like batches of the file's next use.
 #[test]
-fn records_that_look_like_batches_are_neither_replayed_nor_damage() {
+fn forged_batches_are_neither_replayed_nor_reported_as_corruption() {
     let written = written();
     let end = blocks(written.batches.last().expect("a batch").end);
-    let last = last_head(&written);
+    let last = last_header(&written);
     let next = last.batch + 1;
     let remove = [Record::Remove { group: GroupId(1) }];
     let recover_with = |key: u64, batch: u64, first: usize| {
@@ -215,7 +215,7 @@ fn records_that_look_like_batches_are_neither_replayed_nor_damage() {
     for key in [0, 1, 2, u64::MAX] {
         for (batch, first) in [(next, end), (next, end + BLOCK), (1 << 40, end)] {
             let recovered = recover_with(key, batch, first);
-            assert_eq!(recovered.damage, None, "key {key}, batch {batch}");
+            assert_eq!(recovered.corruption, None, "key {key}, batch {batch}");
             assert_eq!(Some(&recovered.groups), written.states.last(), "key {key}");
         }
     }
@@ -226,9 +226,9 @@ fn records_that_look_like_batches_are_neither_replayed_nor_damage() {
     );
 }
 
-fn last_head(written: &Written) -> BatchHead {
+fn last_header(written: &Written) -> JournalBatchHeader {
     let start = written.batches.last().expect("a batch").start;
-    BatchHead::parse(&written.bytes[start..]).expect("a header")
+    JournalBatchHeader::parse(&written.bytes[start..]).expect("a header")
 }
 
 /// Valid batches, one in each block.
@@ -236,7 +236,7 @@ fn blocks_of_batches(written: &Written, key: u64, first_batch: u64, records: &[R
     let payload = super::super::record_bytes_of(records);
     let mut bytes = vec![0; written.bytes.len()];
     for (i, block) in bytes.chunks_exact_mut(BLOCK).enumerate() {
-        let head = BatchHead {
+        let head = JournalBatchHeader {
             key,
             batch: first_batch + i as u64,
             payload_bytes: payload.len() as u64,
@@ -250,38 +250,38 @@ fn blocks_of_batches(written: &Written, key: u64, first_batch: u64, records: &[R
 }
 
 #[test]
-fn a_flipped_bit_with_batches_after_it_is_damage_at_its_batch() {
+fn a_flipped_bit_before_valid_batches_is_reported_at_its_batch() {
     let written = written();
     let (last, before) = written.batches.split_last().expect("batches");
     for batch in before {
         for at in batch.start..batch.end {
             let mut bytes = written.bytes.clone();
             bytes[at] ^= 1 << (at % 8);
-            let damage = written.recover_from(&bytes).damage.expect("corruption");
-            assert_eq!(damage.position, batch.start as u64, "flip at {at}");
-            assert_eq!(damage.file, written.path(), "flip at {at}");
-            assert!(damage.to_string().contains("at byte"), "{damage}");
+            let corruption = written.recover_from(&bytes).corruption.expect("corruption");
+            assert_eq!(corruption.position, batch.start as u64, "flip at {at}");
+            assert_eq!(corruption.file, written.path(), "flip at {at}");
+            assert!(corruption.to_string().contains("at byte"), "{corruption}");
         }
     }
     // Flips in the used bytes of the file header.
     for at in 0..FILE_HEADER {
         let mut bytes = written.bytes.clone();
         bytes[at] ^= 1 << (at % 8);
-        let damage = written.recover_from(&bytes).damage.expect("corruption");
-        assert_eq!((damage.position, damage.file), (0, written.path()));
+        let corruption = written.recover_from(&bytes).corruption.expect("corruption");
+        assert_eq!((corruption.position, corruption.file), (0, written.path()));
     }
     // The documented limit: a flip in the last batch looks like a torn tail.
     for at in last.start..last.end {
         let mut bytes = written.bytes.clone();
         bytes[at] ^= 1 << (at % 8);
         let recovered = written.recover_from(&bytes);
-        assert_eq!(recovered.damage, None, "flip at {at}");
+        assert_eq!(recovered.corruption, None, "flip at {at}");
         assert_eq!(recovered.groups, written.states[before.len()]);
     }
 }
 
 #[test]
-fn a_flipped_bit_in_the_last_batch_of_an_earlier_file_is_damage() {
+fn a_flipped_bit_in_the_last_batch_of_an_earlier_file_is_corruption() {
     let dir = scratch();
     let (journal, _) = open(dir.path());
     write(&journal, vec![vote(1, b"alone in its file")]);
@@ -298,23 +298,27 @@ fn a_flipped_bit_in_the_last_batch_of_an_earlier_file_is_damage() {
             bytes[at] ^= 1 << bit;
             std::fs::write(&path, &bytes).expect("written");
             let (recovered, _) = recover(dir.path()).expect("readable");
-            let damage = recovered.damage.expect("corruption");
-            assert_eq!(damage.file, path, "flip at {at}");
-            assert_eq!(damage.position as usize, at / BLOCK * BLOCK, "flip at {at}");
+            let corruption = recovered.corruption.expect("corruption");
+            assert_eq!(corruption.file, path, "flip at {at}");
+            assert_eq!(
+                corruption.position as usize,
+                at / BLOCK * BLOCK,
+                "flip at {at}"
+            );
         }
     }
 }
 
 #[test]
-fn damage_is_reported_at_every_start_until_the_files_are_gone() {
+fn corruption_is_reported_at_every_start_until_the_files_are_removed() {
     let written = written();
     let mut bytes = written.bytes.clone();
     bytes[written.batches[1].start + 100] ^= 4;
     std::fs::write(written.path(), &bytes).expect("written");
     for _ in 0..3 {
         let (journal, recovered) = open(written.dir.path());
-        let damage = recovered.damage.expect("corruption");
-        assert_eq!(damage.position, written.batches[1].start as u64);
+        let corruption = recovered.corruption.expect("corruption");
+        assert_eq!(corruption.position, written.batches[1].start as u64);
         write(&journal, vec![vote(5, b"goes on")]);
         journal.close();
     }
@@ -323,7 +327,7 @@ fn damage_is_reported_at_every_start_until_the_files_are_gone() {
 /// Data from a newer build is neither treated as corruption, which would move it aside, nor
 /// truncated.
 #[test]
-fn what_a_newer_build_wrote_is_refused_and_left_alone() {
+fn data_from_a_newer_build_is_rejected_and_left_unchanged() {
     let written = written();
     let path = written.dir.path().join(&written.name);
     let mut other_file = written.bytes.clone();
@@ -346,17 +350,17 @@ fn what_a_newer_build_wrote_is_refused_and_left_alone() {
     ] {
         std::fs::write(&path, &bytes).expect("written");
         for _ in 0..2 {
-            let refused = Journal::open(config(written.dir.path())).map(|_| ());
-            let message = refused.expect_err("an unsupported format").to_string();
+            let rejected = Journal::open(config(written.dir.path())).map(|_| ());
+            let message = rejected.expect_err("an unsupported format").to_string();
             assert!(
                 message.contains(&format!("{what} is not known")),
                 "{message}"
             );
             assert_eq!(std::fs::read(&path).expect("the file exists"), bytes);
         }
-        let refused = super::super::inspect::read_file(&path)
+        let rejected = super::super::inspect::read_file(&path)
             .map(|_| ())
             .expect_err("an unsupported format");
-        assert!(refused.to_string().contains(what), "{refused}");
+        assert!(rejected.to_string().contains(what), "{rejected}");
     }
 }

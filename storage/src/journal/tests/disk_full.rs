@@ -5,7 +5,7 @@ use crate::test_disk::SmallDisk;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 #[test]
-fn a_full_disk_delays_what_is_submitted_and_loses_nothing() {
+fn a_full_disk_delays_submissions_and_loses_nothing() {
     const DISK: usize = 1024 * 1024;
     let Some(disk) = SmallDisk::new(DISK) else {
         return;
@@ -33,7 +33,7 @@ fn a_full_disk_delays_what_is_submitted_and_loses_nothing() {
     let acknowledged = durable.load(Ordering::Acquire) as usize;
     let copy = copy_dir(&dir);
     let (recovered, _) = recover(copy.path()).expect("the files are readable");
-    assert_eq!(recovered.damage, None);
+    assert_eq!(recovered.corruption, None);
     let entries = recovered
         .groups
         .get(&GroupId(1))
@@ -57,16 +57,16 @@ fn a_full_disk_delays_what_is_submitted_and_loses_nothing() {
     assert_eq!(durable.load(Ordering::Acquire), 100);
     journal.close();
     let (recovered, _) = recover(&dir).expect("the files are readable");
-    assert_eq!(recovered.damage, None);
+    assert_eq!(recovered.corruption, None);
     let entries = &recovered.groups[&GroupId(1)].entries;
     assert!(entries.iter().map(|e| e.index).eq(0..100));
 }
 
 /// Shutdown does not wait for disk space, and may drop unacknowledged records.
 #[test]
-fn closing_on_a_full_disk_ends_and_keeps_what_is_durable() {
+fn closing_on_a_full_disk_returns_and_keeps_durable_records() {
     const DISK: usize = 1024 * 1024;
-    for told_before in [false, true] {
+    for stop_waiting_first in [false, true] {
         let Some(disk) = SmallDisk::new(DISK) else {
             return;
         };
@@ -87,8 +87,8 @@ fn closing_on_a_full_disk_ends_and_keeps_what_is_durable() {
         until("the first file is full", || {
             journal.metrics().bytes >= 40 * 1024
         });
-        if told_before {
-            journal.end_when_full();
+        if stop_waiting_first {
+            journal.close_when_full();
             assert!(
                 !journal.sync_barrier(),
                 "the remaining records are not known to be durable"
@@ -106,7 +106,7 @@ fn closing_on_a_full_disk_ends_and_keeps_what_is_durable() {
         assert!(!journal.sync_barrier());
         let copy = copy_dir(&dir);
         let (recovered, _) = recover(copy.path()).expect("the files are readable");
-        assert_eq!(recovered.damage, None);
+        assert_eq!(recovered.corruption, None);
         let entries = &recovered.groups[&GroupId(1)].entries;
         assert!(entries.iter().map(|e| e.index).eq(0..entries.len() as u64));
         assert_eq!(durable.load(Ordering::Acquire), entries.len() as u64);
@@ -132,7 +132,7 @@ fn a_start_without_space_for_a_whole_file_uses_a_smaller_one() {
             if start == 0 {
                 std::fs::write(disk.path().join("ballast"), vec![1; FILE - free]).expect("ballast");
             }
-            assert_eq!(recovered.damage, None);
+            assert_eq!(recovered.corruption, None);
             let entries = recovered.groups.get(&GroupId(1)).map(|g| g.entries.len());
             assert_eq!(entries.unwrap_or(0) as u64, start * 50);
             for index in start * 50..(start + 1) * 50 {

@@ -4,7 +4,7 @@ use super::super::inspect::{files, read_file, state};
 use super::*;
 
 #[test]
-fn a_look_finds_what_a_start_finds_and_changes_nothing() {
+fn inspection_matches_recovery_and_changes_nothing() {
     let dir = scratch();
     let (journal, _) = open(dir.path());
     for index in 0..5 {
@@ -14,17 +14,17 @@ fn a_look_finds_what_a_start_finds_and_changes_nothing() {
     drop(journal);
     let copy = copy_dir(dir.path());
     let file = files(copy.path()).expect("the directory").remove(0);
-    let looked = read_file(&file).expect("a journal file");
-    let records: usize = looked.batches.iter().map(|b| b.records.len()).sum();
+    let inspected = read_file(&file).expect("a journal file");
+    let records: usize = inspected.batches.iter().map(|b| b.records.len()).sum();
     assert!(records >= 10, "{records}");
     // Tear the last batch.
-    let last = looked.batches.last().expect("a batch");
+    let last = inspected.batches.last().expect("a batch");
     let mut bytes = std::fs::read(&file).expect("read");
     bytes[last.position as usize + 60] ^= 1;
     std::fs::write(&file, &bytes).expect("written");
 
     let seen = state(copy.path()).expect("readable");
-    assert_eq!(seen.recovered.damage, None);
+    assert_eq!(seen.recovered.corruption, None);
     assert_eq!(seen.unfinished.len(), 1);
     assert_eq!(seen.unfinished[0].position, last.position);
     assert_eq!(

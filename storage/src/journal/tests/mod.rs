@@ -2,17 +2,17 @@
 
 mod backlog;
 mod crash;
+mod deferred;
 mod disk_full;
 mod inspect;
 mod model;
 mod recycling;
 mod references;
-mod with_next;
 
 use super::format::{BATCH_HEADER, BLOCK, blocks, record_bytes};
 use super::recovery::{list, recover};
 use super::{
-    Checkpointer, EntryRecord, FILES_APART_MAX, Journal, JournalConfig, Record, Recovered,
+    Checkpointer, EntryRecord, FILES_PER_CHECKPOINT_MAX, Journal, JournalConfig, Record, Recovered,
     RecoveredGroup,
 };
 use crate::ids::GroupId;
@@ -165,7 +165,7 @@ fn until(what: &str, mut condition: impl FnMut() -> bool) {
 }
 
 #[test]
-fn a_closed_journal_takes_nothing_more_and_blocks_nobody() {
+fn a_closed_journal_drops_submissions_and_never_blocks() {
     let dir = scratch();
     let (journal, _) = open(dir.path());
     write(&journal, vec![vote(1, b"v")]);
@@ -184,12 +184,12 @@ fn a_closed_journal_takes_nothing_more_and_blocks_nobody() {
     );
     journal.sync_barrier();
     assert_eq!(journal.queued_bytes(), 0);
-    let (again, recovered) = open(dir.path());
+    let (reopened, recovered) = open(dir.path());
     assert_eq!(
         recovered.groups[&GroupId(1)].vote.as_deref(),
         Some(&b"v"[..])
     );
-    again.close();
+    reopened.close();
 }
 
 #[test]
@@ -201,17 +201,17 @@ fn a_single_record_may_be_larger_than_a_file() {
     write(&journal, vec![entry(7, 1, large.clone())]);
     write(&journal, vec![entry(7, 2, b"after".to_vec())]);
     journal.close();
-    let (again, recovered) = open(dir.path());
-    assert_eq!(recovered.damage, None);
+    let (reopened, recovered) = open(dir.path());
+    assert_eq!(recovered.corruption, None);
     let entries = &recovered.groups[&GroupId(7)].entries;
     assert_eq!(entries.len(), 3);
     assert_eq!(entries[1].body, large);
-    again.close();
+    reopened.close();
 }
 
 /// Uses a real file system, where direct I/O requires alignment.
 #[test]
-fn direct_writes_of_any_size_come_back() {
+fn direct_writes_of_any_size_are_recovered() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let config = JournalConfig {
         direct_io: true,
@@ -229,12 +229,12 @@ fn direct_writes_of_any_size_come_back() {
     }
     journal.close();
     let (recovered, _) = recover(dir.path()).expect("the files are readable");
-    assert_eq!(recovered.damage, None);
+    assert_eq!(recovered.corruption, None);
     assert_eq!(recovered.groups, expected);
 }
 
 #[test]
-fn a_file_that_ends_within_a_block_is_written_directly_up_to_there() {
+fn direct_io_handles_a_file_size_that_is_not_block_aligned() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let config = JournalConfig {
         direct_io: true,

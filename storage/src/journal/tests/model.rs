@@ -137,7 +137,7 @@ fn check(steps: Vec<Step>) -> Result<(), TestCaseError> {
                 submit(&journal, &mut collected);
                 journal.close();
                 let (next, recovered) = open(dir.path());
-                prop_assert_eq!(recovered.damage, None);
+                prop_assert_eq!(recovered.corruption, None);
                 prop_assert_eq!(without_hints(&recovered.groups), without_hints(&groups));
                 journal = next;
             }
@@ -147,7 +147,7 @@ fn check(steps: Vec<Step>) -> Result<(), TestCaseError> {
     submit(&journal, &mut collected);
     journal.close();
     let (recovered, _) = recover(dir.path()).expect("the files are readable");
-    prop_assert_eq!(recovered.damage, None);
+    prop_assert_eq!(recovered.corruption, None);
     prop_assert_eq!(without_hints(&recovered.groups), without_hints(&groups));
     Ok(())
 }
@@ -156,7 +156,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_was_written_comes_back(steps in prop::collection::vec(step(), 1..120)) {
+    fn written_records_are_recovered(steps in prop::collection::vec(step(), 1..120)) {
         check(steps)?;
     }
 }

@@ -6,19 +6,19 @@ use parking_lot::Condvar;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Maximum files of an idle journal: the active file, the next one, and the spares.
-const FILES_MAX: usize = 2 + FILES_APART_MAX as usize;
+const FILES_MAX: usize = 2 + FILES_PER_CHECKPOINT_MAX as usize;
 
 /// Stands in for the Raft groups, whose state and submissions share one lock.
 #[derive(Default)]
 struct Broker {
     groups: Mutex<Groups>,
     /// While set, checkpoints wait before they begin.
-    held: Mutex<bool>,
-    held_changed: Condvar,
+    paused: Mutex<bool>,
+    paused_changed: Condvar,
     waiting: AtomicBool,
     /// While set, checkpoints report that they skipped a group.
     incomplete: AtomicBool,
-    bytes_apart: AtomicU64,
+    interval_bytes: AtomicU64,
     checkpoints: AtomicU64,
 }
 
@@ -43,9 +43,9 @@ impl Broker {
         self.submit(journal, vec![entry(group, next, vec![next as u8; bytes])]);
     }
 
-    fn hold(&self, held: bool) {
-        *self.held.lock() = held;
-        self.held_changed.notify_all();
+    fn set_paused(&self, paused: bool) {
+        *self.paused.lock() = paused;
+        self.paused_changed.notify_all();
     }
 
     fn expected(&self) -> Groups {
@@ -54,17 +54,17 @@ impl Broker {
 }
 
 impl Checkpointer for Broker {
-    fn bytes_apart(&self) -> u64 {
-        self.bytes_apart.load(Ordering::Acquire)
+    fn checkpoint_interval_bytes(&self) -> u64 {
+        self.interval_bytes.load(Ordering::Acquire)
     }
 
     fn checkpoint(&self, journal: &Journal) -> bool {
         self.checkpoints.fetch_add(1, Ordering::AcqRel);
         {
-            let mut held = self.held.lock();
-            while *held {
+            let mut paused = self.paused.lock();
+            while *paused {
                 self.waiting.store(true, Ordering::Release);
-                self.held_changed.wait(&mut held);
+                self.paused_changed.wait(&mut paused);
             }
             self.waiting.store(false, Ordering::Release);
         }
@@ -88,7 +88,7 @@ impl Checkpointer for Broker {
 
 fn start(dir: &Path) -> (Journal, Arc<Broker>) {
     let (journal, recovered) = open(dir);
-    assert_eq!(recovered.damage, None);
+    assert_eq!(recovered.corruption, None);
     let broker = Arc::new(Broker::default());
     *broker.groups.lock() = recovered.groups;
     journal.start_checkpoints(broker.clone());
@@ -98,7 +98,7 @@ fn start(dir: &Path) -> (Journal, Arc<Broker>) {
 fn recovered_from(dir: &Path) -> Groups {
     let copy = copy_dir(dir);
     let (recovered, _) = recover(copy.path()).expect("the files are readable");
-    assert_eq!(recovered.damage, None);
+    assert_eq!(recovered.corruption, None);
     without_hints(&recovered.groups)
 }
 
@@ -126,7 +126,7 @@ fn newest(dir: &Path) -> u64 {
 }
 
 #[test]
-fn files_are_used_again_and_nothing_old_comes_back() {
+fn recycled_files_never_resurrect_old_records() {
     let dir = scratch();
     let (mut journal, mut broker) = start(dir.path());
     for round in 0..12_u64 {
@@ -163,7 +163,7 @@ fn a_crash_around_a_checkpoint_loses_nothing() {
         journal.sync_barrier();
     }
     until_recycled(&journal, dir.path());
-    broker.hold(true);
+    broker.set_paused(true);
     let mut i = 0;
     while journal.metrics().files < 4 {
         broker.append(&journal, i % 3, 1500);
@@ -176,7 +176,7 @@ fn a_crash_around_a_checkpoint_loses_nothing() {
     // Before the checkpoint, with more than one full file.
     let before = copy_dir(dir.path());
     assert_eq!(recovered_from(before.path()), broker.expected());
-    broker.hold(false);
+    broker.set_paused(false);
     until_recycled(&journal, dir.path());
     journal.close();
     assert_eq!(recovered_from(dir.path()), broker.expected());
@@ -209,7 +209,7 @@ fn a_crash_around_a_checkpoint_loses_nothing() {
 
 /// A group that a checkpoint skipped may need any of the earlier files.
 #[test]
-fn an_incomplete_checkpoint_gives_up_no_file() {
+fn an_incomplete_checkpoint_releases_no_file() {
     let dir = scratch();
     let (journal, broker) = start(dir.path());
     broker.incomplete.store(true, Ordering::Release);
@@ -237,7 +237,7 @@ fn an_incomplete_checkpoint_gives_up_no_file() {
 }
 
 #[test]
-fn a_lost_beginning_is_damage_when_no_checkpoint_makes_up_for_it() {
+fn a_missing_log_prefix_without_a_checkpoint_is_corruption() {
     let dir = scratch();
     let (journal, _) = open(dir.path());
     for i in 0..100 {
@@ -248,13 +248,13 @@ fn a_lost_beginning_is_damage_when_no_checkpoint_makes_up_for_it() {
     assert!(files.len() > 2);
     std::fs::remove_file(&files[0].1).expect("removed");
     let (recovered, _) = recover(dir.path()).expect("the files are readable");
-    let damage = recovered.damage.expect("corruption");
+    let corruption = recovered.corruption.expect("corruption");
     assert!(
-        damage
+        corruption
             .file
             .ends_with(files[1].1.file_name().expect("a name"))
     );
-    assert!(damage.reason.contains("group 1"), "{damage}");
+    assert!(corruption.reason.contains("group 1"), "{corruption}");
 }
 
 /// A writer that overtakes the file preparation thread must not use files out of order, and closing
@@ -269,7 +269,7 @@ fn a_fast_writer_and_slow_checkpoints_keep_the_order_of_files() {
         }
         journal.close();
         let (recovered, _) = recover(dir.path()).expect("the files are readable");
-        assert_eq!(recovered.damage, None);
+        assert_eq!(recovered.corruption, None);
         // A checkpoint that came too late is only in the model, but it does not change any log end.
         assert_eq!(ends(&recovered.groups), ends(&broker.expected()));
     }
@@ -277,7 +277,7 @@ fn a_fast_writer_and_slow_checkpoints_keep_the_order_of_files() {
 
 /// Each startup begins a new file, so many restarts must not fill the disk with barely used files.
 #[test]
-fn many_starts_do_not_gather_files() {
+fn restarts_do_not_accumulate_files() {
     let dir = scratch();
     for _ in 0..12 {
         let (journal, broker) = start(dir.path());
@@ -288,7 +288,7 @@ fn many_starts_do_not_gather_files() {
         });
         journal.close();
         let (recovered, _) = recover(dir.path()).expect("the files are readable");
-        assert_eq!(recovered.damage, None);
+        assert_eq!(recovered.corruption, None);
         assert_eq!(ends(&recovered.groups), ends(&broker.expected()));
     }
     let files = std::fs::read_dir(dir.path())
@@ -299,12 +299,18 @@ fn many_starts_do_not_gather_files() {
 
 /// With many groups a checkpoint is expensive, and runs less often.
 #[test]
-fn checkpoints_are_as_far_apart_as_they_should_be() {
-    for (bytes_apart, full) in [(0, 1), (FILE_BYTES + 1, 2), (u64::MAX, FILES_APART_MAX)] {
+fn checkpoints_follow_the_requested_interval() {
+    for (interval_bytes, full) in [
+        (0, 1),
+        (FILE_BYTES + 1, 2),
+        (u64::MAX, FILES_PER_CHECKPOINT_MAX),
+    ] {
         let dir = scratch();
         let (journal, broker) = start(dir.path());
-        broker.bytes_apart.store(bytes_apart, Ordering::Release);
-        broker.hold(true);
+        broker
+            .interval_bytes
+            .store(interval_bytes, Ordering::Release);
+        broker.set_paused(true);
         let mut most = 0;
         while !broker.waiting.load(Ordering::Acquire) {
             most = journal.metrics().files - 1;
@@ -315,7 +321,7 @@ fn checkpoints_are_as_far_apart_as_they_should_be() {
         }
         // The last check may have come before the file was full.
         assert!((full - 1..=full).contains(&most), "{most} of {full}");
-        broker.hold(false);
+        broker.set_paused(false);
         until_recycled(&journal, dir.path());
         journal.close();
         assert_eq!(broker.checkpoints.load(Ordering::Acquire), 1);
@@ -333,7 +339,7 @@ fn a_checkpoint_comes_early_when_the_disk_is_full() {
     };
     let dir = disk.path().join("journal");
     let (journal, broker) = start(&dir);
-    broker.bytes_apart.store(u64::MAX, Ordering::Release);
+    broker.interval_bytes.store(u64::MAX, Ordering::Release);
     // Leave space for three files and less than one more.
     let ballast = vec![1; (DISK - 4 * FILE_BYTES) as usize];
     std::fs::write(disk.path().join("ballast"), ballast).expect("ballast");
@@ -347,6 +353,6 @@ fn a_checkpoint_comes_early_when_the_disk_is_full() {
     assert!(broker.checkpoints.load(Ordering::Acquire) > 2);
     journal.close();
     let (recovered, _) = recover(&dir).expect("the files are readable");
-    assert_eq!(recovered.damage, None);
+    assert_eq!(recovered.corruption, None);
     assert_eq!(ends(&recovered.groups), ends(&broker.expected()));
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::batch::samples::Sample;
 use crate::error::StorageError;
-use crate::journal::{Elsewhere, EntryReference};
+use crate::journal::{EntryReference, ReferencedFile};
 use crate::test_disk::SmallDisk;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// A segment that is already written. Counts its syncs.
 struct File(AtomicUsize);
 
-impl Elsewhere for File {
+impl ReferencedFile for File {
     fn id(&self) -> usize {
         std::ptr::from_ref(self) as usize
     }
@@ -56,7 +56,7 @@ fn written(data_dir: &Path, count: u64) -> (Vec<Record>, Vec<Bytes>) {
 }
 
 #[test]
-fn bodies_come_back_from_segments_and_are_needed_there_no_more() {
+fn recovery_copies_bodies_from_segments_into_the_journal() {
     let dir = scratch();
     let journal_dir = dir.path().join("journal");
     let (journal, _) = open(&journal_dir);
@@ -83,27 +83,30 @@ fn bodies_come_back_from_segments_and_are_needed_there_no_more() {
     assert_eq!(order.iter().map(|o| o.0).collect::<Vec<_>>(), [0, 1, 2]);
     assert!(order.iter().all(|(_, syncs)| *syncs > 0), "{order:?}");
     assert_eq!(
-        journal.metrics().referred_bytes,
+        journal.metrics().referenced_bytes,
         bodies.iter().map(|b| b.len() as u64).sum::<u64>()
     );
     journal.close();
 
     let state = crate::journal::inspect::state(&journal_dir).expect("readable");
-    let referred: Vec<(&str, u64)> = state.referred.iter().map(|(s, at)| (&**s, *at)).collect();
-    assert_eq!(referred, [("topic-0/segment", 0)]);
+    let referenced: Vec<(&str, u64)> = state.referenced.iter().map(|(s, at)| (&**s, *at)).collect();
+    assert_eq!(referenced, [("topic-0/segment", 0)]);
     assert_eq!(
         state.recovered.groups[&GroupId(1)].entries[4].body,
         bodies[4]
     );
 
-    for there in [true, false] {
+    for needs_segment in [true, false] {
         let (journal, recovered) = open(&journal_dir);
-        assert_eq!(recovered.damage, None);
+        assert_eq!(recovered.corruption, None);
         let group = &recovered.groups[&GroupId(1)];
         let found: Vec<&Bytes> = group.entries.iter().map(|e| &e.body).collect();
         assert_eq!(found, bodies.iter().collect::<Vec<_>>());
         assert_eq!(group.vote.as_deref(), Some(&b"later"[..]));
-        assert_eq!(recovered.elsewhere.len(), usize::from(there));
+        assert_eq!(
+            recovered.groups_with_references.len(),
+            usize::from(needs_segment)
+        );
         journal.close();
         // Opening the partition may truncate the segment.
         let _ = std::fs::remove_file(dir.path().join("topic-0/segment"));
@@ -111,7 +114,7 @@ fn bodies_come_back_from_segments_and_are_needed_there_no_more() {
 }
 
 #[test]
-fn a_body_that_is_not_what_was_synced_is_damage() {
+fn a_changed_or_missing_body_is_corruption() {
     let dir = scratch();
     let journal_dir = dir.path().join("journal");
     let (journal, _) = open(&journal_dir);
@@ -123,26 +126,27 @@ fn a_body_that_is_not_what_was_synced_is_damage() {
     let segment = dir.path().join("topic-0/segment");
     let whole = std::fs::read(&segment).expect("read");
     let second = bodies[0].len();
-    let damage = |bytes: Option<Vec<u8>>| {
+    let corruption_with = |bytes: Option<Vec<u8>>| {
         match bytes {
             Some(bytes) => std::fs::write(&segment, bytes).expect("written"),
             None => std::fs::remove_file(&segment).expect("removed"),
         }
         let (recovered, _) = recover(&journal_dir).expect("the journal is readable");
-        recovered.damage.map(|d| (d.file, d.position, d.reason))
+        recovered.corruption.map(|d| (d.file, d.position, d.reason))
     };
-    assert_eq!(damage(Some(whole.clone())), None);
+    assert_eq!(corruption_with(Some(whole.clone())), None);
     let mut flipped = whole.clone();
     flipped[second + 200] ^= 4;
-    let (file, position, reason) = damage(Some(flipped)).expect("corruption is detected");
+    let (file, position, reason) = corruption_with(Some(flipped)).expect("corruption is detected");
     assert_eq!((file, position), (segment.clone(), second as u64));
     assert!(
         reason.contains("entry 1 of group 1") && reason.contains("checksum"),
         "{reason}"
     );
-    let (.., reason) = damage(Some(whole[..second + 30].to_vec())).expect("corruption is detected");
+    let (.., reason) =
+        corruption_with(Some(whole[..second + 30].to_vec())).expect("corruption is detected");
     assert!(reason.contains("entry 1 of group 1"), "{reason}");
-    let (.., reason) = damage(None).expect("corruption is detected");
+    let (.., reason) = corruption_with(None).expect("corruption is detected");
     assert!(reason.contains("entry 0 of group 1"), "{reason}");
     // A later checkpoint supersedes all the references.
     std::fs::write(&segment, b"another").expect("written");
@@ -156,16 +160,16 @@ fn a_body_that_is_not_what_was_synced_is_damage() {
     write(&journal, vec![checkpoint]);
     journal.close();
     let state = crate::journal::inspect::state(&journal_dir).expect("readable");
-    assert_eq!(state.recovered.damage, None);
+    assert_eq!(state.recovered.corruption, None);
     assert_eq!(
-        state.referred.len(),
+        state.referenced.len(),
         0,
         "the checkpoint supersedes all references"
     );
 }
 
 #[test]
-fn a_start_on_a_full_disk_says_so_and_loses_nothing() {
+fn a_start_on_a_full_disk_fails_and_loses_nothing() {
     const DISK: usize = 1024 * 1024;
     let Some(disk) = SmallDisk::new(DISK) else {
         return;
@@ -191,23 +195,23 @@ fn a_start_on_a_full_disk_says_so_and_loses_nothing() {
     );
     std::fs::remove_file(&ballast).expect("removed");
     let (journal, recovered) = open(&journal_dir);
-    assert_eq!(recovered.damage, None);
+    assert_eq!(recovered.corruption, None);
     assert_eq!(recovered.groups[&GroupId(1)].entries.len(), bodies.len());
     journal.close();
 }
 
 /// Tracks the bytes being synced across files.
 #[derive(Default)]
-struct UnderWay {
+struct SyncStats {
     bytes: AtomicUsize,
-    most: AtomicUsize,
+    peak_bytes: AtomicUsize,
     /// The largest single sync.
-    part: AtomicUsize,
+    largest_sync: AtomicUsize,
 }
 
-struct Large(usize, Arc<UnderWay>);
+struct Large(usize, Arc<SyncStats>);
 
-impl Elsewhere for Large {
+impl ReferencedFile for Large {
     fn id(&self) -> usize {
         self.0
     }
@@ -215,8 +219,8 @@ impl Elsewhere for Large {
     fn sync(&self, range: Range<u64>) -> Result<(), StorageError> {
         let bytes = (range.end - range.start) as usize;
         let now = self.1.bytes.fetch_add(bytes, Ordering::AcqRel) + bytes;
-        self.1.most.fetch_max(now, Ordering::AcqRel);
-        self.1.part.fetch_max(bytes, Ordering::AcqRel);
+        self.1.peak_bytes.fetch_max(now, Ordering::AcqRel);
+        self.1.largest_sync.fetch_max(bytes, Ordering::AcqRel);
         std::thread::sleep(std::time::Duration::from_millis(1));
         self.1.bytes.fetch_sub(bytes, Ordering::AcqRel);
         Ok(())
@@ -224,11 +228,11 @@ impl Elsewhere for Large {
 }
 
 #[test]
-fn a_disk_is_given_little_at_a_time() {
+fn in_flight_sync_bytes_are_bounded() {
     const MIB: u64 = 1 << 20;
     let dir = scratch();
     let (journal, _) = open(&dir.path().join("journal"));
-    let under_way = Arc::new(UnderWay::default());
+    let in_flight = Arc::new(SyncStats::default());
     let (done, durable) = std::sync::mpsc::channel();
     for index in 0..6 {
         for group in 1..=5 {
@@ -244,7 +248,7 @@ fn a_disk_is_given_little_at_a_time() {
             };
             assert_eq!(entry.body_bytes(), MIB);
             let group = GroupId(group);
-            let file = Arc::new(Large(group.0 as usize, under_way.clone()));
+            let file = Arc::new(Large(group.0 as usize, in_flight.clone()));
             let done = done.clone();
             let completion = move || done.send((group, index)).expect("the receiver is alive");
             let records = vec![Record::Reference { group, entry }];
@@ -258,8 +262,8 @@ fn a_disk_is_given_little_at_a_time() {
         assert!(of_group.map(|(_, index)| *index).eq(0..6));
     }
     let most = |counter: &AtomicUsize| counter.load(Ordering::Acquire) as u64 / MIB;
-    assert!((1..=2).contains(&most(&under_way.part)));
-    assert!((1..=4).contains(&most(&under_way.most)));
+    assert!((1..=2).contains(&most(&in_flight.largest_sync)));
+    assert!((1..=4).contains(&most(&in_flight.peak_bytes)));
     journal.close();
 }
 
@@ -269,7 +273,7 @@ struct Gated {
     gate: Arc<parking_lot::RwLock<()>>,
 }
 
-impl Elsewhere for Gated {
+impl ReferencedFile for Gated {
     fn id(&self) -> usize {
         std::ptr::from_ref(self) as usize
     }
@@ -282,7 +286,7 @@ impl Elsewhere for Gated {
 }
 
 #[test]
-fn small_parts_of_many_segments_are_synced_at_once() {
+fn small_ranges_of_many_segments_are_synced_concurrently() {
     let dir = scratch();
     let (journal, _) = open(&dir.path().join("journal"));
     let (records, _) = written(dir.path(), 1);
@@ -291,20 +295,20 @@ fn small_parts_of_many_segments_are_synced_at_once() {
     };
     let gate = Arc::new(parking_lot::RwLock::new(()));
     let closed = gate.write();
-    let (begun, under_way) = std::sync::mpsc::channel();
+    let (begun, in_flight) = std::sync::mpsc::channel();
     for group in (1..=100).map(GroupId) {
         let (begun, gate, entry) = (begun.clone(), gate.clone(), entry.clone());
         let records = vec![Record::Reference { group, entry }];
         journal.submit_after(Arc::new(Gated { begun, gate }), records, None);
     }
     for count in 0..32 {
-        let next = under_way.recv_timeout(std::time::Duration::from_secs(20));
+        let next = in_flight.recv_timeout(std::time::Duration::from_secs(20));
         assert!(next.is_ok(), "only {count} at once");
     }
-    assert!(!journal.is_crowded());
-    assert_eq!(journal.metrics().referred_bytes, 0, "none is synced");
+    assert!(!journal.is_sync_queue_full());
+    assert_eq!(journal.metrics().referenced_bytes, 0, "none is synced");
     drop(closed);
     assert!(journal.sync_barrier());
-    assert_eq!(journal.metrics().referred_bytes, 100 * entry.body_bytes());
+    assert_eq!(journal.metrics().referenced_bytes, 100 * entry.body_bytes());
     journal.close();
 }

@@ -10,25 +10,25 @@ pub use watch::{passed, watch};
 mod watch {
     use std::cell::RefCell;
 
-    type Look<'a> = Box<dyn FnMut() + 'a>;
+    type Hook<'a> = Box<dyn FnMut() + 'a>;
 
     thread_local! {
-        static LOOK: RefCell<Option<Look<'static>>> = const { RefCell::new(None) };
+        static HOOK: RefCell<Option<Hook<'static>>> = const { RefCell::new(None) };
     }
 
     pub fn passed() {
-        LOOK.with_borrow_mut(|look| {
-            if let Some(look) = look {
-                look();
+        HOOK.with_borrow_mut(|hook| {
+            if let Some(hook) = hook {
+                hook();
             }
         });
     }
 
     /// Calls `hook` at each crash point that `work` passes on this thread.
-    pub fn watch<T>(look: impl FnMut() + 'static, work: impl FnOnce() -> T) -> T {
-        LOOK.set(Some(Box::new(look)));
+    pub fn watch<T>(hook: impl FnMut() + 'static, work: impl FnOnce() -> T) -> T {
+        HOOK.set(Some(Box::new(hook)));
         let done = work();
-        LOOK.set(None);
+        HOOK.set(None);
         done
     }
 }

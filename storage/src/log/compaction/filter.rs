@@ -11,9 +11,9 @@ use std::collections::HashMap;
 
 /// The retained part of a batch.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Left {
+pub enum Retained {
     /// The whole batch, byte for byte.
-    Same,
+    Unchanged,
     /// A rebuilt batch that covers the same offsets.
     Changed(Vec<u8>),
     Nothing,
@@ -21,7 +21,7 @@ pub enum Left {
 
 /// The last write of a producer that is still active.
 #[derive(Debug, Clone, Copy)]
-pub struct LastOfProducer {
+pub struct LastProducerBatch {
     pub epoch: i16,
     /// Last offset of the producer's last data batch.
     pub last_data_offset: Option<Offset>,
@@ -34,14 +34,14 @@ pub struct Filter<'a> {
     pub limit: Offset,
     pub now_ms: i64,
     pub delete_retention_ms: i64,
-    pub producers: &'a HashMap<ProducerId, LastOfProducer>,
+    pub producers: &'a HashMap<ProducerId, LastProducerBatch>,
     pub transactions: Transactions,
     /// The earliest delete horizon among the retained batches.
     pub horizon_ms: Option<i64>,
     /// All dropped tombstones and markers lie below this offset.
     pub gone_below: Offset,
     pub records_read: u64,
-    pub records_left: u64,
+    pub records_retained: u64,
 }
 
 impl Filter<'_> {
@@ -55,35 +55,39 @@ impl Filter<'_> {
         header: &BatchHeader,
         batch: &[u8],
         needed: bool,
-    ) -> Result<Left, BatchError> {
-        let may_go = self.transactions.may_go(header, batch);
+    ) -> Result<Retained, BatchError> {
+        let discardable = self.transactions.is_discardable(header, batch);
         let needed = needed || self.is_last_of_producer(header);
         self.records_read += header.record_count.max(0) as u64;
-        self.filter(header, batch, may_go, needed)
+        self.filter(header, batch, discardable, needed)
     }
 
     fn filter(
         &mut self,
         header: &BatchHeader,
         batch: &[u8],
-        may_go: bool,
+        discardable: bool,
         needed: bool,
-    ) -> Result<Left, BatchError> {
+    ) -> Result<Retained, BatchError> {
         let expired = header
             .delete_horizon_ms()
             .is_some_and(|horizon| horizon <= self.now_ms);
-        let discard = may_go && (!header.is_control() || expired);
+        let discard = discardable && (!header.is_control() || expired);
         if discard {
             if header.is_control() {
                 self.gone_below = self.gone_below.max(header.last_offset() + 1);
             }
-            return Ok(without(header, needed));
+            return Ok(drop_records(header, needed));
         }
         if header.record_count == 0 {
-            return Ok(if needed { Left::Same } else { Left::Nothing });
+            return Ok(if needed {
+                Retained::Unchanged
+            } else {
+                Retained::Nothing
+            });
         }
-        if header.base_offset >= self.limit && !(header.is_control() && may_go) {
-            return Ok(self.same(header));
+        if header.base_offset >= self.limit && !(header.is_control() && discardable) {
+            return Ok(self.retain_all(header));
         }
         let mut kept: Vec<RecordSlice<'_>> =
             Vec::with_capacity(header.record_count.max(0) as usize);
@@ -92,21 +96,21 @@ impl Filter<'_> {
         let records = match &parsed {
             Ok(records) => records,
             // The producer sent undecodable records, which cannot be compacted.
-            Err(_) => return Ok(self.same(header)),
+            Err(_) => return Ok(self.retain_all(header)),
         };
-        let walked = record_slices(header, records, |record| {
-            if header.is_control() || self.stays(header, &record, expired) {
+        let iterated = record_slices(header, records, |record| {
+            if header.is_control() || self.should_retain(header, &record, expired) {
                 tombstones |= !header.is_control() && !record.has_value;
                 kept.push(record);
             }
         });
-        if walked.is_err() {
-            return Ok(self.same(header));
+        if iterated.is_err() {
+            return Ok(self.retain_all(header));
         }
         if kept.is_empty() {
-            return Ok(without(header, needed));
+            return Ok(drop_records(header, needed));
         }
-        let expires = tombstones || (header.is_control() && may_go);
+        let expires = tombstones || (header.is_control() && discardable);
         let horizon = match header.delete_horizon_ms() {
             None if expires => Some(self.now_ms.saturating_add(self.delete_retention_ms)),
             _ => None,
@@ -115,18 +119,23 @@ impl Filter<'_> {
             self.horizon_ms = Some(self.horizon_ms.map_or(at, |first| first.min(at)));
         }
         if kept.len() as i64 == i64::from(header.record_count) && horizon.is_none() {
-            return Ok(self.same(header));
+            return Ok(self.retain_all(header));
         }
-        self.records_left += kept.len() as u64;
-        with_records(header, &kept, horizon).map(Left::Changed)
+        self.records_retained += kept.len() as u64;
+        with_records(header, &kept, horizon).map(Retained::Changed)
     }
 
-    fn same(&mut self, header: &BatchHeader) -> Left {
-        self.records_left += header.record_count.max(0) as u64;
-        Left::Same
+    fn retain_all(&mut self, header: &BatchHeader) -> Retained {
+        self.records_retained += header.record_count.max(0) as u64;
+        Retained::Unchanged
     }
 
-    fn stays(&mut self, header: &BatchHeader, record: &RecordSlice<'_>, expired: bool) -> bool {
+    fn should_retain(
+        &mut self,
+        header: &BatchHeader,
+        record: &RecordSlice<'_>,
+        expired: bool,
+    ) -> bool {
         let offset = header.base_offset.wrapping_add(record.offset_delta);
         if offset >= self.limit {
             return true;
@@ -156,10 +165,10 @@ impl Filter<'_> {
     }
 }
 
-fn without(header: &BatchHeader, needed: bool) -> Left {
+fn drop_records(header: &BatchHeader, needed: bool) -> Retained {
     match (needed, header.record_count) {
-        (false, _) => Left::Nothing,
-        (true, 0) => Left::Same,
-        (true, _) => Left::Changed(without_records(header)),
+        (false, _) => Retained::Nothing,
+        (true, 0) => Retained::Unchanged,
+        (true, _) => Retained::Changed(without_records(header)),
     }
 }

@@ -12,26 +12,26 @@
 pub mod crash_point;
 mod filter;
 mod offset_map;
-mod pace;
 mod reader;
 mod rewrite;
 mod splice;
+mod throttle;
 
 mod state;
 mod swap;
 mod transactions;
 
-pub use pace::Pace;
-pub use splice::{ForeignBatches, Refresh};
+pub use splice::{RemoteBatches, SegmentRefresh};
 pub use state::CompactionState;
-pub use swap::{forget, recover};
+pub use swap::{recover, remove_temp_files};
+pub use throttle::Throttle;
 
 use super::config::LogConfig;
 use super::segment::Segment;
 use super::{AbortedTransaction, PartitionLog};
 use crate::error::StorageError;
 use crate::ids::{Offset, ProducerId};
-use filter::{Filter, LastOfProducer};
+use filter::{Filter, LastProducerBatch};
 use offset_map::OffsetMap;
 use reader::BatchReader;
 use std::collections::HashMap;
@@ -47,9 +47,9 @@ pub struct CompactionRun<'a> {
     pub closed_before: Offset,
     /// Memory for the offset map. At least one key always fits.
     pub memory_bytes: usize,
-    pub pace: &'a Pace,
+    pub throttle: &'a Throttle,
     /// Polled frequently. Once it returns false, unfinished work is discarded.
-    pub go_on: &'a dyn Fn() -> bool,
+    pub should_continue: &'a dyn Fn() -> bool,
 }
 
 /// Statistics of a compaction.
@@ -61,12 +61,12 @@ pub struct CompactionReport {
     pub bytes_read: u64,
     pub bytes_written: u64,
     pub records_read: u64,
-    pub records_left: u64,
+    pub records_retained: u64,
     /// Number of segments replaced; `segments_after` counts their replacements.
     pub segments_before: usize,
     pub segments_after: usize,
     /// The offset of a corrupt batch that stopped the compaction.
-    pub damaged_at: Option<Offset>,
+    pub corrupt_at: Option<Offset>,
 }
 
 /// How urgently a log needs compaction.
@@ -80,12 +80,12 @@ pub struct CompactionNeed {
 }
 
 /// A closed segment and its end offset.
-type Closed = (Arc<Segment>, Offset);
+type ClosedSegment = (Arc<Segment>, Offset);
 
 /// The scope of a compaction round.
 struct Plan {
     /// All segments that may be rewritten, starting with the first of the log.
-    segments: Vec<Closed>,
+    segments: Vec<ClosedSegment>,
     /// `from..until` is the dirty section, whose keys may not be unique.
     from: Offset,
     until: Offset,
@@ -99,7 +99,7 @@ impl PartitionLog {
         let writer = self.writer.lock();
         let active = self.segments.read().last().map_or(0, |s| s.base_offset);
         // During a catch-up, checkpoints record the state from before it.
-        let before = writer.before_copy.as_ref().map(|b| b.segment_base);
+        let before = writer.before_catch_up.as_ref().map(|b| b.segment_base);
         before.map_or(active, |before| active.min(before))
     }
 
@@ -125,7 +125,7 @@ impl PartitionLog {
         let by_horizon = state.horizon_ms.is_some_and(|horizon| horizon <= now_ms);
         Some(CompactionNeed {
             dirty_ratio,
-            is_due: by_ratio || by_horizon || plan.lags(&config, now_ms),
+            is_due: by_ratio || by_horizon || plan.exceeds_max_lag(&config, now_ms),
         })
     }
 
@@ -136,13 +136,13 @@ impl PartitionLog {
     /// compacted.
     pub fn compact(&self, run: &CompactionRun<'_>) -> Result<CompactionReport, StorageError> {
         let mut report = CompactionReport::default();
-        let Some(_alone) = self.compacting.try_lock() else {
+        let Some(_compacting) = self.compacting.try_lock() else {
             return Ok(report);
         };
-        let go_on = || !self.presence.is_gone() && (run.go_on)();
-        let _there = self.presence.hold()?;
+        let should_continue = || !self.dir_guard.is_deleted() && (run.should_continue)();
+        let _guard = self.dir_guard.hold()?;
         let run = &CompactionRun {
-            go_on: &go_on,
+            should_continue: &should_continue,
             ..*run
         };
         loop {
@@ -156,10 +156,10 @@ impl PartitionLog {
             let expired = state
                 .horizon_ms
                 .is_some_and(|horizon| horizon <= run.now_ms);
-            if nothing_new && !(expired && report.rounds == 0) || !(run.go_on)() {
+            if nothing_new && !(expired && report.rounds == 0) || !(run.should_continue)() {
                 return Ok(report);
             }
-            match self.round(&config, &plan, run, &mut report) {
+            match self.run_round(&config, &plan, run, &mut report) {
                 Ok(Some(last)) if last => return Ok(report),
                 Ok(Some(_)) => {}
                 Ok(None) => return Ok(report),
@@ -169,7 +169,7 @@ impl PartitionLog {
     }
 
     /// Runs one round. Returns whether it was the last round needed, or `None` if it was aborted.
-    fn round(
+    fn run_round(
         &self,
         config: &LogConfig,
         plan: &Plan,
@@ -180,10 +180,10 @@ impl PartitionLog {
         let mut map = OffsetMap::new(run.memory_bytes, keys);
         let first = plan.segments[0].0.base_offset;
         let aborted = self.aborted_transactions(first, plan.until)?;
-        let Some(limit) = self.note_keys(plan, &aborted, run, &mut map, report)? else {
+        let Some(limit) = self.build_offset_map(plan, &aborted, run, &mut map, report)? else {
             return Ok(None);
         };
-        let producers = self.last_of_producers();
+        let producers = self.last_producer_batches();
         let state = *self.compaction.lock();
         let mut filter = Filter {
             map: &map,
@@ -195,9 +195,9 @@ impl PartitionLog {
             horizon_ms: None,
             gone_below: state.gone_below,
             records_read: 0,
-            records_left: 0,
+            records_retained: 0,
         };
-        let mut rest = plan.concerned(limit);
+        let mut rest = plan.segments_below(limit);
         while !rest.is_empty() {
             let Some(done) = self.compact_group(config, rest, &mut filter, run, report)? else {
                 return Ok(None);
@@ -206,9 +206,9 @@ impl PartitionLog {
         }
         report.rounds += 1;
         report.records_read += filter.records_read;
-        report.records_left = filter.records_left;
+        report.records_retained = filter.records_retained;
         let horizon_ms = filter.horizon_ms;
-        self.note_compaction(|state| {
+        self.update_compaction_state(|state| {
             state.clean_until = limit;
             state.horizon_ms = horizon_ms;
         })?;
@@ -216,7 +216,7 @@ impl PartitionLog {
     }
 
     /// Updates and persists the compaction state.
-    fn note_compaction(
+    fn update_compaction_state(
         &self,
         change: impl FnOnce(&mut CompactionState),
     ) -> Result<(), StorageError> {
@@ -246,7 +246,7 @@ impl PartitionLog {
                     > now_ms.saturating_sub(config.min_compaction_lag_ms)
         };
         let segments = self.segments.read();
-        let closed: Vec<Closed> = segments
+        let closed: Vec<ClosedSegment> = segments
             .windows(2)
             .take_while(|pair| pair[1].base_offset <= stable && !young(&pair[0]))
             .take_while(|pair| self.may_be_replaced(&pair[0]))
@@ -262,7 +262,7 @@ impl PartitionLog {
     }
 
     /// Fills the offset map from the dirty section. Returns the offset up to which the keys fit.
-    fn note_keys(
+    fn build_offset_map(
         &self,
         plan: &Plan,
         aborted: &[AbortedTransaction],
@@ -285,21 +285,21 @@ impl PartitionLog {
                     Ok(Some(next)) => next,
                     Ok(None) => break,
                     Err(error) => {
-                        report.damaged_at = Some(at);
+                        report.corrupt_at = Some(at);
                         tracing::warn!("compaction stopped: {error}");
                         return Ok(None);
                     }
                 };
-                if !(run.go_on)() {
+                if !(run.should_continue)() {
                     return Ok(None);
                 }
-                run.pace.spend(batch.len(), run.go_on);
+                run.throttle.spend(batch.len(), run.should_continue);
                 report.bytes_read += batch.len() as u64;
-                let unwanted = transactions.may_go(&header, batch) || header.is_control();
-                if unwanted || header.last_offset() < plan.from {
+                let skip = transactions.is_discardable(&header, batch) || header.is_control();
+                if skip || header.last_offset() < plan.from {
                     continue;
                 }
-                if let Some(full_at) = note_batch(map, plan.from, &header, batch) {
+                if let Some(full_at) = map_batch_keys(map, plan.from, &header, batch) {
                     segment.close_file();
                     return Ok(Some(full_at));
                 }
@@ -310,12 +310,12 @@ impl PartitionLog {
     }
 
     /// The producers whose last batch must be retained.
-    fn last_of_producers(&self) -> HashMap<ProducerId, LastOfProducer> {
+    fn last_producer_batches(&self) -> HashMap<ProducerId, LastProducerBatch> {
         let writer = self.writer.lock();
         let states = writer.producers.sorted().into_iter();
         states
             .map(|(id, state)| {
-                let last = LastOfProducer {
+                let last = LastProducerBatch {
                     epoch: state.epoch,
                     last_data_offset: state.batches.last().map(|b| b.last_offset),
                 };
@@ -327,7 +327,7 @@ impl PartitionLog {
 
 /// Adds the keys of a batch from offset `from` on to the map. Returns the first offset that did not
 /// fit.
-fn note_batch(
+fn map_batch_keys(
     map: &mut OffsetMap,
     from: Offset,
     header: &crate::batch::BatchHeader,
@@ -337,8 +337,8 @@ fn note_batch(
     let mut full_at = None;
     // Records that cannot be decoded are kept and supersede nothing.
     let records = decompressed(header, batch).ok()?;
-    let walked = record_slices(header, &records, |_| ());
-    walked.ok()?;
+    let parsed = record_slices(header, &records, |_| ());
+    parsed.ok()?;
     let _ = record_slices(header, &records, |record| {
         let offset = header.base_offset.wrapping_add(record.offset_delta);
         if let Some(key) = record.key
@@ -354,7 +354,7 @@ fn note_batch(
 
 impl Plan {
     /// The segments that hold records below `limit`.
-    fn concerned(&self, limit: Offset) -> &[Closed] {
+    fn segments_below(&self, limit: Offset) -> &[ClosedSegment] {
         let count = self
             .segments
             .partition_point(|(s, _)| s.base_offset < limit);
@@ -362,7 +362,7 @@ impl Plan {
     }
 
     /// Whether a record has exceeded `max.compaction.lag.ms`.
-    fn lags(&self, config: &LogConfig, now_ms: i64) -> bool {
+    fn exceeds_max_lag(&self, config: &LogConfig, now_ms: i64) -> bool {
         if config.max_compaction_lag_ms == i64::MAX {
             return false;
         }

@@ -25,9 +25,9 @@ pub struct OffsetMap {
 impl OffsetMap {
     /// Creates a map of at most `bytes`, and no larger than `keys` requires. At least one key fits.
     pub fn new(bytes: usize, keys: u64) -> OffsetMap {
-        let wanted = usize::try_from(keys).unwrap_or(usize::MAX);
-        let wanted = (wanted.saturating_add(1) as f64 / LOAD_FACTOR) as usize;
-        let count = (bytes / ENTRY_BYTES).min(wanted).max(2);
+        let needed = usize::try_from(keys).unwrap_or(usize::MAX);
+        let needed = (needed.saturating_add(1) as f64 / LOAD_FACTOR) as usize;
+        let count = (bytes / ENTRY_BYTES).min(needed).max(2);
         OffsetMap {
             entries: vec![[0; 3]; count],
             used: 0,

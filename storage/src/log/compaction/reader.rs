@@ -2,7 +2,7 @@
 //! does not evict the data that consumers read.
 
 use crate::batch::{BatchHeader, HEADER_BYTES, batch_crc};
-use crate::blocks::SharedFile;
+use crate::deferred_delete::SharedFile;
 use crate::error::StorageError;
 use crate::ids::Offset;
 use crate::log::segment::Segment;
@@ -47,14 +47,14 @@ impl<'a> BatchReader<'a> {
         }
         self.fill(HEADER_BYTES)?;
         let header = BatchHeader::parse(&self.buffer[self.at..])
-            .map_err(|e| self.segment.damaged(self.position, &e.to_string()))?;
+            .map_err(|e| self.segment.corrupt_batch(self.position, &e.to_string()))?;
         let size = header.size_in_bytes();
         self.fill(size)?;
         let batch = &self.buffer[self.at..self.at + size];
         if batch_crc(batch) != header.crc || header.base_offset < self.next_offset {
             return Err(self
                 .segment
-                .damaged(self.position, "invalid checksum or offset"));
+                .corrupt_batch(self.position, "invalid checksum or offset"));
         }
         self.at += size;
         self.position += size as u64;
@@ -69,22 +69,25 @@ impl<'a> BatchReader<'a> {
 
     /// Buffers at least `bytes` from the current position.
     fn fill(&mut self, bytes: usize) -> Result<(), StorageError> {
-        let have = self.buffer.len() - self.at;
-        if have >= bytes {
+        let buffered = self.buffer.len() - self.at;
+        if buffered >= bytes {
             return Ok(());
         }
         let left = self.end - self.position;
         if bytes as u64 > left {
-            return Err(self.segment.damaged(self.position, "truncated batch"));
+            return Err(self.segment.corrupt_batch(self.position, "truncated batch"));
         }
         self.buffer.drain(..self.at);
         self.at = 0;
-        let wanted = bytes
+        let target_len = bytes
             .max(READ_BYTES)
             .min(usize::try_from(left).unwrap_or(usize::MAX));
-        self.buffer.resize(wanted, 0);
+        self.buffer.resize(target_len, 0);
         self.file
-            .read_exact_at(&mut self.buffer[have..], self.position + have as u64)
+            .read_exact_at(
+                &mut self.buffer[buffered..],
+                self.position + buffered as u64,
+            )
             .map_err(|e| StorageError::io(self.segment.path(), e))
     }
 }

@@ -1,17 +1,17 @@
 //! Rewrites a group of segments into one.
 
 use super::crash_point;
-use super::filter::{Filter, Left};
+use super::filter::{Filter, Retained};
 use super::reader::BatchReader;
-use super::{Closed, CompactionReport, CompactionRun};
+use super::{ClosedSegment, CompactionReport, CompactionRun};
 use crate::batch::BatchHeader;
-use crate::blocks;
+use crate::deferred_delete;
 use crate::error::StorageError;
 use crate::ids::Offset;
 use crate::log::config::LogConfig;
 use crate::log::segment::{Segment, file_name, remove_files};
 use crate::log::txn_index::TxnIndex;
-use crate::log::write_back::{WriteBack, send};
+use crate::log::write_back::{WriteBack, start_write_back};
 use crate::log::{PartitionLog, files};
 use std::collections::HashSet;
 use std::fs::File;
@@ -73,7 +73,7 @@ impl CleanedSegment {
         self.bytes += batch.len() as u64;
         let written = self.bytes - self.file.buffer().len() as u64;
         if let Some(part) = self.write_back.written(batch.len() as u64, written) {
-            send(self.file.get_ref(), part);
+            start_write_back(self.file.get_ref(), part);
         }
         self.next_offset = header.last_offset() + 1;
         if header.is_control() && header.record_count > 0 {
@@ -93,7 +93,7 @@ impl CleanedSegment {
     /// Makes the file durable under its temporary name. The segment inherits from the `old`
     /// segments the aborted transactions whose markers remain, and their modification time, which
     /// retention uses for records without timestamps.
-    pub fn finish(mut self, end: Offset, old: &[Closed]) -> Result<Segment, StorageError> {
+    pub fn finish(mut self, end: Offset, old: &[ClosedSegment]) -> Result<Segment, StorageError> {
         let written_ms = old.iter().map(|(s, _)| s.written_ms()).max().unwrap_or(0);
         let finish = |file: &mut BufWriter<File>| -> std::io::Result<()> {
             file.flush()?;
@@ -130,7 +130,7 @@ impl PartitionLog {
     pub(super) fn compact_group(
         &self,
         config: &LogConfig,
-        segments: &[Closed],
+        segments: &[ClosedSegment],
         filter: &mut Filter<'_>,
         run: &CompactionRun<'_>,
         report: &mut CompactionReport,
@@ -139,7 +139,7 @@ impl PartitionLog {
         let mut cleaned =
             CleanedSegment::create(&self.dir, base, CLEANED, config.index_interval_bytes)?;
         let path = cleaned.path.clone();
-        let mut group = Group {
+        let mut group = SegmentGroup {
             segments,
             taken: 0,
             changed: false,
@@ -156,7 +156,7 @@ impl PartitionLog {
                 new.and_then(|new| self.swap(new, &path, taken, filter.gone_below))
             }
             Ok(whole) => {
-                let _ = blocks::remove_file(&path);
+                let _ = deferred_delete::remove_file(&path);
                 return Ok(whole.then_some(group.taken));
             }
             Err(error) => Err(error),
@@ -168,7 +168,7 @@ impl PartitionLog {
                 Ok(Some(group.taken))
             }
             other => {
-                let _ = blocks::remove_file(&path);
+                let _ = deferred_delete::remove_file(&path);
                 other.map(|_| None)
             }
         }
@@ -176,17 +176,17 @@ impl PartitionLog {
 }
 
 /// Adjacent segments that are merged into one.
-struct Group<'a> {
+struct SegmentGroup<'a> {
     /// Candidates, starting with the group's first segment. Those not taken are left for later
     /// groups.
-    segments: &'a [Closed],
+    segments: &'a [ClosedSegment],
     taken: usize,
     /// Whether any batch was changed or dropped.
     changed: bool,
     bytes_max: u64,
 }
 
-impl Group<'_> {
+impl SegmentGroup<'_> {
     /// Filters segments into `cleaned` until the next one might not fit. Returns false if aborted.
     fn filter(
         &mut self,
@@ -198,13 +198,13 @@ impl Group<'_> {
         while let Some((segment, end)) = self.segments.get(self.taken) {
             let mut joined = false;
             let mut reader = BatchReader::new(segment)?;
-            while (run.go_on)() {
+            while (run.should_continue)() {
                 let at = reader.next_offset();
                 let (header, batch) = match reader.next_batch() {
                     Ok(Some(next)) => next,
                     Ok(None) => break,
                     Err(error) => {
-                        report.damaged_at = Some(at);
+                        report.corrupt_at = Some(at);
                         tracing::warn!("compaction stopped: {error}");
                         return Ok(false);
                     }
@@ -214,18 +214,19 @@ impl Group<'_> {
                 let ends_segment = header.last_offset() + 1 == *end;
                 joined = ends_segment && self.next_fits(cleaned.bytes() + batch.len() as u64);
                 match filter.apply(&header, batch, ends_segment && !joined)? {
-                    Left::Same => cleaned.write(&header, batch)?,
-                    Left::Changed(bytes) => {
+                    Retained::Unchanged => cleaned.write(&header, batch)?,
+                    Retained::Changed(bytes) => {
                         self.changed = true;
                         cleaned.write(&BatchHeader::parse(&bytes)?, &bytes)?;
                     }
-                    Left::Nothing => self.changed = true,
+                    Retained::Nothing => self.changed = true,
                 }
                 let written = (cleaned.bytes() - written_before) as usize;
-                run.pace.spend(batch.len() + written, run.go_on);
+                run.throttle
+                    .spend(batch.len() + written, run.should_continue);
             }
             segment.close_file();
-            if !(run.go_on)() {
+            if !(run.should_continue)() {
                 return Ok(false);
             }
             self.taken += 1;

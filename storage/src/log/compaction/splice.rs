@@ -2,14 +2,14 @@
 //! hold the same records at the same offsets, but they compact independently, so batches cannot be
 //! replaced in place.
 
-use super::Closed;
+use super::ClosedSegment;
 use super::rewrite::{CleanedSegment, SPLICED};
 use crate::batch::{BatchHeader, HEADER_BYTES, batch_crc, rebuild};
-use crate::blocks;
+use crate::deferred_delete;
 use crate::error::StorageError;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::segment::Segment;
-use crate::log::{PartitionLog, Stretch};
+use crate::log::{ByteRange, PartitionLog};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
@@ -18,7 +18,7 @@ const COPY_BYTES: u64 = 4 << 20;
 
 /// Batches fetched from another replica, with their metadata.
 #[derive(Debug, Clone, Copy)]
-pub struct ForeignBatches<'a> {
+pub struct RemoteBatches<'a> {
     /// All batches that the replica holds for the replaced range or segment, and possibly more.
     pub bytes: &'a [u8],
     /// The source log's [`PartitionLog::gone_below`].
@@ -26,20 +26,20 @@ pub struct ForeignBatches<'a> {
 }
 
 /// A segment that is being rebuilt from another replica's batches.
-pub struct Refresh {
+pub struct SegmentRefresh {
     new: CleanedSegment,
-    old: Closed,
+    old: ClosedSegment,
     epoch: LeaderEpoch,
 }
 
-impl Refresh {
+impl SegmentRefresh {
     /// Appends batches in order, skipping those outside the segment.
     ///
     /// # Errors
     /// Returns [`StorageError::Corrupt`] if the batches are corrupt, or an I/O error.
     pub fn add(&mut self, batches: &[u8]) -> Result<(), StorageError> {
         let (segment, end) = &self.old;
-        add_foreign(segment, *end, batches, &mut self.new, &mut self.epoch)
+        add_remote(segment, *end, batches, &mut self.new, &mut self.epoch)
     }
 }
 
@@ -47,7 +47,7 @@ impl PartitionLog {
     /// Rolls the active segment if it holds `offset`, because only closed segments can be
     /// rewritten.
     pub fn close_segment_of(&self, offset: Offset) {
-        let Ok(_there) = self.presence.hold() else {
+        let Ok(_guard) = self.dir_guard.hold() else {
             return;
         };
         let _writer = self.writer.lock();
@@ -75,18 +75,18 @@ impl PartitionLog {
     /// tombstones for records in this log, or an I/O error.
     pub fn splice(
         &self,
-        stretch: &Stretch,
+        corrupt: &ByteRange,
         closed_before: Offset,
-        foreign: ForeignBatches<'_>,
+        remote: RemoteBatches<'_>,
     ) -> Result<(), StorageError> {
-        if foreign.gone_below > stretch.from && self.gone_below() < foreign.gone_below {
+        if remote.gone_below > corrupt.from && self.gone_below() < remote.gone_below {
             return Err(StorageError::corrupt(
                 &self.dir,
                 "the other replica has dropped tombstones that this one has not seen",
             ));
         }
-        let kept = stretch.position..stretch.position + stretch.bytes as u64;
-        self.rewrite(stretch.segment_base, closed_before, kept, foreign)
+        let kept = corrupt.position..corrupt.position + corrupt.bytes as u64;
+        self.rewrite(corrupt.segment_base, closed_before, kept, remote)
     }
 
     /// Starts rebuilding the closed segment with base offset `base` from another replica's batches.
@@ -98,12 +98,12 @@ impl PartitionLog {
         &self,
         base: Offset,
         closed_before: Offset,
-    ) -> Result<Option<Refresh>, StorageError> {
+    ) -> Result<Option<SegmentRefresh>, StorageError> {
         let Some(old) = self.closed_segment(base, closed_before) else {
             return Ok(None);
         };
         let interval = self.config.read().index_interval_bytes;
-        Ok(Some(Refresh {
+        Ok(Some(SegmentRefresh {
             new: CleanedSegment::create(&self.dir, base, SPLICED, interval)?,
             old,
             epoch: 0,
@@ -115,16 +115,16 @@ impl PartitionLog {
     /// # Errors
     /// Returns an I/O error, or [`StorageError::Corrupt`] if the segment was replaced in the
     /// meantime and the refresh must be repeated.
-    pub fn finish_refresh(&self, mut refresh: Refresh) -> Result<(), StorageError> {
+    pub fn finish_refresh(&self, mut refresh: SegmentRefresh) -> Result<(), StorageError> {
         let (segment, end) = refresh.old.clone();
         let path = refresh.new.path().to_owned();
-        let done = fill_up(&mut refresh.new, end, refresh.epoch)
+        let done = pad_to(&mut refresh.new, end, refresh.epoch)
             .and_then(|()| refresh.new.finish(end, std::slice::from_ref(&refresh.old)))
             .and_then(|new| self.swap(new, &path, &[(segment, end)], 0));
         if matches!(done, Ok(true)) {
             return Ok(());
         }
-        let _ = blocks::remove_file(&path);
+        let _ = deferred_delete::remove_file(&path);
         done.and_then(|_| {
             Err(StorageError::corrupt(
                 &path,
@@ -134,8 +134,11 @@ impl PartitionLog {
     }
 
     /// Records that tombstones and markers below `gone_below` may be missing from this log.
-    pub(in crate::log) fn note_gone(&self, gone_below: Offset) -> Result<(), StorageError> {
-        self.note_compaction(|state| state.gone_below = state.gone_below.max(gone_below))
+    pub(in crate::log) fn advance_gone_below(
+        &self,
+        gone_below: Offset,
+    ) -> Result<(), StorageError> {
+        self.update_compaction_state(|state| state.gone_below = state.gone_below.max(gone_below))
     }
 
     fn rewrite(
@@ -143,9 +146,9 @@ impl PartitionLog {
         base: Offset,
         closed_before: Offset,
         replaced: Range<u64>,
-        foreign: ForeignBatches<'_>,
+        remote: RemoteBatches<'_>,
     ) -> Result<(), StorageError> {
-        let _there = self.presence.hold()?;
+        let _guard = self.dir_guard.hold()?;
         let Some((segment, end)) = self.closed_segment(base, closed_before) else {
             // The segment was deleted in the meantime and needs no repair.
             return Ok(());
@@ -154,17 +157,17 @@ impl PartitionLog {
         let interval = self.config.read().index_interval_bytes;
         let mut new = CleanedSegment::create(&self.dir, base, SPLICED, interval)?;
         let path = new.path().to_owned();
-        let written = write(&segment, end, &replaced, foreign.bytes, &mut new);
+        let written = write(&segment, end, &replaced, remote.bytes, &mut new);
         let swapped = written
             .and_then(|()| new.finish(end, &[(segment.clone(), end)]))
             .and_then(|new| self.swap(new, &path, &[(segment, end)], 0));
         if !matches!(swapped, Ok(true)) {
-            let _ = blocks::remove_file(&path);
+            let _ = deferred_delete::remove_file(&path);
         }
         swapped.map(|_| ())
     }
 
-    fn closed_segment(&self, base: Offset, before: Offset) -> Option<Closed> {
+    fn closed_segment(&self, base: Offset, before: Offset) -> Option<ClosedSegment> {
         let segments = self.segments.read();
         let at = segments.iter().position(|s| s.base_offset == base)?;
         let end = segments.get(at + 1)?.base_offset;
@@ -176,30 +179,30 @@ fn write(
     segment: &Segment,
     end: Offset,
     replaced: &Range<u64>,
-    foreign: &[u8],
+    remote: &[u8],
     new: &mut CleanedSegment,
 ) -> Result<(), StorageError> {
-    copy_own(segment, 0..replaced.start, new)?;
+    copy_local(segment, 0..replaced.start, new)?;
     let until = match segment.bytes() {
         bytes if replaced.end >= bytes => end,
         _ => segment.header_at(replaced.end)?.0.base_offset,
     };
     let mut epoch = 0;
-    add_foreign(segment, until, foreign, new, &mut epoch)?;
-    copy_own(segment, replaced.end..segment.bytes(), new)?;
-    fill_up(new, end, epoch)
+    add_remote(segment, until, remote, new, &mut epoch)?;
+    copy_local(segment, replaced.end..segment.bytes(), new)?;
+    pad_to(new, end, epoch)
 }
 
 /// Writes the other replica's batches that lie between the written end and `until`. Its filler
 /// batches may cross these bounds.
-fn add_foreign(
+fn add_remote(
     segment: &Segment,
     until: Offset,
-    foreign: &[u8],
+    remote: &[u8],
     new: &mut CleanedSegment,
     epoch: &mut LeaderEpoch,
 ) -> Result<(), StorageError> {
-    let mut rest = foreign;
+    let mut rest = remote;
     while !rest.is_empty() {
         let header = BatchHeader::parse(rest)?;
         let size = header.size_in_bytes();
@@ -221,7 +224,7 @@ fn add_foreign(
 }
 
 /// Pads the segment with a filler batch so that it ends at `end`.
-fn fill_up(new: &mut CleanedSegment, end: Offset, epoch: LeaderEpoch) -> Result<(), StorageError> {
+fn pad_to(new: &mut CleanedSegment, end: Offset, epoch: LeaderEpoch) -> Result<(), StorageError> {
     if new.next_offset < end {
         let filler = rebuild::filler(new.next_offset, end - 1, epoch);
         new.write(&BatchHeader::parse(&filler)?, &filler)?;
@@ -230,7 +233,7 @@ fn fill_up(new: &mut CleanedSegment, end: Offset, epoch: LeaderEpoch) -> Result<
 }
 
 /// Copies complete batches from the local segment.
-fn copy_own(
+fn copy_local(
     segment: &Segment,
     range: Range<u64>,
     new: &mut CleanedSegment,
@@ -244,7 +247,7 @@ fn copy_own(
                 .map_err(|e| StorageError::io(segment.path(), e))
         };
         read(&mut bytes)?;
-        let mut whole = whole_batches(segment, at, &bytes, new)?;
+        let mut whole = write_complete_batches(segment, at, &bytes, new)?;
         if whole == 0 {
             // The batch is larger than the buffer.
             bytes.resize(
@@ -252,10 +255,10 @@ fn copy_own(
                 0,
             );
             read(&mut bytes)?;
-            whole = whole_batches(segment, at, &bytes, new)?;
+            whole = write_complete_batches(segment, at, &bytes, new)?;
         }
         if whole == 0 {
-            return Err(segment.damaged(at, "truncated batch"));
+            return Err(segment.corrupt_batch(at, "truncated batch"));
         }
         at += whole as u64;
     }
@@ -265,11 +268,11 @@ fn copy_own(
 fn batch_bytes(segment: &Segment, at: u64, bytes: &[u8]) -> Result<usize, StorageError> {
     BatchHeader::parse(bytes)
         .map(|header| header.size_in_bytes())
-        .map_err(|e| segment.damaged(at, &e.to_string()))
+        .map_err(|e| segment.corrupt_batch(at, &e.to_string()))
 }
 
 /// Writes the complete batches at the start of `bytes` and returns their total size.
-fn whole_batches(
+fn write_complete_batches(
     segment: &Segment,
     at: u64,
     bytes: &[u8],
@@ -283,7 +286,7 @@ fn whole_batches(
         let Some(batch) = rest.get(..size) else { break };
         let header = BatchHeader::parse(batch)?;
         if batch_crc(batch) != header.crc || header.base_offset < new.next_offset {
-            return Err(segment.damaged(position, "invalid checksum or offset"));
+            return Err(segment.corrupt_batch(position, "invalid checksum or offset"));
         }
         new.write(&header, batch)?;
         done += size;

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn is_read_as_written_and_damage_shows() {
+    fn round_trips_and_detects_corruption() {
         let dir = crate::test_disk::scratch();
         let read = || CompactionState::read(dir.path());
         assert_eq!(
@@ -107,9 +107,9 @@ mod tests {
         let path = dir.path().join(NAME);
         let bytes = std::fs::read(&path).expect("read the file");
         for at in 0..bytes.len() {
-            let mut damaged = bytes.clone();
-            damaged[at] ^= 4;
-            std::fs::write(&path, damaged).expect("corrupt the file");
+            let mut corrupted = bytes.clone();
+            corrupted[at] ^= 4;
+            std::fs::write(&path, corrupted).expect("corrupt the file");
             assert!(
                 matches!(read(), Err(StorageError::Corrupt { .. })),
                 "byte {at}"

@@ -10,7 +10,7 @@
 //!
 //! Readers of an old segment keep its file alive through their open handle.
 
-use super::Closed;
+use super::ClosedSegment;
 use super::crash_point;
 use super::rewrite::{CLEANED, SPLICED, TXN_SWAP};
 use crate::batch::BatchHeader;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 const SWAP: &str = "swap";
 const INDEXES: [&str; 3] = ["index", "timeindex", "txnindex"];
 /// Indexes that can be rebuilt from the segment alone.
-const REBUILT: [&str; 2] = ["index", "timeindex"];
+const REBUILDABLE: [&str; 2] = ["index", "timeindex"];
 
 impl PartitionLog {
     /// Replaces `old` with `new`, which is durable at the path `written`. Returns false if `old`
@@ -44,14 +44,14 @@ impl PartitionLog {
         &self,
         new: Segment,
         written: &Path,
-        old: &[Closed],
+        old: &[ClosedSegment],
         gone_below: Offset,
     ) -> Result<bool, StorageError> {
         let Some((_, end)) = old.last() else {
             return Ok(false);
         };
         // From here on, gaps below this offset are legitimate, whether or not the swap completes.
-        self.note_compaction(|state| {
+        self.update_compaction_state(|state| {
             state.gaps_below = state.gaps_below.max(*end);
             state.gone_below = state.gone_below.max(gone_below);
         })?;
@@ -60,12 +60,12 @@ impl PartitionLog {
             let mut writer = self.writer.lock();
             // During a catch-up, checkpoints record the earlier state. Its active segment must not
             // change unless it is empty.
-            let copying = writer
-                .before_copy
+            let catching_up = writer
+                .before_catch_up
                 .as_ref()
                 .is_some_and(|b| b.segment_bytes > 0);
             let replaceable = old.iter().all(|(segment, _)| self.may_be_replaced(segment));
-            if writer.swapping || copying || !replaceable || self.place_of(old).is_none() {
+            if writer.swapping || catching_up || !replaceable || self.index_of(old).is_none() {
                 return Ok(false);
             }
             self.check_open()?;
@@ -78,14 +78,14 @@ impl PartitionLog {
         let renamed = self.commit_swap(&new, written, old);
         let mut writer = self.writer.lock();
         if renamed.is_ok()
-            && let Some(place) = self.place_of(old)
+            && let Some(index) = self.index_of(old)
         {
             let mut segments = self.segments.write();
-            segments.splice(place..place + old.len(), [new.clone()]);
+            segments.splice(index..index + old.len(), [new.clone()]);
         }
         drop(writer);
         if renamed.is_ok()
-            && let Err(error) = SegmentIndex::write_whole(&new.index)
+            && let Err(error) = SegmentIndex::write_atomically(&new.index)
         {
             tracing::warn!(
                 "cannot write the indexes of a compacted segment; they will be rebuilt at the \
@@ -96,46 +96,51 @@ impl PartitionLog {
         match renamed {
             Ok(()) => {
                 writer.swapping = false;
-                self.dir_sync.need();
+                self.dir_sync.mark_dirty();
                 self.remove_below_start(&mut writer)?;
                 Ok(true)
             }
-            Err(NotSwapped::Undone(error)) => {
+            Err(SwapError::BeforeCommit(error)) => {
                 writer.swapping = false;
                 Err(error)
             }
-            Err(NotSwapped::Half(error)) => Err(error),
+            Err(SwapError::AfterCommit(error)) => Err(error),
         }
     }
 
     /// The position of `old` in the segment list, if they are still adjacent closed segments.
-    fn place_of(&self, old: &[Closed]) -> Option<usize> {
+    fn index_of(&self, old: &[ClosedSegment]) -> Option<usize> {
         let segments = self.segments.read();
         let (first, end) = (&old.first()?.0, old.last()?.1);
-        let place = segments.iter().position(|s| Arc::ptr_eq(s, first))?;
-        let here = segments.get(place..place + old.len())?;
-        let same = here.iter().zip(old).all(|(s, (o, _))| Arc::ptr_eq(s, o));
-        let next = segments.get(place + old.len())?;
-        (same && next.base_offset == end).then_some(place)
+        let index = segments.iter().position(|s| Arc::ptr_eq(s, first))?;
+        let current = segments.get(index..index + old.len())?;
+        let same = current.iter().zip(old).all(|(s, (o, _))| Arc::ptr_eq(s, o));
+        let next = segments.get(index + old.len())?;
+        (same && next.base_offset == end).then_some(index)
     }
 
-    fn commit_swap(&self, new: &Segment, written: &Path, old: &[Closed]) -> Result<(), NotSwapped> {
+    fn commit_swap(
+        &self,
+        new: &Segment,
+        written: &Path,
+        old: &[ClosedSegment],
+    ) -> Result<(), SwapError> {
         let swap = new.path().with_extension(SWAP);
         // Make the new file's name durable before committing to it.
-        sync_dir(&self.dir).map_err(NotSwapped::Undone)?;
+        sync_dir(&self.dir).map_err(SwapError::BeforeCommit)?;
         crash_point::passed();
         std::fs::rename(written, &swap)
-            .map_err(|e| NotSwapped::Undone(StorageError::io(written, e)))?;
+            .map_err(|e| SwapError::BeforeCommit(StorageError::io(written, e)))?;
         let bases = old.iter().skip(1).map(|(s, _)| s.base_offset);
-        finish(&self.dir, new.base_offset, bases).map_err(NotSwapped::Half)
+        finish(&self.dir, new.base_offset, bases).map_err(SwapError::AfterCommit)
     }
 }
 
-enum NotSwapped {
+enum SwapError {
     /// The swap failed before the commit point and changed nothing.
-    Undone(StorageError),
+    BeforeCommit(StorageError),
     /// The swap failed after the commit point, so disk and memory disagree.
-    Half(StorageError),
+    AfterCommit(StorageError),
 }
 
 /// Performs the steps after the commit point. Idempotent.
@@ -149,7 +154,7 @@ fn finish(
     let log = dir.join(file_name(base, "log"));
     let swap = log.with_extension(SWAP);
     let io = |e: io::Error| StorageError::io(&log, e);
-    remove_files(&log, &REBUILT).map_err(io)?;
+    remove_files(&log, &REBUILDABLE).map_err(io)?;
     let aborted = log.with_extension(TXN_SWAP);
     match std::fs::rename(&aborted, log.with_extension("txnindex")) {
         // Already renamed before a crash, or there are no aborted transactions.
@@ -190,7 +195,7 @@ pub fn recover(dir: &Path) -> Result<(), StorageError> {
 ///
 /// # Errors
 /// Returns an I/O error.
-pub fn forget(dir: &Path) -> Result<(), StorageError> {
+pub fn remove_temp_files(dir: &Path) -> Result<(), StorageError> {
     remove_all(dir, &[CLEANED, SPLICED, SWAP, TXN_SWAP])
 }
 

@@ -13,7 +13,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 #[derive(Default)]
 pub struct Transactions {
     /// Aborted transactions not reached yet, sorted by first offset.
-    ahead: VecDeque<AbortedTransaction>,
+    upcoming: VecDeque<AbortedTransaction>,
     /// Ongoing aborted transactions, and whether any of their records was seen.
     aborted: HashMap<ProducerId, bool>,
     /// Producers of ongoing committed transactions that still have records.
@@ -25,27 +25,27 @@ impl Transactions {
     pub fn new(mut aborted: Vec<AbortedTransaction>) -> Transactions {
         aborted.sort_unstable_by_key(|a| a.first_offset);
         Transactions {
-            ahead: aborted.into(),
+            upcoming: aborted.into(),
             ..Transactions::default()
         }
     }
 
     /// Processes the next batch. Returns true if it can be discarded; a marker only once its delete
     /// horizon has passed.
-    pub fn may_go(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
-        while let Some(next) = self.ahead.front()
+    pub fn is_discardable(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
+        while let Some(next) = self.upcoming.front()
             && next.first_offset <= header.last_offset()
         {
             self.aborted.entry(next.producer_id).or_insert(false);
-            self.ahead.pop_front();
+            self.upcoming.pop_front();
         }
         let producer = header.producer_id;
         if !header.is_control() {
             if !header.is_transactional() {
                 return false;
             }
-            if let Some(records_left) = self.aborted.get_mut(&producer) {
-                *records_left = true;
+            if let Some(has_records) = self.aborted.get_mut(&producer) {
+                *has_records = true;
                 return true;
             }
             self.committed.insert(producer);

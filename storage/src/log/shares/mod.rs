@@ -35,18 +35,27 @@ pub enum ShareState {
     New,
     /// Released, and available for redelivery after `not_before_ms` (milliseconds since the Unix
     /// epoch).
-    Tried { deliveries: u16, not_before_ms: i64 },
+    Available {
+        delivery_count: u16,
+        not_before_ms: i64,
+    },
     /// Acquired by a member.
-    Held { deliveries: u16, member: Arc<str> },
+    Acquired {
+        delivery_count: u16,
+        member: Arc<str>,
+    },
     /// Archived, with its dead letter still to be written.
-    Dead { deliveries: u16, reason: GivenUp },
+    Dead {
+        delivery_count: u16,
+        reason: ArchiveReason,
+    },
     /// Finished; never delivered again.
     Done,
 }
 
 /// The reason why a record was archived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum GivenUp {
+pub enum ArchiveReason {
     /// A member rejected it.
     Rejected,
     /// It reached the delivery limit.
@@ -55,7 +64,7 @@ pub enum GivenUp {
 
 /// The number of records that a group has finished, by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct ShareTotals {
     pub acknowledged: u64,
     pub rejected: u64,
     pub exhausted: u64,
@@ -67,8 +76,8 @@ pub struct Tally {
     pub redelivered: u64,
 }
 
-impl Tally {
-    fn add(&mut self, more: Tally) {
+impl ShareTotals {
+    fn add(&mut self, more: ShareTotals) {
         self.acknowledged += more.acknowledged;
         self.rejected += more.rejected;
         self.exhausted += more.exhausted;
@@ -80,28 +89,28 @@ impl Tally {
 
 /// The number of records in each state from the start offset on, excluding [`ShareState::New`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
-    pub tried: u64,
-    pub held: u64,
+pub struct StateCounts {
+    pub available: u64,
+    pub acquired: u64,
     pub dead: u64,
     /// Finished, but preceded by unfinished records.
     pub done: u64,
 }
 
-impl Counts {
+impl StateCounts {
     fn of(&mut self, state: &ShareState) -> Option<&mut u64> {
         match state {
             ShareState::New => None,
-            ShareState::Tried { .. } => Some(&mut self.tried),
-            ShareState::Held { .. } => Some(&mut self.held),
+            ShareState::Available { .. } => Some(&mut self.available),
+            ShareState::Acquired { .. } => Some(&mut self.acquired),
             ShareState::Dead { .. } => Some(&mut self.dead),
             ShareState::Done => Some(&mut self.done),
         }
     }
 
     /// Records that have been delivered and are not finished.
-    pub fn under_way(&self) -> u64 {
-        self.tried + self.held + self.dead
+    pub fn in_flight(&self) -> u64 {
+        self.available + self.acquired + self.dead
     }
 }
 
@@ -133,8 +142,8 @@ pub struct ShareProgress {
     /// The start offset. All earlier records are finished.
     pub start: Offset,
     runs: Spans<ShareState>,
-    counts: Counts,
-    pub tally: Tally,
+    counts: StateCounts,
+    pub tally: ShareTotals,
 }
 
 impl ShareProgress {
@@ -171,14 +180,14 @@ impl ShareProgress {
             && first < self.start
         {
             self.uncount(first, self.start - 1);
-            self.runs.cut_below(self.start);
+            self.runs.remove_below(self.start);
         }
         if let Some((first, last, ShareState::Done)) = self.runs.first()
             && first == self.start
         {
             self.uncount(first, last);
             self.start = last + 1;
-            self.runs.cut_below(self.start);
+            self.runs.remove_below(self.start);
         }
     }
 
@@ -228,17 +237,17 @@ impl ShareProgress {
         if offset < self.start {
             return ShareState::Done;
         }
-        let mut here = self.runs.within(offset, offset);
-        here.next().map_or(ShareState::New, |run| run.2.clone())
+        let mut spans = self.runs.within(offset, offset);
+        spans.next().map_or(ShareState::New, |run| run.2.clone())
     }
 
     /// The offset from which no record has been delivered.
-    pub fn new_from(&self) -> Offset {
+    pub fn first_undelivered(&self) -> Offset {
         let last = self.runs.iter().next_back();
         last.map_or(self.start, |(_, last, _)| last + 1)
     }
 
-    pub fn counts(&self) -> Counts {
+    pub fn counts(&self) -> StateCounts {
         self.counts
     }
 
@@ -296,7 +305,7 @@ impl Shares {
                 Some(progress.version.since)
             }
             (ShareChange::TakeOver { .. } | ShareChange::Advance { .. }, None) => None,
-            (ShareChange::Forget { .. }, _) => {
+            (ShareChange::Delete { .. }, _) => {
                 self.groups.remove(group);
                 Some(0)
             }

@@ -1,6 +1,6 @@
 //! The stored and replicated encoding of share group progress and its changes.
 
-use super::{GivenUp, Run, ShareProgress, ShareState, ShareVersion, Shares, Tally};
+use super::{ArchiveReason, Run, ShareProgress, ShareState, ShareTotals, ShareVersion, Shares};
 use crate::ids::Offset;
 use bytes::Bytes;
 use prost::Message;
@@ -27,7 +27,7 @@ pub enum ShareChange {
         follows: ShareVersion,
         step: ShareStep,
     },
-    Forget {
+    Delete {
         group: String,
         follows: ShareVersion,
     },
@@ -41,7 +41,7 @@ pub struct ShareStep {
     pub start: Option<Offset>,
     pub runs: Vec<Run>,
     /// Increments to the group's totals.
-    pub tally: Tally,
+    pub tally: ShareTotals,
 }
 
 impl ShareStep {
@@ -63,7 +63,7 @@ impl ShareChange {
             ShareChange::Begin { group, .. }
             | ShareChange::TakeOver { group, .. }
             | ShareChange::Advance { group, .. }
-            | ShareChange::Forget { group, .. } => group,
+            | ShareChange::Delete { group, .. } => group,
         }
     }
 
@@ -72,7 +72,7 @@ impl ShareChange {
             ShareChange::Begin { follows, .. }
             | ShareChange::TakeOver { follows, .. }
             | ShareChange::Advance { follows, .. }
-            | ShareChange::Forget { follows, .. } => *follows,
+            | ShareChange::Delete { follows, .. } => *follows,
         }
     }
 
@@ -95,7 +95,7 @@ impl ShareChange {
                 record.runs = Some(RunsRecord::of(step.runs.iter().cloned()));
                 record.tally = Some(TallyRecord::of(step.tally));
             }
-            ShareChange::Forget { .. } => record.kind = FORGET,
+            ShareChange::Delete { .. } => record.kind = DELETE,
         }
         record.encode_to_vec().into()
     }
@@ -127,7 +127,7 @@ impl ShareChange {
                     tally: record.tally.unwrap_or_default().tally(),
                 },
             }),
-            FORGET => Ok(ShareChange::Forget { group, follows }),
+            DELETE => Ok(ShareChange::Delete { group, follows }),
             other => Err(format!("unknown share group change kind {other}")),
         }
     }
@@ -135,7 +135,7 @@ impl ShareChange {
 
 const BEGIN: u32 = 1;
 const ADVANCE: u32 = 2;
-const FORGET: u32 = 3;
+const DELETE: u32 = 3;
 const TAKE_OVER: u32 = 4;
 
 #[derive(Clone, PartialEq, Message)]
@@ -218,8 +218,8 @@ struct TallyRecord {
 }
 
 const NEW: u32 = 0;
-const TRIED: u32 = 1;
-const HELD: u32 = 2;
+const AVAILABLE: u32 = 1;
+const ACQUIRED: u32 = 2;
 const DEAD: u32 = 3;
 const DONE: u32 = 4;
 
@@ -229,26 +229,32 @@ const EXHAUSTED: i64 = 2;
 impl RunsRecord {
     fn of(runs: impl Iterator<Item = Run>) -> RunsRecord {
         let mut record = RunsRecord::default();
-        let mut places: HashMap<Arc<str>, i64> = HashMap::new();
+        let mut member_indexes: HashMap<Arc<str>, i64> = HashMap::new();
         for run in runs {
             let (state, deliveries, detail) = match run.state {
                 ShareState::New => (NEW, 0, 0),
-                ShareState::Tried {
-                    deliveries,
+                ShareState::Available {
+                    delivery_count: deliveries,
                     not_before_ms,
-                } => (TRIED, deliveries, not_before_ms),
-                ShareState::Held { deliveries, member } => {
+                } => (AVAILABLE, deliveries, not_before_ms),
+                ShareState::Acquired {
+                    delivery_count: deliveries,
+                    member,
+                } => {
                     let next = record.members.len() as i64;
-                    let place = *places.entry(member.clone()).or_insert_with(|| {
+                    let member_index = *member_indexes.entry(member.clone()).or_insert_with(|| {
                         record.members.push(member.to_string());
                         next
                     });
-                    (HELD, deliveries, place)
+                    (ACQUIRED, deliveries, member_index)
                 }
-                ShareState::Dead { deliveries, reason } => {
+                ShareState::Dead {
+                    delivery_count: deliveries,
+                    reason,
+                } => {
                     let reason = match reason {
-                        GivenUp::Rejected => REJECTED,
-                        GivenUp::Exhausted => EXHAUSTED,
+                        ArchiveReason::Rejected => REJECTED,
+                        ArchiveReason::Exhausted => EXHAUSTED,
                     };
                     (DEAD, deliveries, reason)
                 }
@@ -272,25 +278,25 @@ impl RunsRecord {
             let deliveries = run.deliveries.try_into().unwrap_or(u16::MAX);
             let state = match (run.state, run.detail) {
                 (NEW, _) => ShareState::New,
-                (TRIED, not_before_ms) => ShareState::Tried {
-                    deliveries,
+                (AVAILABLE, not_before_ms) => ShareState::Available {
+                    delivery_count: deliveries,
                     not_before_ms,
                 },
-                (HELD, place) => {
-                    let place = usize::try_from(place).ok();
-                    let member = place.and_then(|place| members.get(place));
-                    ShareState::Held {
-                        deliveries,
+                (ACQUIRED, member_index) => {
+                    let member_index = usize::try_from(member_index).ok();
+                    let member = member_index.and_then(|member_index| members.get(member_index));
+                    ShareState::Acquired {
+                        delivery_count: deliveries,
                         member: member.ok_or_else(unknown)?.clone(),
                     }
                 }
                 (DEAD, REJECTED) => ShareState::Dead {
-                    deliveries,
-                    reason: GivenUp::Rejected,
+                    delivery_count: deliveries,
+                    reason: ArchiveReason::Rejected,
                 },
                 (DEAD, EXHAUSTED) => ShareState::Dead {
-                    deliveries,
-                    reason: GivenUp::Exhausted,
+                    delivery_count: deliveries,
+                    reason: ArchiveReason::Exhausted,
                 },
                 (DONE, _) => ShareState::Done,
                 _ => return Err(unknown()),
@@ -306,7 +312,7 @@ impl RunsRecord {
 }
 
 impl TallyRecord {
-    fn of(tally: Tally) -> TallyRecord {
+    fn of(tally: ShareTotals) -> TallyRecord {
         TallyRecord {
             acknowledged: tally.acknowledged,
             rejected: tally.rejected,
@@ -317,8 +323,8 @@ impl TallyRecord {
         }
     }
 
-    fn tally(&self) -> Tally {
-        Tally {
+    fn tally(&self) -> ShareTotals {
+        ShareTotals {
             acknowledged: self.acknowledged,
             rejected: self.rejected,
             exhausted: self.exhausted,

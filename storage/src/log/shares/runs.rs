@@ -95,7 +95,7 @@ impl<T: Clone + PartialEq> Spans<T> {
     }
 
     /// Removes all offsets below `start`.
-    pub fn cut_below(&mut self, start: Offset) {
+    pub fn remove_below(&mut self, start: Offset) {
         if let Some((&first, _)) = self.0.first_key_value()
             && first < start
         {

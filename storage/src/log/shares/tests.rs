@@ -7,20 +7,27 @@ use proptest::sample::select;
 const OFFSETS: Offset = 24;
 
 fn any_state() -> impl Strategy<Value = ShareState> {
-    let tried = |deliveries| ShareState::Tried {
-        deliveries,
+    let available = |deliveries| ShareState::Available {
+        delivery_count: deliveries,
         not_before_ms: 7,
     };
-    let held = |(deliveries, member)| ShareState::Held {
-        deliveries,
+    let acquired = |(deliveries, member)| ShareState::Acquired {
+        delivery_count: deliveries,
         member: Arc::from(member),
     };
-    let dead = |(deliveries, reason)| ShareState::Dead { deliveries, reason };
+    let dead = |(deliveries, reason)| ShareState::Dead {
+        delivery_count: deliveries,
+        reason,
+    };
     prop_oneof![
         Just(ShareState::New),
-        (1..3u16).prop_map(tried),
-        (1..3u16, select(vec!["ann", "ben"])).prop_map(held),
-        (1..3u16, select(vec![GivenUp::Rejected, GivenUp::Exhausted])).prop_map(dead),
+        (1..3u16).prop_map(available),
+        (1..3u16, select(vec!["ann", "ben"])).prop_map(acquired),
+        (
+            1..3u16,
+            select(vec![ArchiveReason::Rejected, ArchiveReason::Exhausted])
+        )
+            .prop_map(dead),
         Just(ShareState::Done),
         Just(ShareState::Done),
     ]
@@ -41,9 +48,9 @@ fn any_step() -> impl Strategy<Value = ShareStep> {
     (start, runs, 0..3u64).prop_map(|(start, runs, acknowledged)| ShareStep {
         start,
         runs,
-        tally: Tally {
+        tally: ShareTotals {
             acknowledged,
-            ..Tally::default()
+            ..ShareTotals::default()
         },
     })
 }
@@ -63,7 +70,7 @@ fn advance(follows: ShareVersion, step: ShareStep) -> ShareChange {
 
 proptest! {
     #[test]
-    fn progress_is_what_a_list_of_all_offsets_says(steps in proptest::collection::vec(any_step(), 1..12)) {
+    fn progress_matches_a_per_offset_model(steps in proptest::collection::vec(any_step(), 1..12)) {
         let mut progress = ShareProgress::begin(5, 0);
         let mut start = 0;
         let mut model = vec![ShareState::New; OFFSETS as usize];
@@ -86,7 +93,7 @@ proptest! {
                 let known = (offset..OFFSETS).find(|o| model[*o as usize] != ShareState::New);
                 prop_assert_eq!(next.map(|run| run.first.max(offset)), known);
             }
-            let mut counts = Counts::default();
+            let mut counts = StateCounts::default();
             for state in &model[start as usize..] {
                 if let Some(count) = counts.of(state) {
                     *count += 1;
@@ -94,7 +101,7 @@ proptest! {
             }
             prop_assert_eq!(progress.counts(), counts);
             let had = (0..OFFSETS).rfind(|o| model[*o as usize] != ShareState::New);
-            prop_assert_eq!(progress.new_from(), had.map_or(start, |last| last + 1));
+            prop_assert_eq!(progress.first_undelivered(), had.map_or(start, |last| last + 1));
             let runs: Vec<Run> = progress.runs().collect();
             for pair in runs.windows(2) {
                 let meet = pair[0].last + 1 == pair[1].first;
@@ -107,14 +114,14 @@ proptest! {
     }
 
     #[test]
-    fn changes_come_back_from_their_bytes(step in any_step(), since: u64, changes: u64) {
+    fn changes_round_trip(step in any_step(), since: u64, changes: u64) {
         let (group, follows) = ("g".to_owned(), version(since, changes));
         let start = step.start.unwrap_or_default();
         for change in [
             advance(follows, step),
             ShareChange::Begin { group: group.clone(), follows, start },
             ShareChange::TakeOver { group: group.clone(), follows },
-            ShareChange::Forget { group, follows },
+            ShareChange::Delete { group, follows },
         ] {
             prop_assert_eq!(ShareChange::from_bytes(&change.to_bytes()), Ok(change));
         }
@@ -122,7 +129,7 @@ proptest! {
 }
 
 #[test]
-fn a_change_that_was_decided_from_another_version_changes_nothing() {
+fn a_change_based_on_another_version_is_ignored() {
     let group = || "g".to_owned();
     let begin = |follows, start| ShareChange::Begin {
         group: group(),
@@ -133,7 +140,7 @@ fn a_change_that_was_decided_from_another_version_changes_nothing() {
         group: group(),
         follows,
     };
-    let forget = |follows| ShareChange::Forget {
+    let delete = |follows| ShareChange::Delete {
         group: group(),
         follows,
     };
@@ -150,7 +157,7 @@ fn a_change_that_was_decided_from_another_version_changes_nothing() {
     );
     assert_eq!(shares.apply(11, &advance(version(8, 0), nothing())), None);
     assert_eq!(shares.get("g").map(|progress| progress.start), Some(3));
-    assert_eq!(shares.apply(12, &forget(version(8, 1))), Some(0));
+    assert_eq!(shares.apply(12, &delete(version(8, 1))), Some(0));
     assert_eq!(shares.get("g"), None);
     // Changes still in flight belong to the deleted incarnation of the group.
     assert_eq!(shares.apply(13, &begin(none, 5)), Some(13));
@@ -162,7 +169,7 @@ fn a_change_that_was_decided_from_another_version_changes_nothing() {
 /// Two writers each have several changes in flight. When one writer's change is lost, its next
 /// change must not apply on top of the other's.
 #[test]
-fn who_takes_over_is_followed_by_nobody_else() {
+fn a_takeover_fences_the_previous_writer() {
     let done = |first, last| {
         let state = ShareState::Done;
         let runs = vec![Run { first, last, state }];

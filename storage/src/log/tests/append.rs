@@ -2,7 +2,7 @@ use super::*;
 use proptest::prelude::*;
 
 #[test]
-fn offsets_follow_each_other_and_nothing_else_changes() {
+fn append_assigns_consecutive_offsets_and_preserves_other_bytes() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let sent: Vec<Bytes> = [3, 1, 7].map(|n| Sample::of(n, 20, 50).build()).to_vec();
@@ -49,7 +49,7 @@ fn segments_roll_by_size() {
 }
 
 #[test]
-fn a_batch_larger_than_a_segment_gets_one_of_its_own() {
+fn an_oversized_batch_gets_its_own_segment() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let large = Sample::of(1, 10_000, 1);
@@ -84,7 +84,7 @@ fn segments_roll_by_age() {
 }
 
 #[test]
-fn a_smaller_segment_size_holds_from_the_next_batch_on() {
+fn a_smaller_segment_size_applies_to_the_next_batch() {
     let dir = scratch();
     let log = open(dir.path(), None);
     append(&log, &Sample::of(1, 800, 1), 1);
@@ -97,7 +97,7 @@ fn a_smaller_segment_size_holds_from_the_next_batch_on() {
 }
 
 #[test]
-fn a_deleted_log_says_so_and_leaves_readers_their_bytes() {
+fn a_deleted_log_returns_closed_and_existing_reads_stay_valid() {
     let dir = scratch();
     let log = open(&dir.path().join("topic-3"), None);
     append(&log, &Sample::default(), 1);
@@ -116,7 +116,7 @@ fn a_deleted_log_says_so_and_leaves_readers_their_bytes() {
 /// A flush that started before a topic was deleted must not write into the directory of a new topic
 /// of the same name.
 #[test]
-fn a_flush_under_way_leaves_nothing_in_a_folder_that_is_removed() {
+fn a_flush_in_flight_creates_no_files_in_a_removed_dir() {
     let dir = scratch();
     let dir = dir.path().join("topic-3");
     let log = open(&dir, None);
@@ -259,7 +259,7 @@ proptest! {
 }
 
 #[test]
-fn a_fenced_batch_takes_effect_in_its_own_place_and_epoch_only() {
+fn a_fenced_batch_applies_only_at_its_offset_and_epoch() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let at = |base_offset, epoch| {
@@ -283,17 +283,17 @@ fn a_fenced_batch_takes_effect_in_its_own_place_and_epoch_only() {
 }
 
 #[test]
-fn what_was_written_while_nobody_read_may_have_left_the_cache() {
+fn batches_written_without_readers_may_be_uncached() {
     let dir = scratch();
     let log = open_with(dir.path(), LogConfig::default(), None).expect("the log opens");
     append(&log, &Sample::of(2, 100_000, 1), 4);
-    log.set_leads(false);
+    log.set_leader(false);
     append(&log, &Sample::of(2, 100_000, 2), 4);
     let is_cold = |offsets: std::ops::Range<Offset>| -> Vec<bool> {
         offsets.map(|o| log.may_have_left_cache(o)).collect()
     };
     assert_eq!(is_cold(2..5), [true, true, false]);
-    log.note_reader();
+    log.record_follower_fetch();
     append(&log, &Sample::of(2, 100_000, 3), 5);
     assert_eq!(is_cold(2..6), [true, true, false, false]);
     assert_eq!(headers(&bytes_from(&log, 0)).len(), 3);

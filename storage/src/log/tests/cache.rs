@@ -1,19 +1,19 @@
 //! Tests which pages a replica leaves in the page cache.
 
 use super::*;
-use crate::log::in_turn_to_sync;
+use crate::log::with_batched_writeback;
 use crate::test_disk::{cached, on_disk};
 use std::fs::File;
 use std::ops::Range;
 
 /// Returns a log with one batch, and that batch.
-fn begun(dir: &Path, leads: bool, compact: bool) -> (PartitionLog, Bytes) {
+fn log_with_one_batch(dir: &Path, is_leader: bool, compact: bool) -> (PartitionLog, Bytes) {
     let config = LogConfig {
         compact,
         ..LogConfig::default()
     };
     let log = open_with(dir, config, None).expect("the log opens");
-    log.set_leads(leads);
+    log.set_leader(is_leader);
     let batch = Sample::of(1, 100_000, 1).build();
     apply_entry(&log, 1, &batch);
     flush(&log);
@@ -26,16 +26,16 @@ fn pages(log: &PartitionLog, part: Range<u64>) -> Option<u64> {
 }
 
 #[test]
-fn a_checkpoint_lets_go_of_pages_that_nobody_reads() {
-    for (leads, compact) in [(false, false), (true, false), (false, true)] {
+fn a_checkpoint_evicts_pages_without_readers() {
+    for (is_leader, compact) in [(false, false), (true, false), (false, true)] {
         let Some(dir) = on_disk() else { return };
-        let (log, batch) = begun(dir.path(), leads, compact);
+        let (log, batch) = log_with_one_batch(dir.path(), is_leader, compact);
         (2..=4).for_each(|index| apply_entry(&log, index, &batch));
         flush(&log);
         let Some(left) = pages(&log, 200_000..300_000) else {
             return;
         };
-        assert_eq!(left > 0, leads || compact, "{leads}, {compact}");
+        assert_eq!(left > 0, is_leader || compact, "{is_leader}, {compact}");
         assert_eq!(log.may_have_left_cache(2), left == 0);
         assert_eq!(
             pages(&log, 0..1),
@@ -46,12 +46,12 @@ fn a_checkpoint_lets_go_of_pages_that_nobody_reads() {
 }
 
 #[test]
-fn a_page_that_the_next_write_begins_in_is_not_forgotten() {
+fn the_page_of_the_next_write_is_not_evicted() {
     let Some(dir) = on_disk() else { return };
-    let (log, batch) = begun(dir.path(), false, false);
+    let (log, batch) = log_with_one_batch(dir.path(), false, false);
     let size = batch.len() as u64;
     for index in 2..=4 {
-        sync_ahead(&log, index, index - 2, &batch);
+        sync_speculative(&log, index, index - 2, &batch);
         let Some(left) = pages(&log, size..index * size) else {
             return;
         };
@@ -60,17 +60,17 @@ fn a_page_that_the_next_write_begins_in_is_not_forgotten() {
 }
 
 #[test]
-fn a_page_that_an_earlier_batch_will_end_in_is_not_forgotten() {
+fn a_page_shared_with_an_unwritten_batch_is_not_evicted() {
     let Some(dir) = on_disk() else { return };
-    let (log, batch) = begun(dir.path(), false, false);
-    sync_ahead(&log, 3, 1, &batch);
+    let (log, batch) = log_with_one_batch(dir.path(), false, false);
+    sync_speculative(&log, 3, 1, &batch);
     let from = 2 * batch.len() as u64;
     assert_ne!(pages(&log, from..from + 1), Some(0));
 }
 
 /// Creates `logs` logs with one batch of `bytes` each. At each log's turn to sync, counts the logs
 /// whose data has been written back.
-fn sent_in_turn(logs: usize, bytes: usize) -> Option<Vec<usize>> {
+fn written_back_per_turn(logs: usize, bytes: usize) -> Option<Vec<usize>> {
     let dir = on_disk()?;
     let batch = Sample::of(1, bytes, 1).build();
     let written = |number: usize| {
@@ -85,16 +85,16 @@ fn sent_in_turn(logs: usize, bytes: usize) -> Option<Vec<usize>> {
         let is_sent = |(_, file): &(_, File)| Some(usize::from(cached(file, 0..0)?.dirty == 0));
         all.iter().map(is_sent).sum()
     };
-    let in_turn = in_turn_to_sync(&all, |(log, _)| Some(log));
+    let in_turn = with_batched_writeback(&all, |(log, _)| Some(log));
     in_turn.map(sent).collect()
 }
 
 #[test]
-fn logs_that_are_synced_in_turn_send_their_pages_some_at_a_time() {
+fn batch_flush_starts_writeback_in_chunks() {
     let many = [[64; 64].as_slice(), &[70; 6]].concat();
     for (bytes, expected) in [(1_000, many), (450_000, vec![5, 5, 5, 5, 5, 7, 7])] {
         // The kernel may write back everything at any time if other processes write a lot.
-        let mut tries = (0..20).map(|_| sent_in_turn(expected.len(), bytes));
-        assert!(tries.any(|sent| sent.is_none_or(|sent| sent == expected)));
+        let mut attempts = (0..20).map(|_| written_back_per_turn(expected.len(), bytes));
+        assert!(attempts.any(|sent| sent.is_none_or(|sent| sent == expected)));
     }
 }

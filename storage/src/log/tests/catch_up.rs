@@ -17,12 +17,12 @@ fn source(dir: &Path, start: Offset) -> PartitionLog {
 pub(super) fn copy(
     from: &PartitionLog,
     to: &PartitionLog,
-    piece: usize,
+    chunk_bytes: usize,
 ) -> Result<(), StorageError> {
     let manifest = from.manifest();
     let (mut next, end) = to.begin_catch_up(&manifest)?;
     while next < end {
-        let read = from.read(next, end, piece, true)?;
+        let read = from.read(next, end, chunk_bytes, true)?;
         to.append_copied(&read.slices.concat())?;
         next = to.log_end_offset();
     }
@@ -49,12 +49,12 @@ fn assert_same(one: &PartitionLog, two: &PartitionLog) {
 }
 
 #[test]
-fn an_empty_replica_becomes_the_same() {
-    for (start, piece) in [(0, 1), (0, 1_000), (30, 1), (31, 5_000), (88, 1), (90, 1)] {
+fn an_empty_replica_catches_up() {
+    for (start, chunk_bytes) in [(0, 1), (0, 1_000), (30, 1), (31, 5_000), (88, 1), (90, 1)] {
         let dirs = (scratch(), scratch());
         let from = source(dirs.0.path(), start);
         let to = open(dirs.1.path(), None);
-        copy(&from, &to, piece).expect("copied");
+        copy(&from, &to, chunk_bytes).expect("copied");
         assert_same(&from, &to);
         // Both logs handle further appends alike, including duplicates.
         for (producer, sequence) in [(1, 21), (1, 18), (0, 24), (9, 0)] {
@@ -69,7 +69,7 @@ fn an_empty_replica_becomes_the_same() {
 }
 
 #[test]
-fn a_replica_that_is_behind_copies_only_what_it_lacks() {
+fn a_lagging_replica_copies_only_missing_batches() {
     for start in [0, 10, 40] {
         let dirs = (scratch(), scratch());
         let from = source(dirs.0.path(), 0);
@@ -89,7 +89,7 @@ fn a_replica_that_is_behind_copies_only_what_it_lacks() {
 }
 
 #[test]
-fn known_batches_are_skipped_and_wrong_ones_refused() {
+fn known_batches_are_skipped_and_invalid_ones_rejected() {
     let dirs = (scratch(), scratch());
     let from = source(dirs.0.path(), 0);
     let to = open(dirs.1.path(), None);
@@ -103,21 +103,21 @@ fn known_batches_are_skipped_and_wrong_ones_refused() {
     to.append_copied(&all[..five + sizes[5]])
         .expect("overlapping");
     assert_eq!(to.log_end_offset(), 18);
-    let refused = |bytes: &[u8]| {
+    let assert_rejected = |bytes: &[u8]| {
         let before = (to.log_end_offset(), to.size_bytes());
         assert!(to.append_copied(bytes).is_err());
         assert_eq!((to.log_end_offset(), to.size_bytes()), before);
     };
     let next = &all[five + sizes[5]..];
     // Truncated, corrupt and with a gap.
-    refused(&next[..sizes[6] - 1]);
-    refused(&next[..10]);
-    let mut damaged = next.to_vec();
-    damaged[sizes[6] + 70] ^= 1;
-    refused(&damaged);
-    refused(&next[sizes[6]..]);
+    assert_rejected(&next[..sizes[6] - 1]);
+    assert_rejected(&next[..10]);
+    let mut corrupted = next.to_vec();
+    corrupted[sizes[6] + 70] ^= 1;
+    assert_rejected(&corrupted);
+    assert_rejected(&next[sizes[6]..]);
     let hole = [&next[..sizes[6]], &next[sizes[6] + sizes[7]..]].concat();
-    refused(&hole);
+    assert_rejected(&hole);
     to.append_copied(next).expect("copied");
     assert!(to.finish_catch_up(b"\xff").is_err());
     to.finish_catch_up(&from.manifest()).expect("the same end");

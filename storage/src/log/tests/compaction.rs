@@ -4,7 +4,7 @@ use super::*;
 use crate::batch::for_each_record;
 use crate::compression::Compression;
 use crate::log::compaction::crash_point;
-use crate::log::{CompactionReport, CompactionRun, ForeignBatches, Pace};
+use crate::log::{CompactionReport, CompactionRun, RemoteBatches, Throttle};
 use proptest::prelude::*;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -51,13 +51,13 @@ fn records(log: &PartitionLog) -> BTreeMap<Offset, Contents> {
 
 pub(super) fn compact_at(log: &PartitionLog, now_ms: i64, memory_bytes: usize) -> CompactionReport {
     let closed_before = log.active_base_offset();
-    let pace = Pace::new(0);
+    let throttle = Throttle::new(0);
     log.compact(&CompactionRun {
         now_ms,
         closed_before,
         memory_bytes,
-        pace: &pace,
-        go_on: &|| true,
+        throttle: &throttle,
+        should_continue: &|| true,
     })
     .expect("compacted")
 }
@@ -75,7 +75,7 @@ fn update(key: u8, value: Option<usize>, timestamp: i64) -> Sample {
 }
 
 #[test]
-fn the_last_record_of_each_key_stays_where_it_was() {
+fn the_last_record_of_each_key_keeps_its_offset() {
     let dir = scratch();
     let log = open_compacted(dir.path(), None);
     for i in 0..100_i64 {
@@ -90,7 +90,7 @@ fn the_last_record_of_each_key_stays_where_it_was() {
     let need = log.compaction_need(0).expect("closed segments");
     assert_eq!((need.dirty_ratio, need.is_due), (1.0, true));
     let report = compact_at(&log, 5_000, 1 << 20);
-    assert_eq!((report.rounds, report.damaged_at), (1, None));
+    assert_eq!((report.rounds, report.corrupt_at), (1, None));
     assert_eq!(report.records_read as i64, closed);
     let after = records(&log);
     let mut last = HashMap::new();
@@ -119,7 +119,7 @@ fn the_last_record_of_each_key_stays_where_it_was() {
 }
 
 #[test]
-fn tombstones_stay_for_their_time_and_go_without_new_records() {
+fn tombstones_expire_after_delete_retention_without_new_records() {
     let dir = scratch();
     let log = open_compacted(dir.path(), None);
     for key in 0..20 {
@@ -260,7 +260,7 @@ fn readers_keep_the_segments_they_have() {
 }
 
 #[test]
-fn damage_stops_compaction_and_is_told_of() {
+fn corruption_stops_compaction_and_is_reported() {
     let dir = scratch();
     let log = open_compacted(dir.path(), None);
     for i in 0..60 {
@@ -272,11 +272,11 @@ fn damage_stops_compaction_and_is_told_of() {
     std::fs::write(&third.path, &bytes).expect("corrupt the segment");
     let files = log.segments();
     let report = compact_at(&log, 2_000, 1 << 20);
-    assert_eq!(report.damaged_at, Some(third.base_offset));
+    assert_eq!(report.corrupt_at, Some(third.base_offset));
     assert_eq!(log.segments(), files);
     bytes[90] ^= 1;
     std::fs::write(&third.path, &bytes).expect("restore the segment");
-    assert_eq!(compact_at(&log, 2_000, 1 << 20).damaged_at, None);
+    assert_eq!(compact_at(&log, 2_000, 1 << 20).corrupt_at, None);
     assert!(log.size_bytes() < files.iter().map(|s| s.bytes).sum());
 }
 
@@ -486,7 +486,7 @@ impl Run {
             Step::FollowerCompact => {
                 let _ = flush(&self.follower);
                 let report = compact_at(&self.follower, self.now_ms, 1 << 20);
-                assert_eq!(report.damaged_at, None);
+                assert_eq!(report.corrupt_at, None);
             }
         }
         let found = self.model.visible(records(&self.log));
@@ -498,15 +498,15 @@ impl Run {
         let images = Rc::new(RefCell::new(Vec::new()));
         let (dir, kept) = (self.dir.path().to_owned(), images.clone());
         let mut passed = 0;
-        let look = move || {
+        let hook = move || {
             passed += 1;
             if passed % 5 == 0 || passed < 4 {
                 kept.borrow_mut().push(super::crash::copy_dir(&dir));
             }
         };
         let work = || compact_at(&self.log, self.now_ms, memory_bytes);
-        let report = crash_point::watch(look, work);
-        assert_eq!(report.damaged_at, None);
+        let report = crash_point::watch(hook, work);
+        assert_eq!(report.corrupt_at, None);
         images.take()
     }
 
@@ -590,7 +590,7 @@ pub(super) fn last_of_keys(records: &BTreeMap<Offset, Contents>) -> BTreeMap<Vec
 }
 
 /// A replica's batches for a range of offsets, possibly with some beyond it.
-fn foreign(from: &PartitionLog, range: std::ops::Range<Offset>) -> Vec<u8> {
+fn remote_batches(from: &PartitionLog, range: std::ops::Range<Offset>) -> Vec<u8> {
     let mut out = Vec::new();
     let mut next = range.start.max(from.log_start_offset());
     while next < range.end {
@@ -602,7 +602,7 @@ fn foreign(from: &PartitionLog, range: std::ops::Range<Offset>) -> Vec<u8> {
 }
 
 /// Copies like a peer.
-pub(super) fn copy(from: &PartitionLog, to: &PartitionLog, piece: usize) {
+pub(super) fn copy(from: &PartitionLog, to: &PartitionLog, chunk_bytes: usize) {
     let manifest = from.manifest();
     if to.needs_refresh(&manifest).expect("a manifest") {
         to.close_segment_of(to.log_end_offset() - 1);
@@ -613,13 +613,13 @@ pub(super) fn copy(from: &PartitionLog, to: &PartitionLog, piece: usize) {
                 .refresh(range.start, closed_before)
                 .expect("begun")
                 .expect("the segment exists");
-            refresh.add(&foreign(from, range)).expect("added");
+            refresh.add(&remote_batches(from, range)).expect("added");
             to.finish_refresh(refresh).expect("refreshed");
         }
     }
     let (mut next, end) = to.begin_catch_up(&manifest).expect("begun");
     while next < end {
-        let read = from.read(next, end, piece, true).expect("a read");
+        let read = from.read(next, end, chunk_bytes, true).expect("a read");
         let bytes = read.slices.concat();
         if read.sparse {
             to.append_copied_sparse(&bytes, read.next_offset.min(end), from.gone_below())
@@ -638,7 +638,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(if cfg!(debug_assertions) { 24 } else { 500 }))]
 
     #[test]
-    fn is_as_in_a_model_that_remembers_everything(steps in prop::collection::vec(step(), 1..120)) {
+    fn compaction_matches_the_model(steps in prop::collection::vec(step(), 1..120)) {
         let mut run = Run::new();
         for step in steps {
             run.apply(step);
@@ -656,7 +656,7 @@ proptest! {
 /// Nothing is appended after the last segment is rolled and compacted. Found by the broker
 /// simulation, seeds 3158 and 3196.
 #[test]
-fn a_compacted_log_at_rest_is_readable_after_any_number_of_starts() {
+fn an_idle_compacted_log_survives_repeated_restarts() {
     let dir = scratch();
     let log = open_compacted(dir.path(), None);
     for round in 0..3 {
@@ -692,7 +692,7 @@ fn a_compacted_log_at_rest_is_readable_after_any_number_of_starts() {
 }
 
 #[test]
-fn what_a_gone_tombstone_deleted_is_gone_on_a_replica_that_was_away() {
+fn a_replica_that_missed_an_expired_tombstone_deletes_the_key() {
     let dirs = (scratch(), scratch());
     let log = open_compacted(dirs.0.path(), None);
     for key in 0..20 {
@@ -720,9 +720,9 @@ fn what_a_gone_tombstone_deleted_is_gone_on_a_replica_that_was_away() {
 /// A compacted replica repairs an uncompacted one and vice versa, in closed segments and in the
 /// active one.
 #[test]
-fn damage_is_mended_from_a_replica_that_has_compacted_otherwise() {
-    for here_first in [false, true] {
-        for damaged_offset in [3, 30, 61, 118] {
+fn corruption_is_repaired_from_a_differently_compacted_replica() {
+    for compact_local in [false, true] {
+        for corrupt_offset in [3, 30, 61, 118] {
             let dirs = (scratch(), scratch());
             let logs = (
                 open_compacted(dirs.0.path(), None),
@@ -733,36 +733,36 @@ fn damage_is_mended_from_a_replica_that_has_compacted_otherwise() {
                 append(&logs.0, &sample, 1);
                 append(&logs.1, &sample, 1);
             }
-            let compacting = if here_first { &logs.0 } else { &logs.1 };
+            let compacting = if compact_local { &logs.0 } else { &logs.1 };
             compact_at(compacting, 2_000, 1 << 20);
             let expected = last_of_keys(&records(&logs.0));
             let offset = *records(&logs.0)
-                .range(damaged_offset..)
+                .range(corrupt_offset..)
                 .next()
                 .expect("a record")
                 .0;
-            super::mend::damage(&logs.0, offset, 70);
+            super::repair::corrupt(&logs.0, offset, 70);
             assert!(logs.0.read(offset, Offset::MAX, 1 << 20, true).is_err());
 
-            let stretch = logs.0.stretch_of(offset).expect("a byte range");
-            let bytes = foreign(&logs.1, stretch.from..stretch.until);
+            let range = logs.0.byte_range_of(offset).expect("a byte range");
+            let bytes = remote_batches(&logs.1, range.from..range.until);
             logs.0.close_segment_of(offset);
             let closed_before = logs.0.active_base_offset();
             let _ = flush(&logs.0);
-            let batches = ForeignBatches {
+            let batches = RemoteBatches {
                 bytes: &bytes,
                 gone_below: 0,
             };
             logs.0
-                .splice(&stretch, closed_before, batches)
+                .splice(&range, closed_before, batches)
                 .expect("repair the segment");
             assert_eq!(last_of_keys(&records(&logs.0)), expected);
             assert!(logs.0.read(offset, Offset::MAX, 1 << 20, true).is_ok());
-            let missed = ForeignBatches {
+            let missed = RemoteBatches {
                 gone_below: 120,
                 ..batches
             };
-            assert!(logs.0.splice(&stretch, closed_before, missed).is_err());
+            assert!(logs.0.splice(&range, closed_before, missed).is_err());
             let checkpoint = flush(&logs.0);
             drop(logs.0);
             let again = open_compacted(dirs.0.path(), Some(&checkpoint));

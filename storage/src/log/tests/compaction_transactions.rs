@@ -4,7 +4,7 @@
 use super::compaction::{Contents, compact_at, copy, last_of_keys, open_compacted};
 use super::*;
 use crate::batch::{EndTxnMarker, for_each_record};
-use crate::log::TxnStanding;
+use crate::log::TxnStatus;
 use crate::log::compaction::crash_point;
 use proptest::prelude::*;
 use std::cell::RefCell;
@@ -45,7 +45,7 @@ fn committed(log: &PartitionLog) -> BTreeMap<Offset, Contents> {
     let stable = log.last_stable_offset();
     let mut aborted = log.aborted_transactions(0, stable).expect("an index");
     aborted.sort_by_key(|a| a.first_offset);
-    let mut ahead = aborted.into_iter().peekable();
+    let mut upcoming = aborted.into_iter().peekable();
     let mut hidden = HashSet::new();
     let mut found = BTreeMap::new();
     let bytes = bytes_from(log, 0);
@@ -56,7 +56,7 @@ fn committed(log: &PartitionLog) -> BTreeMap<Offset, Contents> {
         if header.base_offset >= stable {
             break;
         }
-        while let Some(next) = ahead.next_if(|a| a.first_offset <= header.last_offset()) {
+        while let Some(next) = upcoming.next_if(|a| a.first_offset <= header.last_offset()) {
             hidden.insert(next.producer_id);
         }
         if header.is_control() {
@@ -148,9 +148,9 @@ impl Run {
         *sequence += records.len() as i32;
         let mut sample = self.sample(records).by_producer(producer, 0, first);
         sample.attributes = TRANSACTIONAL;
-        let origin = match self.log.transaction_standing(producer, 0) {
-            TxnStanding::Open => BatchOrigin::Client,
-            TxnStanding::Unverified { last_marker } => BatchOrigin::Verified { last_marker },
+        let origin = match self.log.transaction_status(producer, 0) {
+            TxnStatus::Open => BatchOrigin::Client,
+            TxnStatus::Unverified { last_marker } => BatchOrigin::Verified { last_marker },
         };
         let base = self.append(sample.build(), origin);
         let open = self.open.entry(producer).or_default();
@@ -208,13 +208,13 @@ impl Run {
         let images = Rc::new(RefCell::new(Vec::new()));
         let (dir, kept) = (self.dir.path().to_owned(), images.clone());
         let mut passed = 0;
-        let look = move || {
+        let hook = move || {
             passed += 1;
             if passed % 7 == 0 {
                 kept.borrow_mut().push(super::crash::copy_dir(&dir));
             }
         };
-        crash_point::watch(look, || compact_at(&self.log, self.now_ms, 1 << 20));
+        crash_point::watch(hook, || compact_at(&self.log, self.now_ms, 1 << 20));
         for image in images.take() {
             self.check(&self.replay(image.path()));
         }
@@ -244,7 +244,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(if cfg!(debug_assertions) { 48 } else { 1_000 }))]
 
     #[test]
-    fn readers_of_committed_records_see_the_same(steps in prop::collection::vec(step(), 1..200)) {
+    fn compaction_preserves_the_read_committed_view(steps in prop::collection::vec(step(), 1..200)) {
         let mut run = Run::new();
         for step in steps {
             run.apply(step);

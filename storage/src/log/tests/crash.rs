@@ -86,7 +86,7 @@ fn lookups(log: &PartitionLog) -> Vec<Option<Offset>> {
 }
 
 #[test]
-fn cut_anywhere_after_the_checkpoint_replay_gives_the_same() {
+fn replay_recovers_from_truncation_anywhere_after_the_checkpoint() {
     let (crashed, log) = crashed(3);
     assert!(crashed.bytes.len() > crashed.synced);
     let (expected, times) = (state_of(&log), lookups(&log));
@@ -144,7 +144,7 @@ fn later_segments_are_not_trusted() {
 }
 
 #[test]
-fn any_loss_of_indexes_is_made_good() {
+fn lost_indexes_are_rebuilt() {
     let (crashed, log) = crashed(40);
     let checkpoint = flush(&log);
     let (expected, times) = (state_of(&log), lookups(&log));
@@ -176,7 +176,7 @@ fn any_loss_of_indexes_is_made_good() {
 
 /// An index has no checksum, so the batches take precedence over it.
 #[test]
-fn an_index_that_leads_astray_is_made_again() {
+fn a_corrupt_index_is_rebuilt() {
     let (crashed, log) = crashed(40);
     let checkpoint = flush(&log);
     let (end, whole) = (log.log_end_offset(), bytes_from(&log, 0));
@@ -185,9 +185,9 @@ fn an_index_that_leads_astray_is_made_again() {
         for at in 0..bytes.len() {
             for flipped in [1, 16, 128] {
                 let copy = copy_dir(crashed.dir.path());
-                let mut damaged = bytes.clone();
-                damaged[at] ^= flipped;
-                std::fs::write(copy.path().join(&name), &damaged).expect("corrupt the index");
+                let mut corrupted = bytes.clone();
+                corrupted[at] ^= flipped;
+                std::fs::write(copy.path().join(&name), &corrupted).expect("corrupt the index");
                 let log = open(copy.path(), Some(&checkpoint));
                 for from in 0..end {
                     let read = log.read(from, Offset::MAX, 1 << 20, true);
@@ -248,7 +248,7 @@ fn missing_synced_bytes_are_an_error() {
 
 /// A closed segment that lost its tail must not be read as if those batches had never existed.
 #[test]
-fn a_closed_segment_without_its_end_is_an_error() {
+fn a_truncated_closed_segment_is_an_error() {
     let (crashed, log) = crashed(3);
     let closed = log.segments().remove(1);
     let bytes = std::fs::read(&closed.path).expect("the segment");
@@ -279,7 +279,7 @@ fn a_closed_segment_without_its_end_is_an_error() {
 }
 
 #[test]
-fn each_flush_is_a_point_to_return_to() {
+fn each_flush_is_a_recovery_point() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let mut points = Vec::new();
@@ -301,7 +301,7 @@ fn each_flush_is_a_point_to_return_to() {
 /// Bit flips differ from a lost tail: the log opens, fails reads of the corrupt records and can be
 /// repaired.
 #[test]
-fn damage_at_the_end_of_a_segment_is_mended_after_a_start() {
+fn a_corrupt_segment_tail_is_repaired_after_a_restart() {
     let (crashed, log) = crashed(0);
     drop(log);
     let at_checkpoint = |dir: &Path| open_with(dir, small(), Some(&crashed.checkpoint));
@@ -321,9 +321,9 @@ fn damage_at_the_end_of_a_segment_is_mended_after_a_start() {
         }
         for at in (0..bytes.len()).filter(|at| !epochs.contains(at)) {
             let copy = copy_dir(crashed.dir.path());
-            let mut damaged = bytes.clone();
-            damaged[at] ^= 4;
-            std::fs::write(copy.path().join(name), &damaged).expect("corrupt the segment");
+            let mut corrupted = bytes.clone();
+            corrupted[at] ^= 4;
+            std::fs::write(copy.path().join(name), &corrupted).expect("corrupt the segment");
             if at % 2 == 0 {
                 let index = Path::new(name).with_extension("index");
                 let _ = std::fs::remove_file(copy.path().join(index));
@@ -336,9 +336,9 @@ fn damage_at_the_end_of_a_segment_is_mended_after_a_start() {
                 match log.read(next, Offset::MAX, 1 << 20, true) {
                     Ok(read) => next = read.next_offset,
                     Err(StorageError::Corrupt { .. }) => {
-                        let stretch = log.stretch_of(next).expect("a byte range");
-                        let batches = super::mend::copy(&peer, &stretch);
-                        log.mend(&stretch, &batches).expect("repair the range");
+                        let range = log.byte_range_of(next).expect("a byte range");
+                        let batches = super::repair::copy(&peer, &range);
+                        log.repair(&range, &batches).expect("repair the range");
                     }
                     Err(error) => panic!("byte {at} of {name:?}: {error}"),
                 }

@@ -104,7 +104,7 @@ fn the_log_start_moves_on_a_full_disk() {
 /// A run of batches starts in a segment that has space and continues in one that has none. The
 /// prefix that fits is applied, and the rest leaves no trace.
 #[test]
-fn a_disk_that_fills_within_a_run_applies_its_beginning() {
+fn a_disk_that_fills_mid_append_applies_a_prefix() {
     let Some(disk) = SmallDisk::new(DISK) else {
         return;
     };

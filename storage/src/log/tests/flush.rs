@@ -9,7 +9,7 @@ fn inode(path: &Path) -> u64 {
 }
 
 #[test]
-fn a_checkpoint_writes_only_files_that_have_something_new() {
+fn a_checkpoint_writes_only_changed_files() {
     let dir = scratch();
     let path = |name: &str| dir.path().join(name);
     let (index, times) = (
@@ -61,7 +61,7 @@ fn a_checkpoint_writes_only_files_that_have_something_new() {
 }
 
 #[test]
-fn epochs_are_written_when_there_is_a_new_one_unless_the_log_is_small() {
+fn a_new_epoch_is_written_unless_the_log_is_small() {
     let dir = scratch();
     let path = dir.path().join("leader-epoch-checkpoint");
     let log = open(dir.path(), None);
@@ -89,7 +89,7 @@ fn epochs_are_written_when_there_is_a_new_one_unless_the_log_is_small() {
 }
 
 #[test]
-fn a_small_log_has_no_file_that_only_people_read_and_a_wrong_one_is_made_right() {
+fn partition_metadata_is_skipped_for_small_logs_and_corrected_on_open() {
     let dir = scratch();
     let path = dir.path().join("partition.metadata");
     let log = open(dir.path(), None);
@@ -110,7 +110,7 @@ fn a_small_log_has_no_file_that_only_people_read_and_a_wrong_one_is_made_right()
 
 /// The file is not synced, so a power failure may have lost it.
 #[test]
-fn a_log_that_is_opened_again_writes_its_epochs_anew() {
+fn a_reopened_log_rewrites_its_epoch_file() {
     let dir = scratch();
     let path = dir.path().join("leader-epoch-checkpoint");
     let log = open(dir.path(), None);
@@ -127,7 +127,7 @@ fn a_log_that_is_opened_again_writes_its_epochs_anew() {
 
 /// A new segment does not inherit the index of one that had the same base offset before a crash.
 #[test]
-fn a_new_segment_has_nothing_of_an_older_one_at_its_place() {
+fn a_new_segment_removes_stale_index_files() {
     let dir = scratch();
     let log = open_with(dir.path(), LogConfig::default(), None).expect("the log opens");
     let index = dir.path().join("00000000000000000000.index");
@@ -139,7 +139,7 @@ fn a_new_segment_has_nothing_of_an_older_one_at_its_place() {
 /// Stale index files must not survive the first sync, even if the segment is too short to have
 /// entries of its own.
 #[test]
-fn files_of_an_index_that_was_thrown_away_are_emptied() {
+fn the_files_of_a_discarded_index_are_emptied() {
     let dir = scratch();
     let config = LogConfig::default();
     let log = open_with(dir.path(), config.clone(), None).expect("the log opens");

@@ -23,7 +23,7 @@ fn first_read(log: &PartitionLog, from: Offset) -> Option<Offset> {
 }
 
 #[test]
-fn memory_keeps_a_five_thousandth_of_what_is_stored() {
+fn index_memory_is_below_a_five_thousandth_of_the_log_size() {
     let dir = scratch();
     let log = filled(dir.path(), 2_000);
     let state = flush(&log);
@@ -34,7 +34,7 @@ fn memory_keeps_a_five_thousandth_of_what_is_stored() {
 }
 
 #[test]
-fn a_damaged_batch_takes_no_others_with_it() {
+fn a_corrupt_batch_does_not_affect_its_neighbours() {
     let dir = scratch();
     let log = filled(dir.path(), 300);
     flush(&log);
@@ -49,8 +49,8 @@ fn a_damaged_batch_takes_no_others_with_it() {
     }
     let unread = (0..300).filter(|at| first_read(&log, *at) != Some(*at));
     assert_eq!(unread.collect::<Vec<_>>(), [3, 100]);
-    let stretch = log.stretch_of(100).expect("a byte range");
-    assert_eq!((stretch.from, stretch.until), (100, 102));
+    let range = log.byte_range_of(100).expect("a byte range");
+    assert_eq!((range.from, range.until), (100, 102));
 }
 
 proptest! {
@@ -58,32 +58,32 @@ proptest! {
 
     /// Compares with a log that has had no checkpoint and therefore has all entries in memory.
     #[test]
-    fn files_and_answers_are_those_of_the_whole_index(
+    fn a_sampled_index_matches_the_full_index(
         steps in prop::collection::vec((100..20_000_usize, 0..50_i64, 0..40), 300..500),
     ) {
         let dirs = [scratch(), scratch()];
-        let [mut log, whole] = dirs.each_ref().map(|dir| opened(dir.path(), None));
-        for (at, (bytes, late, luck)) in (0..).zip(steps) {
+        let [mut log, reference] = dirs.each_ref().map(|dir| opened(dir.path(), None));
+        for (at, (bytes, late, flush_roll)) in (0..).zip(steps) {
             let sample = Sample::of(1, bytes, 1 + at + late);
             append(&log, &sample, 1);
-            append(&whole, &sample, 1);
-            if luck == 0 {
+            append(&reference, &sample, 1);
+            if flush_roll == 0 {
                 flush(&log);
             }
         }
-        for log in [&log, &whole] {
+        for log in [&log, &reference] {
             log.maybe_roll(i64::MAX);
         }
         for kind in ["index", "timeindex"] {
             let file = |log: &PartitionLog| std::fs::read(log.segments()[0].path.with_extension(kind));
-            prop_assert_eq!(file(&log)?, file(&whole)?);
+            prop_assert_eq!(file(&log)?, file(&reference)?);
         }
         for _ in 0..2 {
             for at in 0..log.log_end_offset() {
                 prop_assert_eq!(first_read(&log, at), Some(at));
-                prop_assert_eq!(log.offset_for_timestamp(at)?, whole.offset_for_timestamp(at)?);
+                prop_assert_eq!(log.offset_for_timestamp(at)?, reference.offset_for_timestamp(at)?);
             }
-            prop_assert_eq!(log.offset_of_max_timestamp()?, whole.offset_of_max_timestamp()?);
+            prop_assert_eq!(log.offset_of_max_timestamp()?, reference.offset_of_max_timestamp()?);
             log = opened(dirs[0].path(), Some(&flush(&log)));
         }
     }

@@ -45,7 +45,7 @@ fn written() -> TempDir {
 }
 
 #[test]
-fn a_sound_folder_reads_whole_and_its_indexes_point_at_batches() {
+fn an_intact_dir_is_readable_and_its_indexes_point_at_batches() {
     let dir = written();
     let found = segments(dir.path()).expect("list the segments");
     assert_eq!(found.len(), 3);
@@ -79,7 +79,7 @@ fn a_sound_folder_reads_whole_and_its_indexes_point_at_batches() {
 /// The checksum excludes the base offset and leader epoch, so a change there may go unnoticed. Any
 /// other change must be detected, and the following batches must be found.
 #[test]
-fn a_flipped_bit_costs_one_batch_and_no_other() {
+fn a_flipped_bit_affects_only_one_batch() {
     let dir = written();
     let (_, path) = segments(dir.path()).expect("list the segments").remove(0);
     let bytes = fs::read(&path).expect("read");
@@ -87,9 +87,9 @@ fn a_flipped_bit_costs_one_batch_and_no_other() {
     assert!(starts.len() >= 3 && broken.is_empty(), "{starts:?}");
     let (from, to) = (starts[1] as usize, starts[2] as usize);
     for at in from..to {
-        let mut damaged = bytes.clone();
-        damaged[at] ^= 0x10;
-        fs::write(&path, &damaged).expect("written");
+        let mut corrupted = bytes.clone();
+        corrupted[at] ^= 0x10;
+        fs::write(&path, &corrupted).expect("written");
         let (found, broken) = outline(&path);
         // A base offset that is too high hides the following batches, because offsets only
         // increase.
@@ -104,7 +104,7 @@ fn a_flipped_bit_costs_one_batch_and_no_other() {
 }
 
 #[test]
-fn a_cut_batch_is_told_and_reserved_space_is_not_damage() {
+fn a_truncated_batch_is_reported_and_reserved_space_is_not() {
     let dir = written();
     let (_, path) = segments(dir.path()).expect("list the segments").remove(0);
     let bytes = fs::read(&path).expect("read");
@@ -125,7 +125,7 @@ fn a_cut_batch_is_told_and_reserved_space_is_not_damage() {
 }
 
 #[test]
-fn segments_are_in_order_whatever_order_the_folder_has() {
+fn segments_are_sorted_by_base_offset() {
     let dir = scratch();
     for n in 0..50 {
         let path = dir.path().join(format!("{:020}.log", n * 37 % 50));
@@ -137,7 +137,7 @@ fn segments_are_in_order_whatever_order_the_folder_has() {
 }
 
 #[test]
-fn aborted_transactions_are_read_and_damage_is_told() {
+fn aborted_transactions_are_read_and_corruption_is_reported() {
     let dir = scratch();
     let path = dir.path().join("00000000000000000010.txnindex");
     assert_eq!(aborted_transactions(&path).expect("none"), []);
@@ -158,7 +158,7 @@ fn aborted_transactions_are_read_and_damage_is_told() {
     };
     assert_eq!(found, [expected(7, 3, 12), expected(8, 11, 15)]);
     let version_one = [vec![0, 1], good[2..].to_vec()].concat();
-    for damaged in [
+    for corrupted in [
         good[..67].to_vec(),
         version_one,
         // Markers that are below the segment, out of order, or before their transaction.
@@ -167,7 +167,7 @@ fn aborted_transactions_are_read_and_damage_is_told() {
         entry(7, 13, 12),
         [entry(7, 3, 12), entry(8, 16, 15)].concat(),
     ] {
-        std::fs::write(&path, &damaged).expect("written");
+        std::fs::write(&path, &corrupted).expect("written");
         aborted_transactions(&path).expect_err("a corrupt index");
     }
 }

@@ -21,7 +21,7 @@ fn leader_epochs_end_where_the_next_one_begins() {
     }
     let checkpoint = flush(&log);
     let check = |log: &PartitionLog| {
-        let end = |asked| log.epoch_end_offset(asked, 11);
+        let end = |requested| log.epoch_end_offset(requested, 11);
         // An epoch older than all known ones ends where the log's first epoch starts (KIP-101).
         assert_eq!(end(2), Some((2, 0)));
         assert_eq!(end(3), Some((3, 3)));
@@ -72,7 +72,7 @@ fn the_largest_timestamp_is_found_with_its_first_record() {
 }
 
 #[test]
-fn compressed_batches_are_looked_into() {
+fn lookups_search_inside_compressed_batches() {
     use crate::compression::Compression::{Gzip, Lz4, Snappy, Zstd};
     let dir = scratch();
     let log = open(dir.path(), None);
@@ -98,7 +98,7 @@ fn compressed_batches_are_looked_into() {
 /// Records are stored without being decoded, so one producer's malformed records must not break
 /// lookups.
 #[test]
-fn records_that_cannot_be_read_count_as_their_batch() {
+fn undecodable_records_use_the_batch_timestamp() {
     let dir = scratch();
     let log = open(dir.path(), None);
     append(&log, &Sample::of(2, 10, 100), 1);

@@ -1,6 +1,5 @@
 //! Tests of the partition log.
 
-mod ahead;
 mod append;
 mod cache;
 mod catch_up;
@@ -12,18 +11,19 @@ mod flush;
 mod index;
 mod inspect;
 mod lookup;
-mod mend;
 mod producers;
 mod read;
-mod readable;
+mod repair;
 mod retention;
 mod shares;
+mod speculative;
 mod syncs;
 mod transactions;
+mod watermarks;
 
 use super::{
-    AheadBatch, AppendBatch, AppendOutcome, BatchOrigin, FlushTicket, LogConfig, PartitionLog,
-    Pending, Stretch,
+    AppendBatch, AppendOutcome, BatchOrigin, ByteRange, FlushTicket, LogConfig, PartitionLog,
+    PendingBatch, SpeculativeBatch,
 };
 use crate::batch::samples::Sample;
 use crate::batch::{BatchHeader, batch_crc};
@@ -81,15 +81,15 @@ fn append(log: &PartitionLog, sample: &Sample, epoch: LeaderEpoch) -> AppendOutc
 
 /// Speculatively writes and syncs the batch of entry `index`, after `pending` batches of the same
 /// size.
-fn sync_ahead(log: &PartitionLog, index: u64, pending: u64, bytes: &Bytes) {
-    let pending = (index - pending..index).map(|at| Pending::of(at, bytes).expect("a header"));
-    let batch = AheadBatch {
+fn sync_speculative(log: &PartitionLog, index: u64, pending: u64, bytes: &Bytes) {
+    let pending = (index - pending..index).map(|at| PendingBatch::of(at, bytes).expect("a header"));
+    let batch = SpeculativeBatch {
         index,
         leader_epoch: 1,
         bytes: bytes.clone(),
         write: true,
     };
-    let written = log.write_ahead(&pending.collect::<Vec<_>>(), &[batch]);
+    let written = log.write_speculative(&pending.collect::<Vec<_>>(), &[batch]);
     let written = written.expect("written");
     let from = written.positions[0].expect("a position");
     written

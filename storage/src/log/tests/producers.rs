@@ -23,7 +23,7 @@ fn duplicate(base_offset: Offset, last_offset: Offset) -> AppendOutcome {
 }
 
 #[test]
-fn the_last_five_batches_are_recognised() {
+fn the_last_five_batches_are_deduplicated() {
     let dir = scratch();
     let log = open(dir.path(), None);
     for i in 0..7 {
@@ -50,7 +50,7 @@ fn the_last_five_batches_are_recognised() {
 }
 
 #[test]
-fn gaps_and_old_epochs_are_refused_with_their_reason() {
+fn sequence_gaps_and_stale_epochs_are_rejected() {
     let dir = scratch();
     let log = open(dir.path(), None);
     // An unknown producer may start at any sequence.
@@ -99,7 +99,7 @@ fn sequences_wrap() {
 }
 
 #[test]
-fn a_repetition_within_one_call_is_recognised() {
+fn a_duplicate_within_one_append_is_detected() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let batch = (Sample::of(2, 5, 1).by_producer(5, 0, 0).build(), 1);
@@ -109,7 +109,7 @@ fn a_repetition_within_one_call_is_recognised() {
 }
 
 #[test]
-fn duplicates_keep_their_offsets_when_the_records_are_gone() {
+fn duplicates_keep_their_offsets_after_the_records_are_deleted() {
     let dir = scratch();
     let log = open(dir.path(), None);
     send(&log, 2, (5, 0, 0));
@@ -122,7 +122,7 @@ fn duplicates_keep_their_offsets_when_the_records_are_gone() {
 
 /// A batch must not be written ahead of an earlier one that was rejected and will be retried.
 #[test]
-fn a_producer_that_never_wrote_begins_at_zero_where_that_is_asked_for() {
+fn a_new_producer_must_start_at_sequence_zero_when_required() {
     let late = |got| rejected(OutOfOrderSequence { expected: 0, got });
     let expiry = |now_ms| ProducerExpiry {
         now_ms,
@@ -189,7 +189,7 @@ fn bytes_of_a_million_producers() {
     for id in 0..1_000_000 {
         let batch = Sample::of(1, 5, 1).by_producer(id, 0, 0).build();
         let header = BatchHeader::parse(&batch).expect("a header");
-        producers.appended(&header, id);
+        producers.record_batch(&header, id);
     }
     let bytes = resident() - before;
     println!("{} bytes per producer", bytes / 1_000_000);
@@ -197,13 +197,13 @@ fn bytes_of_a_million_producers() {
 }
 
 /// A producer's epoch and all its batches in that epoch, as `(first, last, base offset)`.
-type Known = (i16, Vec<(i32, i32, Offset)>);
+type ModelProducer = (i16, Vec<(i32, i32, Offset)>);
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn outcomes_are_as_in_a_model_that_remembers_everything(
+    fn outcomes_match_the_model(
         first_sequences: bool,
         sends in prop::collection::vec((0..2_i64, 0..2_i16, 0..14_i32, 1..3_usize), 1..80),
     ) {
@@ -212,7 +212,7 @@ proptest! {
         if first_sequences {
             log.require_first_sequences();
         }
-        let mut model: std::collections::HashMap<i64, Known> = Default::default();
+        let mut model: std::collections::HashMap<i64, ModelProducer> = Default::default();
         let mut end = 0;
         for (id, epoch, first, count) in sends {
             let last = first + count as i32 - 1;

@@ -13,11 +13,11 @@ fn filled(log: &PartitionLog) -> Vec<BatchHeader> {
 }
 
 fn is_in_its_file(slice: &Slice) -> bool {
-    let (file, position) = slice.place().expect("a file location");
-    let mut there = vec![0; slice.len()];
-    file.read_exact_at(&mut there, position)
+    let (file, position) = slice.location().expect("a file location");
+    let mut on_disk = vec![0; slice.len()];
+    file.read_exact_at(&mut on_disk, position)
         .expect("in the file");
-    there == slice[..]
+    on_disk == slice[..]
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn a_read_begins_with_the_batch_that_holds_the_offset() {
 }
 
 #[test]
-fn a_read_tells_whether_it_is_behind_the_last_segment() {
+fn a_read_reports_whether_it_is_behind_the_last_segment() {
     let dir = scratch();
     let log = open(dir.path(), None);
     filled(&log);
@@ -67,7 +67,7 @@ fn a_read_tells_whether_it_is_behind_the_last_segment() {
 }
 
 #[test]
-fn the_end_reads_nothing_and_outside_is_an_error() {
+fn a_read_at_the_end_is_empty_and_out_of_range_is_an_error() {
     let dir = scratch();
     let log = open(dir.path(), None);
     assert_eq!(log.read(0, 0, 100, true).expect("empty").bytes, 0);
@@ -91,7 +91,7 @@ fn the_end_reads_nothing_and_outside_is_an_error() {
 }
 
 #[test]
-fn limits_hold_but_for_one_batch() {
+fn limits_apply_except_to_the_first_batch() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let batches = filled(&log);
@@ -117,7 +117,7 @@ fn limits_hold_but_for_one_batch() {
 
 /// A segment is mapped in windows of 4 MiB.
 #[test]
-fn a_read_goes_on_where_a_mapped_window_ends() {
+fn a_read_spans_mapped_windows() {
     let dir = scratch();
     let log = open_with(dir.path(), LogConfig::default(), None).expect("the log opens");
     for _ in 0..20 {
@@ -180,7 +180,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn reads_are_as_from_a_list_of_batches(
+    fn reads_match_a_list_of_batches(
         batches in prop::collection::vec((1..6_usize, 0..400_usize), 1..40),
         reads in prop::collection::vec((0..=100_u8, 0..=100_u8, 0..3_000_usize, any::<bool>()), 1..40),
     ) {
@@ -212,7 +212,7 @@ proptest! {
 
 /// Every byte of a batch is verified, even if the batch is larger than the copy buffer.
 #[test]
-fn a_damaged_byte_is_found_wherever_it_is() {
+fn a_corrupt_byte_is_detected_at_any_position() {
     let dir = scratch();
     let log = open_with(dir.path(), LogConfig::default(), None).expect("the log opens");
     for bytes in [10, 300_000, 1_000, 130_000] {
@@ -224,24 +224,25 @@ fn a_damaged_byte_is_found_wherever_it_is() {
     let mut begin = 0;
     for (offset, header) in (0..).zip(headers(&all.slices.concat())) {
         let end = begin + header.size_in_bytes() as u64;
-        for place in [begin + 21, (begin + end) / 2, end - 1] {
+        for position in [begin + 21, (begin + end) / 2, end - 1] {
             let mut byte = [0];
-            file.read_exact_at(&mut byte, place).expect("a byte");
-            file.write_all_at(&[!byte[0]], place)
+            file.read_exact_at(&mut byte, position).expect("a byte");
+            file.write_all_at(&[!byte[0]], position)
                 .expect("corrupt a byte");
             let read = log.read(0, Offset::MAX, 1 << 20, false);
             match offset {
                 0 => assert!(matches!(read, Err(StorageError::Corrupt { .. }))),
                 _ => assert_eq!(read.expect("the preceding batches").next_offset, offset),
             }
-            file.write_all_at(&byte, place).expect("restore the byte");
+            file.write_all_at(&byte, position)
+                .expect("restore the byte");
         }
         begin = end;
     }
 }
 
 #[test]
-fn what_is_not_in_the_page_cache_is_noticed() {
+fn evicted_pages_are_detected() {
     let Some(dir) = crate::test_disk::on_disk() else {
         return;
     };

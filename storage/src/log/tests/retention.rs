@@ -22,7 +22,7 @@ fn files(dir: &Path, suffix: &str) -> usize {
 }
 
 #[test]
-fn segments_below_the_log_start_go_with_all_their_files() {
+fn segments_below_the_log_start_are_removed_with_all_their_files() {
     let dir = scratch();
     let log = filled(dir.path());
     flush(&log);
@@ -53,7 +53,7 @@ fn segments_below_the_log_start_go_with_all_their_files() {
 }
 
 #[test]
-fn retention_gives_up_whole_old_segments_only() {
+fn retention_deletes_only_whole_old_segments() {
     let dir = scratch();
     let log = filled(dir.path());
     let size = log.segments()[0].bytes as i64;
@@ -97,14 +97,14 @@ fn retention_by_time_is_the_same_after_a_restart() {
 fn records_without_a_timestamp_are_as_old_as_the_last_write_to_their_segment() {
     let dir = scratch();
     let log = open(dir.path(), None);
-    let without = Sample {
+    let untimestamped = Sample {
         records: vec![(-1, None, Some(vec![1; 500]))],
         ..Sample::default()
     };
-    append(&log, &without, 1);
+    append(&log, &untimestamped, 1);
     let first = super::super::segment::now_ms();
     std::thread::sleep(Duration::from_millis(100));
-    append(&log, &without, 1);
+    append(&log, &untimestamped, 1);
     assert_eq!(log.segments().len(), 1);
     let expired = |log: &PartitionLog, now: i64| log.retention_candidate(now, 60_000, -1);
     assert_eq!(
@@ -129,15 +129,15 @@ fn records_without_a_timestamp_are_as_old_as_the_last_write_to_their_segment() {
 
 /// Such batches were stored by builds that did not inspect batches without a maximum timestamp.
 #[test]
-fn records_without_a_timestamp_are_as_old_after_every_restart() {
+fn records_without_a_timestamp_keep_their_age_across_restarts() {
     let dir = scratch();
     let log = open(dir.path(), None);
-    let without = Sample {
+    let untimestamped = Sample {
         records: vec![(-1, None, Some(vec![1; 500]))],
         ..Sample::default()
     };
     for _ in 0..8 {
-        append(&log, &without, 1);
+        append(&log, &untimestamped, 1);
     }
     let checkpoint = flush(&log);
     let segments = log.segments();
@@ -172,7 +172,7 @@ fn records_without_a_timestamp_are_as_old_after_every_restart() {
 
 /// The journal's last checkpoint may predate the log start offset and describe deleted segments.
 #[test]
-fn a_crash_after_the_log_start_moved_is_no_damage() {
+fn a_crash_after_the_log_start_moved_is_recoverable() {
     for (at_checkpoint, moved) in [
         (12, 9),
         (12, 24),
@@ -240,7 +240,7 @@ fn a_log_without_a_checkpoint_starts_empty() {
 /// Segments roll after `segment.ms` minus a jitter, and in compacted logs also after
 /// `max.compaction.lag.ms`.
 #[test]
-fn the_age_at_which_a_segment_ends() {
+fn segments_roll_at_the_configured_age() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let now = super::super::segment::now_ms();
@@ -280,7 +280,7 @@ fn the_age_at_which_a_segment_ends() {
 
 /// The state after DeleteRecords up to the high watermark.
 #[test]
-fn at_the_end_of_the_log_nothing_is_left_and_a_crash_changes_nothing() {
+fn deleting_up_to_the_log_end_empties_the_log_durably() {
     for checkpoint_after in [false, true] {
         let dir = scratch();
         let log = filled(dir.path());

@@ -17,11 +17,11 @@ fn begin(log: &PartitionLog, index: u64, start: Offset) {
 
 /// Marks `[first, last]` as acquired by `member`, or as finished if it is `None`.
 fn set(log: &PartitionLog, first: Offset, last: Offset, member: Option<&str>) {
-    let held = |member| ShareState::Held {
-        deliveries: 2,
+    let acquired = |member| ShareState::Acquired {
+        delivery_count: 2,
         member: Arc::from(member),
     };
-    let state = member.map_or(ShareState::Done, held);
+    let state = member.map_or(ShareState::Done, acquired);
     let change = ShareChange::Advance {
         group: GROUP.to_owned(),
         follows: progress(log).version,
@@ -48,11 +48,11 @@ fn with_group(dir: &Path) -> PartitionLog {
 }
 
 #[test]
-fn progress_outlives_a_restart_and_is_as_old_as_the_checkpoint() {
+fn progress_is_restored_from_the_checkpoint() {
     let dir = scratch();
     let log = with_group(dir.path());
     let before = progress(&log);
-    assert_eq!((before.start, before.counts().held), (2, 3));
+    assert_eq!((before.start, before.counts().acquired), (2, 3));
     let checkpoint = flush(&log);
     set(&log, 2, 6, None);
     assert_eq!(progress(&log).start, 7);
@@ -66,7 +66,7 @@ fn progress_outlives_a_restart_and_is_as_old_as_the_checkpoint() {
 }
 
 #[test]
-fn who_copies_a_log_has_its_progress() {
+fn catch_up_copies_share_progress() {
     let (dir, copied) = (scratch(), scratch());
     let log = with_group(dir.path());
     let copy = open(copied.path(), None);
@@ -75,11 +75,11 @@ fn who_copies_a_log_has_its_progress() {
     catch_up::copy(&log, &copy, 1_000).expect("copied");
     assert_eq!(progress(&copy), progress(&log));
 
-    let forget = ShareChange::Forget {
+    let delete = ShareChange::Delete {
         group: GROUP.to_owned(),
         follows: progress(&log).version,
     };
-    assert_eq!(log.apply_share(9, &forget), Some(0));
+    assert_eq!(log.apply_share(9, &delete), Some(0));
     append(&log, &Sample::of(1, 5, 1), 1);
     catch_up::copy(&log, &copy, 1_000).expect("copied");
     assert_eq!(copy.share_progress(GROUP), None);
@@ -89,7 +89,7 @@ fn who_copies_a_log_has_its_progress() {
 /// Only the leader decides the fate of deleted records. Until it does, no replica changes the
 /// progress.
 #[test]
-fn a_log_that_begins_later_changes_no_progress() {
+fn advancing_the_log_start_does_not_change_progress() {
     let dir = scratch();
     let log = with_group(dir.path());
     let before = progress(&log);

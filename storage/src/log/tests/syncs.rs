@@ -9,21 +9,21 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 /// Runs `work`, calling `on_sync` with the number of each sync. Returns the number of syncs.
-fn syncs_of(
+fn count_syncs(
     work: impl FnOnce(),
-    meanwhile: impl Fn(usize) -> std::io::Result<()> + 'static,
+    on_sync: impl Fn(usize) -> std::io::Result<()> + 'static,
 ) -> usize {
     let count = Rc::new(Cell::new(0));
     let counted = count.clone();
-    at_each_sync(move || meanwhile(counted.replace(counted.get() + 1)), work);
+    at_each_sync(move || on_sync(counted.replace(counted.get() + 1)), work);
     count.get()
 }
 
 /// Counts the syncs of `work`. During each one, another thread appends to the log and reads all of
 /// it.
-fn syncs_beside_others(log: &Arc<PartitionLog>, work: impl FnOnce()) -> usize {
+fn count_syncs_with_concurrent_io(log: &Arc<PartitionLog>, work: impl FnOnce()) -> usize {
     let log = log.clone();
-    syncs_of(work, move |number| {
+    count_syncs(work, move |number| {
         let (log, (done, is_done)) = (log.clone(), mpsc::channel());
         std::thread::spawn(move || {
             abort_one(&log, 100 + number as i64);
@@ -66,15 +66,18 @@ fn of_several_segments(dir: &Path, config: LogConfig) -> Arc<PartitionLog> {
 }
 
 #[test]
-fn nobody_waits_for_a_checkpoint() {
+fn a_checkpoint_does_not_block_reads_or_writes() {
     let dir = scratch();
     let log = Arc::new(with_all_files_due(dir.path()));
-    assert_eq!(syncs_beside_others(&log, || drop(flush(&log))), 5);
+    assert_eq!(
+        count_syncs_with_concurrent_io(&log, || drop(flush(&log))),
+        5
+    );
     assert_eq!(aborted_after_restart(dir.path(), &flush(&log)), 1 + 5);
 }
 
 #[test]
-fn nobody_waits_for_a_compaction() {
+fn compaction_does_not_block_reads_or_writes() {
     let dir = scratch();
     let log = of_several_segments(dir.path(), super::compaction::compacted());
     flush(&log);
@@ -82,11 +85,11 @@ fn nobody_waits_for_a_compaction() {
         let report = super::compaction::compact_at(&log, 5_000, 1 << 20);
         assert!(report.segments_before > 0);
     };
-    assert!(syncs_beside_others(&log, compact) > 0);
+    assert!(count_syncs_with_concurrent_io(&log, compact) > 0);
 }
 
 #[test]
-fn nobody_waits_for_a_new_start() {
+fn advancing_the_log_start_does_not_block_reads_or_writes() {
     let dir = scratch();
     let log = of_several_segments(dir.path(), small());
     let state = flush(&log);
@@ -94,10 +97,10 @@ fn nobody_waits_for_a_new_start() {
     assert!(!log.start_waits_for_disk(1), "no segment is removed");
     assert!(log.start_waits_for_disk(7));
     let prepare = || log.prepare_start(7).expect("prepared");
-    assert_eq!(syncs_beside_others(&log, prepare), 1);
+    assert_eq!(count_syncs_with_concurrent_io(&log, prepare), 1);
     let crashed = super::crash::copy_dir(dir.path());
     let moved = || log.set_log_start_offset(7).expect("moved");
-    assert_eq!(syncs_of(moved, |_| Ok(())), 0);
+    assert_eq!(count_syncs(moved, |_| Ok(())), 0);
     assert!(!first.exists());
     for dir in [crashed, dir] {
         let log = open(dir.path(), Some(&state));
@@ -107,34 +110,34 @@ fn nobody_waits_for_a_new_start() {
 }
 
 #[test]
-fn a_sync_that_found_no_room_is_made_up_for() {
+fn a_sync_that_failed_on_a_full_disk_is_retried() {
     // The offset index and the time index are synced together.
     for (failing, left) in [5, 4, 4, 2, 1].into_iter().enumerate() {
         let dir = scratch();
         let log = with_all_files_due(dir.path());
-        let refused = || {
+        let failing_flush = || {
             let flushed = log.begin_flush().and_then(FlushTicket::finish);
             assert!(matches!(flushed, Err(StorageError::DiskFull { .. })));
         };
-        syncs_of(refused, move |number| match number == failing {
+        count_syncs(failing_flush, move |number| match number == failing {
             true => Err(rustix::io::Errno::NOSPC.into()),
             false => Ok(()),
         });
-        assert_eq!(syncs_of(|| drop(flush(&log)), |_| Ok(())), left);
+        assert_eq!(count_syncs(|| drop(flush(&log)), |_| Ok(())), left);
         assert_eq!(aborted_after_restart(dir.path(), &flush(&log)), 1);
     }
 }
 
 #[test]
-fn what_was_synced_for_the_journal_is_not_synced_again() {
+fn data_synced_for_the_journal_is_not_synced_again() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let batch = Sample::default().build();
-    let checkpoint = || syncs_of(|| drop(flush(&log)), |_| Ok(()));
+    let checkpoint = || count_syncs(|| drop(flush(&log)), |_| Ok(()));
     apply_entry(&log, 1, &batch);
     checkpoint();
     for index in 2..=3 {
-        sync_ahead(&log, index, 0, &batch);
+        sync_speculative(&log, index, 0, &batch);
         apply_entry(&log, index, &batch);
     }
     assert_eq!(checkpoint(), 0);
@@ -143,7 +146,7 @@ fn what_was_synced_for_the_journal_is_not_synced_again() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_opened_for_want_of_files_is_synced_later() {
+fn a_dir_sync_is_retried_when_out_of_file_descriptors() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let batch = Sample::default().build();
@@ -152,5 +155,8 @@ fn a_folder_that_cannot_be_opened_for_want_of_files_is_synced_later() {
         1 => Err(rustix::io::Errno::MFILE.into()),
         _ => Ok(()),
     };
-    assert_eq!(syncs_of(|| sync_ahead(&log, 2, 0, &batch), once), 3);
+    assert_eq!(
+        count_syncs(|| sync_speculative(&log, 2, 0, &batch), once),
+        3
+    );
 }

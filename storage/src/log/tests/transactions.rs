@@ -3,7 +3,7 @@
 use super::super::ProducerRejection::{
     CoordinatorFenced, InvalidTxnState, OutOfOrderSequence, StaleEpoch,
 };
-use super::super::{AbortedTransaction, ProducerExpiry, ProducerRejection, TxnStanding};
+use super::super::{AbortedTransaction, ProducerExpiry, ProducerRejection, TxnStatus};
 use super::*;
 use crate::batch::EndTxnMarker;
 use proptest::prelude::*;
@@ -11,7 +11,7 @@ use std::collections::HashMap;
 
 const TRANSACTIONAL: i16 = 0x10;
 
-fn one(log: &PartitionLog, bytes: Bytes, origin: BatchOrigin) -> AppendOutcome {
+fn append_one(log: &PartitionLog, bytes: Bytes, origin: BatchOrigin) -> AppendOutcome {
     let batch = AppendBatch {
         bytes,
         index: 0,
@@ -30,11 +30,11 @@ fn records(count: usize, (id, epoch, sequence): (i64, i16, i32)) -> Bytes {
 /// Sends like a broker. If no transaction is open, it assumes that the coordinator verified the
 /// producer.
 pub(super) fn send(log: &PartitionLog, count: usize, producer: (i64, i16, i32)) -> AppendOutcome {
-    let origin = match log.transaction_standing(producer.0, producer.1) {
-        TxnStanding::Open => BatchOrigin::Client,
-        TxnStanding::Unverified { last_marker } => BatchOrigin::Verified { last_marker },
+    let origin = match log.transaction_status(producer.0, producer.1) {
+        TxnStatus::Open => BatchOrigin::Client,
+        TxnStatus::Unverified { last_marker } => BatchOrigin::Verified { last_marker },
     };
-    one(log, records(count, producer), origin)
+    append_one(log, records(count, producer), origin)
 }
 
 pub(super) fn mark(
@@ -48,7 +48,7 @@ pub(super) fn mark(
         commit,
         coordinator_epoch,
     };
-    one(
+    append_one(
         log,
         marker.batch(id, epoch, 1),
         BatchOrigin::Coordinator { bumped },
@@ -123,30 +123,30 @@ fn a_marker_without_a_transaction_fences_and_hides_nothing() {
 }
 
 #[test]
-fn records_outside_of_a_transaction_the_coordinator_knows_are_refused() {
+fn records_outside_a_verified_transaction_are_rejected() {
     let dir = scratch();
     let log = open(dir.path(), None);
-    let refused = rejected(InvalidTxnState);
+    let invalid_state = rejected(InvalidTxnState);
     assert_eq!(
-        one(&log, records(1, (1, 0, 0)), BatchOrigin::Client),
-        refused
+        append_one(&log, records(1, (1, 0, 0)), BatchOrigin::Client),
+        invalid_state
     );
     assert_eq!(send(&log, 1, (1, 0, 0)), appended(0, 0));
     // An open transaction needs no further verification.
-    let plain = one(&log, records(1, (1, 0, 1)), BatchOrigin::Client);
+    let plain = append_one(&log, records(1, (1, 0, 1)), BatchOrigin::Client);
     assert_eq!(plain, appended(1, 1));
     let not_transactional = Sample::of(1, 5, 1).by_producer(1, 0, 2);
-    assert_eq!(append(&log, &not_transactional, 1), refused);
+    assert_eq!(append(&log, &not_transactional, 1), invalid_state);
     assert_eq!(mark(&log, (1, 0), true, 1, false), appended(2, 2));
     assert_eq!(
-        one(&log, records(1, (1, 0, 2)), BatchOrigin::Client),
-        refused
+        append_one(&log, records(1, (1, 0, 2)), BatchOrigin::Client),
+        invalid_state
     );
     // Verified before the marker arrived, so that transaction has ended.
     let late = BatchOrigin::Verified { last_marker: None };
-    assert_eq!(one(&log, records(1, (1, 0, 2)), late), refused);
+    assert_eq!(append_one(&log, records(1, (1, 0, 2)), late), invalid_state);
     // A duplicate gets its original offset even after its transaction has ended.
-    let again = one(&log, records(1, (1, 0, 1)), BatchOrigin::Client);
+    let again = append_one(&log, records(1, (1, 0, 1)), BatchOrigin::Client);
     assert_eq!(again, duplicate(1, 1));
     assert_eq!(send(&log, 1, (1, 0, 2)), appended(3, 3));
 }
@@ -183,7 +183,7 @@ fn the_highest_epoch_can_be_ended() {
 }
 
 #[test]
-fn time_passes_by_what_is_replicated_only() {
+fn producers_expire_only_by_replicated_commands() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let at = |now_ms: i64, keep_max: u64| ProducerExpiry {
@@ -196,9 +196,9 @@ fn time_passes_by_what_is_replicated_only() {
     };
     append(&log, &Sample::of(1, 5, 1).by_producer(1, 0, 0), 1);
     send(&log, 1, (2, 0, 0));
-    assert!(log.wants_expiry(&at(1_000, 9)));
+    assert!(log.needs_expiry(&at(1_000, 9)));
     log.expire_producers(&at(1_000, 9));
-    assert!(!log.wants_expiry(&at(1_099, 9)));
+    assert!(!log.needs_expiry(&at(1_099, 9)));
     append(&log, &Sample::of(1, 5, 1).by_producer(3, 0, 0), 1);
     log.expire_producers(&at(1_099, 9));
     assert_eq!(ids(&log), [1, 2, 3]);
@@ -206,7 +206,7 @@ fn time_passes_by_what_is_replicated_only() {
     let checkpoint = flush(&log);
     drop(log);
     let log = open(dir.path(), Some(&checkpoint));
-    assert!(log.wants_expiry(&at(1_100, 9)));
+    assert!(log.needs_expiry(&at(1_100, 9)));
     log.expire_producers(&at(1_100, 9));
     // Producer 2 has an open transaction, and producer 3 wrote later.
     assert_eq!(ids(&log), [2, 3]);
@@ -221,7 +221,7 @@ fn time_passes_by_what_is_replicated_only() {
 }
 
 #[test]
-fn a_damaged_index_is_built_anew() {
+fn a_corrupt_txn_index_is_rebuilt() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let mut sequence = 0;
@@ -258,7 +258,7 @@ struct Model {
 }
 
 impl Model {
-    fn fate(&self, producer: i64, offset: Offset) -> Option<bool> {
+    fn is_committed(&self, producer: i64, offset: Offset) -> Option<bool> {
         let marker = self
             .ended
             .iter()
@@ -270,7 +270,7 @@ impl Model {
         self.written
             .iter()
             .filter(|(id, offset, transactional)| {
-                *transactional && self.fate(*id, *offset).is_none()
+                *transactional && self.is_committed(*id, *offset).is_none()
             })
             .map(|w| w.1)
             .min()
@@ -282,7 +282,7 @@ impl Model {
         self.written
             .iter()
             .filter(|(id, offset, transactional)| {
-                let committed = !*transactional || self.fate(*id, *offset) == Some(true);
+                let committed = !*transactional || self.is_committed(*id, *offset) == Some(true);
                 committed && (from..until).contains(offset)
             })
             .map(|w| w.1)
@@ -336,7 +336,7 @@ enum Op {
     Restart,
     Crash,
     Retain(u8),
-    Catch,
+    CatchUp,
 }
 
 fn ops() -> impl Strategy<Value = Vec<Op>> {
@@ -347,7 +347,7 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
         1 => Just(Op::Restart),
         1 => Just(Op::Crash),
         1 => any::<u8>().prop_map(Op::Retain),
-        1 => Just(Op::Catch),
+        1 => Just(Op::CatchUp),
     ];
     prop::collection::vec(op, 1..120)
 }
@@ -409,7 +409,7 @@ proptest! {
                     log.set_log_start_offset(start + (end - start) * i64::from(share) / 512).expect("moved");
                     saved = (flush(&log), model.clone(), producers.clone());
                 }
-                Op::Catch if replica.log_end_offset() <= log.log_end_offset() => {
+                Op::CatchUp if replica.log_end_offset() <= log.log_end_offset() => {
                     let manifest = log.manifest();
                     let (from, end) = replica.begin_catch_up(&manifest).expect("begun");
                     let mut next = from;
@@ -427,7 +427,7 @@ proptest! {
                     // already has.
                     saved = (flush(&log), model.clone(), producers.clone());
                 }
-                Op::Catch => {}
+                Op::CatchUp => {}
             }
             let (start, end) = (log.log_start_offset(), log.log_end_offset());
             let stable = log.last_stable_offset();

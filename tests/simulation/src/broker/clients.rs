@@ -11,7 +11,7 @@ use tidelog_client::{ByteStream, Connector};
 use tidelog_jepsen::run::clients::Clients;
 use tidelog_jepsen::run::members::Members;
 use tidelog_jepsen::run::recorder::Recorder;
-use tidelog_jepsen::run::{self as jepsen, ending};
+use tidelog_jepsen::run::{self as jepsen, final_reads};
 use tokio::time::sleep;
 
 /// The phase of a run.
@@ -26,7 +26,7 @@ pub enum Phase {
     Ended,
 }
 
-const LOOK_PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The main task of the client host.
 pub async fn run(cluster: Arc<Cluster>, links: Arc<Links>) -> turmoil::Result {
@@ -44,26 +44,26 @@ pub async fn run(cluster: Arc<Cluster>, links: Arc<Links>) -> turmoil::Result {
     cluster.record(&recorder);
     let clients = Clients::start(&cluster.options, &run, &recorder);
     cluster.set_phase(Phase::Working);
-    let here: Vec<i32> = (1..=cluster.brokers as i32).collect();
+    let broker_ids: Vec<i32> = (1..=cluster.brokers as i32).collect();
     let mut members = Members::new(&topics);
     while !cluster.is_healed() {
         for change in cluster.changes() {
             match change {
-                Change::Move(seed) => members.move_some(&run, seed, &here).await,
+                Change::Move(seed) => members.move_some(&run, seed, &broker_ids).await,
                 Change::Drain(broker) => members.drain(&run, broker as i32).await,
                 Change::Maintain(broker) => members.maintain(&run, broker as i32).await,
                 Change::Restore => members.undo(&run).await,
             }
         }
-        sleep(LOOK_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
     while cluster.phase() != Phase::Ending {
-        sleep(LOOK_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
     let mut failures = Vec::new();
     failures.extend(members.settle(&run).await.err().map(|e| format!("{e:#}")));
     failures.extend(clients.end().await);
-    failures.extend(ending::read_topics(&cluster.options, &run, &recorder).await);
+    failures.extend(final_reads::read_topics(&cluster.options, &run, &recorder).await);
     for failure in failures {
         cluster.history.lock().fail(failure);
     }

@@ -3,7 +3,7 @@
 use super::clients::Phase;
 use crate::entropy::Random;
 use crate::history::History;
-use crate::machine::{Machine, Running};
+use crate::machine::{Machine, MachineHost};
 use crate::run;
 use crate::world::{self, Options, id, name, peer_address, read};
 use parking_lot::Mutex;
@@ -38,7 +38,7 @@ pub struct Cluster {
     pub history: Mutex<History>,
     running: Mutex<BTreeMap<usize, Arc<Broker>>>,
     /// The replicas last observed on each broker.
-    shown: Mutex<BTreeMap<usize, BTreeSet<GroupId>>>,
+    observed_replicas: Mutex<BTreeMap<usize, BTreeSet<GroupId>>>,
     state: Mutex<State>,
 }
 
@@ -110,7 +110,7 @@ impl Cluster {
             machines,
             history: Mutex::new(History::new(options.show)),
             running: Mutex::default(),
-            shown: Mutex::default(),
+            observed_replicas: Mutex::default(),
             state: Mutex::new(State {
                 phase: Phase::Beginning,
                 recorder: None,
@@ -162,7 +162,7 @@ pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result
     while broker == JOINING && !cluster.state.lock().joined {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let host = Host::Simulated(Arc::new(Running(cluster.machines[&broker].clone())));
+    let host = Host::Simulated(Arc::new(MachineHost(cluster.machines[&broker].clone())));
     let mut running = RunningBroker::start_on(host, cluster.config(broker)).await?;
     cluster
         .running
@@ -247,7 +247,7 @@ impl Cluster {
 
     /// Whether all brokers have applied at least this metadata index. A broker whose disk is still
     /// slow may lag.
-    pub fn know(&self, metadata: u64) -> bool {
+    pub fn all_have_metadata(&self, metadata: u64) -> bool {
         let running = self.running.lock();
         let mut indexes = running
             .values()
@@ -305,8 +305,8 @@ impl Cluster {
             }
         }
         let mut history = self.history.lock();
-        for what in found {
-            history.fail(what);
+        for violation in found {
+            history.fail(violation);
         }
     }
 }
@@ -329,13 +329,13 @@ impl run::Cluster for Cluster {
     fn state(&self) -> String {
         let mut lines = vec![format!("{:?}", self.options.workloads)];
         for (group, (name, replicas)) in self.replicas() {
-            let stand = |replica: &Arc<Partition>| {
+            let describe = |replica: &Arc<Partition>| {
                 let log = replica.log();
                 format!("{:?}, ends at {}", replica.role(), log.log_end_offset())
             };
             let each = replicas
                 .iter()
-                .map(|(b, r)| format!("{b}: {}", r.as_ref().map_or("-".to_owned(), stand)));
+                .map(|(b, r)| format!("{b}: {}", r.as_ref().map_or("-".to_owned(), describe)));
             let each: Vec<_> = each.collect();
             lines.push(format!("{name} ({}): {}", group.0, each.join("; ")));
         }
@@ -354,9 +354,9 @@ impl run::Cluster for Cluster {
         check::all(&recorder.observed().history).acknowledged_count as u64
     }
 
-    fn gone(&self, broker: usize) {
+    fn on_crash(&self, broker: usize) {
         self.running.lock().remove(&broker);
-        self.shown.lock().remove(&broker);
+        self.observed_replicas.lock().remove(&broker);
     }
 
     fn change_members(&self, random: &mut Random) {
@@ -377,7 +377,7 @@ impl run::Cluster for Cluster {
         self.history.lock().note(&format!("{change:?}"));
     }
 
-    fn damage_journal(&self, broker: usize) -> bool {
+    fn corrupt_journal(&self, broker: usize) -> bool {
         let dir = self.dir.join(broker.to_string());
         // A majority must stay intact, even for a partition with two replicas.
         if self.is_rebuilding() || !dir.join("journal").exists() {
@@ -396,11 +396,13 @@ impl run::Cluster for Cluster {
     fn observe(&self) {
         let mut history = self.history.lock();
         for (broker, node) in self.nodes() {
-            let there: BTreeSet<_> = node.partitions().iter().map(|p| p.spec().group).collect();
-            let mut shown = self.shown.lock();
-            let before = shown.insert(broker, there.clone()).unwrap_or_default();
-            for group in before.difference(&there) {
-                history.removed(*group, id(broker));
+            let present: BTreeSet<_> = node.partitions().iter().map(|p| p.spec().group).collect();
+            let mut observed_replicas = self.observed_replicas.lock();
+            let before = observed_replicas
+                .insert(broker, present.clone())
+                .unwrap_or_default();
+            for group in before.difference(&present) {
+                history.record_removal(*group, id(broker));
             }
             world::observe(&mut history, broker, &node);
         }

@@ -15,13 +15,13 @@ use cluster::Cluster;
 use std::time::Duration;
 
 /// The topics must be created within this time.
-const BEGIN_LIMIT: Duration = Duration::from_secs(60);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Appends must be acknowledged within this time after healing. It allows for a client's backoff.
-const RECOVERY_LIMIT: Duration = Duration::from_secs(15);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// After that, reassignments must finish and clients must read everything within this time.
-const END_LIMIT: Duration = Duration::from_secs(240);
+const END_TIMEOUT: Duration = Duration::from_secs(240);
 /// Then all replicas must converge within this time.
-const SETTLE_LIMIT: Duration = Duration::from_secs(30);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs one simulation.
 ///
@@ -44,21 +44,21 @@ pub fn run(options: &Options) -> Result<Report, Vec<String>> {
         clients::run(clients.clone(), links.clone())
     });
     let mut run = Run::new(hosts, cluster);
-    let done = run.faults_and_peace(random);
+    let done = run.inject_faults_and_heal(random);
     run.report(done)
 }
 
 impl Run<'_, Cluster> {
-    fn faults_and_peace(&mut self, mut random: Random) -> Result<(), String> {
-        self.until("the topics are created", BEGIN_LIMIT, |cluster| {
+    fn inject_faults_and_heal(&mut self, mut random: Random) -> Result<(), String> {
+        self.until("the topics are created", STARTUP_TIMEOUT, |cluster| {
             cluster.phase() == Phase::Working
         })?;
         let begin = self.hosts.sim.elapsed() + random.millis(500, 3_000);
         let end = begin + random.millis(3_000, 12_000);
-        self.go_on(begin)?;
+        self.advance_to(begin)?;
         let mut faults = Faults::new(random);
         while self.hosts.sim.elapsed() < end {
-            faults.at(self);
+            faults.tick(self);
             self.step()?;
         }
         faults.end(self);
@@ -66,18 +66,18 @@ impl Run<'_, Cluster> {
         self.cluster.heal();
         self.until(
             "every partition accepts appends again",
-            RECOVERY_LIMIT,
+            RECOVERY_TIMEOUT,
             |cluster| cluster.has_recovered(),
         )?;
         let metadata = self.cluster.newest_metadata();
-        self.until("all brokers know the topics", SETTLE_LIMIT, |cluster| {
-            cluster.know(metadata)
+        self.until("all brokers know the topics", SETTLE_TIMEOUT, |cluster| {
+            cluster.all_have_metadata(metadata)
         })?;
         self.cluster.set_phase(Phase::Ending);
-        self.until("clients have read everything", END_LIMIT, |cluster| {
+        self.until("clients have read everything", END_TIMEOUT, |cluster| {
             cluster.phase() == Phase::Ended
         })?;
-        self.until("all replicas have converged", SETTLE_LIMIT, |cluster| {
+        self.until("all replicas have converged", SETTLE_TIMEOUT, |cluster| {
             cluster.is_settled()
         })?;
         self.cluster.check();

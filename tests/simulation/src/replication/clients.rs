@@ -15,7 +15,7 @@ use tidelog_storage::batch::{BatchBuilder, batch_crc};
 
 /// Maximum batches in flight per producer. Brokers remember the last five.
 const IN_FLIGHT_MAX: usize = 4;
-const LOOK_PAUSE: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Client state, which broker crashes do not affect.
 pub struct Clients {
@@ -59,7 +59,7 @@ impl Clients {
     }
 
     /// Handles a broker crash: producers that were waiting for the broker try another one.
-    pub fn broker_gone(&self, broker: usize) {
+    pub fn on_broker_crash(&self, broker: usize) {
         for producer in self.producers.values() {
             let mut producer = producer.lock();
             if producer.waits_for == Some(broker) {
@@ -113,7 +113,7 @@ async fn produce(
         tokio::time::sleep(random.millis(1, 40)).await;
         let waits = producer.lock().waits_for.is_some();
         if waits || !leads(&partition) {
-            tokio::time::sleep(LOOK_PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
         let sent = fill(&cluster, group, broker, &mut random);
@@ -122,15 +122,18 @@ async fn produce(
             .map(|s| partition.propose(s.batch.clone()))
             .collect();
         for (sent, proposal) in sent.iter().zip(proposals) {
-            let answer = proposal.await;
+            let response = proposal.await;
             if producer.lock().waits_for != Some(broker) {
                 break;
             }
-            match answer {
+            match response {
                 Ok(appended) => {
                     let offset = appended.base_offset;
                     let outcome = Outcome::Acknowledged { offset };
-                    cluster.history.lock().settle(group, sent.value, outcome);
+                    cluster
+                        .history
+                        .lock()
+                        .record_outcome(group, sent.value, outcome);
                     cluster.clients.count(group);
                     producer
                         .lock()
@@ -138,8 +141,8 @@ async fn produce(
                         .retain(|u| u.sequence != sent.sequence);
                 }
                 Err(error) => {
-                    let what = format!("{}: retrying {}: {error}", group.0, sent.value);
-                    cluster.history.lock().note(&what);
+                    let event = format!("{}: retrying {}: {error}", group.0, sent.value);
+                    cluster.history.lock().note(&event);
                     break;
                 }
             }
@@ -177,7 +180,7 @@ async fn produce_once(cluster: Arc<Cluster>, partition: Arc<Partition>, mut rand
     loop {
         tokio::time::sleep(random.millis(1, 150)).await;
         if cluster.clients.stopped.load(Ordering::Relaxed) || !leads(&partition) {
-            tokio::time::sleep(LOOK_PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
         let value = cluster.history.lock().send(group);
@@ -192,10 +195,10 @@ async fn produce_once(cluster: Arc<Cluster>, partition: Arc<Partition>, mut rand
                     offset: appended.base_offset,
                 }
             }
-            Err(ProposeError::NotLeader { .. } | ProposeError::Rejected(_)) => Outcome::Refused,
+            Err(ProposeError::NotLeader { .. } | ProposeError::Rejected(_)) => Outcome::Rejected,
             Err(_) => Outcome::Unknown,
         };
-        cluster.history.lock().settle(group, value, outcome);
+        cluster.history.lock().record_outcome(group, value, outcome);
     }
 }
 

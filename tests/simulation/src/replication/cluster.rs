@@ -4,7 +4,7 @@
 use super::clients;
 use crate::entropy::Random;
 use crate::history::History;
-use crate::machine::{Machine, Running};
+use crate::machine::{Machine, MachineHost};
 use crate::run;
 use crate::world::{Options, id, peer_address, read};
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use tidelog_replication::host::Host;
 use tidelog_replication::{
     BrokerId, GroupId, MetadataMachine, Node, NodeConfig, Partition, PartitionSpec, PeerAddress,
-    ReplicationError, Wanted,
+    ReplicationError, TargetMembers,
 };
 use tidelog_storage::log::LogConfig;
 
@@ -31,7 +31,7 @@ pub struct Placement {
     pub target: Option<Vec<BrokerId>>,
     founders: Vec<BrokerId>,
     /// Founders that have remained voters since the partition was created.
-    still: Vec<BrokerId>,
+    remaining_founders: Vec<BrokerId>,
 }
 
 impl Placement {
@@ -83,7 +83,7 @@ impl Cluster {
             Placement {
                 group: GroupId(FIRST_GROUP + p),
                 founders: replicas.clone(),
-                still: replicas.clone(),
+                remaining_founders: replicas.clone(),
                 replicas,
                 target: None,
             }
@@ -130,14 +130,14 @@ impl Cluster {
             suspicion_timeout_ms: 500,
             propose_timeout_ms: 5_000,
             rebalance_after_ms: Some(3_000),
-            rest_after_ms: Some(300),
+            idle_after_ms: Some(300),
             disk_reserve_bytes: 0,
             tls: None,
         }
     }
 
     fn spec(&self, broker: usize, placement: &Placement) -> PartitionSpec {
-        let founds = placement.still.contains(&id(broker));
+        let is_founder = placement.remaining_founders.contains(&id(broker));
         let partition = placement.group.0 - FIRST_GROUP;
         PartitionSpec {
             group: placement.group,
@@ -146,7 +146,7 @@ impl Cluster {
             partition: partition as i32,
             dir: self.data_dir(broker).join(format!("topic-{partition}")),
             replicas: placement.all(),
-            founders: if founds {
+            initial_voters: if is_founder {
                 placement.founders.clone()
             } else {
                 Vec::new()
@@ -192,7 +192,7 @@ impl Cluster {
     }
 
     /// Describes the state of every replica, for failure messages.
-    fn stands(&self) -> String {
+    fn describe_replicas(&self) -> String {
         let mut lines = Vec::new();
         for placement in self.placements.lock().iter() {
             let (group, target) = (placement.group, &placement.target);
@@ -235,7 +235,7 @@ impl Cluster {
 /// Runs one broker until it crashes.
 pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result {
     let metadata = Applied::default();
-    let host = Host::Simulated(Arc::new(Running(cluster.machines[&broker].clone())));
+    let host = Host::Simulated(Arc::new(MachineHost(cluster.machines[&broker].clone())));
     let machine = Box::new(Metadata(metadata.clone()));
     let node = Node::start_on(host, cluster.config(broker), machine).await?;
     node.allow_references(true);
@@ -253,7 +253,7 @@ pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result
     loop {
         for at in 0..PARTITIONS as usize {
             let placement = cluster.placements.lock()[at].clone();
-            let opened = see_to(&cluster, &node, broker, &placement).await?;
+            let opened = reconcile_replica(&cluster, &node, broker, &placement).await?;
             if let Some(partition) = opened {
                 clients::start(&cluster, &partition, broker, &mut random);
             }
@@ -263,7 +263,7 @@ pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result
 }
 
 /// Opens, reassigns or removes this broker's replica. Returns the replica if this call opened it.
-async fn see_to(
+async fn reconcile_replica(
     cluster: &Arc<Cluster>,
     node: &Arc<Node>,
     broker: usize,
@@ -271,9 +271,9 @@ async fn see_to(
 ) -> Result<Option<Arc<Partition>>, ReplicationError> {
     let (group, all) = (placement.group, placement.all());
     if !all.contains(&id(broker)) {
-        if node.knows(group) {
+        if node.has_group(group) {
             node.remove_replica(group).await?;
-            cluster.history.lock().removed(group, id(broker));
+            cluster.history.lock().record_removal(group, id(broker));
         }
         return Ok(None);
     }
@@ -285,15 +285,15 @@ async fn see_to(
     let Some(target) = &placement.target else {
         return Ok(None);
     };
-    let wanted = Wanted {
+    let desired = TargetMembers {
         voters: target.clone(),
-        ..Wanted::default()
+        ..TargetMembers::default()
     };
-    if node.move_replicas(group, &wanted).await {
+    if node.move_replicas(group, &desired).await {
         let mut placements = cluster.placements.lock();
         let placement = placements.iter_mut().find(|p| p.group == group);
         if let Some(placement) = placement.filter(|p| p.target.as_ref() == Some(target)) {
-            placement.still.retain(|f| target.contains(f));
+            placement.remaining_founders.retain(|f| target.contains(f));
             placement.replicas = placement.target.take().unwrap_or_default();
             cluster
                 .history
@@ -317,16 +317,16 @@ impl run::Cluster for Cluster {
     }
 
     fn state(&self) -> String {
-        self.stands()
+        self.describe_replicas()
     }
 
     fn acknowledged(&self) -> u64 {
         self.history.lock().acknowledged
     }
 
-    fn gone(&self, broker: usize) {
+    fn on_crash(&self, broker: usize) {
         self.running.lock().remove(&broker);
-        self.clients.broker_gone(broker);
+        self.clients.on_broker_crash(broker);
     }
 
     fn change_members(&self, random: &mut Random) {

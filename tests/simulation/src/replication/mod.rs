@@ -27,18 +27,18 @@ pub fn run(options: &Options) -> Result<Report, Vec<String>> {
         });
     }
     let mut run = Run::new(hosts, cluster);
-    let done = run.faults_and_peace(random);
+    let done = run.inject_faults_and_recover(random);
     run.report(done)
 }
 
 impl Run<'_, Cluster> {
-    fn faults_and_peace(&mut self, mut random: Random) -> Result<(), String> {
+    fn inject_faults_and_recover(&mut self, mut random: Random) -> Result<(), String> {
         let begin = random.millis(500, 3_000);
         let end = begin + random.millis(3_000, 10_000);
-        self.go_on(begin)?;
+        self.advance_to(begin)?;
         let mut faults = Faults::new(random);
         while self.hosts.sim.elapsed() < end {
-            faults.at(self);
+            faults.tick(self);
             self.step()?;
         }
         faults.end(self);

@@ -11,7 +11,7 @@ fn text(s: &str) -> StrBytes {
 
 /// Describes a group for DescribeGroups. Member subscriptions are included only if the group is
 /// stable.
-pub fn described(group: &ClassicGroup) -> DescribedGroup {
+pub fn describe_group(group: &ClassicGroup) -> DescribedGroup {
     let stable = group.state == State::Stable;
     let protocol = group.protocol.as_deref().filter(|_| stable);
     let members = group.members.values().map(|m| {

@@ -266,10 +266,10 @@ impl ClassicGroup {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.iter().any(|(name, _)| self.all_have(name))
+            && protocols.iter().any(|(name, _)| self.all_support(name))
     }
 
-    fn all_have(&self, protocol: &str) -> bool {
+    fn all_support(&self, protocol: &str) -> bool {
         let has = |m: &Member| m.protocols.iter().any(|(name, _)| name == protocol);
         self.members.values().all(has)
     }
@@ -279,7 +279,7 @@ impl ClassicGroup {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.members.values() {
             let names = member.protocols.iter().map(|(name, _)| name.as_str());
-            if let Some(choice) = names.into_iter().find(|name| self.all_have(name)) {
+            if let Some(choice) = names.into_iter().find(|name| self.all_support(name)) {
                 *votes.entry(choice).or_default() += 1;
             }
         }

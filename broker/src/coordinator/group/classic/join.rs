@@ -2,11 +2,11 @@
 
 use super::group::{ClassicGroup, Member, State};
 use super::rebalance::{
-    complete_if_all_joined, expect_heartbeat, expect_heartbeat_of, forget_session,
+    cancel_session, complete_if_all_joined, expect_heartbeat, expect_heartbeat_of,
     prepare_rebalance, rebalance_or_complete, store,
 };
 use crate::coordinator::Token;
-use crate::coordinator::group::{Answer, Ctx, JoinRequest};
+use crate::coordinator::group::{Ctx, GroupResponse, JoinRequest};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::JoinGroupResponse;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
@@ -33,12 +33,16 @@ pub fn join_error(member_id: &str, error: ResponseError) -> JoinGroupResponse {
         .with_member_id(text(member_id))
 }
 
-pub fn answer_join(ctx: &mut Ctx<'_>, token: Token, answer: JoinGroupResponse) {
-    ctx.effects.answer(token, Answer::Join(answer));
+pub fn respond_to_join(ctx: &mut Ctx<'_>, token: Token, response: JoinGroupResponse) {
+    ctx.effects.respond(token, GroupResponse::Join(response));
 }
 
 /// The JoinGroup response for the group's current generation.
-pub fn joined(group: &ClassicGroup, member_id: &str, with_members: bool) -> JoinGroupResponse {
+pub fn join_response(
+    group: &ClassicGroup,
+    member_id: &str,
+    with_members: bool,
+) -> JoinGroupResponse {
     let protocol = group.protocol.as_deref().unwrap_or_default();
     let members = group.members.values().filter(|_| with_members).map(|m| {
         JoinGroupResponseMember::default()
@@ -57,9 +61,9 @@ pub fn joined(group: &ClassicGroup, member_id: &str, with_members: bool) -> Join
 
 /// Handles a JoinGroup for a group that exists or was just created for it.
 pub fn join(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request: JoinRequest) {
-    if !has_room(group, &request.member_id, ctx.config.max_size) {
-        remove_refused(ctx, group, &request.member_id);
-        answer_join(
+    if !has_capacity(group, &request.member_id, ctx.config.max_size) {
+        remove_rejected(ctx, group, &request.member_id);
+        respond_to_join(
             ctx,
             token,
             join_error("", ResponseError::GroupMaxSizeReached),
@@ -67,8 +71,8 @@ pub fn join(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request: 
         return;
     }
     if !group.supports(&request.protocol_type, &request.protocols) {
-        let refused = join_error(&request.member_id, ResponseError::InconsistentGroupProtocol);
-        answer_join(ctx, token, refused);
+        let rejection = join_error(&request.member_id, ResponseError::InconsistentGroupProtocol);
+        respond_to_join(ctx, token, rejection);
         return;
     }
     if request.member_id.is_empty() {
@@ -78,7 +82,7 @@ pub fn join(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request: 
     }
 }
 
-fn has_room(group: &ClassicGroup, member_id: &str, max: usize) -> bool {
+fn has_capacity(group: &ClassicGroup, member_id: &str, max: usize) -> bool {
     let known = group.members.get(member_id);
     match group.state {
         State::Empty => true,
@@ -91,9 +95,9 @@ fn has_room(group: &ClassicGroup, member_id: &str, max: usize) -> bool {
     }
 }
 
-fn remove_refused(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, member_id: &str) {
+fn remove_rejected(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, member_id: &str) {
     if group.members.contains_key(member_id) || group.pending_join.contains(member_id) {
-        forget_session(ctx, &group.id, member_id);
+        cancel_session(ctx, &group.id, member_id);
         group.remove(member_id);
         complete_if_all_joined(ctx, group);
     }
@@ -110,7 +114,7 @@ fn join_new(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request: 
         group.pending_join.insert(id.clone());
         let timeout = i64::from(request.session_timeout_ms);
         expect_heartbeat(ctx, &group.id, &id, timeout);
-        answer_join(ctx, token, join_error(&id, ResponseError::MemberIdRequired));
+        respond_to_join(ctx, token, join_error(&id, ResponseError::MemberIdRequired));
     } else {
         add(ctx, group, token, request, id);
     }
@@ -123,7 +127,7 @@ fn join_known(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request
         return;
     }
     if let Err(error) = group.check_member(&id, request.instance_id.as_deref()) {
-        answer_join(ctx, token, join_error(&id, error));
+        respond_to_join(ctx, token, join_error(&id, error));
         return;
     }
     let unchanged = group
@@ -134,17 +138,19 @@ fn join_known(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request
         State::PreparingRebalance => update(ctx, group, token, request),
         // The member may have missed the response to its first JoinGroup.
         State::CompletingRebalance if unchanged => {
-            let answer = joined(group, &id, group.is_leader(&id));
-            answer_join(ctx, token, answer);
+            let response = join_response(group, &id, group.is_leader(&id));
+            respond_to_join(ctx, token, response);
         }
         // A leader rejoins for a reason, such as a change in its topics' partitions, so only
         // followers skip the rebalance.
         State::Stable if unchanged && !group.is_leader(&id) => {
-            let answer = joined(group, &id, false);
-            answer_join(ctx, token, answer);
+            let response = join_response(group, &id, false);
+            respond_to_join(ctx, token, response);
         }
         State::CompletingRebalance | State::Stable => update(ctx, group, token, request),
-        State::Empty => answer_join(ctx, token, join_error(&id, ResponseError::UnknownMemberId)),
+        State::Empty => {
+            respond_to_join(ctx, token, join_error(&id, ResponseError::UnknownMemberId))
+        }
     }
 }
 
@@ -179,9 +185,9 @@ fn add(
 
 /// Updates a member from its new JoinGroup. An earlier JoinGroup that is still parked gets an
 /// error, because the client has abandoned it.
-fn take_over(ctx: &mut Ctx<'_>, member: &mut Member, token: Token, request: JoinRequest) {
+fn update_member(ctx: &mut Ctx<'_>, member: &mut Member, token: Token, request: JoinRequest) {
     if let Some(earlier) = member.joining.replace(token) {
-        answer_join(
+        respond_to_join(
             ctx,
             earlier,
             join_error(&member.id, ResponseError::RebalanceInProgress),
@@ -195,7 +201,7 @@ fn take_over(ctx: &mut Ctx<'_>, member: &mut Member, token: Token, request: Join
 fn update(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request: JoinRequest) {
     let id = request.member_id.clone();
     if let Some(member) = group.members.get_mut(&id) {
-        take_over(ctx, member, token, request);
+        update_member(ctx, member, token, request);
     }
     rebalance_or_complete(ctx, group);
 }
@@ -215,24 +221,24 @@ fn replace_static(
     let leader_before = group.leader.clone();
     let Some(mut member) = group.members.remove(old) else {
         // An instance id always maps to an existing member.
-        answer_join(ctx, token, join_error("", ResponseError::UnknownMemberId));
+        respond_to_join(ctx, token, join_error("", ResponseError::UnknownMemberId));
         return;
     };
-    forget_session(ctx, &group.id, old);
+    cancel_session(ctx, &group.id, old);
     group.pending_sync.remove(old);
     if let Some(joining) = member.joining.take() {
-        answer_join(
+        respond_to_join(
             ctx,
             joining,
             join_error(old, ResponseError::FencedInstanceId),
         );
     }
     if let Some(syncing) = member.syncing.take() {
-        super::sync::refuse_sync(ctx, syncing, ResponseError::FencedInstanceId);
+        super::sync::reject_sync(ctx, syncing, ResponseError::FencedInstanceId);
     }
     member.id.clone_from(&id);
     member.is_new = false;
-    take_over(ctx, &mut member, token, request);
+    update_member(ctx, &mut member, token, request);
     group.members.insert(id.clone(), member);
     group.static_members.insert(instance.to_owned(), id.clone());
     if group.is_leader(old) {
@@ -245,15 +251,15 @@ fn replace_static(
             if let Some(member) = group.members.get_mut(&id) {
                 member.joining = None;
             }
-            let leads = group.is_leader(&id);
-            let mut answer = joined(group, &id, leads && version >= SKIP_ASSIGNMENT);
+            let is_leader = group.is_leader(&id);
+            let mut response = join_response(group, &id, is_leader && version >= SKIP_ASSIGNMENT);
             if version >= SKIP_ASSIGNMENT {
-                answer.skip_assignment = leads;
+                response.skip_assignment = is_leader;
             } else {
                 // An older client that sees itself as the leader would compute a new assignment.
-                answer.leader = text(&leader_before.unwrap_or_default());
+                response.leader = text(&leader_before.unwrap_or_default());
             }
-            answer_join(ctx, token, answer);
+            respond_to_join(ctx, token, response);
         }
         // The leader may already have received the old id.
         State::Stable | State::CompletingRebalance => prepare_rebalance(ctx, group),

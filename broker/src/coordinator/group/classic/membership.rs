@@ -2,9 +2,9 @@
 
 use super::group::{ClassicGroup, State};
 use super::rebalance::{
-    complete_if_all_joined, expect_heartbeat_of, forget_session, prepare_rebalance, remove_member,
+    cancel_session, complete_if_all_joined, expect_heartbeat_of, prepare_rebalance, remove_member,
 };
-use crate::coordinator::group::{Ctx, Leaving};
+use crate::coordinator::group::{Ctx, LeavingMember};
 use kafka_protocol::error::ResponseError;
 
 /// Handles a heartbeat and renews the member's session.
@@ -34,7 +34,7 @@ pub fn heartbeat(
 pub fn leave(
     ctx: &mut Ctx<'_>,
     group: &mut ClassicGroup,
-    leaving: &[Leaving],
+    leaving: &[LeavingMember],
 ) -> Vec<Result<(), ResponseError>> {
     let results: Vec<_> = leaving.iter().map(|l| leave_one(ctx, group, l)).collect();
     if results.iter().any(Result::is_ok) {
@@ -50,7 +50,7 @@ pub fn leave(
 fn leave_one(
     ctx: &mut Ctx<'_>,
     group: &mut ClassicGroup,
-    leaving: &Leaving,
+    leaving: &LeavingMember,
 ) -> Result<(), ResponseError> {
     let instance_id = leaving.instance_id.as_deref();
     if leaving.member_id.is_empty() {
@@ -61,7 +61,7 @@ fn leave_one(
         let id = known.ok_or(ResponseError::UnknownMemberId)?;
         remove_member(ctx, group, &id);
     } else if group.pending_join.contains(&leaving.member_id) {
-        forget_session(ctx, &group.id, &leaving.member_id);
+        cancel_session(ctx, &group.id, &leaving.member_id);
         group.remove(&leaving.member_id);
     } else {
         group.check_member(&leaving.member_id, instance_id)?;

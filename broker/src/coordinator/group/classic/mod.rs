@@ -14,11 +14,11 @@ mod protocol;
 mod rebalance;
 mod sync;
 
-pub use describe::{described, unknown_group};
+pub use describe::{describe_group, unknown_group};
 pub use group::{ClassicGroup, Member, State};
 pub use join::{join, join_error};
 pub use membership::{heartbeat, leave};
 pub use rebalance::{
-    answer_joins, expire_member, expire_sync, finish_join, loaded, prepare_rebalance, store,
+    expire_member, expire_sync, fail_joins, finish_join, loaded, prepare_rebalance, store,
 };
-pub use sync::{answer_syncs, sync, sync_error};
+pub use sync::{respond_to_syncs, sync, sync_error};

@@ -39,11 +39,11 @@ impl Protocol for ClassicGroup {
         ClassicGroup::check_commit(self, member, instance_id, generation, transactional)
     }
 
-    fn tells_subscriptions(&self) -> bool {
+    fn has_known_subscriptions(&self) -> bool {
         self.state == State::Empty || self.uses_consumer_protocol()
     }
 
-    fn ages_from(&self, offset: &Committed) -> Option<i64> {
+    fn retention_start_ms(&self, offset: &Committed) -> Option<i64> {
         match (&self.protocol_type, self.state) {
             // In a simple group, each offset ages from its own commit time.
             (None, _) => Some(offset.commit_ms),

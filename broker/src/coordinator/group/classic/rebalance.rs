@@ -1,10 +1,10 @@
 //! Rebalancing: waiting for members, completing the join phase, and timers.
 
 use super::group::{ClassicGroup, Member, State};
-use super::join::{answer_join, join_error, joined};
-use super::sync::answer_syncs;
+use super::join::{join_error, join_response, respond_to_join};
+use super::sync::respond_to_syncs;
 use crate::coordinator::group::records;
-use crate::coordinator::group::{Answer, Ctx, Timer};
+use crate::coordinator::group::{Ctx, GroupResponse, Timer};
 use kafka_protocol::error::ResponseError;
 
 /// (Re)starts a member's session timer.
@@ -23,7 +23,7 @@ pub fn expect_heartbeat_of(ctx: &mut Ctx<'_>, group: &ClassicGroup, member: &str
     }
 }
 
-pub fn forget_session(ctx: &mut Ctx<'_>, group: &str, member: &str) {
+pub fn cancel_session(ctx: &mut Ctx<'_>, group: &str, member: &str) {
     ctx.timers.cancel(&Timer::Session {
         group: group.to_owned(),
         member: member.to_owned(),
@@ -43,10 +43,10 @@ fn sync_timer(group: &ClassicGroup) -> Timer {
 }
 
 /// Fails every parked JoinGroup with `error`.
-pub fn answer_joins(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, error: ResponseError) {
+pub fn fail_joins(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, error: ResponseError) {
     for member in group.members.values_mut() {
         if let Some(token) = member.joining.take() {
-            answer_join(ctx, token, join_error(&member.id, error));
+            respond_to_join(ctx, token, join_error(&member.id, error));
         }
     }
 }
@@ -74,7 +74,7 @@ pub fn prepare_rebalance(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
         for member in group.members.values_mut() {
             member.assignment.clear();
         }
-        answer_syncs(ctx, group, Some(ResponseError::RebalanceInProgress));
+        respond_to_syncs(ctx, group, Some(ResponseError::RebalanceInProgress));
     }
     group.pending_sync.clear();
     ctx.timers.cancel(&sync_timer(group));
@@ -128,15 +128,15 @@ pub fn initial_delay_over(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
 fn complete_join(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     ctx.timers.cancel(&join_timer(group));
     // Static members stay in the group until their sessions expire.
-    let gone: Vec<String> = group
+    let absent: Vec<String> = group
         .members
         .values()
         .filter(|m| m.joining.is_none() && m.instance_id.is_none())
         .map(|m| m.id.clone())
         .collect();
-    for id in gone {
+    for id in absent {
         group.remove(&id);
-        forget_session(ctx, &group.id, &id);
+        cancel_session(ctx, &group.id, &id);
     }
     if !group.elect_joined_leader() && !group.members.is_empty() {
         // No member has joined. Keep waiting until one joins or the sessions expire.
@@ -157,8 +157,8 @@ fn complete_join(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
             m.joining.take()
         });
         if let Some(token) = token {
-            let answer = joined(group, &id, group.is_leader(&id));
-            ctx.effects.answer(token, Answer::Join(answer));
+            let response = join_response(group, &id, group.is_leader(&id));
+            ctx.effects.respond(token, GroupResponse::Join(response));
         }
         expect_heartbeat_of(ctx, group, &id);
         group.pending_sync.insert(id);
@@ -182,7 +182,7 @@ pub fn expire_sync(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     }
     for id in std::mem::take(&mut group.pending_sync) {
         group.remove(&id);
-        forget_session(ctx, &group.id, &id);
+        cancel_session(ctx, &group.id, &id);
     }
     prepare_rebalance(ctx, group);
 }
@@ -216,15 +216,15 @@ pub fn expire_member(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, id: &str) {
 
 /// Removes a member and fails its parked requests.
 pub fn remove_member(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, id: &str) {
-    forget_session(ctx, &group.id, id);
+    cancel_session(ctx, &group.id, id);
     let Some(member) = group.remove(id) else {
         return;
     };
     if let Some(token) = member.joining {
-        answer_join(ctx, token, join_error("", ResponseError::UnknownMemberId));
+        respond_to_join(ctx, token, join_error("", ResponseError::UnknownMemberId));
     }
     if let Some(token) = member.syncing {
-        super::sync::refuse_sync(ctx, token, ResponseError::UnknownMemberId);
+        super::sync::reject_sync(ctx, token, ResponseError::UnknownMemberId);
     }
 }
 

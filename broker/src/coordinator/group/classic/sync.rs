@@ -3,7 +3,7 @@
 use super::group::{ClassicGroup, State};
 use super::rebalance::{expect_heartbeat_of, store, synced};
 use crate::coordinator::Token;
-use crate::coordinator::group::{Answer, Ctx, SyncRequest};
+use crate::coordinator::group::{Ctx, GroupResponse, SyncRequest};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::SyncGroupResponse;
 use kafka_protocol::protocol::StrBytes;
@@ -12,11 +12,12 @@ pub fn sync_error(error: ResponseError) -> SyncGroupResponse {
     SyncGroupResponse::default().with_error_code(error.code())
 }
 
-pub fn refuse_sync(ctx: &mut Ctx<'_>, token: Token, error: ResponseError) {
-    ctx.effects.answer(token, Answer::Sync(sync_error(error)));
+pub fn reject_sync(ctx: &mut Ctx<'_>, token: Token, error: ResponseError) {
+    ctx.effects
+        .respond(token, GroupResponse::Sync(sync_error(error)));
 }
 
-fn assigned(group: &ClassicGroup, member: &str) -> SyncGroupResponse {
+fn sync_response(group: &ClassicGroup, member: &str) -> SyncGroupResponse {
     let text = |s: &String| StrBytes::from_string(s.clone());
     let assignment = group.members.get(member).map(|m| m.assignment.clone());
     SyncGroupResponse::default()
@@ -26,7 +27,7 @@ fn assigned(group: &ClassicGroup, member: &str) -> SyncGroupResponse {
 }
 
 /// Responds to every parked SyncGroup.
-pub fn answer_syncs(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, error: Option<ResponseError>) {
+pub fn respond_to_syncs(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, error: Option<ResponseError>) {
     let parked: Vec<(String, Token)> = group
         .members
         .values_mut()
@@ -34,10 +35,10 @@ pub fn answer_syncs(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, error: Option<R
         .collect();
     for (id, token) in parked {
         match error {
-            Some(error) => refuse_sync(ctx, token, error),
+            Some(error) => reject_sync(ctx, token, error),
             None => ctx
                 .effects
-                .answer(token, Answer::Sync(assigned(group, &id))),
+                .respond(token, GroupResponse::Sync(sync_response(group, &id))),
         }
         expect_heartbeat_of(ctx, group, &id);
     }
@@ -51,8 +52,8 @@ fn check(group: &ClassicGroup, request: &SyncRequest) -> Result<(), ResponseErro
     if request.generation != group.generation {
         return Err(ResponseError::IllegalGeneration);
     }
-    let differs = |said: &Option<String>, is: &Option<String>| match (said, is) {
-        (Some(said), Some(is)) => said != is,
+    let differs = |requested: &Option<String>, actual: &Option<String>| match (requested, actual) {
+        (Some(requested), Some(actual)) => requested != actual,
         _ => false,
     };
     if differs(&request.protocol_type, &group.protocol_type)
@@ -65,18 +66,18 @@ fn check(group: &ClassicGroup, request: &SyncRequest) -> Result<(), ResponseErro
 
 pub fn sync(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request: SyncRequest) {
     if let Err(error) = check(group, &request) {
-        refuse_sync(ctx, token, error);
+        reject_sync(ctx, token, error);
         return;
     }
     let id = request.member_id;
     match group.state {
         State::Empty | State::PreparingRebalance => {
-            refuse_sync(ctx, token, ResponseError::RebalanceInProgress);
+            reject_sync(ctx, token, ResponseError::RebalanceInProgress);
         }
         State::Stable => {
             synced(ctx, group, &id);
-            let answer = assigned(group, &id);
-            ctx.effects.answer(token, Answer::Sync(answer));
+            let response = sync_response(group, &id);
+            ctx.effects.respond(token, GroupResponse::Sync(response));
         }
         State::CompletingRebalance => {
             let earlier = group
@@ -85,7 +86,7 @@ pub fn sync(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request: 
                 .and_then(|m| m.syncing.replace(token));
             if let Some(earlier) = earlier {
                 // The client has abandoned the earlier request and retried.
-                refuse_sync(ctx, earlier, ResponseError::RebalanceInProgress);
+                reject_sync(ctx, earlier, ResponseError::RebalanceInProgress);
             }
             synced(ctx, group, &id);
             if group.is_leader(&id) {
@@ -97,7 +98,7 @@ pub fn sync(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request: 
                 group.enter(State::Stable, ctx.turn.now_ms);
                 // The responses are sent once the record is committed.
                 store(ctx, group);
-                answer_syncs(ctx, group, None);
+                respond_to_syncs(ctx, group, None);
             }
         }
     }

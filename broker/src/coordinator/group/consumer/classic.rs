@@ -14,9 +14,9 @@ mod tests;
 use super::group::ConsumerGroup;
 use super::heartbeat::{Context, check_instance};
 use super::member::{ClassicMember, Member, MemberState};
-use super::partitions::holds;
+use super::partitions::contains_partition;
 use super::records::Change;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 
@@ -48,16 +48,16 @@ impl ConsumerGroup {
     pub fn classic_sync(
         &mut self,
         cx: Context<'_>,
-        who: Identity<'_>,
+        identity: Identity<'_>,
         generation: i32,
         protocol: (Option<&str>, Option<&str>),
-    ) -> Result<Bytes, Refused> {
-        let (id, member, classic) = self.classic_member(who)?;
+    ) -> Result<Bytes, ApiError> {
+        let (id, member, classic) = self.classic_member(identity)?;
         check_generation(member, generation)?;
         let first = classic.protocols.first();
         let (name, metadata) = first.ok_or_else(|| self.unknown_member(&id))?;
         if protocol.0.is_some_and(|t| t != PROTOCOL_TYPE) || protocol.1.is_some_and(|p| p != name) {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::InconsistentGroupProtocol,
                 format!(
                     "The protocol of member {id} does not match the one in its JoinGroup \
@@ -65,8 +65,8 @@ impl ConsumerGroup {
                 ),
             ));
         }
-        let moving = member.current.state == MemberState::UnrevokedPartitions;
-        if self.has_news_for(cx, member) && !moving {
+        let is_revoking = member.current.state == MemberState::UnrevokedPartitions;
+        if self.has_newer_target(cx, member) && !is_revoking {
             let timeout_ms = member.metadata.rebalance_timeout_ms;
             self.await_join(&id, cx, timeout_ms);
             return Err(rejoin(&id));
@@ -74,7 +74,7 @@ impl ConsumerGroup {
         let version = embedded::version(metadata);
         let assignment =
             embedded::encode_assignment(version, &member.current.partitions(), &cx.turn.image);
-        self.timers.of(&id).sync = None;
+        self.timers.requested(&id).sync = None;
         self.renew_session(&id, cx.turn.clock_ms, cx.settings);
         Ok(assignment)
     }
@@ -87,16 +87,16 @@ impl ConsumerGroup {
     pub fn classic_heartbeat(
         &mut self,
         cx: Context<'_>,
-        who: Identity<'_>,
+        identity: Identity<'_>,
         generation: i32,
-    ) -> Result<(), Refused> {
-        let (id, member, _) = self.classic_member(who)?;
+    ) -> Result<(), ApiError> {
+        let (id, member, _) = self.classic_member(identity)?;
         check_generation(member, generation)?;
         let timeout_ms = member.metadata.rebalance_timeout_ms;
         let rejoins = match member.current.state {
-            _ if self.has_news_for(cx, member) => true,
+            _ if self.has_newer_target(cx, member) => true,
             MemberState::UnrevokedPartitions => true,
-            MemberState::UnreleasedPartitions => !self.waits_for_others(&id, member),
+            MemberState::UnreleasedPartitions => !self.waits_for_unreleased(&id, member),
             _ => false,
         };
         self.renew_session(&id, cx.turn.clock_ms, cx.settings);
@@ -111,47 +111,47 @@ impl ConsumerGroup {
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`, also for members of the consumer protocol; `FENCED_INSTANCE_ID`.
-    pub fn check_classic_leave(&self, who: Identity<'_>) -> Result<String, Refused> {
+    pub fn check_classic_leave(&self, identity: Identity<'_>) -> Result<String, ApiError> {
         // Administrators identify static members by instance id only.
-        let owner = who.instance_id.and_then(|i| self.static_member(i));
-        let who = match owner {
-            Some(owner) if who.member_id.is_empty() => Identity {
+        let owner = identity.instance_id.and_then(|i| self.static_member(i));
+        let identity = match owner {
+            Some(owner) if identity.member_id.is_empty() => Identity {
                 member_id: owner,
-                ..who
+                ..identity
             },
-            _ => who,
+            _ => identity,
         };
-        self.classic_member(who).map(|(id, ..)| id)
+        self.classic_member(identity).map(|(id, ..)| id)
     }
 
     fn classic_member(
         &self,
-        who: Identity<'_>,
-    ) -> Result<(String, &Member, &ClassicMember), Refused> {
-        if let Some(instance) = who.instance_id {
+        identity: Identity<'_>,
+    ) -> Result<(String, &Member, &ClassicMember), ApiError> {
+        if let Some(instance) = identity.instance_id {
             let owner = self.static_member(instance);
-            let owner = owner.ok_or_else(|| self.unknown_member(who.member_id))?;
-            check_instance(owner, who.member_id, instance)?;
+            let owner = owner.ok_or_else(|| self.unknown_member(identity.member_id))?;
+            check_instance(owner, identity.member_id, instance)?;
         }
-        let unknown = || self.unknown_member(who.member_id);
-        let member = self.members.get(who.member_id).ok_or_else(unknown)?;
+        let unknown = || self.unknown_member(identity.member_id);
+        let member = self.members.get(identity.member_id).ok_or_else(unknown)?;
         let classic = member.metadata.classic.as_ref().ok_or_else(unknown)?;
-        Ok((who.member_id.to_owned(), member, classic))
+        Ok((identity.member_id.to_owned(), member, classic))
     }
 
     /// Whether the target assignment is newer than the member's, or will be once the member
     /// rejoins.
-    fn has_news_for(&self, cx: Context<'_>, member: &Member) -> bool {
+    fn has_newer_target(&self, cx: Context<'_>, member: &Member) -> bool {
         member.current.epoch < self.target_epoch || self.is_target_due(cx)
     }
 
     /// Whether the member is waiting for partitions that other members still own.
-    fn waits_for_others(&self, id: &str, member: &Member) -> bool {
+    fn waits_for_unreleased(&self, id: &str, member: &Member) -> bool {
         self.target.get(id).is_some_and(|target| {
             target.iter().any(|(topic, partitions)| {
                 partitions.iter().any(|p| {
-                    !holds(&member.current.assigned, *topic, *p)
-                        && self.is_held_by_other(id, *topic, *p)
+                    !contains_partition(&member.current.assigned, *topic, *p)
+                        && self.is_owned_by_other(id, *topic, *p)
                 })
             })
         })
@@ -161,7 +161,7 @@ impl ConsumerGroup {
     /// was asked to.
     fn await_join(&mut self, id: &str, cx: Context<'_>, timeout_ms: i32) {
         let deadline = cx.turn.clock_ms + i64::from(timeout_ms);
-        let timers = self.timers.of(id);
+        let timers = self.timers.requested(id);
         timers.join.get_or_insert(deadline);
     }
 
@@ -173,11 +173,11 @@ impl ConsumerGroup {
     }
 }
 
-fn check_generation(member: &Member, generation: i32) -> Result<(), Refused> {
+fn check_generation(member: &Member, generation: i32) -> Result<(), ApiError> {
     if member.current.epoch == generation {
         return Ok(());
     }
-    Err(Refused::new(
+    Err(ApiError::new(
         ResponseError::IllegalGeneration,
         format!(
             "The request generation id {generation} is not equal to the member epoch {}.",
@@ -186,8 +186,8 @@ fn check_generation(member: &Member, generation: i32) -> Result<(), Refused> {
     ))
 }
 
-fn rejoin(id: &str) -> Refused {
-    Refused::new(
+fn rejoin(id: &str) -> ApiError {
+    ApiError::new(
         ResponseError::RebalanceInProgress,
         format!("A new rebalance is triggered and member {id} should rejoin to catch up."),
     )

@@ -24,12 +24,12 @@ fn text(s: &str) -> StrBytes {
 impl ConsumerGroup {
     /// The group's entry in a ConsumerGroupDescribe response.
     pub fn describe(&self, id: &str, cx: Context<'_>) -> DescribedGroup {
-        let nothing = Partitions::new();
+        let empty = Partitions::new();
         let members = self
             .members
             .iter()
             .map(|(member_id, member)| {
-                let target = self.target.get(member_id).unwrap_or(&nothing);
+                let target = self.target.get(member_id).unwrap_or(&empty);
                 describe_member(member_id, member, target, &cx.turn.image)
             })
             .collect();
@@ -61,8 +61,8 @@ fn describe_member(
         .with_client_host(text(&metadata.client_host))
         .with_subscribed_topic_names(topics.collect())
         .with_subscribed_topic_regex(metadata.pattern().map(text))
-        .with_assignment(named(&responsible(member), image))
-        .with_target_assignment(named(target, image))
+        .with_assignment(to_assignment(&owned_partitions(member), image))
+        .with_target_assignment(to_assignment(target, image))
         .with_member_type(if metadata.classic.is_some() {
             TYPE_CLASSIC
         } else {
@@ -71,16 +71,19 @@ fn describe_member(
 }
 
 /// The member's assigned partitions, plus those pending revocation.
-fn responsible(member: &Member) -> Partitions {
+fn owned_partitions(member: &Member) -> Partitions {
     let mut partitions = member.current.partitions();
-    for (topic, held) in &member.current.revoking {
-        partitions.entry(*topic).or_default().extend(held.keys());
+    for (topic, revoking) in &member.current.revoking {
+        partitions
+            .entry(*topic)
+            .or_default()
+            .extend(revoking.keys());
     }
     partitions
 }
 
 /// Deleted topics are omitted, because their names are no longer known.
-fn named(partitions: &Partitions, image: &MetadataImage) -> Assignment {
+fn to_assignment(partitions: &Partitions, image: &MetadataImage) -> Assignment {
     let topics = partitions.iter().filter_map(|(id, partitions)| {
         let topic = image.topic_by_id(*id)?;
         Some(

@@ -3,9 +3,9 @@
 //! builds the same state.
 
 use super::member::Member;
-use super::partitions::{Partitions, holds};
+use super::partitions::{Partitions, contains_partition};
 use super::records::{Change, ResolvedRegex};
-use super::sight::Sight;
+use super::visibility::Visibility;
 use crate::coordinator::group::modern::timers::MemberTimers;
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
@@ -52,7 +52,7 @@ pub struct ConsumerGroup {
     pub(super) timers: MemberTimers,
     /// Topic visibility of the members that have sent a heartbeat and may not be authorized to see
     /// all topics.
-    pub(super) sights: BTreeMap<String, Sight>,
+    pub(super) visibilities: BTreeMap<String, Visibility>,
     /// The metadata that the subscriptions were last checked against.
     pub(super) checked_index: Option<u64>,
     /// When this coordinator last computed a target assignment, on the monotonic clock.
@@ -79,7 +79,7 @@ impl ConsumerGroup {
                 self.members.remove(id);
                 self.static_members.retain(|_, member| member != id);
                 self.timers.remove(id);
-                if self.sights.remove(id).is_some() {
+                if self.visibilities.remove(id).is_some() {
                     // Without this member, the patterns of the others may match more topics.
                     self.checked_index = None;
                 }
@@ -113,7 +113,7 @@ impl ConsumerGroup {
     pub fn durable(&self) -> ConsumerGroup {
         ConsumerGroup {
             timers: MemberTimers::default(),
-            sights: BTreeMap::new(),
+            visibilities: BTreeMap::new(),
             checked_index: None,
             assigned_ms: None,
             ..self.clone()
@@ -173,11 +173,11 @@ impl ConsumerGroup {
     }
 
     /// Whether a member other than `me` is assigned the partition or has yet to revoke it.
-    pub(super) fn is_held_by_other(&self, me: &str, topic: Uuid, partition: i32) -> bool {
+    pub(super) fn is_owned_by_other(&self, me: &str, topic: Uuid, partition: i32) -> bool {
         self.members.iter().any(|(id, m)| {
             id != me
-                && (holds(&m.current.assigned, topic, partition)
-                    || holds(&m.current.revoking, topic, partition))
+                && (contains_partition(&m.current.assigned, topic, partition)
+                    || contains_partition(&m.current.revoking, topic, partition))
         })
     }
 

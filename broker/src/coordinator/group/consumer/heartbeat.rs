@@ -12,11 +12,11 @@ mod validate;
 use super::group::ConsumerGroup;
 use super::member::{JOINING, LEAVING, LEAVING_STATIC, Member, MemberMetadata};
 use super::partitions::Partitions;
-use super::reconcile::Towards;
+use super::reconcile::Reconciler;
 use super::records::Change;
 use super::settings::ConsumerGroupSettings;
-use super::sight::Sight;
-use crate::api_error::Refused;
+use super::visibility::Visibility;
+use crate::api_error::ApiError;
 use crate::coordinator::Turn;
 use kafka_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{
@@ -39,7 +39,7 @@ pub struct Heartbeat {
     pub client_id: String,
     /// In Kafka's format: a slash followed by the address.
     pub client_host: String,
-    pub sight: Sight,
+    pub visibility: Visibility,
 }
 
 /// The context of every operation on a group.
@@ -80,27 +80,27 @@ impl Heartbeat {
     /// `metadata`, updated with the fields that this heartbeat sets.
     fn update(&self, metadata: &MemberMetadata) -> MemberMetadata {
         let request = &self.request;
-        let said = |value: &Option<StrBytes>, before: &Option<String>| {
+        let updated = |value: &Option<StrBytes>, before: &Option<String>| {
             value
                 .as_ref()
                 .map(ToString::to_string)
                 .or_else(|| before.clone())
         };
         MemberMetadata {
-            instance_id: said(&request.instance_id, &metadata.instance_id),
-            rack_id: said(&request.rack_id, &metadata.rack_id),
+            instance_id: updated(&request.instance_id, &metadata.instance_id),
+            rack_id: updated(&request.rack_id, &metadata.rack_id),
             client_id: self.client_id.clone(),
             client_host: self.client_host.clone(),
             topics: match &request.subscribed_topic_names {
                 Some(names) => names.iter().map(|n| n.to_string()).collect(),
                 None => metadata.topics.clone(),
             },
-            regex: said(&request.subscribed_topic_regex, &metadata.regex),
+            regex: updated(&request.subscribed_topic_regex, &metadata.regex),
             rebalance_timeout_ms: match request.rebalance_timeout_ms {
                 -1 => metadata.rebalance_timeout_ms,
                 timeout_ms => timeout_ms,
             },
-            assignor: said(&request.server_assignor, &metadata.assignor),
+            assignor: updated(&request.server_assignor, &metadata.assignor),
             classic: None,
         }
     }
@@ -118,7 +118,7 @@ impl ConsumerGroup {
         cx: Context<'_>,
         heartbeat: &Heartbeat,
         changes: &mut Vec<Change>,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refused> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
         let request = &heartbeat.request;
         if let Some(pattern) = request.subscribed_topic_regex.as_ref()
             && !pattern.is_empty()
@@ -134,38 +134,38 @@ impl ConsumerGroup {
         if metadata != before.metadata || !self.members.contains_key(&id) {
             self.change(changes, Change::Member(id.clone(), Some(metadata)));
         }
-        self.look(&id, &heartbeat.sight, subscription_changed);
+        self.update_visibility(&id, &heartbeat.visibility, subscription_changed);
         let update = Update {
             id: &id,
             subscription_changed,
             owned: owned.as_ref(),
         };
-        self.move_on(cx, &update, changes)?;
+        self.advance(cx, &update, changes)?;
         self.renew_session(&id, cx.turn.clock_ms, cx.settings);
 
         let member = self.members.get(&id).unwrap_or(&before);
-        let tell = heartbeat.is_joining()
+        let send_assignment = heartbeat.is_joining()
             || heartbeat.is_full()
             || member.current.assigned != before.current.assigned;
         Ok(ConsumerGroupHeartbeatResponse::default()
             .with_member_id(Some(StrBytes::from_string(id.clone())))
             .with_member_epoch(member.current.epoch)
             .with_heartbeat_interval_ms(cx.settings.heartbeat_interval_ms)
-            .with_assignment(tell.then(|| assignment(member))))
+            .with_assignment(send_assignment.then(|| assignment(member))))
     }
 
     /// Performs the epoch update of step 1, and steps 2 and 3, for members of both protocols.
-    pub(super) fn move_on(
+    pub(super) fn advance(
         &mut self,
         cx: Context<'_>,
         update: &Update<'_>,
         changes: &mut Vec<Change>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ApiError> {
         self.update_patterns(cx.turn, changes);
         let needed = update.subscription_changed || self.epoch == 0;
         self.update_epoch(cx.turn, needed, changes);
         if self.is_target_due(cx) {
-            self.make_target(cx, changes);
+            self.compute_target(cx, changes);
         }
         self.reconcile(cx, update, changes)
     }
@@ -175,7 +175,7 @@ impl ConsumerGroup {
         cx: Context<'_>,
         update: &Update<'_>,
         changes: &mut Vec<Change>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ApiError> {
         let Some(member) = self.members.get(update.id) else {
             return Ok(());
         };
@@ -186,15 +186,15 @@ impl ConsumerGroup {
             .topics_of(member)
             .filter_map(|name| Some(cx.turn.image.topic(name)?.id))
             .collect();
-        let nothing = Partitions::new();
-        let towards = Towards {
+        let empty = Partitions::new();
+        let reconciler = Reconciler {
             target_epoch: self.target_epoch,
-            target: self.target.get(update.id).unwrap_or(&nothing),
+            target: self.target.get(update.id).unwrap_or(&empty),
             subscribed: &subscribed,
             owned: update.owned,
             subscription_changed: update.subscription_changed,
         };
-        let next = towards.step(member, |t, p| self.is_held_by_other(update.id, t, p))?;
+        let next = reconciler.step(member, |t, p| self.is_owned_by_other(update.id, t, p))?;
         if next != member.current {
             self.change(changes, Change::Current(update.id.to_owned(), Some(next)));
             self.renew_rebalance(update.id, cx.turn.clock_ms);

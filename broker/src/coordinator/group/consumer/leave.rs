@@ -3,9 +3,9 @@
 use super::group::ConsumerGroup;
 use super::heartbeat::{Context, Heartbeat, check_instance};
 use super::member::{CurrentAssignment, LEAVING_STATIC};
-use super::partitions::Held;
+use super::partitions::PartitionEpochs;
 use super::records::Change;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::Turn;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
@@ -20,12 +20,12 @@ impl ConsumerGroup {
         cx: Context<'_>,
         heartbeat: &Heartbeat,
         changes: &mut Vec<Change>,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refused> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
         let request = &heartbeat.request;
         let id = request.member_id.to_string();
         if let Some(instance) = request.instance_id.as_deref() {
             let Some(owner) = self.static_member(instance) else {
-                return Err(Refused::new(
+                return Err(ApiError::new(
                     ResponseError::UnknownMemberId,
                     format!("Instance id {instance} is unknown."),
                 ));
@@ -39,7 +39,7 @@ impl ConsumerGroup {
             // The member keeps its partitions until its session expires.
             let current = CurrentAssignment {
                 epoch: LEAVING_STATIC,
-                revoking: Held::new(),
+                revoking: PartitionEpochs::new(),
                 ..member.current.clone()
             };
             self.change(changes, Change::Current(id.clone(), Some(current)));

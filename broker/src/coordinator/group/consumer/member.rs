@@ -1,6 +1,6 @@
 //! The stored state of a consumer group member.
 
-use super::partitions::{Held, Partitions};
+use super::partitions::{PartitionEpochs, Partitions};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -35,7 +35,7 @@ impl MemberState {
         }
     }
 
-    pub fn of(code: i8) -> MemberState {
+    pub fn from_code(code: i8) -> MemberState {
         match code {
             0 => MemberState::Stable,
             1 => MemberState::UnrevokedPartitions,
@@ -102,9 +102,9 @@ pub struct CurrentAssignment {
     /// have been lost.
     pub previous_epoch: i32,
     pub state: MemberState,
-    pub assigned: Held,
+    pub assigned: PartitionEpochs,
     /// Partitions pending revocation, which cannot be assigned to another member yet.
-    pub revoking: Held,
+    pub revoking: PartitionEpochs,
 }
 
 impl Default for CurrentAssignment {
@@ -113,8 +113,8 @@ impl Default for CurrentAssignment {
             epoch: JOINING,
             previous_epoch: LEAVING,
             state: MemberState::Stable,
-            assigned: Held::new(),
-            revoking: Held::new(),
+            assigned: PartitionEpochs::new(),
+            revoking: PartitionEpochs::new(),
         }
     }
 }
@@ -124,7 +124,7 @@ impl CurrentAssignment {
     pub fn partitions(&self) -> Partitions {
         self.assigned
             .iter()
-            .map(|(topic, held)| (*topic, held.keys().copied().collect()))
+            .map(|(topic, epochs)| (*topic, epochs.keys().copied().collect()))
             .collect()
     }
 
@@ -135,7 +135,7 @@ impl CurrentAssignment {
                 || self
                     .assigned
                     .get(topic)
-                    .is_some_and(|held| partitions.iter().all(|p| held.contains_key(p)))
+                    .is_some_and(|epochs| partitions.iter().all(|p| epochs.contains_key(p)))
         })
     }
 }

@@ -30,10 +30,10 @@ mod reconcile;
 pub mod records;
 pub mod settings;
 pub(super) mod shard;
-pub mod sight;
 pub mod subscription;
 mod target;
 pub mod timers;
+pub mod visibility;
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use super::group::ConsumerGroup;
 use super::member::Member;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use kafka_protocol::error::ResponseError;
 use uuid::Uuid;
 
@@ -31,7 +31,7 @@ impl ConsumerGroup {
         &self,
         committer: Committer<'_>,
         partitions: &[(Uuid, i32)],
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ApiError> {
         if committer.epoch < 0 && self.members.is_empty() {
             // An admin client, or a consumer with manually assigned partitions.
             return Ok(());
@@ -40,25 +40,25 @@ impl ConsumerGroup {
             .members
             .get(committer.member_id)
             .ok_or_else(|| self.unknown_member(committer.member_id))?;
-        let next = member.metadata.classic.is_none();
-        if next && committer.version.is_some_and(|v| v < FIRST_COMMIT_VERSION) {
-            return Err(Refused::new(
+        let uses_consumer_protocol = member.metadata.classic.is_none();
+        if uses_consumer_protocol && committer.version.is_some_and(|v| v < FIRST_COMMIT_VERSION) {
+            return Err(ApiError::new(
                 ResponseError::UnsupportedVersion,
                 "OffsetCommit version 9 or above must be used by members using the modern group \
                  protocol",
             ));
         }
-        let held_since = |(topic, partition): &(Uuid, i32)| {
+        let owned_since = |(topic, partition): &(Uuid, i32)| {
             [&member.current.assigned, &member.current.revoking]
                 .into_iter()
-                .filter_map(|held| held.get(topic)?.get(partition))
+                .filter_map(|epochs| epochs.get(topic)?.get(partition))
                 .any(|since| *since <= committer.epoch)
         };
-        if next
+        if uses_consumer_protocol
             && committer.epoch < member.current.epoch
             && committer.epoch > 0
             && !partitions.is_empty()
-            && partitions.iter().all(held_since)
+            && partitions.iter().all(owned_since)
         {
             return Ok(());
         }
@@ -69,7 +69,7 @@ impl ConsumerGroup {
     ///
     /// # Errors
     /// See [`ConsumerGroup::check_commit`].
-    pub fn check_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), Refused> {
+    pub fn check_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ApiError> {
         let Some(id) = member_id.filter(|_| epoch >= 0) else {
             return Ok(());
         };
@@ -78,18 +78,18 @@ impl ConsumerGroup {
     }
 }
 
-fn check_epoch(member: &Member, epoch: i32) -> Result<(), Refused> {
+fn check_epoch(member: &Member, epoch: i32) -> Result<(), ApiError> {
     if epoch == member.current.epoch {
         return Ok(());
     }
-    let (error, word) = match member.metadata.classic {
+    let (error, label) = match member.metadata.classic {
         Some(_) => (ResponseError::IllegalGeneration, "generation id"),
         None => (ResponseError::StaleMemberEpoch, "member epoch"),
     };
-    Err(Refused::new(
+    Err(ApiError::new(
         error,
         format!(
-            "The received {word} {epoch} does not match the expected member epoch {}.",
+            "The received {label} {epoch} does not match the expected member epoch {}.",
             member.current.epoch
         ),
     ))

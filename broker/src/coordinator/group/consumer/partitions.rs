@@ -7,9 +7,11 @@ use uuid::Uuid;
 pub type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
 /// A member's partitions, each with the epoch at which it was assigned to the member (KIP-1251).
-pub type Held = BTreeMap<Uuid, BTreeMap<i32, i32>>;
+pub type PartitionEpochs = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
 /// Whether `epochs` contains the partition.
-pub fn holds(held: &Held, topic: Uuid, partition: i32) -> bool {
-    held.get(&topic).is_some_and(|p| p.contains_key(&partition))
+pub fn contains_partition(epochs: &PartitionEpochs, topic: Uuid, partition: i32) -> bool {
+    epochs
+        .get(&topic)
+        .is_some_and(|p| p.contains_key(&partition))
 }

@@ -36,10 +36,10 @@ impl Protocol for ConsumerGroup {
         request: &CommitRequest,
         transactional: bool,
     ) -> Result<(), ResponseError> {
-        let names_nobody = request.generation == -1
+        let has_no_member = request.generation == -1
             && request.member_id.is_empty()
             && request.instance_id.is_none();
-        if transactional && names_nobody {
+        if transactional && has_no_member {
             // A producer need not identify the member that it commits for.
             return Ok(());
         }
@@ -55,15 +55,15 @@ impl Protocol for ConsumerGroup {
             .flat_map(|(id, offsets)| offsets.iter().map(move |o| (id, o.partition)))
             .collect();
         let checked = ConsumerGroup::check_commit(self, committer, &partitions);
-        checked.map_err(|refused| refused.error)
+        checked.map_err(|rejection| rejection.error)
     }
 
     fn check_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ResponseError> {
         let checked = ConsumerGroup::check_fetch(self, Some(member_id), epoch);
-        checked.map_err(|refused| refused.error)
+        checked.map_err(|rejection| rejection.error)
     }
 
-    fn ages_from(&self, offset: &Committed) -> Option<i64> {
+    fn retention_start_ms(&self, offset: &Committed) -> Option<i64> {
         // Offsets of subscribed topics are kept regardless.
         Some(offset.commit_ms)
     }

@@ -6,14 +6,14 @@
 //! partition therefore delays only the member that waits for that partition.
 
 use super::member::{CurrentAssignment, Member, MemberState};
-use super::partitions::{Held, Partitions, holds};
-use crate::api_error::Refused;
+use super::partitions::{PartitionEpochs, Partitions, contains_partition};
+use crate::api_error::ApiError;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
 /// The inputs of a reconciliation step.
-pub struct Towards<'a> {
+pub struct Reconciler<'a> {
     pub target_epoch: i32,
     pub target: &'a Partitions,
     /// The existing topics that the member subscribes to.
@@ -24,7 +24,7 @@ pub struct Towards<'a> {
     pub subscription_changed: bool,
 }
 
-impl Towards<'_> {
+impl Reconciler<'_> {
     /// Computes the member's next assignment, which is unchanged if the member cannot advance yet.
     ///
     /// # Errors
@@ -32,8 +32,8 @@ impl Towards<'_> {
     pub fn step(
         &self,
         member: &Member,
-        is_held_by_other: impl Fn(Uuid, i32) -> bool,
-    ) -> Result<CurrentAssignment, Refused> {
+        is_owned_by_other: impl Fn(Uuid, i32) -> bool,
+    ) -> Result<CurrentAssignment, ApiError> {
         let current = &member.current;
         match current.state {
             MemberState::Stable if current.epoch == self.target_epoch => {
@@ -50,42 +50,44 @@ impl Towards<'_> {
                     current.clone()
                 })
             }
-            MemberState::Unknown if self.owned.is_none_or(|o| !o.is_empty()) => Err(Refused::new(
+            MemberState::Unknown if self.owned.is_none_or(|o| !o.is_empty()) => Err(ApiError::new(
                 ResponseError::FencedMemberEpoch,
                 "The consumer group member is in an unknown state. The member must abandon \
                      all its partitions and rejoin.",
             )),
-            _ => Ok(self.next(current, is_held_by_other)),
+            _ => Ok(self.next(current, is_owned_by_other)),
         }
     }
 
     /// If the member has not reported its partitions, assume that it still owns all of them.
-    fn still_owns(&self, revoking: &Held) -> bool {
+    fn still_owns(&self, revoking: &PartitionEpochs) -> bool {
         let Some(owned) = self.owned else {
             return true;
         };
-        owned
-            .iter()
-            .any(|(topic, partitions)| partitions.iter().any(|p| holds(revoking, *topic, *p)))
+        owned.iter().any(|(topic, partitions)| {
+            partitions
+                .iter()
+                .any(|p| contains_partition(revoking, *topic, *p))
+        })
     }
 
     fn next(
         &self,
         current: &CurrentAssignment,
-        is_held_by_other: impl Fn(Uuid, i32) -> bool,
+        is_owned_by_other: impl Fn(Uuid, i32) -> bool,
     ) -> CurrentAssignment {
-        let wanted = |topic: &Uuid, partition: &i32| {
+        let in_target = |topic: &Uuid, partition: &i32| {
             self.subscribed.contains(topic)
                 && self
                     .target
                     .get(topic)
                     .is_some_and(|p| p.contains(partition))
         };
-        let mut kept = Held::new();
-        let mut revoking = Held::new();
+        let mut kept = PartitionEpochs::new();
+        let mut revoking = PartitionEpochs::new();
         for (topic, partitions) in &current.assigned {
             for (partition, epoch) in partitions {
-                let side = if wanted(topic, partition) {
+                let side = if in_target(topic, partition) {
                     &mut kept
                 } else {
                     &mut revoking
@@ -103,17 +105,17 @@ impl Towards<'_> {
                 revoking,
             };
         }
-        let mut waits = false;
+        let mut has_unreleased = false;
         for (topic, partitions) in self.target {
             if !self.subscribed.contains(topic) {
                 continue;
             }
             for partition in partitions {
-                if holds(&kept, *topic, *partition) {
+                if contains_partition(&kept, *topic, *partition) {
                     continue;
                 }
-                if is_held_by_other(*topic, *partition) {
-                    waits = true;
+                if is_owned_by_other(*topic, *partition) {
+                    has_unreleased = true;
                     continue;
                 }
                 kept.entry(*topic)
@@ -130,13 +132,13 @@ impl Towards<'_> {
             } else {
                 current.epoch
             },
-            state: if waits {
+            state: if has_unreleased {
                 MemberState::UnreleasedPartitions
             } else {
                 MemberState::Stable
             },
             assigned: kept,
-            revoking: Held::new(),
+            revoking: PartitionEpochs::new(),
         }
     }
 

@@ -14,8 +14,8 @@ pub enum MigrationPolicy {
 
 impl MigrationPolicy {
     /// Parses `group.consumer.migration.policy`. Unknown values mean disabled.
-    pub fn of(word: &str) -> MigrationPolicy {
-        match word.to_ascii_lowercase().as_str() {
+    pub fn parse(name: &str) -> MigrationPolicy {
+        match name.to_ascii_lowercase().as_str() {
             "bidirectional" => MigrationPolicy::Bidirectional,
             "upgrade" => MigrationPolicy::Upgrade,
             "downgrade" => MigrationPolicy::Downgrade,
@@ -56,9 +56,9 @@ impl ConsumerGroupSettings {
             assignment_interval_ms: group.consumer_assignment_interval_ms,
             max_size: broker.group_consumer_max_size,
             assignors: assignors
-                .filter_map(|name| Assignor::named(name.trim()))
+                .filter_map(|name| Assignor::from_name(name.trim()))
                 .collect(),
-            migration: MigrationPolicy::of(&broker.group_consumer_migration_policy),
+            migration: MigrationPolicy::parse(&broker.group_consumer_migration_policy),
         }
     }
 }

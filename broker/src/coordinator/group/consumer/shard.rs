@@ -9,11 +9,11 @@ use super::group::ConsumerGroup;
 use super::heartbeat::{Context, Heartbeat, validate};
 use super::records::{Change, GroupRecord, decode};
 use super::settings::ConsumerGroupSettings;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::classic::{self, ClassicGroup};
 use crate::coordinator::group::protocol::Group;
 use crate::coordinator::group::{
-    Answer, Effects, GroupShard, JoinRequest, Leaving, SyncRequest, migrate,
+    Effects, GroupResponse, GroupShard, JoinRequest, LeavingMember, SyncRequest, migrate,
 };
 use crate::coordinator::{Malformed, Record, Turn};
 use kafka_protocol::error::ResponseError;
@@ -30,7 +30,7 @@ fn text(s: &str) -> StrBytes {
     StrBytes::from_string(s.to_owned())
 }
 
-fn write(id: &str, changes: &[Change], effects: &mut Effects<Answer>) {
+fn write(id: &str, changes: &[Change], effects: &mut Effects<GroupResponse>) {
     for change in changes {
         effects.write(change.encode(id));
     }
@@ -58,7 +58,7 @@ impl GroupShard {
         &mut self,
         turn: &Turn,
         heartbeat: &Heartbeat,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) -> ConsumerGroupHeartbeatResponse {
         let id = heartbeat.request.group_id.to_string();
         let settings = self.consumer_settings(turn, &id);
@@ -73,11 +73,11 @@ impl GroupShard {
                 self.consumer_heartbeat_new(cx, &id, heartbeat, effects)
             }
         });
-        self.watch(&id);
-        result.unwrap_or_else(|refused| {
+        self.reschedule_member_timer(&id);
+        result.unwrap_or_else(|rejection| {
             ConsumerGroupHeartbeatResponse::default()
-                .with_error_code(refused.error.code())
-                .with_error_message(Some(text(&refused.message)))
+                .with_error_code(rejection.error.code())
+                .with_error_message(Some(text(&rejection.message)))
         })
     }
 
@@ -86,11 +86,11 @@ impl GroupShard {
         cx: Context<'_>,
         id: &str,
         heartbeat: &Heartbeat,
-        effects: &mut Effects<Answer>,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refused> {
+        effects: &mut Effects<GroupResponse>,
+    ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
         let mut changes = Vec::new();
         let group = self.consumer(id).ok_or_else(|| not_found(id))?;
-        let answer = if heartbeat.is_leaving() {
+        let response = if heartbeat.is_leaving() {
             group.leave(cx, heartbeat, &mut changes)?
         } else {
             group.heartbeat(cx, heartbeat, &mut changes)?
@@ -99,7 +99,7 @@ impl GroupShard {
         if heartbeat.is_leaving() {
             self.maybe_downgrade(cx, id, effects);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// The group uses another protocol or does not exist. A joining member converts or creates it
@@ -109,33 +109,33 @@ impl GroupShard {
         cx: Context<'_>,
         id: &str,
         heartbeat: &Heartbeat,
-        effects: &mut Effects<Answer>,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refused> {
+        effects: &mut Effects<GroupResponse>,
+    ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
         if !heartbeat.is_joining() {
             return Err(not_found(id));
         }
         let mut changes = Vec::new();
         let mut group = match self.groups.get(id) {
             Some(Group::Classic(classic)) if !classic.members.is_empty() => {
-                migrate::upgraded(classic, cx, &mut changes)?
+                migrate::upgrade(classic, cx, &mut changes)?
             }
-            Some(other) if !other.gives_way() => return Err(not_found(id)),
+            Some(other) if !other.is_replaceable() => return Err(not_found(id)),
             _ => ConsumerGroup::default(),
         };
         group.start_timers(cx.turn.clock_ms, cx.settings);
-        let answer = group.heartbeat(cx, heartbeat, &mut changes)?;
+        let response = group.heartbeat(cx, heartbeat, &mut changes)?;
         if let Some((mut ctx, classic)) = self.classic(cx.turn, effects, id) {
             tracing::info!(
                 group = id,
                 members = classic.members.len(),
                 "upgraded classic group to consumer group"
             );
-            migrate::dismiss(&mut ctx, classic);
+            migrate::shut_down_classic(&mut ctx, classic);
         }
         self.drop_group(id, effects);
         write(id, &changes, effects);
         self.groups.insert(id.to_owned(), Group::Consumer(group));
-        Ok(answer)
+        Ok(response)
     }
 
     /// Downgrades the group to a classic group if only classic members are left.
@@ -143,7 +143,7 @@ impl GroupShard {
         &mut self,
         cx: Context<'_>,
         id: &str,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) -> bool {
         let max_size = self.config.max_size;
         let Some(group) = self.consumer(id) else {
@@ -155,7 +155,7 @@ impl GroupShard {
         {
             return false;
         }
-        let Some(stored) = migrate::downgraded(group, cx.turn) else {
+        let Some(stored) = migrate::downgrade(group, cx.turn) else {
             return false;
         };
         let tombstones = group.tombstones();
@@ -181,7 +181,7 @@ impl GroupShard {
         &mut self,
         turn: &Turn,
         request: &JoinRequest,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) -> JoinGroupResponse {
         let id = request.group.as_str();
         let settings = self.consumer_settings(turn, id);
@@ -190,7 +190,7 @@ impl GroupShard {
             settings: &settings,
         };
         let join = Join {
-            who: Identity {
+            identity: Identity {
                 member_id: &request.member_id,
                 instance_id: request.instance_id.as_deref(),
             },
@@ -210,9 +210,9 @@ impl GroupShard {
         let joined = group.classic_join(cx, &join, &mut changes);
         write(id, &changes, effects);
         let downgraded = joined.is_ok() && self.maybe_downgrade(cx, id, effects);
-        self.watch(id);
+        self.reschedule_member_timer(id);
         match joined {
-            Err(refused) => classic::join_error(&request.member_id, refused.error),
+            Err(rejection) => classic::join_error(&request.member_id, rejection.error),
             Ok(Joined::MemberIdRequired(member)) => {
                 classic::join_error(&member, ResponseError::MemberIdRequired)
             }
@@ -244,7 +244,7 @@ impl GroupShard {
             turn,
             settings: &settings,
         };
-        let who = Identity {
+        let identity = Identity {
             member_id: &request.member_id,
             instance_id: request.instance_id.as_deref(),
         };
@@ -254,11 +254,11 @@ impl GroupShard {
         );
         let result = match self.consumer(id) {
             Some(group) => group
-                .classic_sync(cx, who, request.generation, protocol)
+                .classic_sync(cx, identity, request.generation, protocol)
                 .map_err(|r| r.error),
             None => Err(ResponseError::UnknownMemberId),
         };
-        self.watch(id);
+        self.reschedule_member_timer(id);
         match result {
             Err(error) => classic::sync_error(error),
             Ok(assignment) => SyncGroupResponse::default()
@@ -273,7 +273,7 @@ impl GroupShard {
         &mut self,
         turn: &Turn,
         id: &str,
-        who: Identity<'_>,
+        identity: Identity<'_>,
         generation: i32,
     ) -> Result<(), ResponseError> {
         let settings = self.consumer_settings(turn, id);
@@ -282,8 +282,8 @@ impl GroupShard {
             settings: &settings,
         };
         let group = self.consumer(id).ok_or(ResponseError::UnknownMemberId)?;
-        let result = group.classic_heartbeat(cx, who, generation);
-        self.watch(id);
+        let result = group.classic_heartbeat(cx, identity, generation);
+        self.reschedule_member_timer(id);
         result.map_err(|r| r.error)
     }
 
@@ -292,8 +292,8 @@ impl GroupShard {
         &mut self,
         turn: &Turn,
         id: &str,
-        leaving: &[Leaving],
-        effects: &mut Effects<Answer>,
+        leaving: &[LeavingMember],
+        effects: &mut Effects<GroupResponse>,
     ) -> Vec<Result<(), ResponseError>> {
         let settings = self.consumer_settings(turn, id);
         let cx = Context {
@@ -306,11 +306,11 @@ impl GroupShard {
         let mut ids: Vec<String> = Vec::new();
         let mut results = Vec::with_capacity(leaving.len());
         for member in leaving {
-            let who = Identity {
+            let identity = Identity {
                 member_id: &member.member_id,
                 instance_id: member.instance_id.as_deref(),
             };
-            let checked = group.check_classic_leave(who).map_err(|r| r.error);
+            let checked = group.check_classic_leave(identity).map_err(|r| r.error);
             results.push(checked.and_then(|member| {
                 if ids.contains(&member) {
                     return Err(ResponseError::UnknownMemberId);
@@ -323,7 +323,7 @@ impl GroupShard {
         group.classic_leave(cx, &ids, &mut changes);
         write(id, &changes, effects);
         self.maybe_downgrade(cx, id, effects);
-        self.watch(id);
+        self.reschedule_member_timer(id);
         results
     }
 
@@ -332,7 +332,7 @@ impl GroupShard {
         &mut self,
         turn: &Turn,
         id: &str,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) {
         let settings = self.consumer_settings(turn, id);
         let cx = Context {
@@ -353,7 +353,7 @@ impl GroupShard {
             write(id, &changes, effects);
             self.maybe_downgrade(cx, id, effects);
         }
-        self.watch(id);
+        self.reschedule_member_timer(id);
     }
 
     /// Starts the timers after loading.
@@ -361,7 +361,7 @@ impl GroupShard {
         let settings = self.consumer_settings(turn, id);
         if let Some(group) = self.consumer(id) {
             group.start_timers(turn.clock_ms, &settings);
-            self.watch(id);
+            self.reschedule_member_timer(id);
         }
     }
 
@@ -421,8 +421,8 @@ impl GroupShard {
     }
 }
 
-fn not_found(id: &str) -> Refused {
-    Refused::new(
+fn not_found(id: &str) -> ApiError {
+    ApiError::new(
         ResponseError::GroupIdNotFound,
         format!("Consumer group {id} not found."),
     )

@@ -2,8 +2,8 @@
 
 use super::group::ConsumerGroup;
 use super::records::{Change, GroupMetadata, ResolvedRegex};
-use super::sight::Sight;
-use crate::api_error::Refused;
+use super::visibility::Visibility;
+use crate::api_error::ApiError;
 use crate::coordinator::Turn;
 use crate::metadata::MetadataImage;
 use crate::re2::{self, Names};
@@ -17,12 +17,12 @@ use std::collections::BTreeSet;
 ///
 /// # Errors
 /// `INVALID_REGULAR_EXPRESSION`.
-pub fn compile(pattern: &str) -> Result<Regex, Refused> {
+pub fn compile(pattern: &str) -> Result<Regex, ApiError> {
     let invalid = |e: &dyn std::fmt::Display| {
         // The parser's message shows the pattern over several lines; the last line has the reason.
         let text = e.to_string();
         let reason = text.lines().last().unwrap_or_default().trim().to_owned();
-        Refused::new(
+        ApiError::new(
             ResponseError::InvalidRegularExpression,
             format!(
                 "SubscribedTopicRegex `{pattern}` is not a valid regular expression: {reason}."
@@ -34,14 +34,18 @@ pub fn compile(pattern: &str) -> Result<Regex, Refused> {
 
 /// The topics that match the pattern and that all of these members may describe. Internal topics
 /// never match, because consuming one's own commits would never end.
-fn resolve(regex: &Regex, sights: &[&Sight], turn: &Turn) -> ResolvedRegex {
+fn resolve(regex: &Regex, visibilities: &[&Visibility], turn: &Turn) -> ResolvedRegex {
     ResolvedRegex {
         topics: turn
             .image
             .topics
             .keys()
             .filter(|name| !is_internal(name) && regex.is_match(name))
-            .filter(|name| sights.iter().all(|sight| sight.shows(name)))
+            .filter(|name| {
+                visibilities
+                    .iter()
+                    .all(|visibility| visibility.can_describe(name))
+            })
             .cloned()
             .collect(),
         version: turn.image.applied_index as i64,
@@ -79,12 +83,17 @@ pub fn metadata_hash<'a>(
 impl ConsumerGroup {
     /// Records which topics a member may describe. If that or its subscription has changed, the
     /// patterns must be resolved again.
-    pub(super) fn look(&mut self, id: &str, sight: &Sight, subscription_changed: bool) {
-        if !sight.is_limited() {
+    pub(super) fn update_visibility(
+        &mut self,
+        id: &str,
+        visibility: &Visibility,
+        subscription_changed: bool,
+    ) {
+        if !visibility.is_limited() {
             return;
         }
-        let before = self.sights.insert(id.to_owned(), sight.clone());
-        if subscription_changed || before.as_ref() != Some(sight) {
+        let before = self.visibilities.insert(id.to_owned(), visibility.clone());
+        if subscription_changed || before.as_ref() != Some(visibility) {
             self.checked_index = None;
         }
     }
@@ -119,9 +128,9 @@ impl ConsumerGroup {
                 continue;
             };
             let members = self.members.iter();
-            let theirs = members.filter(|(_, m)| m.metadata.pattern() == Some(&pattern));
-            let sights = theirs.filter_map(|(id, _)| self.sights.get(id));
-            let resolved = resolve(&compiled, &sights.collect::<Vec<_>>(), turn);
+            let subscribers = members.filter(|(_, m)| m.metadata.pattern() == Some(&pattern));
+            let visibilities = subscribers.filter_map(|(id, _)| self.visibilities.get(id));
+            let resolved = resolve(&compiled, &visibilities.collect::<Vec<_>>(), turn);
             if known.is_none_or(|k| k.topics != resolved.topics) {
                 self.change(changes, Change::Regex(pattern, Some(resolved)));
             }
@@ -174,11 +183,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pattern_is_refused() {
+    fn invalid_patterns_are_rejected() {
         for pattern in ["(", "a)|(b", "[", "(?=x)", "x{1000}{1000}{1000}"] {
-            let refused = compile(pattern).unwrap_err();
+            let rejection = compile(pattern).unwrap_err();
             assert_eq!(
-                refused.error,
+                rejection.error,
                 ResponseError::InvalidRegularExpression,
                 "{pattern}"
             );

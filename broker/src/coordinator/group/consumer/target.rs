@@ -15,7 +15,7 @@ impl ConsumerGroup {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
         for member in self.members.values() {
             let name = member.metadata.assignor.as_deref();
-            if let Some(assignor) = name.and_then(Assignor::named)
+            if let Some(assignor) = name.and_then(Assignor::from_name)
                 && assignors.contains(&assignor)
             {
                 *votes.entry(assignor).or_default() += 1;
@@ -35,7 +35,7 @@ impl ConsumerGroup {
     }
 
     /// Computes the target assignment for the group epoch. Only the changes are written.
-    pub(super) fn make_target(&mut self, cx: Context<'_>, changes: &mut Vec<Change>) {
+    pub(super) fn compute_target(&mut self, cx: Context<'_>, changes: &mut Vec<Change>) {
         let assignor = self.assignor(&cx.settings.assignors);
         let target = assignor.assign(&self.spec(&cx.turn.image));
         for (id, partitions) in target {

@@ -8,7 +8,7 @@ impl ConsumerGroup {
     /// Starts the timers of all members after a replay.
     pub fn start_timers(&mut self, clock_ms: i64, settings: &ConsumerGroupSettings) {
         for (id, member) in &self.members {
-            let timers = self.timers.of(id);
+            let timers = self.timers.requested(id);
             timers.session = Some(clock_ms + session_timeout(member, settings));
             timers.rebalance = rebalance_deadline(member, clock_ms);
         }
@@ -22,7 +22,7 @@ impl ConsumerGroup {
     ) {
         if let Some(member) = self.members.get(id) {
             let deadline = clock_ms + session_timeout(member, settings);
-            self.timers.of(id).session = Some(deadline);
+            self.timers.requested(id).session = Some(deadline);
         }
     }
 
@@ -30,7 +30,7 @@ impl ConsumerGroup {
     pub(super) fn renew_rebalance(&mut self, id: &str, clock_ms: i64) {
         if let Some(member) = self.members.get(id) {
             let deadline = rebalance_deadline(member, clock_ms);
-            self.timers.of(id).rebalance = deadline;
+            self.timers.requested(id).rebalance = deadline;
         }
     }
 }

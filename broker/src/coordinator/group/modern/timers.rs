@@ -36,7 +36,7 @@ impl Timers {
 pub struct MemberTimers(BTreeMap<String, Timers>);
 
 impl MemberTimers {
-    pub fn of(&mut self, member_id: &str) -> &mut Timers {
+    pub fn requested(&mut self, member_id: &str) -> &mut Timers {
         self.0.entry(member_id.to_owned()).or_default()
     }
 

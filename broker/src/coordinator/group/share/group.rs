@@ -84,7 +84,7 @@ impl ShareGroup {
         changes.push(change);
     }
 
-    pub(super) fn raise_epoch(&mut self, changes: &mut Vec<Change>, metadata_hash: i64) {
+    pub(super) fn bump_epoch(&mut self, changes: &mut Vec<Change>, metadata_hash: i64) {
         let metadata = GroupMetadata {
             epoch: self.epoch + 1,
             metadata_hash,
@@ -132,7 +132,7 @@ impl ShareGroup {
     pub fn start(&mut self, clock_ms: i64, settings: &ShareGroupSettings) {
         let end = clock_ms + i64::from(settings.session_timeout_ms);
         for id in self.members.keys() {
-            self.timers.of(id).session = Some(end);
+            self.timers.requested(id).session = Some(end);
         }
     }
 }

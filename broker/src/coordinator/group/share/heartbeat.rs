@@ -10,7 +10,7 @@ use super::group::ShareGroup;
 use super::member::{CurrentAssignment, JOINING, LEAVING, Member, MemberMetadata};
 use super::records::Change;
 use super::settings::ShareGroupSettings;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::Turn;
 use crate::coordinator::group::consumer::partitions::Partitions;
 use crate::coordinator::group::consumer::subscription::metadata_hash;
@@ -67,8 +67,8 @@ impl Heartbeat {
     ///
     /// # Errors
     /// `INVALID_REQUEST`.
-    pub fn validate(&self) -> Result<(), Refused> {
-        let invalid = |message: &str| Err(Refused::new(ResponseError::InvalidRequest, message));
+    pub fn validate(&self) -> Result<(), ApiError> {
+        let invalid = |message: &str| Err(ApiError::new(ResponseError::InvalidRequest, message));
         if self.group.trim().is_empty() {
             return invalid("GroupId can't be empty.");
         }
@@ -117,34 +117,34 @@ impl ShareGroup {
         cx: Context<'_>,
         heartbeat: &Heartbeat,
         changes: &mut Vec<Change>,
-    ) -> Result<Reply, Refused> {
+    ) -> Result<Reply, ApiError> {
         let id = &heartbeat.member_id;
         self.admit(cx, heartbeat)?;
         self.use_created_topics(cx.turn, changes);
         let before = self.members.get(id).cloned().unwrap_or_default();
         let metadata = heartbeat.update(&before.metadata);
         let is_new = !self.members.contains_key(id);
-        let subscribes_anew = metadata.topics != before.metadata.topics;
+        let subscription_changed = metadata.topics != before.metadata.topics;
         if is_new || metadata != before.metadata {
             self.change(changes, Change::Member(id.clone(), Some(metadata)));
         }
-        self.update_epoch(cx.turn, is_new || subscribes_anew, changes);
+        self.update_epoch(cx.turn, is_new || subscription_changed, changes);
         if self.is_target_due(cx) {
-            self.make_target(cx.turn, changes);
+            self.compute_target(cx.turn, changes);
         }
-        self.move_on(cx.turn, id, changes);
+        self.reconcile(cx.turn, id, changes);
         let session_ms = i64::from(cx.settings.session_timeout_ms);
-        self.timers.of(id).session = Some(cx.turn.clock_ms + session_ms);
+        self.timers.requested(id).session = Some(cx.turn.clock_ms + session_ms);
 
         let current = self.members.get(id).map(|member| &member.current);
         let current = current.unwrap_or(&before.current);
-        let tells = heartbeat.is_joining()
+        let send_assignment = heartbeat.is_joining()
             || heartbeat.topics.is_some()
             || current.partitions != before.current.partitions;
         Ok(Reply {
             epoch: current.epoch,
             heartbeat_interval_ms: self.next_heartbeat_ms(cx),
-            partitions: tells.then(|| current.partitions.clone()),
+            partitions: send_assignment.then(|| current.partitions.clone()),
         })
     }
 
@@ -157,7 +157,7 @@ impl ShareGroup {
         turn: &Turn,
         heartbeat: &Heartbeat,
         changes: &mut Vec<Change>,
-    ) -> Result<Reply, Refused> {
+    ) -> Result<Reply, ApiError> {
         let id = &heartbeat.member_id;
         self.member(&heartbeat.group, id)?;
         self.fence(turn, std::slice::from_ref(id), changes);
@@ -179,9 +179,9 @@ impl ShareGroup {
         self.update_epoch(turn, true, changes);
     }
 
-    fn member(&self, group: &str, id: &str) -> Result<&Member, Refused> {
+    fn member(&self, group: &str, id: &str) -> Result<&Member, ApiError> {
         self.members.get(id).ok_or_else(|| {
-            Refused::new(
+            ApiError::new(
                 ResponseError::UnknownMemberId,
                 format!("Member {id} is not a member of group {group}."),
             )
@@ -189,32 +189,32 @@ impl ShareGroup {
     }
 
     /// Checks that the heartbeat is from a member, or from a client that may join.
-    fn admit(&self, cx: Context<'_>, heartbeat: &Heartbeat) -> Result<(), Refused> {
+    fn admit(&self, cx: Context<'_>, heartbeat: &Heartbeat) -> Result<(), ApiError> {
         let (id, epoch) = (&heartbeat.member_id, heartbeat.epoch);
         if heartbeat.is_joining() {
             let max_size = cx.settings.max_size;
             if self.members.len() < max_size || self.members.contains_key(id) {
                 return Ok(());
             }
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::GroupMaxSizeReached,
                 format!("The share group has reached its maximum capacity of {max_size} members."),
             ));
         }
         let current = &self.member(&heartbeat.group, id)?.current;
-        let is_late = epoch == current.previous_epoch && epoch < current.epoch;
-        if epoch == current.epoch || is_late {
+        let is_previous = epoch == current.previous_epoch && epoch < current.epoch;
+        if epoch == current.epoch || is_previous {
             return Ok(());
         }
-        let than = if epoch > current.epoch {
+        let comparison = if epoch > current.epoch {
             "greater"
         } else {
             "smaller"
         };
-        Err(Refused::new(
+        Err(ApiError::new(
             ResponseError::FencedMemberEpoch,
             format!(
-                "The share group member has a {than} member epoch ({epoch}) than the one known by \
+                "The share group member has a {comparison} member epoch ({epoch}) than the one known by \
                  the group coordinator ({}). The member must abandon all its partitions and rejoin.",
                 current.epoch
             ),
@@ -235,13 +235,13 @@ impl ShareGroup {
         let metadata_hash = metadata_hash(names, &turn.image);
         self.use_topics(turn, &ids, changes);
         if needed || metadata_hash != self.metadata_hash {
-            self.raise_epoch(changes, metadata_hash);
+            self.bump_epoch(changes, metadata_hash);
         }
     }
 
     /// Moves the member to its target assignment. Partitions are shared, so nothing has to be
     /// revoked first.
-    fn move_on(&mut self, turn: &Turn, id: &str, changes: &mut Vec<Change>) {
+    fn reconcile(&mut self, turn: &Turn, id: &str, changes: &mut Vec<Change>) {
         let Some(member) = self.members.get(id) else {
             return;
         };
@@ -271,12 +271,12 @@ impl ShareGroup {
     /// pending; otherwise a member that just missed an assignment would stay idle for a whole
     /// interval.
     fn next_heartbeat_ms(&self, cx: Context<'_>) -> i32 {
-        let usual = cx.settings.heartbeat_interval_ms;
+        let configured = cx.settings.heartbeat_interval_ms;
         let Some(assigned_ms) = self.assigned_ms.filter(|_| self.epoch > self.target_epoch) else {
-            return usual;
+            return configured;
         };
         let due_ms = assigned_ms + i64::from(cx.settings.assignment_interval_ms);
         let wait_ms = (due_ms - cx.turn.clock_ms).max(WAIT_MS_MIN);
-        i32::try_from(wait_ms).map_or(usual, |wait_ms| wait_ms.min(usual))
+        i32::try_from(wait_ms).map_or(configured, |wait_ms| wait_ms.min(configured))
     }
 }

@@ -33,7 +33,7 @@ mod target;
 mod tests;
 pub mod topics;
 
-pub use remote::begins_at_zero;
+pub use remote::starts_at_zero;
 
 /// The protocol type that ListGroups reports.
 pub const PROTOCOL_TYPE: &str = "share";

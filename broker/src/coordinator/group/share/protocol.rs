@@ -43,7 +43,7 @@ impl Protocol for ShareGroup {
         Err(ResponseError::GroupIdNotFound)
     }
 
-    fn ages_from(&self, _offset: &Committed) -> Option<i64> {
+    fn retention_start_ms(&self, _offset: &Committed) -> Option<i64> {
         None
     }
 

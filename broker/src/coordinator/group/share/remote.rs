@@ -1,12 +1,12 @@
 //! Requests to a share group's coordinator, which may be on another broker.
 
-use super::topics::{TopicsAsked, UsedTopic};
-use crate::api_error::Refused;
+use super::topics::{TopicsOperation, UsedTopic};
+use crate::api_error::ApiError;
 use crate::coordinator::Coordinator;
-use crate::coordinator::group::{Answer, GroupShard, Request};
+use crate::coordinator::group::{GroupResponse, GroupShard, Request};
 use crate::coordinator::topic::partition_for;
 use crate::coordinator::transaction::remote::Retry;
-use crate::peer_calls::{self, PeerCall, ToldTopic, UseTopic};
+use crate::rpc::{self, PeerCall, UseTopic, UseTopicResponse};
 use crate::topic_name::CONSUMER_OFFSETS;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
@@ -15,9 +15,9 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 /// Timeout for one call to another broker.
-const CALL_LIMIT: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Total time to retry while the coordinator is moving.
-const LIMIT: Duration = Duration::from_secs(5);
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether a partition in which `group` has no state yet was created after the group subscribed to
 /// its topic. If so, the group starts at offset 0, so that it also receives the records written
@@ -25,13 +25,13 @@ const LIMIT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// `GROUP_ID_NOT_FOUND` if the id belongs to another type of group. Other errors are transient.
-pub async fn begins_at_zero(
+pub async fn starts_at_zero(
     groups: &Coordinator<GroupShard>,
     group: &str,
     topic: Uuid,
     partition: i32,
 ) -> Result<bool, ResponseError> {
-    let mut retry = Retry::until(Instant::now() + LIMIT);
+    let mut retry = Retry::until(Instant::now() + TOTAL_TIMEOUT);
     loop {
         match use_topic(groups, group, topic).await {
             Ok(first_partitions) => return Ok(partition >= first_partitions),
@@ -57,27 +57,27 @@ async fn use_topic(
         leader.ok_or(ResponseError::CoordinatorNotAvailable)?.leader
     };
     if leader == cluster.id {
-        return use_topic_here(groups, group, topic).await;
+        return use_topic_locally(groups, group, topic).await;
     }
     let call = PeerCall::UseTopic(UseTopic {
         group: group.to_owned(),
         topic: topic.as_bytes().to_vec(),
     });
-    let reply = peer_calls::ask(cluster, leader, call, CALL_LIMIT).await?;
-    let told = reply.topic.ok_or(ResponseError::NetworkException)?;
-    peer_calls::outcome(told.code)?;
-    Ok(told.first_partitions)
+    let reply = rpc::send(cluster, leader, call, CALL_TIMEOUT).await?;
+    let result = reply.topic.ok_or(ResponseError::NetworkException)?;
+    rpc::outcome(result.code)?;
+    Ok(result.first_partitions)
 }
 
 /// Like [`use_topic`], when this broker is the coordinator.
-async fn use_topic_here(
+async fn use_topic_locally(
     groups: &Coordinator<GroupShard>,
     group: &str,
     topic: Uuid,
 ) -> Result<i32, ResponseError> {
-    let asked = TopicsAsked::Read(vec![topic]);
-    let topics = ask_here(groups, group, asked).await;
-    let topics = topics.map_err(|refused| refused.error)?;
+    let operation = TopicsOperation::Read(vec![topic]);
+    let topics = call_local(groups, group, operation).await;
+    let topics = topics.map_err(|rejection| rejection.error)?;
     // The caller retries if the coordinator does not know the topic yet.
     let used = topics.get(&topic);
     Ok(used
@@ -89,35 +89,35 @@ async fn use_topic_here(
 ///
 /// # Errors
 /// Fails if the group rejects the operation, or if this broker is not its coordinator.
-pub async fn ask_here(
+pub async fn call_local(
     groups: &Coordinator<GroupShard>,
     group: &str,
-    asked: TopicsAsked,
-) -> Result<BTreeMap<Uuid, UsedTopic>, Refused> {
+    operation: TopicsOperation,
+) -> Result<BTreeMap<Uuid, UsedTopic>, ApiError> {
     let request = Request::ShareTopics {
         group: group.to_owned(),
-        asked,
+        operation,
     };
     let error = match groups.call(group, request).await {
-        Ok(Answer::ShareTopics(topics)) => return topics,
+        Ok(GroupResponse::ShareTopics(topics)) => return topics,
         Ok(_) => ResponseError::UnknownServerError,
         Err(unavailable) => unavailable.error(),
     };
-    Err(Refused::new(error, error.to_string()))
+    Err(ApiError::new(error, error.to_string()))
 }
 
 /// Handles a call from another broker.
-pub async fn answer(groups: &Coordinator<GroupShard>, used: UseTopic) -> ToldTopic {
-    let told = match Uuid::from_slice(&used.topic) {
-        Ok(topic) => use_topic_here(groups, &used.group, topic).await,
+pub async fn handle(groups: &Coordinator<GroupShard>, used: UseTopic) -> UseTopicResponse {
+    let result = match Uuid::from_slice(&used.topic) {
+        Ok(topic) => use_topic_locally(groups, &used.group, topic).await,
         Err(_) => Err(ResponseError::InvalidRequest),
     };
-    match told {
-        Ok(first_partitions) => ToldTopic {
+    match result {
+        Ok(first_partitions) => UseTopicResponse {
             code: 0,
             first_partitions,
         },
-        Err(error) => ToldTopic {
+        Err(error) => UseTopicResponse {
             code: i32::from(error.code()),
             first_partitions: 0,
         },

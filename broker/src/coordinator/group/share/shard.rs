@@ -5,10 +5,10 @@ use super::group::ShareGroup;
 use super::heartbeat::{Context, Heartbeat, Reply};
 use super::records::{Change, GroupRecord, decode};
 use super::settings::ShareGroupSettings;
-use super::topics::{TopicsAsked, UsedTopic};
-use crate::api_error::Refused;
+use super::topics::{TopicsOperation, UsedTopic};
+use crate::api_error::ApiError;
 use crate::coordinator::group::protocol::Group;
-use crate::coordinator::group::{Answer, Effects, GroupShard};
+use crate::coordinator::group::{Effects, GroupResponse, GroupShard};
 use crate::coordinator::{Malformed, Record, Turn};
 use crate::metadata::MetadataImage;
 use kafka_protocol::error::ResponseError;
@@ -16,7 +16,7 @@ use kafka_protocol::messages::share_group_describe_response::DescribedGroup;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-fn write(id: &str, changes: &[Change], effects: &mut Effects<Answer>) {
+fn write(id: &str, changes: &[Change], effects: &mut Effects<GroupResponse>) {
     for change in changes {
         effects.write(change.encode(id));
     }
@@ -37,7 +37,7 @@ impl GroupShard {
 
     /// The share group with this id, created if it does not exist. As in Kafka, an id that another
     /// type of group uses is unavailable until that group is deleted.
-    fn share_or_new(&mut self, id: &str) -> Result<&mut ShareGroup, Refused> {
+    fn share_or_new(&mut self, id: &str) -> Result<&mut ShareGroup, ApiError> {
         let group = self.groups.entry(id.to_owned());
         match group.or_insert_with(|| Group::Share(ShareGroup::default())) {
             Group::Share(group) => Ok(group),
@@ -50,8 +50,8 @@ impl GroupShard {
         &mut self,
         turn: &Turn,
         heartbeat: &Heartbeat,
-        effects: &mut Effects<Answer>,
-    ) -> Result<Reply, Refused> {
+        effects: &mut Effects<GroupResponse>,
+    ) -> Result<Reply, ApiError> {
         heartbeat.validate()?;
         let id = heartbeat.group.as_str();
         let settings = self.share_settings(turn, id);
@@ -72,7 +72,7 @@ impl GroupShard {
             group.heartbeat(cx, heartbeat, &mut changes)?
         };
         write(id, &changes, effects);
-        self.watch(id);
+        self.reschedule_member_timer(id);
         Ok(reply)
     }
 
@@ -81,7 +81,7 @@ impl GroupShard {
         &mut self,
         turn: &Turn,
         id: &str,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) {
         let Some(group) = self.share(id) else {
             return;
@@ -96,7 +96,7 @@ impl GroupShard {
             group.fence(turn, &expired, &mut changes);
             write(id, &changes, effects);
         }
-        self.watch(id);
+        self.reschedule_member_timer(id);
     }
 
     /// Starts the sessions after loading.
@@ -104,7 +104,7 @@ impl GroupShard {
         let settings = self.share_settings(turn, id);
         if let Some(group) = self.share(id) {
             group.start(turn.clock_ms, &settings);
-            self.watch(id);
+            self.reschedule_member_timer(id);
         }
     }
 
@@ -141,7 +141,7 @@ impl GroupShard {
         &self,
         turn: &Turn,
         id: &str,
-    ) -> Result<DescribedGroup, Refused> {
+    ) -> Result<DescribedGroup, ApiError> {
         match self.groups.get(id) {
             Some(Group::Share(group)) => Ok(group.describe(id, &turn.image)),
             other => Err(not_share(id, other.is_some())),
@@ -152,26 +152,26 @@ impl GroupShard {
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`.
-    pub(in super::super) fn ask_share_topics(
+    pub(in super::super) fn handle_share_topics(
         &mut self,
         turn: &Turn,
         id: &str,
-        asked: &TopicsAsked,
-        effects: &mut Effects<Answer>,
-    ) -> Result<BTreeMap<Uuid, UsedTopic>, Refused> {
+        operation: &TopicsOperation,
+        effects: &mut Effects<GroupResponse>,
+    ) -> Result<BTreeMap<Uuid, UsedTopic>, ApiError> {
         let exists = self.groups.contains_key(id);
         let mut changes = Vec::new();
         let group = match self.share(id) {
             Some(group) => group,
-            None if asked.makes() => {
+            None if operation.creates_group() => {
                 let group = self.share_or_new(id)?;
-                group.raise_epoch(&mut changes, 0);
+                group.bump_epoch(&mut changes, 0);
                 group
             }
-            None if *asked == TopicsAsked::Used => return Ok(BTreeMap::new()),
+            None if *operation == TopicsOperation::List => return Ok(BTreeMap::new()),
             None => return Err(not_share(id, exists)),
         };
-        let topics = group.ask_topics(turn, asked, &mut changes)?;
+        let topics = group.apply_topics_operation(turn, operation, &mut changes)?;
         write(id, &changes, effects);
         Ok(topics)
     }
@@ -180,25 +180,25 @@ impl GroupShard {
     pub(in super::super) fn share_topics_deleted(
         &mut self,
         (before, now): (&MetadataImage, &MetadataImage),
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) {
         // A topic that was never seen may only mean that this broker's metadata is behind.
-        let is_gone = |id| before.topic_by_id(id).is_some() && now.topic_by_id(id).is_none();
+        let is_deleted = |id| before.topic_by_id(id).is_some() && now.topic_by_id(id).is_none();
         for (id, group) in &mut self.groups {
             if let Group::Share(group) = group {
                 let mut changes = Vec::new();
-                group.drop_topics(is_gone, &mut changes);
+                group.drop_topics(is_deleted, &mut changes);
                 write(id, &changes, effects);
             }
         }
     }
 }
 
-fn not_share(id: &str, exists: bool) -> Refused {
+fn not_share(id: &str, exists: bool) -> ApiError {
     let message = if exists {
         format!("Group {id} is not a share group.")
     } else {
         format!("Group {id} not found.")
     };
-    Refused::new(ResponseError::GroupIdNotFound, message)
+    ApiError::new(ResponseError::GroupIdNotFound, message)
 }

@@ -16,7 +16,7 @@ impl ShareGroup {
     }
 
     /// Computes the target assignment for the group epoch. Only the changes are written.
-    pub(super) fn make_target(&mut self, turn: &Turn, changes: &mut Vec<Change>) {
+    pub(super) fn compute_target(&mut self, turn: &Turn, changes: &mut Vec<Change>) {
         let members = self.members.iter().map(|(id, member)| {
             let topics = member.metadata.topics.iter();
             let topics = topics.filter_map(|name| turn.image.topic(name));

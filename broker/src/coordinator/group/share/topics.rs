@@ -9,7 +9,7 @@
 
 use super::group::ShareGroup;
 use super::records::Change;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::Turn;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
@@ -28,42 +28,42 @@ pub struct UsedTopic {
 pub struct UsedTopics {
     pub used: BTreeMap<Uuid, UsedTopic>,
     /// The names of the topics in which the group's state is being deleted.
-    pub forgetting: BTreeMap<Uuid, String>,
+    pub deleting: BTreeMap<Uuid, String>,
 }
 
 impl UsedTopics {
     /// Whether the group has no state in any topic.
     pub fn is_empty(&self) -> bool {
-        self.used.is_empty() && self.forgetting.is_empty()
+        self.used.is_empty() && self.deleting.is_empty()
     }
 }
 
 /// An operation on a share group's topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TopicsAsked {
+pub enum TopicsOperation {
     /// Lists the topics that the group uses. A group that does not exist uses none.
-    Used,
+    List,
     /// Registers topics that a client reads using only the group id. Creates the group if
     /// necessary.
     Read(Vec<Uuid>),
     /// Prepares an offset reset in these topics. The group must be empty, and is created if
     /// necessary.
-    Move(Vec<Uuid>),
+    Reset(Vec<Uuid>),
     /// Starts deleting the group's state in these topics, or in all. The group must be empty.
-    Forget(Option<Vec<Uuid>>),
+    Delete(Option<Vec<Uuid>>),
     /// Records that the deletion in these topics is complete.
-    Forgotten(Vec<Uuid>),
+    Deleted(Vec<Uuid>),
 }
 
-impl TopicsAsked {
+impl TopicsOperation {
     /// Whether the operation creates a group that does not exist.
-    pub fn makes(&self) -> bool {
-        matches!(self, TopicsAsked::Read(_) | TopicsAsked::Move(_))
+    pub fn creates_group(&self) -> bool {
+        matches!(self, TopicsOperation::Read(_) | TopicsOperation::Reset(_))
     }
 
     /// Whether the operation requires an empty group.
-    fn is_for_empty(&self) -> bool {
-        matches!(self, TopicsAsked::Move(_) | TopicsAsked::Forget(_))
+    fn requires_empty_group(&self) -> bool {
+        matches!(self, TopicsOperation::Reset(_) | TopicsOperation::Delete(_))
     }
 }
 
@@ -72,31 +72,31 @@ impl ShareGroup {
     ///
     /// # Errors
     /// `NON_EMPTY_GROUP`.
-    pub fn ask_topics(
+    pub fn apply_topics_operation(
         &mut self,
         turn: &Turn,
-        asked: &TopicsAsked,
+        operation: &TopicsOperation,
         changes: &mut Vec<Change>,
-    ) -> Result<BTreeMap<Uuid, UsedTopic>, Refused> {
-        if asked.is_for_empty() && !self.is_empty() {
-            return Err(Refused::new(
+    ) -> Result<BTreeMap<Uuid, UsedTopic>, ApiError> {
+        if operation.requires_empty_group() && !self.is_empty() {
+            return Err(ApiError::new(
                 ResponseError::NonEmptyGroup,
                 "The group is not empty.",
             ));
         }
-        match asked {
-            TopicsAsked::Used => Ok(self.topics.used.clone()),
-            TopicsAsked::Read(topics) | TopicsAsked::Move(topics) => {
+        match operation {
+            TopicsOperation::List => Ok(self.topics.used.clone()),
+            TopicsOperation::Read(topics) | TopicsOperation::Reset(topics) => {
                 self.use_created_topics(turn, changes);
                 self.use_topics(turn, topics, changes);
                 let used = self.topics.used.iter();
                 let used = used.filter(|(id, _)| topics.contains(id));
                 Ok(used.map(|(id, topic)| (*id, topic.clone())).collect())
             }
-            TopicsAsked::Forget(topics) => Ok(self.begin_forgetting(topics.as_deref(), changes)),
-            TopicsAsked::Forgotten(topics) => {
+            TopicsOperation::Delete(topics) => Ok(self.begin_deleting(topics.as_deref(), changes)),
+            TopicsOperation::Deleted(topics) => {
                 let mut next = self.topics.clone();
-                next.forgetting.retain(|id, _| !topics.contains(id));
+                next.deleting.retain(|id, _| !topics.contains(id));
                 self.set_topics(next, changes);
                 Ok(BTreeMap::new())
             }
@@ -130,7 +130,7 @@ impl ShareGroup {
         let mut next = self.topics.clone();
         for id in topics {
             if let Some(topic) = turn.image.topic_by_id(*id) {
-                next.forgetting.remove(id);
+                next.deleting.remove(id);
                 next.used.entry(*id).or_insert_with(|| UsedTopic {
                     name: topic.name.clone(),
                     first_partitions: topic.partitions.len() as i32,
@@ -141,34 +141,34 @@ impl ShareGroup {
     }
 
     /// Also returns the topics of an earlier, unfinished deletion, so that it is retried.
-    fn begin_forgetting(
+    fn begin_deleting(
         &mut self,
         topics: Option<&[Uuid]>,
         changes: &mut Vec<Change>,
     ) -> BTreeMap<Uuid, UsedTopic> {
-        let is_meant = |id: &Uuid| topics.is_none_or(|topics| topics.contains(id));
+        let is_selected = |id: &Uuid| topics.is_none_or(|topics| topics.contains(id));
         let mut next = self.topics.clone();
-        let meant = next.used.extract_if(.., |id, _| is_meant(id));
-        let meant: Vec<_> = meant.map(|(id, topic)| (id, topic.name)).collect();
-        next.forgetting.extend(meant);
-        let forgetting = next.forgetting.iter().filter(|(id, _)| is_meant(id));
-        let forgetting = forgetting.map(|(id, name)| {
+        let selected = next.used.extract_if(.., |id, _| is_selected(id));
+        let selected: Vec<_> = selected.map(|(id, topic)| (id, topic.name)).collect();
+        next.deleting.extend(selected);
+        let deleting = next.deleting.iter().filter(|(id, _)| is_selected(id));
+        let deleting = deleting.map(|(id, name)| {
             let topic = UsedTopic {
                 name: name.clone(),
                 first_partitions: 0,
             };
             (*id, topic)
         });
-        let forgetting = forgetting.collect();
+        let deleting = deleting.collect();
         self.set_topics(next, changes);
-        forgetting
+        deleting
     }
 
     /// Removes deleted topics; the group's state was deleted with them.
-    pub fn drop_topics(&mut self, is_gone: impl Fn(Uuid) -> bool, changes: &mut Vec<Change>) {
+    pub fn drop_topics(&mut self, is_deleted: impl Fn(Uuid) -> bool, changes: &mut Vec<Change>) {
         let mut next = self.topics.clone();
-        next.used.retain(|id, _| !is_gone(*id));
-        next.forgetting.retain(|id, _| !is_gone(*id));
+        next.used.retain(|id, _| !is_deleted(*id));
+        next.deleting.retain(|id, _| !is_deleted(*id));
         self.set_topics(next, changes);
     }
 

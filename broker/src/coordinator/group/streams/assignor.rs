@@ -6,7 +6,7 @@
 //! within one of each other.
 
 use super::tasks::{Assignment, TaskId, Tasks};
-use super::topics::Part;
+use super::topics::SubtopologyTasks;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,7 +57,7 @@ struct Plan<'a> {
     target: BTreeMap<String, Assignment>,
     /// The tasks in any role, by member and by process.
     counts: BTreeMap<&'a str, usize>,
-    of_process: BTreeMap<&'a str, BTreeSet<TaskId>>,
+    tasks_by_process: BTreeMap<&'a str, BTreeSet<TaskId>>,
     /// The number of threads of each process.
     threads: BTreeMap<&'a str, usize>,
 }
@@ -66,14 +66,14 @@ struct Plan<'a> {
 /// other processes as standby.
 pub fn assign(
     members: &BTreeMap<&str, MemberSpec<'_>>,
-    parts: &BTreeMap<String, Part>,
+    parts: &BTreeMap<String, SubtopologyTasks>,
     standby_replicas: usize,
 ) -> BTreeMap<String, Assignment> {
     let mut plan = Plan::new(members);
     if members.is_empty() {
         return plan.target;
     }
-    let tasks_of = |(id, part): (&String, &Part)| -> Vec<TaskId> {
+    let tasks_of = |(id, part): (&String, &SubtopologyTasks)| -> Vec<TaskId> {
         super::tasks::of_subtopology(id, 0..part.tasks).collect()
     };
     let active: Vec<TaskId> = parts.iter().flat_map(tasks_of).collect();
@@ -97,7 +97,7 @@ impl<'a> Plan<'a> {
                 .map(|id| ((*id).to_owned(), Assignment::default()))
                 .collect(),
             counts: members.keys().map(|id| (*id, 0)).collect(),
-            of_process: BTreeMap::new(),
+            tasks_by_process: BTreeMap::new(),
             threads,
         }
     }
@@ -111,11 +111,11 @@ impl<'a> Plan<'a> {
     }
 
     fn has(&self, process: &str, task: &TaskId) -> bool {
-        let tasks = self.of_process.get(process);
+        let tasks = self.tasks_by_process.get(process);
         tasks.is_some_and(|tasks| tasks.contains(task))
     }
 
-    fn give(&mut self, member: &'a str, task: &TaskId, active: bool) {
+    fn assign_to(&mut self, member: &'a str, task: &TaskId, active: bool) {
         if let Some(assignment) = self.target.get_mut(member) {
             let role = if active {
                 &mut assignment.active
@@ -126,7 +126,7 @@ impl<'a> Plan<'a> {
         }
         *self.counts.entry(member).or_default() += 1;
         let process = self.process(member);
-        let tasks = self.of_process.entry(process).or_default();
+        let tasks = self.tasks_by_process.entry(process).or_default();
         tasks.insert(task.clone());
     }
 
@@ -149,7 +149,7 @@ impl<'a> Plan<'a> {
         let ids = self.members.keys().copied().filter(|id| allowed(id));
         ids.min_by_key(|id| {
             let process = self.process(id);
-            let tasks = self.of_process.get(process).map_or(0, BTreeSet::len);
+            let tasks = self.tasks_by_process.get(process).map_or(0, BTreeSet::len);
             let threads = self.threads.get(process).copied().unwrap_or(1);
             // In thousandths, because tasks per thread is rarely a whole number.
             (self.count(id), tasks * 1000 / threads, *id)
@@ -165,22 +165,22 @@ impl<'a> Plan<'a> {
         let mut left = Vec::new();
         for task in tasks {
             match owners.get(task) {
-                Some(&owner) if quota.take(self.count(owner)) => self.give(owner, task, true),
+                Some(&owner) if quota.take(self.count(owner)) => self.assign_to(owner, task, true),
                 _ => left.push(task),
             }
         }
-        let mut nobodys = Vec::new();
+        let mut unassigned = Vec::new();
         for task in left {
             let with_state = self.with_state(task);
             let found = with_state.into_iter().find(|id| quota.take(self.count(id)));
             match found {
-                Some(id) => self.give(id, task, true),
-                None => nobodys.push(task),
+                Some(id) => self.assign_to(id, task, true),
+                None => unassigned.push(task),
             }
         }
-        for task in nobodys {
+        for task in unassigned {
             if let Some(id) = self.least_loaded(|_| true) {
-                self.give(id, task, true);
+                self.assign_to(id, task, true);
             }
         }
     }
@@ -199,7 +199,7 @@ impl<'a> Plan<'a> {
                     .into_iter()
                     .find(|id| is_free(id) && self.count(id) < most);
                 if let Some(id) = sticky.or_else(|| self.least_loaded(is_free)) {
-                    self.give(id, task, false);
+                    self.assign_to(id, task, false);
                 }
             }
         }
@@ -219,9 +219,9 @@ mod tests {
         (threads, tasks, 0_usize..3)
     }
 
-    fn parts(tasks: &[i32]) -> BTreeMap<String, Part> {
+    fn parts(tasks: &[i32]) -> BTreeMap<String, SubtopologyTasks> {
         let each = tasks.iter().enumerate().map(|(i, tasks)| {
-            let part = Part {
+            let part = SubtopologyTasks {
                 tasks: *tasks,
                 is_stateful: i % 2 == 0,
             };
@@ -239,7 +239,7 @@ mod tests {
 
     fn run(
         members: &[(String, String)],
-        parts: &BTreeMap<String, Part>,
+        parts: &BTreeMap<String, SubtopologyTasks>,
         before: &BTreeMap<String, Assignment>,
         replicas: usize,
     ) -> BTreeMap<String, Assignment> {
@@ -258,7 +258,7 @@ mod tests {
 
     fn check(
         members: &[(String, String)],
-        parts: &BTreeMap<String, Part>,
+        parts: &BTreeMap<String, SubtopologyTasks>,
         target: &BTreeMap<String, Assignment>,
         replicas: usize,
     ) {
@@ -275,8 +275,8 @@ mod tests {
                 let having: Vec<&String> = having.map(|(_, process)| process).collect();
                 let apart: BTreeSet<&&String> = having.iter().collect();
                 assert_eq!(apart.len(), having.len(), "{task:?} is twice on a process");
-                let wanted = if part.is_stateful { copies } else { 0 };
-                assert_eq!(having.len(), 1 + wanted, "{task:?}");
+                let expected = if part.is_stateful { copies } else { 0 };
+                assert_eq!(having.len(), 1 + expected, "{task:?}");
             }
         }
         let counts = target.values().map(|a| a.active.len());
@@ -286,7 +286,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_task_is_somewhere_and_stays_there((threads, tasks, replicas) in world(), gone: usize) {
+        fn every_task_is_assigned_and_sticky((threads, tasks, replicas) in world(), leaver: usize) {
             let parts = parts(&tasks);
             let mut members = members(&threads);
             let first = run(&members, &parts, &BTreeMap::new(), replicas);
@@ -297,10 +297,10 @@ mod tests {
             }
             if members.len() > 1 {
                 // When a member leaves, no other member loses an active task.
-                let (gone, _) = members.remove(gone % members.len());
+                let (leaver, _) = members.remove(leaver % members.len());
                 let after = run(&members, &parts, &first, replicas);
                 check(&members, &parts, &after, replicas);
-                for (id, assignment) in first.iter().filter(|(id, _)| **id != gone) {
+                for (id, assignment) in first.iter().filter(|(id, _)| **id != leaver) {
                     prop_assert!(assignment.active.is_subset(&after[id].active));
                 }
             }
@@ -312,19 +312,19 @@ mod tests {
         let parts = parts(&[3]);
         let members = members(&[1, 1, 1]);
         let first = run(&members, &parts, &BTreeMap::new(), 1);
-        let (gone, _) = &members[0];
+        let (leaver, _) = &members[0];
         let after = run(&members[1..], &parts, &first, 1);
-        for task in &first[gone].active {
-            let heir = members[1..]
+        for task in &first[leaver].active {
+            let successor = members[1..]
                 .iter()
                 .find(|(id, _)| first[id].standby.contains(task));
-            let (heir, _) = heir.expect("a standby");
-            assert!(after[heir].active.contains(task));
+            let (successor, _) = successor.expect("a standby");
+            assert!(after[successor].active.contains(task));
         }
     }
 
     #[test]
-    fn reported_state_counts_for_members_that_come_back() {
+    fn reported_state_is_used_for_rejoining_members() {
         let parts = parts(&[2]);
         let task = TaskId {
             subtopology: "0".to_owned(),

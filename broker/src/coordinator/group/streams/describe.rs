@@ -38,18 +38,21 @@ impl StreamsGroup {
             state: self.state().name(),
             epoch: self.epoch,
             target_epoch: self.target_epoch,
-            topology: self.topology.as_ref().map(|t| sized(t, image)),
+            topology: self
+                .topology
+                .as_ref()
+                .map(|t| with_partition_counts(t, image)),
             members: members.collect(),
         }
     }
 }
 
-fn sized(topology: &Topology, image: &MetadataImage) -> Topology {
-    let mut sized = topology.clone();
+fn with_partition_counts(topology: &Topology, image: &MetadataImage) -> Topology {
+    let mut result = topology.clone();
     let Ok(configured) = configure(topology, image) else {
-        return sized;
+        return result;
     };
-    for part in sized.subtopologies.values_mut() {
+    for part in result.subtopologies.values_mut() {
         for topic in part
             .repartition_sources
             .iter_mut()
@@ -60,5 +63,5 @@ fn sized(topology: &Topology, image: &MetadataImage) -> Topology {
             }
         }
     }
-    sized
+    result
 }

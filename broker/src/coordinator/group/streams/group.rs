@@ -4,7 +4,7 @@
 use super::member::{Member, MemberMetadata};
 use super::records::{Change, TargetEpoch};
 use super::tasks::{Assignment, TaskId};
-use super::topics::Configured;
+use super::topics::ConfiguredTopology;
 use super::topology::Topology;
 use crate::coordinator::group::modern::timers::MemberTimers;
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,12 +67,12 @@ pub struct StreamsGroup {
     // Not durable.
     pub(super) timers: MemberTimers,
     /// The topology resolved against the existing topics, as of `checked_index`.
-    pub(super) configured: Option<Configured>,
+    pub(super) configured: Option<ConfiguredTopology>,
     /// The metadata that the topology was last compared with.
     pub(super) checked_index: Option<u64>,
     /// Until this time, topics that existed are not considered deleted, because a newly started
     /// coordinator may not have their metadata yet.
-    pub(super) trusts_from_ms: Option<i64>,
+    pub(super) metadata_trusted_from_ms: Option<i64>,
     /// When this coordinator last computed a target assignment, on the monotonic clock.
     pub(super) assigned_ms: Option<i64>,
     /// Until this time, the first assignment waits for more members.
@@ -99,7 +99,7 @@ impl Default for StreamsGroup {
             timers: MemberTimers::default(),
             configured: None,
             checked_index: None,
-            trusts_from_ms: None,
+            metadata_trusted_from_ms: None,
             assigned_ms: None,
             delayed_until_ms: None,
             progress: BTreeMap::new(),
@@ -164,7 +164,7 @@ impl StreamsGroup {
             timers: MemberTimers::default(),
             configured: None,
             checked_index: None,
-            trusts_from_ms: None,
+            metadata_trusted_from_ms: None,
             assigned_ms: None,
             delayed_until_ms: None,
             progress: BTreeMap::new(),

@@ -13,13 +13,13 @@ mod validate;
 use super::endpoints::EndpointTasks;
 use super::group::{Progress, StreamsGroup};
 use super::member::{Endpoint, JOINING, LEAVING, LEAVING_STATIC, Member, MemberMetadata};
-use super::reconcile::{Others, Towards};
+use super::reconcile::{OtherMembers, Reconciler};
 use super::records::{Change, GroupMetadata};
 use super::settings::StreamsGroupSettings;
 use super::tasks::{Assignment, TaskId};
-use super::topics::{Configured, Problem, configure};
+use super::topics::{ConfiguredTopology, TopicProblem, configure};
 use super::topology::{InternalTopic, Topology};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::Turn;
 use crate::coordinator::group::consumer::subscription::metadata_hash;
 use kafka_protocol::error::ResponseError;
@@ -94,14 +94,18 @@ impl Status {
     }
 }
 
-impl From<&Problem> for Status {
-    fn from(problem: &Problem) -> Status {
+impl From<&TopicProblem> for Status {
+    fn from(problem: &TopicProblem) -> Status {
         match problem {
-            Problem::MissingSources(why) => Status::new(Status::MISSING_SOURCE_TOPICS, why),
-            Problem::IncorrectlyPartitioned(why) => {
-                Status::new(Status::INCORRECTLY_PARTITIONED_TOPICS, why)
+            TopicProblem::MissingSources(detail) => {
+                Status::new(Status::MISSING_SOURCE_TOPICS, detail)
             }
-            Problem::MissingInternal(why) => Status::new(Status::MISSING_INTERNAL_TOPICS, why),
+            TopicProblem::IncorrectlyPartitioned(detail) => {
+                Status::new(Status::INCORRECTLY_PARTITIONED_TOPICS, detail)
+            }
+            TopicProblem::MissingInternal(detail) => {
+                Status::new(Status::MISSING_INTERNAL_TOPICS, detail)
+            }
         }
     }
 }
@@ -113,25 +117,25 @@ pub struct Context<'a> {
     pub settings: &'a StreamsGroupSettings,
 }
 
-pub(super) fn invalid(message: impl Into<String>) -> Refused {
-    Refused::new(ResponseError::InvalidRequest, message)
+pub(super) fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ResponseError::InvalidRequest, message)
 }
 
-pub(super) fn invalid_topology(message: impl Into<String>) -> Refused {
-    Refused::new(ResponseError::StreamsInvalidTopology, message)
+pub(super) fn invalid_topology(message: impl Into<String>) -> ApiError {
+    ApiError::new(ResponseError::StreamsInvalidTopology, message)
 }
 
-pub(super) fn fenced(message: impl Into<String>) -> Refused {
-    Refused::new(ResponseError::FencedMemberEpoch, message)
+pub(super) fn fenced(message: impl Into<String>) -> ApiError {
+    ApiError::new(ResponseError::FencedMemberEpoch, message)
 }
 
 /// The result of checking a heartbeat's topology, before any state changes.
-struct Looked<'a> {
+struct TopologyCheck<'a> {
     /// The topology that becomes the group's.
     new: Option<&'a Topology>,
     /// The topology resolved against the existing topics, and their hash; `None` if these are
     /// already known.
-    fresh: Option<(Configured, i64)>,
+    fresh: Option<(ConfiguredTopology, i64)>,
     validated: Option<i32>,
 }
 
@@ -146,12 +150,12 @@ impl Heartbeat {
 
     /// `metadata`, updated with the fields that this heartbeat sets.
     fn update(&self, metadata: &MemberMetadata) -> MemberMetadata {
-        let said = |value: &Option<String>, before: &Option<String>| {
+        let reported = |value: &Option<String>, before: &Option<String>| {
             value.clone().or_else(|| before.clone())
         };
         MemberMetadata {
-            instance_id: said(&self.instance_id, &metadata.instance_id),
-            rack_id: said(&self.rack_id, &metadata.rack_id),
+            instance_id: reported(&self.instance_id, &metadata.instance_id),
+            rack_id: reported(&self.rack_id, &metadata.rack_id),
             client_id: self.client_id.clone(),
             client_host: self.client_host.clone(),
             rebalance_timeout_ms: self
@@ -168,7 +172,7 @@ impl Heartbeat {
             // A member that joins without an endpoint has none.
             endpoint: match &self.endpoint {
                 None if !self.is_joining() => metadata.endpoint.clone(),
-                said => said.clone(),
+                reported => reported.clone(),
             },
             client_tags: self
                 .client_tags
@@ -191,9 +195,9 @@ impl StreamsGroup {
         cx: Context<'_>,
         heartbeat: &Heartbeat,
         changes: &mut Vec<Change>,
-    ) -> Result<Reply, Refused> {
+    ) -> Result<Reply, ApiError> {
         let former = self.admit(heartbeat, cx.settings.max_size)?.cloned();
-        let looked = self.look(cx, heartbeat)?;
+        let checked = self.check_topology(cx, heartbeat)?;
         let id = heartbeat.member_id.as_str();
         if self.is_empty() && cx.settings.initial_rebalance_delay_ms > 0 {
             let delay_ms = i64::from(cx.settings.initial_rebalance_delay_ms);
@@ -204,11 +208,11 @@ impl StreamsGroup {
         }
         let before = self.members.get(id).cloned();
         let needed = self.update_member(heartbeat, before.as_ref(), changes);
-        self.update_epoch(cx, looked, needed, changes);
+        self.update_epoch(cx, checked, needed, changes);
         let delayed = self.update_target(cx, changes);
         self.reconcile(cx, heartbeat, changes);
         self.renew_session(id, cx.turn.clock_ms, cx.settings);
-        self.note_progress(heartbeat);
+        self.record_progress(heartbeat);
         if heartbeat.shutdown {
             self.request_shutdown(id);
         }
@@ -217,7 +221,11 @@ impl StreamsGroup {
     }
 
     /// Checks the topology that the group will have against the existing topics.
-    fn look<'a>(&self, cx: Context<'_>, heartbeat: &'a Heartbeat) -> Result<Looked<'a>, Refused> {
+    fn check_topology<'a>(
+        &self,
+        cx: Context<'_>,
+        heartbeat: &'a Heartbeat,
+    ) -> Result<TopologyCheck<'a>, ApiError> {
         let image = &cx.turn.image;
         let new = self.new_topology(heartbeat)?;
         let topology = new.or(self.topology.as_ref());
@@ -230,23 +238,23 @@ impl StreamsGroup {
             Some(_) => None,
             None => Some((
                 configure(topology, image)?,
-                metadata_hash(topology.needs(), image),
+                metadata_hash(topology.required_topics(), image),
             )),
         };
         let configured = known.or(fresh.as_ref().map(|(configured, _)| configured));
         let is_ready = configured.is_some_and(|configured| configured.problem.is_none());
         let was_ready = new.is_none() && self.validated_topology == Some(topology.epoch);
         let is_early = self
-            .trusts_from_ms
+            .metadata_trusted_from_ms
             .is_some_and(|from| cx.turn.clock_ms < from);
         if !is_ready && was_ready && is_early && self.configured.is_none() {
-            return Ok(Looked {
+            return Ok(TopologyCheck {
                 validated: self.validated_topology,
                 fresh: None,
                 new,
             });
         }
-        Ok(Looked {
+        Ok(TopologyCheck {
             validated: is_ready.then_some(topology.epoch),
             fresh,
             new,
@@ -254,20 +262,20 @@ impl StreamsGroup {
     }
 
     /// The member's topology, if it is to become the group's.
-    fn new_topology<'a>(&self, heartbeat: &'a Heartbeat) -> Result<Option<&'a Topology>, Refused> {
-        let Some(said) = &heartbeat.topology else {
+    fn new_topology<'a>(&self, heartbeat: &'a Heartbeat) -> Result<Option<&'a Topology>, ApiError> {
+        let Some(reported) = &heartbeat.topology else {
             return Ok(None);
         };
         match &self.topology {
-            Some(present) if present == said => Ok(None),
+            Some(current) if current == reported => Ok(None),
             // The member runs an old version of the application, and gets a `STALE_TOPOLOGY`
             // status.
-            Some(present) if present.epoch > said.epoch && !self.is_empty() => Ok(None),
+            Some(current) if current.epoch > reported.epoch && !self.is_empty() => Ok(None),
             Some(_) if !self.is_empty() => Err(invalid(
                 "Topology updates are not supported yet: stop all members of the group before a \
                  changed application is started.",
             )),
-            _ => Ok(Some(said)),
+            _ => Ok(Some(reported)),
         }
     }
 
@@ -310,20 +318,20 @@ impl StreamsGroup {
     fn update_epoch(
         &mut self,
         cx: Context<'_>,
-        looked: Looked<'_>,
+        checked: TopologyCheck<'_>,
         needed: bool,
         changes: &mut Vec<Change>,
     ) {
-        let needed = needed || looked.new.is_some();
-        if let Some(topology) = looked.new {
+        let needed = needed || checked.new.is_some();
+        if let Some(topology) = checked.new {
             self.change(changes, Change::Topology(Some(topology.clone())));
         }
         let mut now = GroupMetadata {
-            validated_topology: looked.validated,
-            settings: cx.settings.of_assignments(),
+            validated_topology: checked.validated,
+            settings: cx.settings.assignment_settings(),
             ..self.metadata()
         };
-        if let Some((configured, hash)) = looked.fresh {
+        if let Some((configured, hash)) = checked.fresh {
             self.configured = Some(configured);
             self.checked_index = Some(cx.turn.image.applied_index);
             now.metadata_hash = hash;
@@ -340,25 +348,25 @@ impl StreamsGroup {
         let Some(member) = member.filter(|m| !m.is_reconciled_to(self.target_epoch)) else {
             return;
         };
-        let nothing = Assignment::default();
-        let towards = Towards {
+        let empty = Assignment::default();
+        let reconciler = Reconciler {
             target_epoch: self.target_epoch,
-            target: self.target.get(id).unwrap_or(&nothing),
+            target: self.target.get(id).unwrap_or(&empty),
             // A joining member owns no tasks.
             owned: heartbeat
                 .owned
                 .as_ref()
-                .or(heartbeat.is_joining().then_some(&nothing)),
-            others: Others::of(id, self.members.iter()),
+                .or(heartbeat.is_joining().then_some(&empty)),
+            others: OtherMembers::of(id, self.members.iter()),
         };
-        let next = towards.step(&member.current);
+        let next = reconciler.step(&member.current);
         if next != member.current {
             self.change(changes, Change::Current(id.to_owned(), Some(next)));
             self.renew_rebalance(id, cx.turn.clock_ms);
         }
     }
 
-    fn note_progress(&mut self, heartbeat: &Heartbeat) {
+    fn record_progress(&mut self, heartbeat: &Heartbeat) {
         if heartbeat.offsets.is_none() && heartbeat.end_offsets.is_none() {
             return;
         }
@@ -367,11 +375,11 @@ impl StreamsGroup {
             offsets,
             end_offsets,
         } = progress.or_default();
-        if let Some(said) = &heartbeat.offsets {
-            offsets.clone_from(said);
+        if let Some(reported) = &heartbeat.offsets {
+            offsets.clone_from(reported);
         }
-        if let Some(said) = &heartbeat.end_offsets {
-            end_offsets.clone_from(said);
+        if let Some(reported) = &heartbeat.end_offsets {
+            end_offsets.clone_from(reported);
         }
     }
 
@@ -392,7 +400,7 @@ impl StreamsGroup {
         }
         // A member that reports its tasks may have lost a response, and be about to act on an older
         // one.
-        let tell = heartbeat.is_joining() || changed || heartbeat.owned.is_some();
+        let send_tasks = heartbeat.is_joining() || changed || heartbeat.owned.is_some();
         let knows_endpoints = heartbeat.endpoints_epoch == self.endpoints_epoch;
         let configured = self.configured.as_ref();
         Reply {
@@ -400,7 +408,7 @@ impl StreamsGroup {
             epoch: member.current.epoch,
             heartbeat_interval_ms: cx.settings.heartbeat_interval_ms,
             statuses: self.statuses(&member, delayed),
-            tasks: tell.then_some(tasks),
+            tasks: send_tasks.then_some(tasks),
             endpoints_epoch: self.endpoints_epoch,
             endpoints: (!knows_endpoints).then(|| self.endpoints(&cx.turn.image)),
             missing: configured.map_or(Vec::new(), |c| c.missing.clone()),
@@ -409,17 +417,17 @@ impl StreamsGroup {
 
     fn statuses(&self, member: &Member, delayed: Option<&'static str>) -> Vec<Status> {
         let mut statuses = Vec::new();
-        let (own, present) = (
+        let (own, current) = (
             member.metadata.topology_epoch,
             self.topology.as_ref().map_or(-1, |topology| topology.epoch),
         );
-        if own < present {
+        if own < current {
             let detail = format!(
-                "The member's topology epoch {own} is behind the group's topology epoch {present}."
+                "The member's topology epoch {own} is behind the group's topology epoch {current}."
             );
             statuses.push(Status::new(Status::STALE_TOPOLOGY, detail));
         }
-        statuses.extend(delayed.map(|why| Status::new(Status::ASSIGNMENT_DELAYED, why)));
+        statuses.extend(delayed.map(|detail| Status::new(Status::ASSIGNMENT_DELAYED, detail)));
         let problem = self.configured.as_ref().and_then(|c| c.problem.as_ref());
         statuses.extend(problem.map(Status::from));
         statuses.extend(self.shutdown_by.as_ref().map(|by| {

@@ -4,8 +4,8 @@ use super::group::StreamsGroup;
 use super::heartbeat::{Heartbeat, Reply};
 use super::member::{CurrentAssignment, LEAVING_STATIC, MemberState};
 use super::records::{Change, GroupMetadata, TargetEpoch};
-use super::tasks::Held;
-use crate::api_error::Refused;
+use super::tasks::OwnedTasks;
+use crate::api_error::ApiError;
 
 impl StreamsGroup {
     /// Handles a heartbeat with epoch -1 or -2.
@@ -16,7 +16,7 @@ impl StreamsGroup {
         &mut self,
         heartbeat: &Heartbeat,
         changes: &mut Vec<Change>,
-    ) -> Result<Reply, Refused> {
+    ) -> Result<Reply, ApiError> {
         let id = &heartbeat.member_id;
         if let Some(instance) = &heartbeat.instance_id {
             self.check_instance(instance, id)?;
@@ -27,11 +27,11 @@ impl StreamsGroup {
             let current = CurrentAssignment {
                 epoch: LEAVING_STATIC,
                 state: MemberState::Stable,
-                revoking: Held::default(),
+                revoking: OwnedTasks::default(),
                 ..member.current.clone()
             };
             self.change(changes, Change::Current(id.clone(), Some(current)));
-            self.timers.of(id).rebalance = None;
+            self.timers.requested(id).rebalance = None;
         } else {
             self.fence(std::slice::from_ref(id), changes);
         }

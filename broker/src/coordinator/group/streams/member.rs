@@ -1,6 +1,6 @@
 //! The stored state of a streams group member. Each stream thread of an instance is one member.
 
-use super::tasks::Held;
+use super::tasks::OwnedTasks;
 use std::collections::BTreeMap;
 
 /// The epoch of a member that joins or rejoins.
@@ -35,7 +35,7 @@ impl MemberState {
         }
     }
 
-    pub fn of(code: i8) -> MemberState {
+    pub fn from_code(code: i8) -> MemberState {
         match code {
             1 => MemberState::Stable,
             2 => MemberState::UnrevokedTasks,
@@ -93,9 +93,9 @@ pub struct CurrentAssignment {
     /// have been lost.
     pub previous_epoch: i32,
     pub state: MemberState,
-    pub assigned: Held,
+    pub assigned: OwnedTasks,
     /// Tasks pending revocation, which cannot be assigned to another member yet.
-    pub revoking: Held,
+    pub revoking: OwnedTasks,
 }
 
 /// A member of a streams group.

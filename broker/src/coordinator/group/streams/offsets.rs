@@ -3,7 +3,7 @@
 use super::group::StreamsGroup;
 use super::member::Member;
 use super::tasks::TaskId;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::CommitRequest;
 use kafka_protocol::error::ResponseError;
 
@@ -20,20 +20,20 @@ impl StreamsGroup {
         &self,
         request: &CommitRequest,
         transactional: bool,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ApiError> {
         let epoch = request.generation;
         if epoch < 0 && self.is_empty() {
             // An admin client, or a consumer with manually assigned partitions.
             return Ok(());
         }
-        let names_nobody = request.member_id.is_empty() && request.instance_id.is_none();
-        if transactional && epoch == -1 && names_nobody {
+        let has_no_member = request.member_id.is_empty() && request.instance_id.is_none();
+        if transactional && epoch == -1 && has_no_member {
             // A producer need not identify the member that it commits for.
             return Ok(());
         }
         let member = self.member(&request.member_id)?;
         if !transactional && request.version < FIRST_COMMIT_VERSION {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::UnsupportedVersion,
                 "OffsetCommit version 9 or above must be used by members using the streams group \
                  protocol",
@@ -42,20 +42,21 @@ impl StreamsGroup {
         if epoch == member.current.epoch {
             return Ok(());
         }
-        let places = request.topics.iter();
-        let mut places = places.flat_map(|(topic, offsets)| {
+        let topic_partitions = request.topics.iter();
+        let mut topic_partitions = topic_partitions.flat_map(|(topic, offsets)| {
             let partitions = offsets.iter().map(|offset| offset.partition);
             partitions.map(move |partition| (topic, partition))
         });
-        let had = |(topic, partition): (&String, i32)| self.had(member, epoch, topic, partition);
-        if (1..member.current.epoch).contains(&epoch) && places.all(had) {
+        let owned_since =
+            |(topic, partition): (&String, i32)| self.owned_since(member, epoch, topic, partition);
+        if (1..member.current.epoch).contains(&epoch) && topic_partitions.all(owned_since) {
             return Ok(());
         }
         Err(stale(epoch, member))
     }
 
     /// Whether the member has owned the partition's active task since `epoch` or earlier.
-    fn had(&self, member: &Member, epoch: i32, topic: &str, partition: i32) -> bool {
+    fn owned_since(&self, member: &Member, epoch: i32, topic: &str, partition: i32) -> bool {
         let topology = self.topology.as_ref();
         let Some(reader) = topology.and_then(|topology| topology.reader(topic)) else {
             return false;
@@ -65,8 +66,10 @@ impl StreamsGroup {
             partition,
         };
         let current = &member.current;
-        let held = [&current.assigned, &current.revoking];
-        let mut since = held.into_iter().filter_map(|held| held.active.get(&task));
+        let owned = [&current.assigned, &current.revoking];
+        let mut since = owned
+            .into_iter()
+            .filter_map(|owned| owned.active.get(&task));
         since.any(|since| *since <= epoch)
     }
 
@@ -74,7 +77,7 @@ impl StreamsGroup {
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`, `STALE_MEMBER_EPOCH`.
-    pub fn check_fetch(&self, member_id: &str, epoch: i32) -> Result<(), Refused> {
+    pub fn check_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ApiError> {
         if epoch < 0 {
             return Ok(());
         }
@@ -86,10 +89,10 @@ impl StreamsGroup {
     }
 }
 
-fn stale(epoch: i32, member: &Member) -> Refused {
+fn stale(epoch: i32, member: &Member) -> ApiError {
     let message = format!(
         "The received member epoch {epoch} does not match the expected member epoch {}.",
         member.current.epoch
     );
-    Refused::new(ResponseError::StaleMemberEpoch, message)
+    ApiError::new(ResponseError::StaleMemberEpoch, message)
 }

@@ -36,15 +36,15 @@ impl Protocol for StreamsGroup {
         transactional: bool,
     ) -> Result<(), ResponseError> {
         let checked = StreamsGroup::check_commit(self, request, transactional);
-        checked.map_err(|refused| refused.error)
+        checked.map_err(|rejection| rejection.error)
     }
 
     fn check_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ResponseError> {
         let checked = StreamsGroup::check_fetch(self, member_id, epoch);
-        checked.map_err(|refused| refused.error)
+        checked.map_err(|rejection| rejection.error)
     }
 
-    fn ages_from(&self, offset: &Committed) -> Option<i64> {
+    fn retention_start_ms(&self, offset: &Committed) -> Option<i64> {
         // Offsets of topics that a member may read are kept regardless.
         Some(offset.commit_ms)
     }

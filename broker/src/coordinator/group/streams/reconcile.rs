@@ -7,20 +7,20 @@
 //! immediately, and a standby stays with the member until it can become active.
 
 use super::member::{CurrentAssignment, Member, MemberState};
-use super::tasks::{Assignment, Held, TaskId};
+use super::tasks::{Assignment, OwnedTasks, TaskId};
 
 /// The other members of the group, each with whether it is in the same process.
-pub struct Others<'a> {
+pub struct OtherMembers<'a> {
     members: Vec<(&'a Member, bool)>,
 }
 
-impl<'a> Others<'a> {
+impl<'a> OtherMembers<'a> {
     /// The members of `all` other than `member`.
     pub fn of(member: &str, all: impl Iterator<Item = (&'a String, &'a Member)> + Clone) -> Self {
         let me = all.clone().find(|(id, _)| *id == member);
         let process = me.map(|(_, me)| me.metadata.process_id.as_str());
         let others = all.filter(|(id, _)| *id != member);
-        Others {
+        OtherMembers {
             members: others
                 .map(|(_, other)| (other, Some(other.metadata.process_id.as_str()) == process))
                 .collect(),
@@ -28,13 +28,17 @@ impl<'a> Others<'a> {
     }
 
     /// Whether another member of the same process owns the task or has yet to revoke it.
-    fn share(&self, task: &TaskId) -> bool {
-        let mut here = self.members.iter().filter(|(_, here)| *here);
-        here.any(|(m, _)| m.current.assigned.has(task) || m.current.revoking.has(task))
+    fn owns_in_same_process(&self, task: &TaskId) -> bool {
+        let mut same_process = self
+            .members
+            .iter()
+            .filter(|(_, same_process)| *same_process);
+        same_process
+            .any(|(m, _)| m.current.assigned.contains(task) || m.current.revoking.contains(task))
     }
 
     /// Whether another member runs the task as active or has yet to revoke it.
-    fn run(&self, task: &TaskId) -> bool {
+    fn runs_active(&self, task: &TaskId) -> bool {
         self.members.iter().any(|(m, _)| {
             m.current.assigned.active.contains_key(task)
                 || m.current.revoking.active.contains_key(task)
@@ -43,15 +47,15 @@ impl<'a> Others<'a> {
 }
 
 /// The inputs of a reconciliation step.
-pub struct Towards<'a> {
+pub struct Reconciler<'a> {
     pub target_epoch: i32,
     pub target: &'a Assignment,
     /// The owned tasks, if the heartbeat reports them.
     pub owned: Option<&'a Assignment>,
-    pub others: Others<'a>,
+    pub others: OtherMembers<'a>,
 }
 
-impl Towards<'_> {
+impl Reconciler<'_> {
     /// Computes the member's next assignment, which is unchanged if the member cannot advance yet.
     pub fn step(&self, current: &CurrentAssignment) -> CurrentAssignment {
         match current.state {
@@ -62,8 +66,8 @@ impl Towards<'_> {
     }
 
     /// If the member has not reported its tasks, assume that it still owns all of them.
-    fn still_owns(&self, revoking: &Held) -> bool {
-        self.owned.is_none_or(|owned| revoking.shares(owned))
+    fn still_owns(&self, revoking: &OwnedTasks) -> bool {
+        self.owned.is_none_or(|owned| revoking.overlaps(owned))
     }
 
     fn next(&self, current: &CurrentAssignment) -> CurrentAssignment {
@@ -78,7 +82,7 @@ impl Towards<'_> {
                 revoking,
             };
         }
-        let (assigned, waits) = self.fill(kept);
+        let (assigned, has_unreleased) = self.fill(kept);
         CurrentAssignment {
             epoch: self.target_epoch,
             // The previous epoch changes only when the epoch does, so the member may use either,
@@ -88,28 +92,28 @@ impl Towards<'_> {
             } else {
                 current.epoch
             },
-            state: if waits {
+            state: if has_unreleased {
                 MemberState::UnreleasedTasks
             } else {
                 MemberState::Stable
             },
             assigned,
-            revoking: Held::default(),
+            revoking: OwnedTasks::default(),
         }
     }
 
     /// Splits the tasks into those that the member keeps for now, possibly in another role, and
     /// those that it must revoke.
-    fn split(&self, held: &Held) -> (Held, Held) {
-        let (mut kept, mut revoking) = (Held::default(), Held::default());
+    fn split(&self, tasks: &OwnedTasks) -> (OwnedTasks, OwnedTasks) {
+        let (mut kept, mut revoking) = (OwnedTasks::default(), OwnedTasks::default());
         let target = self.target;
-        for (task, epoch) in &held.active {
+        for (task, epoch) in &tasks.active {
             if target.active.contains(task) {
                 kept.active.insert(task.clone(), *epoch);
                 continue;
             }
             revoking.active.insert(task.clone(), *epoch);
-            if self.others.share(task) {
+            if self.others.owns_in_same_process(task) {
                 continue;
             }
             if target.standby.contains(task) {
@@ -118,10 +122,10 @@ impl Towards<'_> {
                 kept.warmup.insert(task.clone());
             }
         }
-        let standby = held.standby.iter().map(|task| (task, false));
-        let warmup = held.warmup.iter().map(|task| (task, true));
+        let standby = tasks.standby.iter().map(|task| (task, false));
+        let warmup = tasks.warmup.iter().map(|task| (task, true));
         for (task, is_warmup) in standby.chain(warmup) {
-            let (of_kept, of_revoking) = if is_warmup {
+            let (kept_role, revoking_role) = if is_warmup {
                 (&mut kept.warmup, &mut revoking.warmup)
             } else {
                 (&mut kept.standby, &mut revoking.standby)
@@ -131,43 +135,43 @@ impl Towards<'_> {
             } else if target.warmup.contains(task) {
                 kept.warmup.insert(task.clone());
             } else if target.active.contains(task) {
-                of_kept.insert(task.clone());
+                kept_role.insert(task.clone());
             } else {
-                of_revoking.insert(task.clone());
+                revoking_role.insert(task.clone());
             }
         }
         (kept, revoking)
     }
 
     /// Adds the target tasks that are free, and returns whether any are not.
-    fn fill(&self, mut held: Held) -> (Held, bool) {
-        let mut waits = false;
+    fn fill(&self, mut tasks: OwnedTasks) -> (OwnedTasks, bool) {
+        let mut has_unreleased = false;
         for task in &self.target.active {
-            if held.active.contains_key(task) {
+            if tasks.active.contains_key(task) {
                 continue;
             }
-            if self.others.run(task) || self.others.share(task) {
-                waits = true;
+            if self.others.runs_active(task) || self.others.owns_in_same_process(task) {
+                has_unreleased = true;
                 continue;
             }
-            held.standby.remove(task);
-            held.warmup.remove(task);
-            held.active.insert(task.clone(), self.target_epoch);
+            tasks.standby.remove(task);
+            tasks.warmup.remove(task);
+            tasks.active.insert(task.clone(), self.target_epoch);
         }
         let standby = self.target.standby.iter().map(|task| (task, false));
         let warmup = self.target.warmup.iter().map(|task| (task, true));
         for (task, is_warmup) in standby.chain(warmup) {
-            if held.has(task) {
+            if tasks.contains(task) {
                 continue;
             }
-            if self.others.share(task) {
-                waits = true;
+            if self.others.owns_in_same_process(task) {
+                has_unreleased = true;
             } else if is_warmup {
-                held.warmup.insert(task.clone());
+                tasks.warmup.insert(task.clone());
             } else {
-                held.standby.insert(task.clone());
+                tasks.standby.insert(task.clone());
             }
         }
-        (held, waits)
+        (tasks, has_unreleased)
     }
 }

@@ -46,7 +46,7 @@ impl StreamsGroupSettings {
 
     /// The settings that an assignment depends on, under the names that Kafka stores with the
     /// group.
-    pub fn of_assignments(&self) -> BTreeMap<String, String> {
+    pub fn assignment_settings(&self) -> BTreeMap<String, String> {
         let standby = self.standby_replicas.to_string();
         BTreeMap::from([("num.standby.replicas".to_owned(), standby)])
     }

@@ -8,13 +8,13 @@ use super::group::StreamsGroup;
 use super::heartbeat::{Context, Heartbeat, Reply, validate};
 use super::records::{Change, GroupRecord, decode};
 use super::settings::StreamsGroupSettings;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::protocol::Group;
-use crate::coordinator::group::{Answer, Effects, GroupShard};
+use crate::coordinator::group::{Effects, GroupResponse, GroupShard};
 use crate::coordinator::{Malformed, Record, Turn};
 use kafka_protocol::error::ResponseError;
 
-fn write(id: &str, changes: &[Change], effects: &mut Effects<Answer>) {
+fn write(id: &str, changes: &[Change], effects: &mut Effects<GroupResponse>) {
     for change in changes {
         effects.write(change.encode(id));
     }
@@ -38,8 +38,8 @@ impl GroupShard {
         &mut self,
         turn: &Turn,
         heartbeat: &Heartbeat,
-        effects: &mut Effects<Answer>,
-    ) -> Result<Reply, Refused> {
+        effects: &mut Effects<GroupResponse>,
+    ) -> Result<Reply, ApiError> {
         validate(heartbeat)?;
         let id = heartbeat.group.as_str();
         let settings = self.streams_settings(turn, id);
@@ -52,10 +52,11 @@ impl GroupShard {
             Some(group) if heartbeat.is_leaving() => group.leave(heartbeat, &mut changes)?,
             Some(group) => group.heartbeat(cx, heartbeat, &mut changes)?,
             None => {
-                let present = self.groups.get(id);
+                let existing = self.groups.get(id);
                 // The first member to join an empty group determines its protocol.
-                if !heartbeat.is_joining() || present.is_some_and(|group| !group.gives_way()) {
-                    return Err(not_streams(id, present.is_some()));
+                if !heartbeat.is_joining() || existing.is_some_and(|group| !group.is_replaceable())
+                {
+                    return Err(not_streams(id, existing.is_some()));
                 }
                 let mut group = StreamsGroup::default();
                 group.start(turn.clock_ms, turn.leader_epoch, &settings);
@@ -66,7 +67,7 @@ impl GroupShard {
             }
         };
         write(id, &changes, effects);
-        self.watch(id);
+        self.reschedule_member_timer(id);
         Ok(reply)
     }
 
@@ -75,7 +76,7 @@ impl GroupShard {
         &mut self,
         turn: &Turn,
         id: &str,
-        effects: &mut Effects<Answer>,
+        effects: &mut Effects<GroupResponse>,
     ) {
         let Some(group) = self.streams(id) else {
             return;
@@ -90,7 +91,7 @@ impl GroupShard {
             group.fence(&ids, &mut changes);
             write(id, &changes, effects);
         }
-        self.watch(id);
+        self.reschedule_member_timer(id);
     }
 
     /// Starts the timers after loading.
@@ -98,7 +99,7 @@ impl GroupShard {
         let settings = self.streams_settings(turn, id);
         if let Some(group) = self.streams(id) {
             group.start(turn.clock_ms, turn.leader_epoch, &settings);
-            self.watch(id);
+            self.reschedule_member_timer(id);
         }
     }
 
@@ -137,7 +138,7 @@ impl GroupShard {
         &self,
         turn: &Turn,
         id: &str,
-    ) -> Result<super::describe::Description, Refused> {
+    ) -> Result<super::describe::Description, ApiError> {
         match self.groups.get(id) {
             Some(Group::Streams(group)) => Ok(group.describe(&turn.image)),
             other => Err(not_streams(id, other.is_some())),
@@ -145,11 +146,11 @@ impl GroupShard {
     }
 }
 
-fn not_streams(id: &str, exists: bool) -> Refused {
+fn not_streams(id: &str, exists: bool) -> ApiError {
     let message = if exists {
         format!("Group {id} is not a streams group.")
     } else {
         format!("Streams group {id} not found.")
     };
-    Refused::new(ResponseError::GroupIdNotFound, message)
+    ApiError::new(ResponseError::GroupIdNotFound, message)
 }

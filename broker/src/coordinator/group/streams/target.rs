@@ -31,16 +31,16 @@ impl StreamsGroup {
         if self.assigned_ms.is_some_and(|at| clock_ms - at < interval) {
             return Some("Assignment is delayed until the assignment interval has elapsed.");
         }
-        self.make_target(cx, changes);
+        self.compute_target(cx, changes);
         None
     }
 
     /// Only the changes are written.
-    fn make_target(&mut self, cx: Context<'_>, changes: &mut Vec<Change>) {
+    fn compute_target(&mut self, cx: Context<'_>, changes: &mut Vec<Change>) {
         let configured = self.configured.as_ref();
         let ready = configured.filter(|configured| configured.problem.is_none());
-        let nothing = BTreeMap::new();
-        let parts = ready.map_or(&nothing, |configured| &configured.parts);
+        let empty = BTreeMap::new();
+        let parts = ready.map_or(&empty, |configured| &configured.parts);
         let target = assignor::assign(&self.specs(), parts, cx.settings.standby_replicas);
         for (id, tasks) in target {
             if self.target.get(&id) != Some(&tasks) {
@@ -59,21 +59,21 @@ impl StreamsGroup {
     /// was about to move to.
     fn specs(&self) -> BTreeMap<&str, MemberSpec<'_>> {
         let members = self.members.values();
-        let held = members.flat_map(|member| member.current.assigned.active.keys());
-        let held: Tasks = held.cloned().collect();
+        let owned = members.flat_map(|member| member.current.assigned.active.keys());
+        let owned: Tasks = owned.cloned().collect();
         let specs = self.members.iter().map(|(id, member)| {
             let assigned = &member.current.assigned;
             let target = self.target.get(id);
-            let on_the_way = target.into_iter().flat_map(|t| t.active.difference(&held));
-            let copies = target.into_iter().flat_map(|target| &target.standby);
+            let pending = target.into_iter().flat_map(|t| t.active.difference(&owned));
+            let target_standby = target.into_iter().flat_map(|target| &target.standby);
             let spec = MemberSpec {
                 process_id: &member.metadata.process_id,
-                active: assigned.active.keys().chain(on_the_way).cloned().collect(),
+                active: assigned.active.keys().chain(pending).cloned().collect(),
                 standby: assigned
                     .standby
                     .iter()
                     .chain(&assigned.warmup)
-                    .chain(copies)
+                    .chain(target_standby)
                     .cloned()
                     .collect(),
                 offsets: self

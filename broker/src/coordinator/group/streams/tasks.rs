@@ -57,20 +57,20 @@ impl Assignment {
 
 /// The tasks that a member owns.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Held {
+pub struct OwnedTasks {
     /// Each with the epoch at which it was assigned to the member (KIP-1251).
     pub active: BTreeMap<TaskId, i32>,
     pub standby: Tasks,
     pub warmup: Tasks,
 }
 
-impl Held {
+impl OwnedTasks {
     pub fn is_empty(&self) -> bool {
         self.active.is_empty() && self.standby.is_empty() && self.warmup.is_empty()
     }
 
     /// Whether the task is included in any role.
-    pub fn has(&self, task: &TaskId) -> bool {
+    pub fn contains(&self, task: &TaskId) -> bool {
         self.active.contains_key(task) || self.standby.contains(task) || self.warmup.contains(task)
     }
 
@@ -82,7 +82,7 @@ impl Held {
     }
 
     /// Whether any task of `owned` is included, in the same role.
-    pub fn shares(&self, owned: &Assignment) -> bool {
+    pub fn overlaps(&self, owned: &Assignment) -> bool {
         owned.active.iter().any(|t| self.active.contains_key(t))
             || !owned.standby.is_disjoint(&self.standby)
             || !owned.warmup.is_disjoint(&self.warmup)

@@ -12,9 +12,9 @@ impl StreamsGroup {
     pub fn start(&mut self, clock_ms: i64, leader_epoch: i32, settings: &StreamsGroupSettings) {
         // Members compare this with the epoch that they got from an earlier coordinator.
         self.endpoints_epoch = leader_epoch.wrapping_shl(16);
-        self.trusts_from_ms = Some(clock_ms + CATCH_UP_MS);
+        self.metadata_trusted_from_ms = Some(clock_ms + CATCH_UP_MS);
         for (id, member) in &self.members {
-            let timers = self.timers.of(id);
+            let timers = self.timers.requested(id);
             timers.session = Some(clock_ms + i64::from(settings.session_timeout_ms));
             timers.rebalance = rebalance_deadline(member, clock_ms);
         }
@@ -27,14 +27,14 @@ impl StreamsGroup {
         settings: &StreamsGroupSettings,
     ) {
         let deadline = clock_ms + i64::from(settings.session_timeout_ms);
-        self.timers.of(id).session = Some(deadline);
+        self.timers.requested(id).session = Some(deadline);
     }
 
     /// Restarts the rebalance timer after the member's tasks pending revocation have changed.
     pub(super) fn renew_rebalance(&mut self, id: &str, clock_ms: i64) {
         if let Some(member) = self.members.get(id) {
             let deadline = rebalance_deadline(member, clock_ms);
-            self.timers.of(id).rebalance = deadline;
+            self.timers.requested(id).rebalance = deadline;
         }
     }
 }

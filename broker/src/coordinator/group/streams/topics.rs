@@ -2,33 +2,33 @@
 
 use super::heartbeat::invalid_topology;
 use super::topology::{InternalTopic, Subtopology, Topology};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::metadata::MetadataImage;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A topology resolved against the existing topics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Configured {
+pub struct ConfiguredTopology {
     /// By subtopology id; empty while source topics are missing or not co-partitioned.
-    pub parts: BTreeMap<String, Part>,
+    pub parts: BTreeMap<String, SubtopologyTasks>,
     /// The partition counts of the internal topics.
     pub partitions: BTreeMap<String, i32>,
     /// The internal topics that must be created.
     pub missing: Vec<InternalTopic>,
     /// Why tasks cannot be assigned yet.
-    pub problem: Option<Problem>,
+    pub problem: Option<TopicProblem>,
 }
 
 /// The tasks of a subtopology.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Part {
+pub struct SubtopologyTasks {
     pub tasks: i32,
     pub is_stateful: bool,
 }
 
 /// A problem with the topics, with a message for the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Problem {
+pub enum TopicProblem {
     MissingSources(String),
     IncorrectlyPartitioned(String),
     MissingInternal(String),
@@ -37,7 +37,7 @@ pub enum Problem {
 /// The maximum number of names in a message.
 const NAMED_MAX: usize = 3;
 
-fn some_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+fn abbreviate<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names: Vec<&str> = names.into_iter().collect();
     let named = names.iter().take(NAMED_MAX).copied();
     let named = named.collect::<Vec<_>>().join(", ");
@@ -54,14 +54,14 @@ struct Sizes<'a> {
 }
 
 /// Why the topology could not be configured.
-enum Stop {
-    Topics(Problem),
-    Topology(Refused),
+enum ConfigureError {
+    Topics(TopicProblem),
+    Topology(ApiError),
 }
 
-impl From<Refused> for Stop {
-    fn from(refused: Refused) -> Stop {
-        Stop::Topology(refused)
+impl From<ApiError> for ConfigureError {
+    fn from(rejection: ApiError) -> ConfigureError {
+        ConfigureError::Topology(rejection)
     }
 }
 
@@ -69,19 +69,25 @@ impl From<Refused> for Stop {
 ///
 /// # Errors
 /// `STREAMS_INVALID_TOPOLOGY` if the topology is invalid regardless of the topics.
-pub fn configure(topology: &Topology, image: &MetadataImage) -> Result<Configured, Refused> {
+pub fn configure(
+    topology: &Topology,
+    image: &MetadataImage,
+) -> Result<ConfiguredTopology, ApiError> {
     match Sizes::decide(topology, image) {
         Ok(sizes) => Ok(sizes.configured(topology)),
-        Err(Stop::Topology(refused)) => Err(refused),
-        Err(Stop::Topics(problem)) => Ok(Configured {
+        Err(ConfigureError::Topology(rejection)) => Err(rejection),
+        Err(ConfigureError::Topics(problem)) => Ok(ConfiguredTopology {
             problem: Some(problem),
-            ..Configured::default()
+            ..ConfiguredTopology::default()
         }),
     }
 }
 
 impl<'a> Sizes<'a> {
-    fn decide(topology: &'a Topology, image: &'a MetadataImage) -> Result<Sizes<'a>, Stop> {
+    fn decide(
+        topology: &'a Topology,
+        image: &'a MetadataImage,
+    ) -> Result<Sizes<'a>, ConfigureError> {
         let mut sizes = Sizes {
             image,
             decided: BTreeMap::new(),
@@ -91,10 +97,10 @@ impl<'a> Sizes<'a> {
         let missing = sources.filter(|topic| image.topic(topic).is_none());
         let missing: BTreeSet<&str> = missing.map(String::as_str).collect();
         if !missing.is_empty() {
-            let names = some_of(missing);
-            return Err(Stop::Topics(Problem::MissingSources(format!(
-                "Source topics {names} are missing."
-            ))));
+            let names = abbreviate(missing);
+            return Err(ConfigureError::Topics(TopicProblem::MissingSources(
+                format!("Source topics {names} are missing."),
+            )));
         }
         sizes.decide_repartition(topology)?;
         for part in parts.clone() {
@@ -108,7 +114,7 @@ impl<'a> Sizes<'a> {
             let changelogs = changelogs.map(|topic| (topic.name.as_str(), tasks));
             sizes.decided.extend(changelogs);
         }
-        sizes.compare()?;
+        sizes.check_existing()?;
         Ok(sizes)
     }
 
@@ -125,7 +131,7 @@ impl<'a> Sizes<'a> {
 
     /// Unless the application sets its size, a repartition topic has as many partitions as the
     /// largest source of the subtopology that writes it.
-    fn decide_repartition(&mut self, topology: &'a Topology) -> Result<(), Refused> {
+    fn decide_repartition(&mut self, topology: &'a Topology) -> Result<(), ApiError> {
         let parts = || topology.subtopologies.values();
         let internal = || parts().flat_map(|part| &part.repartition_sources);
         let fixed = internal().filter(|topic| topic.partitions > 0);
@@ -137,11 +143,11 @@ impl<'a> Sizes<'a> {
         };
         // In a cycle of subtopologies, not all sources can be known first, so the known ones must
         // suffice.
-        let mut some_do = false;
+        let mut allow_partial = false;
         loop {
             let (mut left, mut progress) = (false, false);
             for part in parts() {
-                let ready = if some_do {
+                let ready = if allow_partial {
                     part.reads().any(|topic| is_known(self, topic))
                 } else {
                     part.reads().all(|topic| is_known(self, topic))
@@ -161,7 +167,7 @@ impl<'a> Sizes<'a> {
                 self.decided
                     .extend(sinks.into_iter().map(|sink| (sink, size)));
                 progress = true;
-                if some_do {
+                if allow_partial {
                     // This size may determine others.
                     left = true;
                     break;
@@ -169,8 +175,8 @@ impl<'a> Sizes<'a> {
             }
             match (left, progress) {
                 (false, _) => break,
-                (true, true) => some_do = false,
-                (true, false) if !some_do => some_do = true,
+                (true, true) => allow_partial = false,
+                (true, false) if !allow_partial => allow_partial = true,
                 (true, false) => {
                     return Err(invalid_topology(
                         "Cannot determine the partition counts of the repartition topics: the \
@@ -188,26 +194,33 @@ impl<'a> Sizes<'a> {
     }
 
     /// Gives all repartition topics in a copartition group the same partition count.
-    fn align(&mut self, part: &'a Subtopology, together: &BTreeSet<&'a str>) -> Result<(), Stop> {
-        let is_in = |topic: &&'a InternalTopic| together.contains(topic.name.as_str());
+    fn align(
+        &mut self,
+        part: &'a Subtopology,
+        copartitioned: &BTreeSet<&'a str>,
+    ) -> Result<(), ConfigureError> {
+        let is_in = |topic: &&'a InternalTopic| copartitioned.contains(topic.name.as_str());
         let internal = part.repartition_sources.iter().filter(is_in);
         let internal: Vec<&InternalTopic> = internal.collect();
         let external = part.sources.iter().map(String::as_str);
-        let external = external.filter(|topic| together.contains(topic));
+        let external = external.filter(|topic| copartitioned.contains(topic));
         // The fixed counts: those of the source topics, and those that the application has set.
         let fixed = internal.iter().filter(|topic| topic.partitions > 0);
-        let given = external.chain(fixed.map(|topic| topic.name.as_str()));
-        let given: BTreeMap<&str, i32> = given.filter_map(|t| Some((t, self.of(t)?))).collect();
-        let different: BTreeSet<i32> = given.values().copied().collect();
+        let fixed_sizes = external.chain(fixed.map(|topic| topic.name.as_str()));
+        let fixed_sizes: BTreeMap<&str, i32> =
+            fixed_sizes.filter_map(|t| Some((t, self.of(t)?))).collect();
+        let different: BTreeSet<i32> = fixed_sizes.values().copied().collect();
         if different.len() > 1 {
-            let each = given
+            let each = fixed_sizes
                 .iter()
                 .map(|(topic, size)| format!("{topic} has {size}"));
             let each: Vec<String> = each.collect();
-            return Err(Stop::Topics(Problem::IncorrectlyPartitioned(format!(
-                "Topics that are joined must have the same number of partitions: {}.",
-                some_of(each.iter().map(String::as_str))
-            ))));
+            return Err(ConfigureError::Topics(
+                TopicProblem::IncorrectlyPartitioned(format!(
+                    "Topics that are joined must have the same number of partitions: {}.",
+                    abbreviate(each.iter().map(String::as_str))
+                )),
+            ));
         }
         let decided = || internal.iter().filter_map(|topic| self.of(&topic.name));
         let size = different.first().copied().or_else(|| decided().max());
@@ -219,24 +232,26 @@ impl<'a> Sizes<'a> {
     }
 
     /// Checks that existing internal topics have the derived partition counts.
-    fn compare(&self) -> Result<(), Stop> {
-        for (topic, wanted) in &self.decided {
-            let present = self.image.topic(topic).map(|t| t.partitions.len() as i32);
-            if let Some(present) = present.filter(|present| present != wanted) {
-                return Err(Stop::Topics(Problem::IncorrectlyPartitioned(format!(
-                    "Internal topic {topic} has {present} partitions, but the topology needs \
-                     {wanted}."
-                ))));
+    fn check_existing(&self) -> Result<(), ConfigureError> {
+        for (topic, expected) in &self.decided {
+            let actual = self.image.topic(topic).map(|t| t.partitions.len() as i32);
+            if let Some(actual) = actual.filter(|actual| actual != expected) {
+                return Err(ConfigureError::Topics(
+                    TopicProblem::IncorrectlyPartitioned(format!(
+                        "Internal topic {topic} has {actual} partitions, but the topology needs \
+                     {expected}."
+                    )),
+                ));
             }
         }
         Ok(())
     }
 
-    fn configured(&self, topology: &Topology) -> Configured {
+    fn configured(&self, topology: &Topology) -> ConfiguredTopology {
         let parts = topology.subtopologies.iter().map(|(id, part)| {
             let tasks = self.tasks(part);
             let is_stateful = part.is_stateful();
-            (id.clone(), Part { tasks, is_stateful })
+            (id.clone(), SubtopologyTasks { tasks, is_stateful })
         });
         let all = topology.subtopologies.values();
         let internal = all.flat_map(|part| part.repartition_sources.iter().chain(&part.changelogs));
@@ -247,11 +262,11 @@ impl<'a> Sizes<'a> {
         });
         let missing: Vec<InternalTopic> = missing.collect();
         let problem = (!missing.is_empty()).then(|| {
-            let names = some_of(missing.iter().map(|t| t.name.as_str()));
-            Problem::MissingInternal(format!("Internal topics are missing: {names}."))
+            let names = abbreviate(missing.iter().map(|t| t.name.as_str()));
+            TopicProblem::MissingInternal(format!("Internal topics are missing: {names}."))
         });
         let decided = self.decided.iter();
-        Configured {
+        ConfiguredTopology {
             parts: parts.collect(),
             partitions: decided.map(|(t, size)| ((*t).to_owned(), *size)).collect(),
             missing,

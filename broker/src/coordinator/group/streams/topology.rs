@@ -1,7 +1,7 @@
 //! The topics that an application reads, writes and stores state in, as its members report them.
 
 use super::heartbeat::invalid_topology;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A topology, with its subtopologies by id.
@@ -77,7 +77,7 @@ impl Topology {
     ///
     /// # Errors
     /// `STREAMS_INVALID_TOPOLOGY`, `INVALID_REQUEST`.
-    pub fn check(&self) -> Result<(), Refused> {
+    pub fn check(&self) -> Result<(), ApiError> {
         for (id, part) in &self.subtopologies {
             if !part.source_regexes.is_empty() {
                 return Err(super::heartbeat::invalid(
@@ -113,7 +113,7 @@ impl Topology {
     }
 
     /// The topics that must exist before tasks can be assigned.
-    pub fn needs(&self) -> BTreeSet<&String> {
+    pub fn required_topics(&self) -> BTreeSet<&String> {
         let parts = self.subtopologies.values();
         let each = parts.flat_map(|part| {
             let internal = part.repartition_sources.iter().chain(&part.changelogs);
@@ -128,7 +128,7 @@ impl Topology {
             .subtopologies
             .values()
             .flat_map(|p| &p.repartition_sinks);
-        self.needs().into_iter().chain(sinks).collect()
+        self.required_topics().into_iter().chain(sinks).collect()
     }
 
     /// The subtopology that reads a topic.

@@ -28,9 +28,9 @@ fn config() -> GroupConfig {
 }
 
 /// The writes and responses of one uncommitted turn.
-struct Under {
+struct PendingTurn {
     writes: Vec<NewRecord>,
-    answers: Vec<(Token, Answer)>,
+    responses: Vec<(Token, GroupResponse)>,
 }
 
 /// A shard, its log, and the turns that are not committed yet.
@@ -38,9 +38,9 @@ struct World {
     config: GroupConfig,
     shard: GroupShard,
     log: Vec<NewRecord>,
-    under_way: Vec<Under>,
-    answered: BTreeMap<Token, Answer>,
-    asked: u64,
+    in_flight: Vec<PendingTurn>,
+    responses: BTreeMap<Token, GroupResponse>,
+    next_token: u64,
     now_ms: i64,
     image: Arc<MetadataImage>,
 }
@@ -51,9 +51,9 @@ impl World {
             shard: GroupShard::new(config.clone()),
             config,
             log: Vec::new(),
-            under_way: Vec::new(),
-            answered: BTreeMap::new(),
-            asked: 0,
+            in_flight: Vec::new(),
+            responses: BTreeMap::new(),
+            next_token: 0,
             now_ms: 1_000_000,
             image: Arc::default(),
         };
@@ -61,7 +61,7 @@ impl World {
         world
     }
 
-    fn turn(&mut self, act: impl FnOnce(&mut GroupShard, &Turn, &mut Effects<Answer>)) {
+    fn turn(&mut self, act: impl FnOnce(&mut GroupShard, &Turn, &mut Effects<GroupResponse>)) {
         let turn = Turn {
             leader_epoch: 1,
             now_ms: self.now_ms,
@@ -75,27 +75,27 @@ impl World {
             Write::Record(record) => record,
             other => panic!("groups write plain records only: {other:?}"),
         });
-        self.under_way.push(Under {
+        self.in_flight.push(PendingTurn {
             writes: writes.collect(),
-            answers: effects.take_answers(),
+            responses: effects.take_responses(),
         });
     }
 
     /// Submits a request. The response arrives with a later [`World::commit`].
-    fn ask(&mut self, request: Request) -> Token {
-        let token = Token(self.asked);
-        self.asked += 1;
+    fn submit(&mut self, request: Request) -> Token {
+        let token = Token(self.next_token);
+        self.next_token += 1;
         self.turn(|shard, turn, effects| shard.handle(turn, token, request, effects));
         token
     }
 
     /// Commits the first `turns` in-flight turns and releases their responses.
     fn commit(&mut self, turns: usize) {
-        for under in self.under_way.drain(..turns.min(self.under_way.len())) {
-            self.log.extend(under.writes);
-            for (token, answer) in under.answers {
-                let twice = self.answered.insert(token, answer);
-                assert!(twice.is_none(), "{token:?} got two responses");
+        for pending in self.in_flight.drain(..turns.min(self.in_flight.len())) {
+            self.log.extend(pending.writes);
+            for (token, reply) in pending.responses {
+                let previous = self.responses.insert(token, reply);
+                assert!(previous.is_none(), "{token:?} got two responses");
             }
         }
     }
@@ -105,10 +105,10 @@ impl World {
     }
 
     /// Submits a request, commits everything, and returns the response if there is one.
-    fn call(&mut self, request: Request) -> Option<Answer> {
-        let token = self.ask(request);
+    fn call(&mut self, request: Request) -> Option<GroupResponse> {
+        let token = self.submit(request);
         self.commit_all();
-        self.answered.remove(&token)
+        self.responses.remove(&token)
     }
 
     /// Advances the clock, firing each timer at its deadline.
@@ -138,7 +138,7 @@ impl World {
 
     /// Fails over to another broker. Uncommitted writes and waiting requests are lost.
     fn fail_over(&mut self) {
-        self.under_way.clear();
+        self.in_flight.clear();
         self.shard = self.replayed();
         self.turn(Shard::loaded);
     }
@@ -206,50 +206,50 @@ fn commit_request(member: &str, generation: i32, offset: i64) -> CommitRequest {
     }
 }
 
-fn joined(answer: Option<Answer>) -> JoinGroupResponse {
-    match answer {
-        Some(Answer::Join(response)) => response,
+fn joined(reply: Option<GroupResponse>) -> JoinGroupResponse {
+    match reply {
+        Some(GroupResponse::Join(response)) => response,
         other => panic!("no JoinGroup response: {other:?}"),
     }
 }
 
-fn synced(answer: Option<Answer>) -> SyncGroupResponse {
-    match answer {
-        Some(Answer::Sync(response)) => response,
+fn synced(reply: Option<GroupResponse>) -> SyncGroupResponse {
+    match reply {
+        Some(GroupResponse::Sync(response)) => response,
         other => panic!("no SyncGroup response: {other:?}"),
     }
 }
 
 /// The outcome of a commit.
-fn committed(answer: Option<Answer>) -> Result<(), ResponseError> {
-    match answer {
-        Some(Answer::Committed(Ok(topics))) => topics[0].1[0].1,
-        Some(Answer::Committed(Err(error))) => Err(error),
+fn committed(reply: Option<GroupResponse>) -> Result<(), ResponseError> {
+    match reply {
+        Some(GroupResponse::Committed(Ok(topics))) => topics[0].1[0].1,
+        Some(GroupResponse::Committed(Err(error))) => Err(error),
         other => panic!("no OffsetCommit response: {other:?}"),
     }
 }
 
 fn heartbeat(world: &mut World, member: &str, generation: i32) -> Result<(), ResponseError> {
-    let answer = world.call(Request::Heartbeat {
+    let reply = world.call(Request::Heartbeat {
         group: GROUP.to_owned(),
         member_id: member.to_owned(),
         instance_id: None,
         generation,
     });
-    match answer {
-        Some(Answer::Done(result)) => result,
+    match reply {
+        Some(GroupResponse::Done(result)) => result,
         other => panic!("no Heartbeat response: {other:?}"),
     }
 }
 
 fn fetch(world: &mut World) -> Option<i64> {
-    let answer = world.call(Request::Fetch(FetchRequest {
+    let reply = world.call(Request::Fetch(FetchRequest {
         group: GROUP.to_owned(),
         topics: Some(vec![("t".to_owned(), vec![0])]),
         ..FetchRequest::default()
     }));
-    match answer {
-        Some(Answer::Fetched(Ok(topics))) => {
+    match reply {
+        Some(GroupResponse::Fetched(Ok(topics))) => {
             let committed = topics[0].1[0].committed.as_ref();
             committed.map(|c| c.offset)
         }
@@ -264,19 +264,19 @@ fn form(world: &mut World, members: &[&str]) -> i32 {
         let mut request = join_request("", None);
         request.version = 3;
         request.new_member_id = (*member).to_owned();
-        tokens.push(world.ask(Request::Join(request)));
+        tokens.push(world.submit(Request::Join(request)));
     }
     while world.state() == State::PreparingRebalance {
         world.advance(1_000);
     }
     world.commit_all();
-    let first = joined(world.answered.remove(&tokens[0]));
+    let first = joined(world.responses.remove(&tokens[0]));
     let generation = first.generation_id;
     let mut order: Vec<&str> = members.to_vec();
     order.sort_by_key(|m| *m == &*first.leader);
     for member in order {
         let all: Vec<_> = members.iter().map(|m| (*m, "assigned")).collect();
-        world.ask(Request::Sync(sync_request(member, generation, &all)));
+        world.submit(Request::Sync(sync_request(member, generation, &all)));
     }
     world.commit_all();
     assert_eq!(world.state(), State::Stable);

@@ -15,8 +15,8 @@ fn retaining() -> World {
 }
 
 fn simple_commit(world: &mut World, offset: i64) {
-    let answer = world.call(Request::Commit(commit_request("", -1, offset)));
-    assert_eq!(committed(answer), Ok(()));
+    let response = world.call(Request::Commit(commit_request("", -1, offset)));
+    assert_eq!(committed(response), Ok(()));
 }
 
 #[test]
@@ -40,8 +40,8 @@ fn offsets_without_a_group_expire_after_their_own_commit() {
 fn a_groups_offsets_expire_when_it_has_been_empty_for_long() {
     let mut world = retaining();
     let generation = form(&mut world, &["a"]);
-    let answer = world.call(Request::Commit(commit_request("a", generation, 5)));
-    assert_eq!(committed(answer), Ok(()));
+    let response = world.call(Request::Commit(commit_request("a", generation, 5)));
+    assert_eq!(committed(response), Ok(()));
     // Offsets of a non-empty group never expire, however old they are.
     for _ in 0..2_500 {
         world.advance(9_000_000 / 1_000);
@@ -65,7 +65,7 @@ fn a_groups_offsets_expire_when_it_has_been_empty_for_long() {
 }
 
 #[test]
-fn an_old_clients_own_retention_holds() {
+fn an_old_clients_retention_time_applies() {
     let mut world = retaining();
     let mut request = commit_request("", -1, 5);
     request.retention_ms = Some(DAY_MS);
@@ -78,7 +78,7 @@ fn an_old_clients_own_retention_holds() {
 }
 
 #[test]
-fn a_deleted_topics_offsets_go_and_others_stay() {
+fn only_the_offsets_of_deleted_topics_are_removed() {
     let mut world = World::new(config());
     let mut deletions = 0;
     let mut image = |topics: &[(&str, u128)]| {
@@ -103,26 +103,26 @@ fn a_deleted_topics_offsets_go_and_others_stay() {
         Arc::new(image)
     };
     simple_commit(&mut world, 5);
-    let mut see = |topics: &[(&str, u128)]| {
+    let mut apply_image = |topics: &[(&str, u128)]| {
         world.image = image(topics);
         world.turn(Shard::metadata_changed);
         fetch(&mut world)
     };
     // A topic that was never seen does not count as deleted.
-    assert_eq!(see(&[]), Some(5));
-    assert_eq!(see(&[("t", 1), ("u", 2)]), Some(5));
-    assert_eq!(see(&[("t", 1)]), Some(5));
+    assert_eq!(apply_image(&[]), Some(5));
+    assert_eq!(apply_image(&[("t", 1), ("u", 2)]), Some(5));
+    assert_eq!(apply_image(&[("t", 1)]), Some(5));
     // Deleted and recreated between two images.
-    assert_eq!(see(&[("t", 3)]), None);
+    assert_eq!(apply_image(&[("t", 3)]), None);
 }
 
 #[test]
-fn a_deleted_group_is_gone_with_its_offsets() {
+fn deleting_a_group_deletes_its_offsets() {
     let mut world = World::new(config());
     let delete = |world: &mut World| {
-        let answer = world.call(Request::DeleteGroups(vec![GROUP.to_owned()]));
-        match answer {
-            Some(Answer::Left(results)) => results[0],
+        let response = world.call(Request::DeleteGroups(vec![GROUP.to_owned()]));
+        match response {
+            Some(GroupResponse::Left(results)) => results[0],
             other => panic!("{other:?}"),
         }
     };
@@ -138,13 +138,13 @@ fn a_deleted_group_is_gone_with_its_offsets() {
 }
 
 #[test]
-fn metadata_that_is_too_long_is_refused_alone() {
+fn oversized_metadata_is_rejected_per_partition() {
     let mut world = World::new(config());
     let mut request = commit_request("", -1, 5);
     request.topics[0].1[0].metadata = "x".repeat(101);
-    let answer = world.call(Request::Commit(request));
+    let response = world.call(Request::Commit(request));
     let large = Err(ResponseError::OffsetMetadataTooLarge);
-    assert_eq!(committed(answer), large);
+    assert_eq!(committed(response), large);
     assert!(world.log.is_empty());
     // The limit is in characters, provided that the bytes fit in a record.
     let mut commit = |max, metadata: String| {

@@ -67,7 +67,7 @@ struct Client {
 struct Run {
     world: World,
     clients: Vec<Client>,
-    made: usize,
+    next_member: usize,
     next_offset: i64,
     /// The greatest offset whose commit was acknowledged.
     acknowledged: i64,
@@ -86,7 +86,7 @@ impl Run {
                 ..config()
             }),
             clients: vec![Client::default(); CLIENTS],
-            made: 0,
+            next_member: 0,
             next_offset: 0,
             acknowledged: -1,
             newest: 0,
@@ -98,8 +98,8 @@ impl Run {
         (client == STATIC).then(|| "static".to_owned())
     }
 
-    fn ask(&mut self, client: usize, request: Request, waiting: Waiting) {
-        let token = self.world.ask(request);
+    fn submit(&mut self, client: usize, request: Request, waiting: Waiting) {
+        let token = self.world.submit(request);
         self.clients[client].waiting = Some((token, waiting));
     }
 
@@ -109,12 +109,12 @@ impl Run {
             return;
         }
         if !client.joined {
-            self.made += 1;
+            self.next_member += 1;
             let instance = Self::instance(at);
             let mut request = join_request(&client.member, instance.as_deref());
-            request.new_member_id = format!("m{}", self.made);
+            request.new_member_id = format!("m{}", self.next_member);
             request.version = if at == 0 { 3 } else { 9 };
-            self.ask(at, Request::Join(request), Waiting::Join);
+            self.submit(at, Request::Join(request), Waiting::Join);
         } else if !client.stable {
             let mut request = sync_request(&client.member, client.generation, &[]);
             request.instance_id = Self::instance(at);
@@ -127,7 +127,7 @@ impl Run {
                 }
                 request.assignments = all.into_iter().map(|(m, a)| (m, a.into())).collect();
             }
-            self.ask(at, Request::Sync(request), Waiting::Sync);
+            self.submit(at, Request::Sync(request), Waiting::Sync);
         } else {
             let request = Request::Heartbeat {
                 group: GROUP.to_owned(),
@@ -135,7 +135,7 @@ impl Run {
                 instance_id: Self::instance(at),
                 generation: client.generation,
             };
-            self.ask(at, request, Waiting::Heartbeat);
+            self.submit(at, request, Waiting::Heartbeat);
         }
     }
 
@@ -154,10 +154,10 @@ impl Run {
             generation,
             newest,
         };
-        self.ask(at, Request::Commit(request), waiting);
+        self.submit(at, Request::Commit(request), waiting);
     }
 
-    fn take(&mut self, step: &Step) {
+    fn apply(&mut self, step: &Step) {
         match step {
             Step::Act(at) => self.act(*at),
             Step::Commit(at) => self.commit(*at, self.clients[*at].generation),
@@ -165,7 +165,7 @@ impl Run {
             Step::Leave(at) => {
                 let client = self.clients[*at].clone();
                 if client.waiting.is_none() && !client.member.is_empty() {
-                    let leaving = Leaving {
+                    let leaving = LeavingMember {
                         member_id: client.member,
                         instance_id: Self::instance(*at),
                     };
@@ -173,7 +173,7 @@ impl Run {
                         group: GROUP.to_owned(),
                         members: vec![leaving],
                     };
-                    self.ask(*at, request, Waiting::Leave);
+                    self.submit(*at, request, Waiting::Leave);
                 }
             }
             Step::Restart(at) => self.clients[*at] = Client::default(),
@@ -197,17 +197,17 @@ impl Run {
             let Some((token, waiting)) = self.clients[at].waiting.clone() else {
                 continue;
             };
-            if let Some(answer) = self.world.answered.remove(&token) {
+            if let Some(reply) = self.world.responses.remove(&token) {
                 self.clients[at].waiting = None;
-                self.answered(at, waiting, answer);
+                self.on_response(at, waiting, reply);
             }
         }
     }
 
-    fn answered(&mut self, at: usize, waiting: Waiting, answer: Answer) {
+    fn on_response(&mut self, at: usize, waiting: Waiting, reply: GroupResponse) {
         let client = &mut self.clients[at];
-        match (waiting, answer) {
-            (Waiting::Join, Answer::Join(response)) => {
+        match (waiting, reply) {
+            (Waiting::Join, GroupResponse::Join(response)) => {
                 if response.error_code == 0 {
                     client.member = response.member_id.to_string();
                     client.generation = response.generation_id;
@@ -225,9 +225,9 @@ impl Run {
                     *client = Client::default();
                 }
             }
-            (Waiting::Sync, Answer::Sync(response)) => {
+            (Waiting::Sync, GroupResponse::Sync(response)) => {
                 if response.error_code != 0 {
-                    self.refused(at, response.error_code);
+                    self.on_error(at, response.error_code);
                     return;
                 }
                 client.stable = true;
@@ -249,7 +249,7 @@ impl Run {
                     generation,
                     newest,
                 },
-                Answer::Committed(result),
+                GroupResponse::Committed(result),
             ) => match result {
                 Ok(_) => {
                     assert!(
@@ -258,19 +258,19 @@ impl Run {
                     );
                     self.acknowledged = self.acknowledged.max(offset);
                 }
-                Err(error) => self.refused(at, error.code()),
+                Err(error) => self.on_error(at, error.code()),
             },
-            (Waiting::Heartbeat, Answer::Done(result)) => {
+            (Waiting::Heartbeat, GroupResponse::Done(result)) => {
                 if let Err(error) = result {
-                    self.refused(at, error.code());
+                    self.on_error(at, error.code());
                 }
             }
-            (Waiting::Leave, Answer::Left(_)) => *client = Client::default(),
-            (waiting, answer) => panic!("{answer:?} to {waiting:?}"),
+            (Waiting::Leave, GroupResponse::Left(_)) => *client = Client::default(),
+            (waiting, reply) => panic!("{reply:?} to {waiting:?}"),
         }
     }
 
-    fn refused(&mut self, at: usize, code: i16) {
+    fn on_error(&mut self, at: usize, code: i16) {
         let client = &mut self.clients[at];
         client.joined = false;
         client.stable = false;
@@ -336,7 +336,7 @@ impl Run {
     }
 
     /// Once all clients stop, every waiting request gets a response and the group becomes empty.
-    fn fall_silent(&mut self) {
+    fn stop_all_clients(&mut self) {
         self.world.advance(3_600_000);
         self.world.commit_all();
         self.receive();
@@ -359,15 +359,15 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn generations_have_one_owner_a_partition_and_commits_are_kept(
+    fn each_partition_has_one_owner_per_generation_and_commits_are_durable(
         steps in prop::collection::vec(step(), 1..160),
     ) {
         let mut run = Run::new();
         for step in &steps {
-            run.take(step);
+            run.apply(step);
             run.check();
         }
         run.compare_with_log();
-        run.fall_silent();
+        run.stop_all_clients();
     }
 }

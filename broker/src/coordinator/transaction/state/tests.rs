@@ -6,38 +6,38 @@ use State::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, Prepare
 
 const ID: i64 = 7;
 const NEXT_ID: i64 = 8;
-const STRANGER: Identity = (99, 0);
+const UNKNOWN_IDENTITY: Identity = (99, 0);
 /// An ordinary epoch and the two highest that clients get.
-const EPOCHS: [i16; 3] = [5, EPOCH_LAST - 1, EPOCH_LAST];
+const EPOCHS: [i16; 3] = [5, MAX_CLIENT_EPOCH - 1, MAX_CLIENT_EPOCH];
 
 /// What ended the transaction, if it has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum By {
+enum EndedBy {
     OldClient,
     Client,
     /// The transaction timed out, or another producer fenced its owner.
     Coordinator,
 }
-use By::{Client, Coordinator, OldClient};
+use EndedBy::{Client, Coordinator, OldClient};
 
 struct Case {
     transaction: Transaction,
     /// The identity that `current` replaced.
-    before: Identity,
-    present: Identity,
+    previous: Identity,
+    current: Identity,
 }
 
 fn partition() -> TopicPartition {
     ("t".to_owned(), 0)
 }
 
-fn case(state: State, by: By, epoch: i16) -> Case {
+fn case(state: State, by: EndedBy, epoch: i16) -> Case {
     let mut t = Transaction::new(ID, 1_000, 0);
     t.epoch = epoch;
     let owner = t.identity();
     let mut case = Case {
-        before: (ID, epoch - 1),
-        present: owner,
+        previous: (ID, epoch - 1),
+        current: owner,
         transaction: t,
     };
     let t = &mut case.transaction;
@@ -46,7 +46,7 @@ fn case(state: State, by: By, epoch: i16) -> Case {
     }
     if !matches!(state, Empty | Ongoing) {
         let commit = matches!(state, PrepareCommit | CompleteCommit);
-        case.present = match by {
+        case.current = match by {
             OldClient => t.end(commit, 0, Some(NEXT_ID), 2),
             Client => t.end(commit, VERSION_2, Some(NEXT_ID), 2),
             Coordinator => {
@@ -55,21 +55,21 @@ fn case(state: State, by: By, epoch: i16) -> Case {
             }
         };
         if by != OldClient {
-            case.before = owner;
+            case.previous = owner;
         }
     }
     if matches!(state, CompleteCommit | CompleteAbort) {
         t.complete(3);
-        if t.is_used_up() {
+        if t.has_reserved_epoch() {
             t.replace_producer_id(NEXT_ID);
         }
-        case.present = t.identity();
+        case.current = t.identity();
     }
     assert_eq!(t.state, state);
     case
 }
 
-fn short(error: ResponseError) -> &'static str {
+fn error_label(error: ResponseError) -> &'static str {
     match error {
         ResponseError::ConcurrentTransactions => "wait",
         ResponseError::ProducerFenced => "fenced",
@@ -82,13 +82,13 @@ fn short(error: ResponseError) -> &'static str {
 
 /// Checks one table row at every epoch.
 fn check(
-    (state, by): (State, By),
+    (state, by): (State, EndedBy),
     expected: &[&str],
-    answers: impl Fn(&Case) -> Vec<&'static str>,
+    responses: impl Fn(&Case) -> Vec<&'static str>,
 ) {
     for epoch in EPOCHS {
-        let answers = answers(&case(state, by, epoch));
-        assert_eq!(answers, expected, "{state:?} by {by:?}, epoch {epoch}");
+        let responses = responses(&case(state, by, epoch));
+        assert_eq!(responses, expected, "{state:?} by {by:?}, epoch {epoch}");
     }
 }
 
@@ -99,21 +99,21 @@ fn end_txn() {
     let end = |case: &Case, owner, commit, version| {
         let t = &case.transaction;
         match t.check_end(owner, commit, version, false) {
-            Ok(Ending::Done(identity)) => {
-                assert_eq!(identity, case.present);
+            Ok(EndAction::Done(identity)) => {
+                assert_eq!(identity, case.current);
                 "done"
             }
-            Ok(Ending::Begin) => "ends",
-            Ok(Ending::NeedProducerId) => {
+            Ok(EndAction::Begin) => "ends",
+            Ok(EndAction::NeedProducerId) => {
                 assert!(t.is_exhausted() && version == VERSION_2);
                 "ends"
             }
-            Err(error) => short(error),
+            Err(error) => error_label(error),
         }
     };
     // Columns: abort and commit with the previous identity, then abort and commit with the current
     // one.
-    let of_version_2 = [
+    let version_2_table = [
         ((Empty, Client), ["fenced", "fenced", "ends", "state"]),
         ((Ongoing, Client), ["fenced", "fenced", "ends", "ends"]),
         ((PrepareCommit, Client), ["wait"; 4]),
@@ -135,7 +135,7 @@ fn end_txn() {
             ["fenced", "fenced", "ends", "state"],
         ),
     ];
-    let of_version_1 = [
+    let version_1_table = [
         ((Empty, OldClient), ["fenced", "fenced", "state", "state"]),
         ((Ongoing, OldClient), ["fenced", "fenced", "ends", "ends"]),
         (
@@ -155,17 +155,17 @@ fn end_txn() {
             ["fenced", "fenced", "done", "state"],
         ),
     ];
-    for (version, table) in [(VERSION_2, &of_version_2[..]), (0, &of_version_1[..])] {
+    for (version, table) in [(VERSION_2, &version_2_table[..]), (0, &version_1_table[..])] {
         for (row, expected) in table {
             check(*row, expected, |case| {
-                let (before, present) = (case.before, case.present);
-                let asked = [
-                    (before, false),
-                    (before, true),
-                    (present, false),
-                    (present, true),
+                let (previous, current) = (case.previous, case.current);
+                let requests = [
+                    (previous, false),
+                    (previous, true),
+                    (current, false),
+                    (current, true),
                 ];
-                asked
+                requests
                     .map(|(owner, commit)| end(case, owner, commit, version))
                     .to_vec()
             });
@@ -179,20 +179,20 @@ fn init_producer_id() {
     let init = |case: &Case, expected| {
         let mut t = case.transaction.clone();
         match t.init(1_000, expected, Some(NEXT_ID + 1), 4) {
-            Ok(Some(identity)) if identity == case.present => "same",
-            Ok(Some(identity)) if case.present.1 == EPOCH_LAST => {
+            Ok(Some(identity)) if identity == case.current => "same",
+            Ok(Some(identity)) if case.current.1 == MAX_CLIENT_EPOCH => {
                 assert_eq!(identity, (NEXT_ID + 1, 0));
                 "next"
             }
             Ok(Some(identity)) => {
-                assert_eq!(identity, (case.present.0, case.present.1 + 1));
+                assert_eq!(identity, (case.current.0, case.current.1 + 1));
                 "next"
             }
             Ok(None) => {
                 assert_eq!(t.state, PrepareAbort);
                 "aborts"
             }
-            Err(error) => short(error),
+            Err(error) => error_label(error),
         }
     };
     // Columns: a new producer, the previous identity, the current identity.
@@ -210,8 +210,8 @@ fn init_producer_id() {
     ];
     for (row, expected) in table {
         check(row, &expected, |case| {
-            let asked = [None, Some(case.before), Some(case.present)];
-            asked.map(|expected| init(case, expected)).to_vec()
+            let requests = [None, Some(case.previous), Some(case.current)];
+            requests.map(|expected| init(case, expected)).to_vec()
         });
     }
 }
@@ -221,11 +221,14 @@ fn init_producer_id() {
 fn add_partitions_to_txn() {
     let add = |case: &Case, owner| {
         let added = case.transaction.clone().add(owner, vec![partition()], 4);
-        added.map_or_else(short, |changed| if changed { "added" } else { "known" })
+        added.map_or_else(
+            error_label,
+            |changed| if changed { "added" } else { "known" },
+        )
     };
     let verify = |case: &Case, owner| {
         let verified = case.transaction.verify(owner, &partition());
-        verified.map_or_else(short, |()| "known")
+        verified.map_or_else(error_label, |()| "known")
     };
     // Columns: the previous identity, the current identity, an unknown identity.
     let table = [
@@ -240,12 +243,13 @@ fn add_partitions_to_txn() {
     ];
     for (row, expected) in table {
         check(row, &expected, |case| {
-            let mut answers = [case.before, case.present, STRANGER].map(|owner| add(case, owner));
+            let mut responses =
+                [case.previous, case.current, UNKNOWN_IDENTITY].map(|owner| add(case, owner));
             // The producer id changes after the last epoch.
-            if case.before.0 != case.present.0 && answers[0] == "mapping" {
-                answers[0] = "fenced";
+            if case.previous.0 != case.current.0 && responses[0] == "mapping" {
+                responses[0] = "fenced";
             }
-            answers.to_vec()
+            responses.to_vec()
         });
     }
     // Old clients add partitions themselves, and the partition leader verifies them later.
@@ -261,8 +265,8 @@ fn add_partitions_to_txn() {
     ];
     for (row, expected) in table {
         check(row, &expected, |case| {
-            let asked = [case.before, case.present, STRANGER];
-            asked.map(|owner| verify(case, owner)).to_vec()
+            let requests = [case.previous, case.current, UNKNOWN_IDENTITY];
+            requests.map(|owner| verify(case, owner)).to_vec()
         });
     }
 }

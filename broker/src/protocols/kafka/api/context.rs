@@ -2,14 +2,14 @@
 
 use super::records::fetch_session::FetchSessions;
 use super::table::Api;
-use crate::acl::{CLUSTER, Operation, ResourceType, Right};
-use crate::api_error::Refused;
+use crate::acl::{CLUSTER, Operation, Permission, ResourceType};
+use crate::api_error::ApiError;
 use crate::broker::Broker;
 use crate::connections::Connection;
 use crate::escape::printable;
 use crate::listeners::session::Session;
-use crate::quotas::Bill;
-use crate::traces::Request;
+use crate::quotas::RequestUsage;
+use crate::traces::RequestTrace;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use std::sync::Arc;
@@ -27,51 +27,51 @@ pub struct RequestContext {
     /// The API of the request.
     pub api: &'static Api,
     /// The request's quota usage, if any quotas are set.
-    pub bill: Option<Arc<Bill>>,
+    pub usage: Option<Arc<RequestUsage>>,
     /// The request's trace.
-    pub trace: Option<Arc<Request>>,
+    pub trace: Option<Arc<RequestTrace>>,
 }
 
 /// Authorization. Authorize before checking whether a resource exists, because its name may be
 /// confidential.
 impl RequestContext {
     /// Whether the client is authorized for `operation` on a resource. Denials are audited.
-    pub fn may(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
-        let right = self.declared(operation, resource);
+    pub fn is_authorized(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
+        let permission = self.declared(operation, resource);
         let session = &self.session;
-        let who = (&session.principal, session.peer.ip());
+        let caller = (&session.principal, session.peer.ip());
         let access = &self.broker.access;
-        let decision = access.decide(who, operation, (resource, name));
+        let decision = access.authorize(caller, operation, (resource, name));
         let audit = &self.broker.audit;
-        audit.decided(session, self.api.name(), (right, name), &decision);
+        audit.record_authorization(session, self.api.name(), (permission, name), &decision);
         decision.is_allowed
     }
 
     /// As [`is_authorized`](Self::is_authorized), for the cluster resource.
-    pub fn may_to_cluster(&self, operation: Operation) -> bool {
-        self.may(operation, ResourceType::Cluster, CLUSTER)
+    pub fn is_authorized_on_cluster(&self, operation: Operation) -> bool {
+        self.is_authorized(operation, ResourceType::Cluster, CLUSTER)
     }
 
     /// As [`is_authorized`](Self::is_authorized), for a response that has an error message.
     ///
     /// # Errors
     /// Returns Kafka's error code for the resource type, naming the missing permission.
-    pub fn demand(
+    pub fn authorize(
         &self,
         operation: Operation,
         resource: ResourceType,
         name: &str,
-    ) -> Result<(), Refused> {
-        if self.may(operation, resource, name) {
+    ) -> Result<(), ApiError> {
+        if self.is_authorized(operation, resource, name) {
             return Ok(());
         }
-        let right = Right {
+        let permission = Permission {
             operation,
             resource,
         };
-        let (who, name) = (shortened(self.session.principal.as_text()), shortened(name));
-        let message = format!("{who} may not {right} {name}.");
-        Err(Refused::new(error_for(resource), message))
+        let (caller, name) = (shortened(self.session.principal.as_text()), shortened(name));
+        let message = format!("{caller} may not {permission} {name}.");
+        Err(ApiError::new(error_for(resource), message))
     }
 
     /// As [`authorize`](Self::authorize), for a topic that the client named only by id. The error
@@ -79,74 +79,83 @@ impl RequestContext {
     ///
     /// # Errors
     /// TOPIC_AUTHORIZATION_FAILED, naming the missing permission.
-    pub fn demand_by_id(&self, operation: Operation, topic: &str) -> Result<(), Refused> {
-        let asked = self.demand(operation, ResourceType::Topic, topic);
-        asked.map_err(
-            |refused| match self.has(Operation::Describe, ResourceType::Topic, topic) {
-                true => refused,
+    pub fn authorize_by_id(&self, operation: Operation, topic: &str) -> Result<(), ApiError> {
+        let result = self.authorize(operation, ResourceType::Topic, topic);
+        result.map_err(|rejection| {
+            match self.is_allowed(Operation::Describe, ResourceType::Topic, topic) {
+                true => rejection,
                 false => {
-                    let who = shortened(self.session.principal.as_text());
-                    let message = format!("{who} may not {operation:?} this topic.");
-                    Refused::new(refused.error, message)
+                    let caller = shortened(self.session.principal.as_text());
+                    let message = format!("{caller} may not {operation:?} this topic.");
+                    ApiError::new(rejection.error, message)
                 }
-            },
-        )
+            }
+        })
     }
 
     /// As [`authorize`](Self::authorize), for the cluster resource.
     ///
     /// # Errors
     /// CLUSTER_AUTHORIZATION_FAILED, naming the missing permission.
-    pub fn demand_of_cluster(&self, operation: Operation) -> Result<(), Refused> {
-        self.demand(operation, ResourceType::Cluster, CLUSTER)
+    pub fn authorize_cluster(&self, operation: Operation) -> Result<(), ApiError> {
+        self.authorize(operation, ResourceType::Cluster, CLUSTER)
     }
 
     /// As [`is_authorized`](Self::is_authorized), but not audited. For filtering resources out of a
     /// response.
-    pub fn sees(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
+    pub fn is_authorized_unaudited(
+        &self,
+        operation: Operation,
+        resource: ResourceType,
+        name: &str,
+    ) -> bool {
         self.declared(operation, resource);
-        self.has(operation, resource, name)
+        self.is_allowed(operation, resource, name)
     }
 
     /// Whether the client is authorized for `operation` on any resource of this type.
-    pub fn may_to_any(&self, operation: Operation, resource: ResourceType) -> bool {
+    pub fn is_authorized_on_any(&self, operation: Operation, resource: ResourceType) -> bool {
         let session = &self.session;
-        let who = (&session.principal, session.peer.ip());
+        let caller = (&session.principal, session.peer.ip());
         let access = &self.broker.access;
-        access.decide_for_any(who, operation, resource).is_allowed
+        access.authorize_any(caller, operation, resource).is_allowed
     }
 
     /// The client's authorized operations on a resource, with one bit per operation. As in Kafka, a
     /// client that may not describe the cluster gets no operations on it.
-    pub fn operations(&self, resource: ResourceType, name: &str) -> i32 {
-        if resource == ResourceType::Cluster && !self.has(Operation::Describe, resource, name) {
+    pub fn authorized_operations(&self, resource: ResourceType, name: &str) -> i32 {
+        if resource == ResourceType::Cluster
+            && !self.is_allowed(Operation::Describe, resource, name)
+        {
             return 0;
         }
         let all = resource.operations().iter();
-        let may = all.filter(|operation| self.has(**operation, resource, name));
-        may.fold(0, |field, operation| {
+        let allowed = all.filter(|operation| self.is_allowed(**operation, resource, name));
+        allowed.fold(0, |field, operation| {
             field | 1 << i32::from(operation.number())
         })
     }
 
-    fn has(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
-        let who = (&self.session.principal, self.session.peer.ip());
+    fn is_allowed(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
+        let caller = (&self.session.principal, self.session.peer.ip());
         let access = &self.broker.access;
-        access.decide(who, operation, (resource, name)).is_allowed
+        access
+            .authorize(caller, operation, (resource, name))
+            .is_allowed
     }
 
     /// Returns the permission, and asserts that the API table declares it for this API.
-    fn declared(&self, operation: Operation, resource: ResourceType) -> Right {
-        let right = Right {
+    fn declared(&self, operation: Operation, resource: ResourceType) -> Permission {
+        let permission = Permission {
             operation,
             resource,
         };
         debug_assert!(
-            self.api.needs.contains(&right),
-            "{} checks {right}, which its entry in the API table does not declare",
+            self.api.needs.contains(&permission),
+            "{} checks {permission}, which its entry in the API table does not declare",
             self.api.name()
         );
-        right
+        permission
     }
 }
 

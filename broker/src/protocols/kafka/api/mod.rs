@@ -15,7 +15,7 @@ pub mod groups;
 pub mod records;
 mod repeated;
 pub mod security;
-pub mod served;
+pub mod supported;
 pub mod table;
 pub mod topics;
 pub mod transactions;

@@ -1,9 +1,9 @@
 //! The description of an API: its versions, required permissions and handler.
 
 use super::context::RequestContext;
-use crate::acl::Right;
+use crate::acl::Permission;
 use crate::protocols::kafka::wire::layout::Shape;
-use crate::protocols::kafka::wire::reply::{Answer, Head, codec_version};
+use crate::protocols::kafka::wire::response::{Head, ResponseFuture, codec_version};
 use bytes::{Buf, Bytes};
 use kafka_protocol::protocol::{Decodable, Message};
 
@@ -16,12 +16,12 @@ pub struct Api {
     /// The lowest and highest supported version.
     pub versions: (i16, i16),
     /// The permissions that the handler may check, depending on the request.
-    pub needs: &'static [Right],
+    pub needs: &'static [Permission],
     pub layout: &'static Shape,
     /// Returns the request header version for an API version.
     pub header_version: fn(i16) -> i16,
     /// Decodes a request and starts its handler.
-    pub start: fn(RequestContext, Head, Bytes) -> Result<Answer, String>,
+    pub start: fn(RequestContext, Head, Bytes) -> Result<ResponseFuture, String>,
     /// Only decodes a request. Returns the number of trailing bytes.
     pub skim: fn(Head, Bytes) -> Result<usize, String>,
 }
@@ -32,7 +32,7 @@ impl Api {
         self.request.strip_suffix("Request").unwrap_or(self.request)
     }
 
-    pub fn serves(&self, version: i16) -> bool {
+    pub fn supports(&self, version: i16) -> bool {
         let (lowest, newest) = self.versions;
         (lowest..=newest).contains(&version)
     }
@@ -52,7 +52,7 @@ macro_rules! apis {
                     <$request as kafka_protocol::protocol::Message>::VERSIONS.min,
                     $newest,
                 ),
-                needs: &[$($crate::acl::Right {
+                needs: &[$($crate::acl::Permission {
                     operation: $crate::acl::Operation::$operation,
                     resource: $crate::acl::ResourceType::$resource,
                 }),*],

@@ -21,9 +21,9 @@ impl From<PartitionError> for ResponseError {
         match error {
             PartitionError::Unknown => ResponseError::UnknownTopicOrPartition,
             PartitionError::UnknownTopicId => ResponseError::UnknownTopicId,
-            PartitionError::NotHere => ResponseError::NotLeaderOrFollower,
-            PartitionError::OldEpoch => ResponseError::FencedLeaderEpoch,
-            PartitionError::NewEpoch => ResponseError::UnknownLeaderEpoch,
+            PartitionError::NotLeaderOrFollower => ResponseError::NotLeaderOrFollower,
+            PartitionError::FencedEpoch => ResponseError::FencedLeaderEpoch,
+            PartitionError::UnknownEpoch => ResponseError::UnknownLeaderEpoch,
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The wire encoding of requests and responses.
 
+pub mod bounds_check;
 mod error;
 pub mod layout;
-pub mod reply;
-pub mod shape;
+pub mod response;
 pub mod text;
 pub mod throttle;

@@ -1,9 +1,9 @@
 //! Patches `throttle_time_ms` into an encoded response, because the throttle time is known only
 //! once the response exists.
 
+use super::bounds_check::length_of;
 use super::layout::{BYTES, Field, INT16, INT32, INT64, STRING, Shape, UUID, nested, structs};
-use super::reply::Reply;
-use super::shape::length_of;
+use super::response::EncodedResponse;
 use crate::protocols::kafka::api::table::Api;
 use bytes::BytesMut;
 use kafka_protocol::messages::ApiKey;
@@ -13,7 +13,7 @@ const HEAD_BYTES: usize = 8;
 
 /// The first version with `throttle_time_ms`, and the fields that precede it. `None` if no version
 /// has it.
-fn place(api: i16) -> Option<(i16, &'static [Field])> {
+fn throttle_field(api: i16) -> Option<(i16, &'static [Field])> {
     let Ok(api) = ApiKey::try_from(api) else {
         // An API that is newer than those the codec knows.
         return Some((0, &[]));
@@ -88,29 +88,29 @@ const TOKENS: &[Field] = &[
 ];
 
 /// Whether any version of the API's response has a throttle time.
-pub fn is_told(api: &Api) -> bool {
-    place(api.key).is_some()
+pub fn has_throttle_time(api: &Api) -> bool {
+    throttle_field(api.key).is_some()
 }
 
 /// Sets the throttle time in a response. With versions that lack the field, the client notices only
 /// that its connection is not read.
-pub fn tell(reply: &mut Reply, api: &Api, version: i16, pause_ms: u64) {
-    let Some(first) = reply.pieces.first_mut() else {
+pub fn set_throttle_time(reply: &mut EncodedResponse, api: &Api, version: i16, throttle_ms: u64) {
+    let Some(first) = reply.slices.first_mut() else {
         return;
     };
-    let Some(at) = found(first, api, version) else {
+    let Some(at) = field_position(first, api, version) else {
         return;
     };
     let mut bytes = BytesMut::from(&first[..]);
     if let Some(field) = bytes.get_mut(at..at + 4) {
-        let pause_ms = i32::try_from(pause_ms).unwrap_or(i32::MAX);
-        field.copy_from_slice(&pause_ms.to_be_bytes());
+        let throttle_ms = i32::try_from(throttle_ms).unwrap_or(i32::MAX);
+        field.copy_from_slice(&throttle_ms.to_be_bytes());
         *first = bytes.freeze().into();
     }
 }
 
-fn found(answer: &[u8], api: &Api, version: i16) -> Option<usize> {
-    let (_, before) = place(api.key).filter(|(since, _)| *since <= version)?;
+fn field_position(response: &[u8], api: &Api, version: i16) -> Option<usize> {
+    let (_, before) = throttle_field(api.key).filter(|(since, _)| *since <= version)?;
     let flexible = api.layout.flexible;
     // A flexible response header ends with an empty list of tagged fields. ApiVersions is the
     // exception, because the client does not yet know which version it will receive.
@@ -120,14 +120,14 @@ fn found(answer: &[u8], api: &Api, version: i16) -> Option<usize> {
         flexible,
         fields: before,
     };
-    Some(body + length_of(&first, version, answer.get(body..)?).ok()?)
+    Some(body + length_of(&first, version, response.get(body..)?).ok()?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocols::kafka::api::served;
-    use crate::protocols::kafka::wire::reply::Head;
+    use crate::protocols::kafka::api::supported;
+    use crate::protocols::kafka::wire::response::Head;
     use kafka_protocol::messages::api_versions_response::ApiVersion;
     use kafka_protocol::messages::describe_delegation_token_response::{
         DescribedDelegationToken, DescribedDelegationTokenRenewer,
@@ -155,7 +155,7 @@ mod tests {
                 let (lowest, newest) = api.versions;
                 for version in lowest..=newest {
                     let head = Head { version, correlation_id: 7 };
-                    let encode = |pause_ms: i32| {
+                    let encode = |throttle_ms: i32| {
                         let mut responses = [$response];
                         responses[0].throttle_time_ms = pause_ms;
                         head.encode(&responses[0]).expect("a response")
@@ -163,7 +163,7 @@ mod tests {
                     let mut told = encode(0);
                     tell(&mut told, api, version, 16_909_060);
                     let expected = encode(16_909_060);
-                    assert_eq!(told.pieces, expected.pieces, "{} v{version}", api.name());
+                    assert_eq!(told.slices, expected.slices, "{} v{version}", api.name());
                 }
             }
         )*};
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn every_answer_can_tell_of_a_pause() {
+    fn every_response_can_carry_a_throttle_time() {
         let mut checked = BTreeSet::new();
         check! {
             checked:
@@ -272,9 +272,11 @@ mod tests {
             DescribeTransactionsRequest DescribeTransactionsResponse::default();
             ListTransactionsRequest ListTransactionsResponse::default();
         }
-        let untold = served::all().iter().filter(|api| !is_told(api));
-        checked.extend(untold.map(|api| api.key));
-        let unchecked = served::all()
+        let without_field = supported::all()
+            .iter()
+            .filter(|api| !has_throttle_time(api));
+        checked.extend(without_field.map(|api| api.key));
+        let unchecked = supported::all()
             .iter()
             .filter(|api| !checked.contains(&api.key));
         let unchecked: Vec<_> = unchecked.map(|api| api.name()).collect();

@@ -6,8 +6,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_client::{
-    Admin, Error, ErrorCode, ExportedCredential, NamePattern, Operation, Quota, QuotaEntity,
-    QuotaName, ResourceType, Rule, RuleFilter, ScramCredential, ScramHash,
+    AclBinding, AclBindingFilter, Admin, Error, ErrorCode, ExportedCredential, NamePattern,
+    Operation, Quota, QuotaEntity, QuotaName, ResourceType, ScramCredential, ScramHash,
 };
 
 const SCRAM_SHA_256: &str = "SCRAM-SHA-256";
@@ -75,7 +75,7 @@ impl Access {
             }
             exported => exported,
         };
-        let acls = match admin.describe_rules(&RuleFilter::default()).await {
+        let acls = match admin.describe_acls(&AclBindingFilter::default()).await {
             Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Ok(Vec::new()),
             described => described,
         };
@@ -122,7 +122,7 @@ impl Access {
             }
         }
         if !self.acls.is_empty() {
-            let existing = admin.describe_rules(&RuleFilter::default()).await;
+            let existing = admin.describe_acls(&AclBindingFilter::default()).await;
             if or_warn(existing, "ACLs", &mut plan.missing)?.is_some() {
                 plan.acls = self.acls.iter().map(AclEntry::binding).collect();
                 // An ACL for the cluster may take away the permission to create more.
@@ -176,7 +176,7 @@ type Limits = Vec<(String, Option<f64>)>;
 pub struct AccessPlan {
     credentials: Vec<ExportedCredential>,
     quotas: Vec<(QuotaEntity, Limits)>,
-    acls: Vec<Rule>,
+    acls: Vec<AclBinding>,
     missing: Vec<String>,
 }
 
@@ -208,7 +208,7 @@ impl AccessPlan {
         }
         let mut created = 0;
         for acls in self.acls.rchunks(ACLS_PER_REQUEST).rev() {
-            if or_warn(admin.create_rules(acls).await, "ACLs", &mut self.missing)?.is_none() {
+            if or_warn(admin.create_acls(acls).await, "ACLs", &mut self.missing)?.is_none() {
                 break;
             }
             created += acls.len();
@@ -292,8 +292,8 @@ impl CredentialEntry {
     }
 }
 
-impl From<Rule> for AclEntry {
-    fn from(acl: Rule) -> AclEntry {
+impl From<AclBinding> for AclEntry {
+    fn from(acl: AclBinding) -> AclEntry {
         AclEntry {
             resource_type: acl.kind.number(),
             resource_name: acl.names.name().to_owned(),
@@ -307,7 +307,7 @@ impl From<Rule> for AclEntry {
 }
 
 impl AclEntry {
-    fn binding(&self) -> Rule {
+    fn binding(&self) -> AclBinding {
         let name = self.resource_name.clone();
         let names = if self.prefixed {
             NamePattern::Prefixed(name)
@@ -315,7 +315,7 @@ impl AclEntry {
             NamePattern::Literal(name)
         };
         let kind = ResourceType::of(self.resource_type);
-        let mut acl = Rule::allow("", Operation::of(self.operation), kind, names);
+        let mut acl = AclBinding::allow("", Operation::of(self.operation), kind, names);
         acl.principal = self.principal.clone();
         acl.host = self.host.clone();
         acl.denies = self.deny;

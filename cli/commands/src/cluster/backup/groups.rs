@@ -85,11 +85,11 @@ async fn has_settings(group: &str, admin: &Admin) -> Result<bool> {
 
 impl GroupPlan<'_> {
     /// Commits the translated offsets and applies the settings.
-    pub async fn restore(&self, admin: &Admin, moved: &NewOffsets) -> Result<()> {
+    pub async fn restore(&self, admin: &Admin, new_offsets: &NewOffsets) -> Result<()> {
         let group = self.entry;
         let mut offsets = BTreeMap::new();
         for committed in &group.offsets {
-            let new = moved.get(&committed.topic, committed.partition, committed.offset)?;
+            let new = new_offsets.get(&committed.topic, committed.partition, committed.offset)?;
             offsets.insert(
                 TopicPartition::new(&*committed.topic, committed.partition),
                 new,
@@ -99,7 +99,7 @@ impl GroupPlan<'_> {
             admin.alter_group_offsets(&group.group, &offsets).await?;
         }
         if !group.queue.is_empty() {
-            queues::restore(admin, group, moved).await?;
+            queues::restore(admin, group, new_offsets).await?;
         }
         if self.with_settings {
             let set =

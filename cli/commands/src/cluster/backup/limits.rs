@@ -30,11 +30,11 @@ pub struct Limits {
 
 impl Limits {
     /// Finds the topic's largest record in the backup in `dir`.
-    pub fn of(folder: &Path, topic: &TopicEntry) -> Result<Limits> {
+    pub fn of(dir: &Path, topic: &TopicEntry) -> Result<Limits> {
         let mut largest = 0;
         for partition in &topic.partitions {
             if partition.bytes > ORDINARY_RECORD_BYTES {
-                let reader = RecordsReader::open(folder, partition)?;
+                let reader = RecordsReader::open(dir, partition)?;
                 largest = largest.max(reader.largest_record_bytes()?);
             }
         }

@@ -104,8 +104,8 @@ impl Manifest {
     /// Removes all other topics, and the groups that have no progress in the named ones.
     pub fn select(&mut self, topics: &[String]) -> Result<()> {
         for name in topics {
-            let is_there = self.topics.iter().any(|topic| topic.name == *name);
-            ensure!(is_there, "the backup has no topic {name:?}");
+            let exists = self.topics.iter().any(|topic| topic.name == *name);
+            ensure!(exists, "the backup has no topic {name:?}");
         }
         self.topics.retain(|topic| topics.contains(&topic.name));
         self.groups.retain_mut(|group| {
@@ -135,18 +135,18 @@ impl Manifest {
     }
 
     /// Writes the manifest and its checksum to `dir` and syncs both.
-    pub fn write(&self, folder: &Path) -> Result<()> {
+    pub fn write(&self, dir: &Path) -> Result<()> {
         let text = serde_json::to_vec_pretty(self)?;
         let checksum = format!("{:08x}\n", crc32fast::hash(&text));
         for (name, bytes) in [(CHECKSUM_NAME, checksum.as_bytes()), (NAME, &text)] {
-            let path = folder.join(name);
+            let path = dir.join(name);
             let written = private::create_file(&path).and_then(|mut file| {
                 file.write_all(bytes)?;
                 file.sync_all()
             });
             written.with_context(|| path.display().to_string())?;
         }
-        File::open(folder)?.sync_all()?;
+        File::open(dir)?.sync_all()?;
         Ok(())
     }
 
@@ -154,12 +154,12 @@ impl Manifest {
     ///
     /// # Errors
     /// The error names the file that is missing, corrupt or of a newer version.
-    pub fn read(folder: &Path) -> Result<Manifest> {
-        let path = folder.join(NAME);
+    pub fn read(dir: &Path) -> Result<Manifest> {
+        let path = dir.join(NAME);
         let shown = path.display();
         let text = fs::read(&path)
             .with_context(|| format!("{shown}: no backup found, or the backup is incomplete"))?;
-        let checksum = folder.join(CHECKSUM_NAME);
+        let checksum = dir.join(CHECKSUM_NAME);
         let expected =
             fs::read_to_string(&checksum).with_context(|| checksum.display().to_string())?;
         let found = format!("{:08x}", crc32fast::hash(&text));
@@ -186,7 +186,7 @@ impl Manifest {
             serde_json::from_slice(&text).with_context(|| shown.to_string())?;
         for topic in &manifest.topics {
             for partition in &topic.partitions {
-                partition.check(folder)?;
+                partition.check(dir)?;
             }
         }
         Ok(manifest)
@@ -204,7 +204,7 @@ impl PartitionEntry {
     ///
     /// # Errors
     /// Fails if the manifest names a file outside the backup directory.
-    pub fn path(&self, folder: &Path) -> Result<PathBuf> {
+    pub fn path(&self, dir: &Path) -> Result<PathBuf> {
         let inside = Path::new(&self.file)
             .components()
             .all(|part| matches!(part, std::path::Component::Normal(_)));
@@ -213,11 +213,11 @@ impl PartitionEntry {
             "{NAME} names {:?}, which is outside the backup directory",
             self.file
         );
-        Ok(folder.join(&self.file))
+        Ok(dir.join(&self.file))
     }
 
-    fn check(&self, folder: &Path) -> Result<()> {
-        let path = self.path(folder)?;
+    fn check(&self, dir: &Path) -> Result<()> {
+        let path = self.path(dir)?;
         let shown = path.display();
         let mut file = File::open(&path).with_context(|| shown.to_string())?;
         let mut hasher = crc32fast::Hasher::new();
@@ -250,9 +250,9 @@ impl PartitionEntry {
 mod tests {
     use super::*;
 
-    fn written(folder: &Path) -> Manifest {
-        fs::create_dir(folder.join("t")).unwrap();
-        fs::write(folder.join("t/0.records"), b"some records").unwrap();
+    fn written(dir: &Path) -> Manifest {
+        fs::create_dir(dir.join("t")).unwrap();
+        fs::write(dir.join("t/0.records"), b"some records").unwrap();
         let mut manifest = Manifest::new(7, "id".to_owned());
         manifest.topics.push(TopicEntry {
             name: "t".to_owned(),
@@ -267,15 +267,15 @@ mod tests {
                 crc32: crc32fast::hash(b"some records"),
             }],
         });
-        manifest.write(folder).unwrap();
+        manifest.write(dir).unwrap();
         manifest
     }
 
     #[test]
-    fn what_was_written_is_read() {
-        let folder = tempfile::tempdir().unwrap();
-        let manifest = written(folder.path());
-        assert_eq!(Manifest::read(folder.path()).unwrap(), manifest);
+    fn a_manifest_round_trips() {
+        let dir = tempfile::tempdir().unwrap();
+        let manifest = written(dir.path());
+        assert_eq!(Manifest::read(dir.path()).unwrap(), manifest);
     }
 
     #[test]
@@ -290,10 +290,10 @@ mod tests {
 
     #[test]
     fn a_flipped_bit_or_a_missing_byte_is_found_in_every_file() {
-        let folder = tempfile::tempdir().unwrap();
-        written(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        written(dir.path());
         for name in ["t/0.records", NAME, CHECKSUM_NAME] {
-            let path = folder.path().join(name);
+            let path = dir.path().join(name);
             let good = fs::read(&path).unwrap();
             for at in 0..good.len() {
                 let mut bad = good.clone();
@@ -303,32 +303,32 @@ mod tests {
                 if name == CHECKSUM_NAME && at + 1 == good.len() {
                     continue;
                 }
-                let error = format!("{:#}", Manifest::read(folder.path()).unwrap_err());
+                let error = format!("{:#}", Manifest::read(dir.path()).unwrap_err());
                 let named = if name == CHECKSUM_NAME { NAME } else { name };
                 assert!(error.contains(named), "{error}");
             }
             fs::write(&path, &good[..good.len() - 2]).unwrap();
-            Manifest::read(folder.path()).unwrap_err();
+            Manifest::read(dir.path()).unwrap_err();
             fs::remove_file(&path).unwrap();
-            let error = format!("{:#}", Manifest::read(folder.path()).unwrap_err());
+            let error = format!("{:#}", Manifest::read(dir.path()).unwrap_err());
             assert!(error.contains(name), "{error}");
             fs::write(&path, &good).unwrap();
         }
-        Manifest::read(folder.path()).unwrap();
+        Manifest::read(dir.path()).unwrap();
     }
 
     #[test]
-    fn later_versions_and_files_elsewhere_are_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut manifest = written(folder.path());
+    fn newer_versions_and_paths_outside_the_backup_are_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut manifest = written(dir.path());
         manifest.version = VERSION + 1;
-        manifest.write(folder.path()).unwrap();
-        let error = Manifest::read(folder.path()).unwrap_err().to_string();
+        manifest.write(dir.path()).unwrap();
+        let error = Manifest::read(dir.path()).unwrap_err().to_string();
         assert!(error.contains("version 2"), "{error}");
         manifest.version = VERSION;
         manifest.topics[0].partitions[0].file = "../0.records".to_owned();
-        manifest.write(folder.path()).unwrap();
-        let error = Manifest::read(folder.path()).unwrap_err().to_string();
+        manifest.write(dir.path()).unwrap();
+        let error = Manifest::read(dir.path()).unwrap_err().to_string();
         assert!(error.contains("outside the backup directory"), "{error}");
     }
 }

@@ -50,12 +50,12 @@ fn unfinished_jobs(status: &QueueStatus) -> Option<(i64, Vec<i64>)> {
 }
 
 /// Sets the progress of the group's queue in the restored topics.
-pub async fn restore(admin: &Admin, group: &GroupEntry, moved: &NewOffsets) -> Result<()> {
+pub async fn restore(admin: &Admin, group: &GroupEntry, new_offsets: &NewOffsets) -> Result<()> {
     let mut first_unfinished = BTreeMap::new();
     let mut first_undelivered = BTreeMap::new();
     let mut unfinished = BTreeMap::new();
     for entry in &group.queue {
-        let translate = |offset: i64| moved.get(&entry.topic, entry.partition, offset);
+        let translate = |offset: i64| new_offsets.get(&entry.topic, entry.partition, offset);
         let next = translate(entry.next)?;
         let jobs = entry.unfinished.iter().map(|offset| translate(*offset));
         let mut jobs = jobs.collect::<Result<Vec<i64>>>()?;
@@ -81,7 +81,7 @@ pub async fn restore(admin: &Admin, group: &GroupEntry, moved: &NewOffsets) -> R
         admin
             .alter_share_group_offsets(name, &first_undelivered)
             .await?;
-        admin.offer_again(name, &unfinished).await?;
+        admin.redeliver(name, &unfinished).await?;
     }
     Ok(())
 }

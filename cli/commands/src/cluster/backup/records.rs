@@ -46,8 +46,8 @@ pub struct RecordsWriter {
 
 impl RecordsWriter {
     /// `file` is relative to `dir`.
-    pub fn create(folder: &Path, file: String) -> Result<RecordsWriter> {
-        let path = folder.join(&file);
+    pub fn create(dir: &Path, file: String) -> Result<RecordsWriter> {
+        let path = dir.join(&file);
         let out = private::create_file(&path).with_context(|| path.display().to_string())?;
         Ok(RecordsWriter {
             path,
@@ -102,23 +102,23 @@ impl RecordsWriter {
 pub struct RecordsReader {
     path: PathBuf,
     input: BufReader<File>,
-    left: u64,
+    remaining_bytes: u64,
 }
 
 impl RecordsReader {
-    pub fn open(folder: &Path, entry: &PartitionEntry) -> Result<RecordsReader> {
-        let path = entry.path(folder)?;
+    pub fn open(dir: &Path, entry: &PartitionEntry) -> Result<RecordsReader> {
+        let path = entry.path(dir)?;
         let input = File::open(&path).with_context(|| path.display().to_string())?;
         Ok(RecordsReader {
             path,
             input: BufReader::with_capacity(256 << 10, input),
-            left: entry.bytes,
+            remaining_bytes: entry.bytes,
         })
     }
 
     /// The next record and its original offset.
     pub fn next(&mut self) -> Result<Option<(i64, Record)>> {
-        if self.left == 0 {
+        if self.remaining_bytes == 0 {
             return Ok(None);
         }
         let stored = self.read();
@@ -137,7 +137,7 @@ impl RecordsReader {
     /// Size of the largest record in the rest of the file, found without decoding records.
     pub fn largest_record_bytes(mut self) -> Result<u64> {
         let mut largest = 0;
-        while self.left > 0 {
+        while self.remaining_bytes > 0 {
             let size = self.read_size();
             let size = size.with_context(|| format!("{} is corrupt", self.path.display()))?;
             self.input.seek_relative(i64::try_from(size)?)?;
@@ -160,10 +160,10 @@ impl RecordsReader {
         let prefixed = prefix.len() as u64;
         let size = prost::decode_length_delimiter(&prefix[..])? as u64;
         ensure!(
-            size + prefixed <= self.left,
+            size + prefixed <= self.remaining_bytes,
             "a record of {size} bytes extends past the end of the file"
         );
-        self.left -= size + prefixed;
+        self.remaining_bytes -= size + prefixed;
         Ok(size)
     }
 
@@ -182,8 +182,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_come_back_as_they_were() {
-        let folder = tempfile::tempdir().unwrap();
+    fn records_round_trip() {
+        let dir = tempfile::tempdir().unwrap();
         let record = |offset, key: Option<&'static str>, value: Option<&'static str>| {
             let header = |value: Option<&'static str>| Header {
                 key: "h".to_owned(),
@@ -204,18 +204,18 @@ mod tests {
             record(5, None, Some("")),
             record(9, Some(""), None),
         ];
-        let mut writer = RecordsWriter::create(folder.path(), "0.records".to_owned()).unwrap();
+        let mut writer = RecordsWriter::create(dir.path(), "0.records".to_owned()).unwrap();
         for record in &written {
             writer.write(record).unwrap();
         }
         let entry = writer.finish(2, 11).unwrap();
         assert_eq!((entry.records, entry.start, entry.end), (3, 2, 11));
-        let bytes = std::fs::read(folder.path().join("0.records")).unwrap();
+        let bytes = std::fs::read(dir.path().join("0.records")).unwrap();
         assert_eq!(
             (entry.bytes, entry.crc32),
             (bytes.len() as u64, crc32fast::hash(&bytes))
         );
-        let mut reader = RecordsReader::open(folder.path(), &entry).unwrap();
+        let mut reader = RecordsReader::open(dir.path(), &entry).unwrap();
         for expected in &written {
             let (offset, record) = reader.next().unwrap().unwrap();
             assert_eq!(offset, expected.offset);

@@ -79,10 +79,12 @@ impl Restore {
         }
         let mut records = 0;
         if !self.dry_run {
-            let mut moved = NewOffsets::default();
-            records = self.topics(&manifest, target, admin, &mut moved).await?;
+            let mut new_offsets = NewOffsets::default();
+            records = self
+                .topics(&manifest, target, admin, &mut new_offsets)
+                .await?;
             for group in &groups {
-                let restored = group.restore(admin, &moved).await;
+                let restored = group.restore(admin, &new_offsets).await;
                 restored.with_context(|| format!("group {:?}", group.entry.group))?;
             }
             access.apply(admin).await?;
@@ -127,7 +129,7 @@ impl Restore {
         manifest: &Manifest,
         target: &Target,
         admin: &Admin,
-        moved: &mut NewOffsets,
+        new_offsets: &mut NewOffsets,
     ) -> Result<u64> {
         let connect = async |config: ProducerConfig| -> Result<Producer> {
             Ok(Producer::new(target.client()?, config.with_create_topics(false)).await?)
@@ -135,7 +137,7 @@ impl Restore {
         let default_producer = connect(ProducerConfig::default()).await?;
         let progress = ProgressLine::new();
         let count = manifest.topics.len();
-        let wanted = manifest.group_offsets();
+        let group_offsets = manifest.group_offsets();
         let mut records = 0;
         for (index, topic) in manifest.topics.iter().enumerate() {
             let name = &topic.name;
@@ -149,7 +151,7 @@ impl Restore {
             };
             let producer = own_producer.as_ref().unwrap_or(&default_producer);
             let restored = self
-                .topic(topic, &limits, &wanted, admin, producer, moved)
+                .topic(topic, &limits, &group_offsets, admin, producer, new_offsets)
                 .await;
             records += restored.with_context(|| format!("topic {name:?}"))?;
             if let Some(producer) = own_producer {
@@ -183,10 +185,10 @@ impl Restore {
         &self,
         topic: &TopicEntry,
         limits: &Limits,
-        wanted: &HashMap<(&str, i32), Vec<i64>>,
+        group_offsets: &HashMap<(&str, i32), Vec<i64>>,
         admin: &Admin,
         producer: &Producer,
-        moved: &mut NewOffsets,
+        new_offsets: &mut NewOffsets,
     ) -> Result<u64> {
         let mut configs = topic.configs.clone();
         let lifted = limits.settings();
@@ -203,8 +205,8 @@ impl Restore {
         admin.create_topic(&new, false).await?;
         let name: Arc<str> = topic.name.as_str().into();
         for (partition, entry) in (0..).zip(&topic.partitions) {
-            let wanted = wanted.get(&(&*topic.name, partition));
-            let mut translation = Translation::new(wanted.into_iter().flatten().copied());
+            let group_offsets = group_offsets.get(&(&*topic.name, partition));
+            let mut translation = Translation::new(group_offsets.into_iter().flatten().copied());
             let mut reader = RecordsReader::open(&self.dir, entry)?;
             while let Some((offset, mut record)) = reader.next()? {
                 translation.record(offset);
@@ -212,10 +214,10 @@ impl Restore {
                 record.partition = Some(partition);
                 producer.send(record).await?;
             }
-            moved.insert(&topic.name, partition, translation);
+            new_offsets.insert(&topic.name, partition, translation);
         }
         producer.flush().await?;
-        check_ends(topic, admin).await?;
+        check_end_offsets(topic, admin).await?;
         let reset = |&(setting, _): &(&str, &str)| match topic.configs.get(setting) {
             Some(value) => ConfigChange::Set(setting.to_owned(), value.clone()),
             None => ConfigChange::Delete(setting.to_owned()),
@@ -254,10 +256,10 @@ impl Restore {
 }
 
 /// Checks that every record was written and that no other producer wrote to the topic.
-async fn check_ends(topic: &TopicEntry, admin: &Admin) -> Result<()> {
+async fn check_end_offsets(topic: &TopicEntry, admin: &Admin) -> Result<()> {
     let count = topic.partitions.len() as i32;
-    let places = (0..count).map(|p| (topic.name.clone(), p, StartPosition::Latest));
-    for (_, partition, end) in admin.offsets(places).await? {
+    let partitions = (0..count).map(|p| (topic.name.clone(), p, StartPosition::Latest));
+    for (_, partition, end) in admin.offsets(partitions).await? {
         let expected = topic.partitions[partition as usize].records as i64;
         ensure!(
             end == expected,

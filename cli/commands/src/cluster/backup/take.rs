@@ -33,14 +33,14 @@ pub struct Backup {
 }
 
 /// The range of a partition to copy: offsets in `[start, end)`.
-struct Cut {
+struct OffsetRange {
     start: i64,
     end: i64,
 }
 
 impl Backup {
     pub async fn run(&self, target: &Target, admin: &Admin) -> Result<()> {
-        make_empty(&self.dir)?;
+        create_empty_dir(&self.dir)?;
         let taken_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64;
         let cluster = admin.describe_cluster().await?;
         let mut manifest = Manifest::new(taken_ms, cluster.id.clone());
@@ -53,7 +53,7 @@ impl Backup {
             manifest.access = Access::read(admin).await?;
         }
         let client = target.client()?;
-        let cuts = cuts(&client, &topics).await?;
+        let ranges = ranges(&client, &topics).await?;
         let progress = ProgressLine::new();
         for (index, topic) in topics.iter().enumerate() {
             progress.show(&format!(
@@ -62,13 +62,13 @@ impl Backup {
                 topic.name
             ));
             let resource = ConfigResource::Topic(topic.name.clone());
-            let configs = set_for(admin, &resource, ConfigSource::Topic).await?;
-            let copied = self.copy(&client, topic, index, configs, &cuts).await;
+            let configs = configs_from(admin, &resource, ConfigSource::Topic).await?;
+            let copied = self.copy(&client, topic, index, configs, &ranges).await;
             let entry = copied.with_context(|| format!("topic {:?}", topic.name))?;
             manifest.topics.push(entry);
         }
         drop(progress);
-        clamp(&mut manifest.groups, &cuts);
+        clamp(&mut manifest.groups, &ranges);
         manifest.write(&self.dir)?;
         self.report(&manifest, target.json())
     }
@@ -96,30 +96,34 @@ impl Backup {
         topic: &TopicInfo,
         index: usize,
         configs: Configs,
-        cuts: &HashMap<(String, i32), Cut>,
+        ranges: &HashMap<(String, i32), OffsetRange>,
     ) -> Result<TopicEntry> {
         // A topic name may exceed the maximum length of a file name.
-        let folder = format!("topic-{index:05}");
-        private::create_dir(&self.dir.join(&folder))?;
+        let topic_dir = format!("topic-{index:05}");
+        private::create_dir(&self.dir.join(&topic_dir))?;
         let mut writers = Vec::with_capacity(topic.partitions.len());
-        let mut left = HashMap::new();
+        let mut remaining = HashMap::new();
         let mut starts = Vec::new();
         for partition in &topic.partitions {
-            let cut = &cuts[&(topic.name.clone(), partition.index)];
-            let file = format!("{folder}/{}.records", partition.index);
-            writers.push((RecordsWriter::create(&self.dir, file)?, cut.start, cut.end));
-            if cut.start < cut.end {
-                left.insert(partition.index, cut.end);
-                let from = StartPosition::Offset(cut.start);
+            let range = &ranges[&(topic.name.clone(), partition.index)];
+            let file = format!("{topic_dir}/{}.records", partition.index);
+            writers.push((
+                RecordsWriter::create(&self.dir, file)?,
+                range.start,
+                range.end,
+            ));
+            if range.start < range.end {
+                remaining.insert(partition.index, range.end);
+                let from = StartPosition::Offset(range.start);
                 starts.push((topic.name.clone(), partition.index, from));
             }
         }
         // Retention may have advanced the start offset since; deleted records are not backed up.
-        let mut consumer = Consumer::new(client.clone(), reader()).await?;
+        let mut consumer = Consumer::new(client.clone(), consumer_config()).await?;
         consumer.assign(starts).await?;
-        while !left.is_empty() {
+        while !remaining.is_empty() {
             let fetched = consumer.next().await?;
-            let Some(&end) = left.get(&fetched.partition) else {
+            let Some(&end) = remaining.get(&fetched.partition) else {
                 continue;
             };
             let (writer, ..) = &mut writers[fetched.partition as usize];
@@ -127,7 +131,7 @@ impl Backup {
                 writer.write(record)?;
             }
             if fetched.next_offset >= end {
-                left.remove(&fetched.partition);
+                remaining.remove(&fetched.partition);
             }
         }
         let first = topic.partitions.first();
@@ -171,13 +175,13 @@ impl Backup {
     }
 }
 
-fn reader() -> ConsumerConfig {
+fn consumer_config() -> ConsumerConfig {
     ConsumerConfig::default()
         .with_isolation(Isolation::ReadCommitted)
         .with_offset_reset(OffsetReset::Earliest)
 }
 
-fn make_empty(dir: &Path) -> Result<()> {
+fn create_empty_dir(dir: &Path) -> Result<()> {
     let shown = dir.display();
     private::create_dir(dir).with_context(|| shown.to_string())?;
     let mut entries = fs::read_dir(dir).with_context(|| shown.to_string())?;
@@ -189,34 +193,38 @@ fn make_empty(dir: &Path) -> Result<()> {
 
 /// The range to copy for each partition. It ends at the last stable offset, because later records
 /// belong to open transactions.
-async fn cuts(
+async fn ranges(
     client: &ClientConfig,
     topics: &[Arc<TopicInfo>],
-) -> Result<HashMap<(String, i32), Cut>> {
-    let consumer = Consumer::new(client.clone(), reader()).await?;
-    let places = |at: StartPosition| {
+) -> Result<HashMap<(String, i32), OffsetRange>> {
+    let consumer = Consumer::new(client.clone(), consumer_config()).await?;
+    let positions = |at: StartPosition| {
         topics.iter().flat_map(move |topic| {
             let partitions = topic.partitions.iter();
             partitions.map(move |p| (topic.name.clone(), p.index, at))
         })
     };
-    let ends = consumer.offsets(places(StartPosition::Latest)).await?;
-    let starts = consumer.offsets(places(StartPosition::Earliest)).await?;
-    let mut cuts: HashMap<(String, i32), Cut> = HashMap::new();
+    let ends = consumer.offsets(positions(StartPosition::Latest)).await?;
+    let starts = consumer.offsets(positions(StartPosition::Earliest)).await?;
+    let mut ranges: HashMap<(String, i32), OffsetRange> = HashMap::new();
     for (topic, partition, end) in ends {
-        cuts.insert((topic, partition), Cut { start: end, end });
+        ranges.insert((topic, partition), OffsetRange { start: end, end });
     }
     for (topic, partition, start) in starts {
-        if let Some(cut) = cuts.get_mut(&(topic, partition)) {
-            cut.start = start.min(cut.end);
+        if let Some(range) = ranges.get_mut(&(topic, partition)) {
+            range.start = start.min(range.end);
         }
     }
-    Ok(cuts)
+    Ok(ranges)
 }
 
 /// The settings of `resource` that come from `source`.
-async fn set_for(admin: &Admin, of: &ConfigResource, source: ConfigSource) -> Result<Configs> {
-    let entries = admin.describe_configs(of).await?.into_iter();
+async fn configs_from(
+    admin: &Admin,
+    resource: &ConfigResource,
+    source: ConfigSource,
+) -> Result<Configs> {
+    let entries = admin.describe_configs(resource).await?.into_iter();
     let set = entries.filter(|entry| entry.source == source && !entry.sensitive);
     Ok(set
         .filter_map(|entry| Some((entry.name, entry.value?)))
@@ -227,12 +235,12 @@ async fn broker_configs(admin: &Admin, brokers: &[i32]) -> Result<BTreeMap<Strin
     let mut all = BTreeMap::new();
     for id in brokers {
         let resource = ConfigResource::Broker(*id);
-        let configs = set_for(admin, &resource, ConfigSource::DynamicBroker).await?;
+        let configs = configs_from(admin, &resource, ConfigSource::DynamicBroker).await?;
         all.insert(id.to_string(), configs);
     }
     let default = ConfigSource::DynamicDefaultBroker;
-    let of_all = set_for(admin, &ConfigResource::AllBrokers, default).await?;
-    all.insert(String::new(), of_all);
+    let defaults = configs_from(admin, &ConfigResource::AllBrokers, default).await?;
+    all.insert(String::new(), defaults);
     all.retain(|_, configs| !configs.is_empty());
     Ok(all)
 }
@@ -245,16 +253,20 @@ async fn groups(admin: &Admin, topics: &[Arc<TopicInfo>]) -> Result<Vec<GroupEnt
         let committed = admin.group_offsets(&group).await?;
         let offsets: Vec<OffsetEntry> = committed
             .into_iter()
-            .filter(|(place, _)| topics.iter().any(|topic| *topic.name == *place.topic))
-            .map(|(place, committed)| OffsetEntry {
-                topic: place.topic.to_string(),
-                partition: place.partition,
+            .filter(|(topic_partition, _)| {
+                topics
+                    .iter()
+                    .any(|topic| *topic.name == *topic_partition.topic)
+            })
+            .map(|(topic_partition, committed)| OffsetEntry {
+                topic: topic_partition.topic.to_string(),
+                partition: topic_partition.partition,
                 offset: committed.offset,
             })
             .collect();
         let resource = ConfigResource::Group(group.clone());
         // Brokers without support for group settings reject the request.
-        let configs = set_for(admin, &resource, ConfigSource::Group).await;
+        let configs = configs_from(admin, &resource, ConfigSource::Group).await;
         let configs = configs.unwrap_or_default();
         let mut queue = Vec::new();
         if listing.kind.eq_ignore_ascii_case("share") {
@@ -274,10 +286,10 @@ async fn groups(admin: &Admin, topics: &[Arc<TopicInfo>]) -> Result<Vec<GroupEnt
 }
 
 /// A group that reads uncommitted records may be past the end of the copied range.
-fn clamp(groups: &mut [GroupEntry], cuts: &HashMap<(String, i32), Cut>) {
+fn clamp(groups: &mut [GroupEntry], ranges: &HashMap<(String, i32), OffsetRange>) {
     for offset in groups.iter_mut().flat_map(|group| &mut group.offsets) {
-        if let Some(cut) = cuts.get(&(offset.topic.clone(), offset.partition)) {
-            offset.offset = offset.offset.min(cut.end);
+        if let Some(range) = ranges.get(&(offset.topic.clone(), offset.partition)) {
+            offset.offset = offset.offset.min(range.end);
         }
     }
 }

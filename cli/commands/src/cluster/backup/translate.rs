@@ -28,19 +28,19 @@ impl NewOffsets {
 /// Translates the offsets of one partition while its records are restored.
 pub struct Translation {
     /// Offsets not translated yet, in descending order.
-    waiting: Vec<i64>,
+    pending: Vec<i64>,
     translated: BTreeMap<i64, i64>,
     records: i64,
 }
 
 impl Translation {
     /// `requested` holds the offsets to translate, in any order.
-    pub fn new(wanted: impl IntoIterator<Item = i64>) -> Translation {
-        let mut waiting: Vec<i64> = wanted.into_iter().collect();
-        waiting.sort_unstable_by(|a, b| b.cmp(a));
-        waiting.dedup();
+    pub fn new(requested: impl IntoIterator<Item = i64>) -> Translation {
+        let mut pending: Vec<i64> = requested.into_iter().collect();
+        pending.sort_unstable_by(|a, b| b.cmp(a));
+        pending.dedup();
         Translation {
-            waiting,
+            pending,
             translated: BTreeMap::new(),
             records: 0,
         }
@@ -48,8 +48,8 @@ impl Translation {
 
     /// Notes that the next restored record originally had `offset`.
     pub fn record(&mut self, offset: i64) {
-        while let Some(wanted) = self.waiting.pop_if(|wanted| *wanted <= offset) {
-            self.translated.insert(wanted, self.records);
+        while let Some(requested) = self.pending.pop_if(|requested| *requested <= offset) {
+            self.translated.insert(requested, self.records);
         }
         self.records += 1;
     }
@@ -57,8 +57,8 @@ impl Translation {
     /// Returns the map from old to new offsets. Offsets past the last record map to the new log end
     /// offset.
     fn finish(mut self) -> BTreeMap<i64, i64> {
-        for wanted in self.waiting {
-            self.translated.insert(wanted, self.records);
+        for requested in self.pending {
+            self.translated.insert(requested, self.records);
         }
         self.translated
     }
@@ -68,17 +68,17 @@ impl Translation {
 mod tests {
     use super::*;
 
-    fn translated(records: &[i64], wanted: &[i64]) -> Vec<i64> {
-        let mut translation = Translation::new(wanted.iter().copied());
+    fn translated(records: &[i64], requested: &[i64]) -> Vec<i64> {
+        let mut translation = Translation::new(requested.iter().copied());
         for offset in records {
             translation.record(*offset);
         }
         let found = translation.finish();
-        wanted.iter().map(|offset| found[offset]).collect()
+        requested.iter().map(|offset| found[offset]).collect()
     }
 
     #[test]
-    fn offsets_of_a_whole_log_stay() {
+    fn offsets_of_a_log_without_gaps_are_unchanged() {
         assert_eq!(translated(&[0, 1, 2, 3], &[0, 2, 4]), [0, 2, 4]);
         assert_eq!(translated(&[], &[0]), [0]);
     }
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn other_offsets_name_the_same_next_record() {
         let records = [100, 101, 105, 106];
-        let wanted = [106, 3, 100, 102, 105, 107, 110];
-        assert_eq!(translated(&records, &wanted), [3, 0, 0, 2, 2, 4, 4]);
+        let requested = [106, 3, 100, 102, 105, 107, 110];
+        assert_eq!(translated(&records, &requested), [3, 0, 0, 2, 2, 4, 4]);
     }
 }

@@ -7,13 +7,13 @@ use anyhow::Result;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::Write;
-use tidelog_ops::letters::{BOOK, Counts, Report};
+use tidelog_ops::dead_letters::{CHECKPOINT_GROUP, Counts, Report};
 
 /// Prints the result of a redrive or dry run.
 ///
 /// # Errors
 /// Fails if standard output is closed.
-pub fn print(report: &Report, letters: &str, executed: bool, json: bool) -> Result<()> {
+pub fn print(report: &Report, dead_letter_topic: &str, executed: bool, json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     let header = [
         "QUEUE",
@@ -27,7 +27,7 @@ pub fn print(report: &Report, letters: &str, executed: bool, json: bool) -> Resu
     let mut table = Table::new(header);
     for (row, counts) in &report.rows {
         let Counts {
-            again,
+            redelivered: again,
             copied,
             gone,
         } = counts;
@@ -52,7 +52,7 @@ pub fn print(report: &Report, letters: &str, executed: bool, json: bool) -> Resu
             gone.to_string(),
         ]);
     }
-    for (group, count) in &report.stay {
+    for (group, count) in &report.deferred {
         eprintln!(
             "tidelog: {count} dead letters were not redriven, because queue {group:?} does not \
              exist or has not started in their partitions; start a worker, then redrive again"
@@ -62,25 +62,28 @@ pub fn print(report: &Report, letters: &str, executed: bool, json: bool) -> Resu
         let why = plain(&risk.explain(topic));
         eprintln!("tidelog: skipping {count} dead letters: {why}; --force redrives them anyway");
     }
-    let is_any_left = !report.stay.is_empty() || !report.skipped.is_empty();
+    let is_any_left = !report.deferred.is_empty() || !report.skipped.is_empty();
     if json || (report.rows.is_empty() && is_any_left) {
         return Ok(());
     }
     if report.rows.is_empty() {
-        writeln!(out, "topic {letters} has no dead letters left to redrive")?;
+        writeln!(
+            out,
+            "topic {dead_letter_topic} has no dead letters left to redrive"
+        )?;
         return Ok(());
     }
     table.print(&mut out)?;
-    writeln!(out, "\n{}", summary(report, letters, executed))?;
+    writeln!(out, "\n{}", summary(report, dead_letter_topic, executed))?;
     Ok(())
 }
 
-fn summary(report: &Report, letters: &str, executed: bool) -> String {
-    let back = report.back();
+fn summary(report: &Report, dead_letter_topic: &str, executed: bool) -> String {
+    let redriven = report.redriven();
     if executed {
         return format!(
-            "{back} redriven; the dead letters remain in {letters}, where the offsets of group \
-             {BOOK} mark them as processed"
+            "{redriven} redriven; the dead letters remain in {dead_letter_topic}, where the offsets of group \
+             {CHECKPOINT_GROUP} mark them as processed"
         );
     }
     let mut text = String::new();
@@ -96,7 +99,7 @@ fn summary(report: &Report, letters: &str, executed: bool) -> String {
         let topics = named(&report.copied_for_all);
         text += &format!("all consumers of {topics} will receive the copies\n");
     }
-    text + &format!("nothing was changed; add --execute to redrive {back}")
+    text + &format!("nothing was changed; add --execute to redrive {redriven}")
 }
 
 fn one_line(text: &str) -> String {

@@ -1,8 +1,8 @@
 //! Login and logout.
 
-use crate::console::guard::is_by_https;
-use crate::console::{Console, Frame, Notice, Result, Trouble, cookie};
-use crate::{Caller, Person};
+use crate::console::csrf::is_https;
+use crate::console::{Console, Frame, Notice, PageError, Result, cookie};
+use crate::{Caller, User};
 use askama::Template;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Extension, Form, Query, State};
@@ -21,7 +21,7 @@ pub const NOT_PRIVATE: &str = "The password would be sent in plain text. Connect
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route("/ui/login", get(ask).post(log_in))
+        .route("/ui/login", get(show_form).post(log_in))
         .route("/ui/logout", post(log_out))
         .layer(DefaultBodyLimit::max(BYTES_MAX))
 }
@@ -36,97 +36,106 @@ struct Page {
 }
 
 #[derive(Deserialize)]
-struct Place {
+struct NextQuery {
     #[serde(default)]
     next: String,
 }
 
 #[derive(Deserialize)]
-struct Given {
+struct LoginForm {
     name: String,
     password: String,
     #[serde(default)]
     next: String,
 }
 
-async fn ask(
+async fn show_form(
     State(console): State<Arc<Console>>,
-    Query(Place { next }): Query<Place>,
+    Query(NextQuery { next }): Query<NextQuery>,
 ) -> Result<Response> {
     page(&console, None, next, String::new())
 }
 
-fn page(console: &Console, refusal: Option<&str>, next: String, name: String) -> Result<Response> {
-    let status = match refusal {
+fn page(
+    console: &Console,
+    rejection: Option<&str>,
+    next: String,
+    name: String,
+) -> Result<Response> {
+    let status = match rejection {
         Some(_) => StatusCode::FORBIDDEN,
         None => StatusCode::OK,
     };
-    let mut frame = Frame::of_nobody("Log in");
-    frame.notice = refusal.map(|text| Notice {
-        is_good: false,
+    let mut frame = Frame::anonymous("Log in");
+    frame.notice = rejection.map(|text| Notice {
+        is_success: false,
         text: text.to_owned(),
     });
     let page = Page {
         frame,
         next,
         name,
-        has_users: console.house.has_users(),
+        has_users: console.broker.has_users(),
     };
     let text = page.render();
-    let text = text.map_err(|error| Trouble::Failed(error.to_string()))?;
+    let text = text.map_err(|error| PageError::Failed(error.to_string()))?;
     Ok((status, Html(text)).into_response())
 }
 
 async fn log_in(
     State(console): State<Arc<Console>>,
     Extension(caller): Extension<Caller>,
-    asked: HeaderMap,
-    Form(given): Form<Given>,
+    request_headers: HeaderMap,
+    Form(form): Form<LoginForm>,
 ) -> Result<Response> {
-    let refused = |reason, given: Given| page(&console, Some(reason), given.next, given.name);
+    let reject = |reason, form: LoginForm| page(&console, Some(reason), form.next, form.name);
     if !caller.is_private() {
-        return refused(NOT_PRIVATE, given);
+        return reject(NOT_PRIVATE, form);
     }
-    if !console.house.can_authenticate() {
+    if !console.broker.can_authenticate() {
         let reason = "This broker has not caught up with the cluster yet. Try again later.";
-        return refused(reason, given);
+        return reject(reason, form);
     }
-    let person = Person {
-        name: given.name.clone(),
+    let user = User {
+        name: form.name.clone(),
         address: caller.address,
     };
     // Read the credentials before checking the password, so that a concurrent password change
     // invalidates the session.
-    let credentials = console.house.credentials(&given.name);
-    let is_right = console.house.log_in(&person, &given.password).await;
-    let Some(credentials) = credentials.filter(|_| is_right) else {
-        return refused("Invalid user name or password.", given);
+    let credentials = console.broker.credentials(&form.name);
+    let is_valid = console.broker.log_in(&user, &form.password).await;
+    let Some(credentials) = credentials.filter(|_| is_valid) else {
+        return reject("Invalid user name or password.", form);
     };
     // The new cookie replaces the old one, whose session could then no longer be logged out.
-    end_sessions(&console, &asked);
-    let secret = console.sessions.begin(&given.name, credentials);
+    end_sessions(&console, &request_headers);
+    let secret = console.sessions.begin(&form.name, credentials);
     let secret =
-        secret.ok_or_else(|| Trouble::Failed("cannot generate a session secret".to_owned()))?;
-    let cookie = cookie::keep(&asked, &secret, is_by_https(&asked, &caller));
-    let next = Redirect::to(inside(&given.next));
+        secret.ok_or_else(|| PageError::Failed("cannot generate a session secret".to_owned()))?;
+    let cookie = cookie::set(
+        &request_headers,
+        &secret,
+        is_https(&request_headers, &caller),
+    );
+    let next = Redirect::to(safe_redirect(&form.next));
     Ok(([(header::SET_COOKIE, cookie)], next).into_response())
 }
 
-async fn log_out(State(console): State<Arc<Console>>, asked: HeaderMap) -> Response {
-    end_sessions(&console, &asked);
-    let cookie = cookie::forget(&asked);
+async fn log_out(State(console): State<Arc<Console>>, request_headers: HeaderMap) -> Response {
+    end_sessions(&console, &request_headers);
+    let cookie = cookie::clear(&request_headers);
     ([(header::SET_COOKIE, cookie)], Redirect::to("/ui/")).into_response()
 }
 
-fn end_sessions(console: &Console, asked: &HeaderMap) {
-    let secrets = cookie::secrets(asked).into_iter();
+fn end_sessions(console: &Console, request_headers: &HeaderMap) {
+    let secrets = cookie::secrets(request_headers).into_iter();
     secrets.for_each(|secret| console.sessions.end(secret));
 }
 
 /// Restricts the redirect target to the console, to prevent open redirects.
-fn inside(next: &str) -> &str {
-    let is_ours = next.starts_with("/ui/") && !next.contains(['\\', '\r', '\n']);
-    if is_ours { next } else { "/ui/" }
+fn safe_redirect(next: &str) -> &str {
+    let is_local = next.starts_with("/ui/") && !next.contains(['\\', '\r', '\n']);
+    if is_local { next } else { "/ui/" }
 }
 
 #[cfg(test)]

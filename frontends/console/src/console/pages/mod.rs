@@ -3,22 +3,22 @@
 mod access;
 mod brokers;
 mod groups;
-mod jump;
 mod login;
 mod overview;
+mod palette;
 mod queues;
 mod settings;
 mod topic;
 mod topics;
 
-use super::{Console, Trouble};
+use super::{Console, PageError};
 use axum::Router;
 use std::sync::Arc;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
         .merge(access::routes())
-        .merge(jump::routes())
+        .merge(palette::routes())
         .merge(groups::routes())
         .merge(brokers::routes())
         .merge(login::routes())
@@ -26,5 +26,5 @@ pub fn routes() -> Router<Arc<Console>> {
         .merge(queues::routes())
         .merge(topic::routes())
         .merge(topics::routes())
-        .fallback(async || Trouble::Missing("such page".to_owned()))
+        .fallback(async || PageError::NotFound("such page".to_owned()))
 }

@@ -1,15 +1,15 @@
 //! What the settings pages of topics, queues and brokers share.
 
-use crate::console::amounts::of_setting;
+use crate::console::format::setting_value;
 use askama::Template;
-use tidelog_client::{ConfigChange, ConfigExplained, ConfigSource};
+use tidelog_client::{ConfigChange, ConfigDescription, ConfigSource};
 use tidelog_values::units::plain_number;
 
 /// A table of settings, each with a link to the page that changes it.
 #[derive(Template)]
 #[template(path = "settings_table.html")]
 pub struct SettingsTable {
-    pub rows: Vec<ConfigExplained>,
+    pub rows: Vec<ConfigDescription>,
     /// The URL of the topic, queue or broker.
     pub resource_url: String,
     /// The source of the values that are set on this very resource.
@@ -18,7 +18,7 @@ pub struct SettingsTable {
 }
 
 /// Says where a value comes from.
-pub fn set_by(source: &ConfigSource) -> &'static str {
+pub fn source_label(source: &ConfigSource) -> &'static str {
     match source {
         ConfigSource::Topic => "this topic",
         ConfigSource::Group => "this queue",
@@ -48,7 +48,7 @@ pub fn read_change(name: &str, value: &str, reset: &str) -> Result<ConfigChange,
 pub fn display_value(name: &str, value: &str) -> String {
     match value {
         "" => "empty".to_owned(),
-        _ => of_setting(name, value).unwrap_or_else(|| value.to_owned()),
+        _ => setting_value(name, value).unwrap_or_else(|| value.to_owned()),
     }
 }
 

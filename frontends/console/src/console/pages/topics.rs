@@ -1,9 +1,9 @@
 //! The paginated list of topics.
 
-use super::topic::{Held, may_create};
-use crate::console::amounts::counted;
-use crate::console::{Console, Frame, Result, Section, Visit, encoded, render};
-use crate::{CLUSTER, Listed};
+use super::topic::{TopicSize, may_create};
+use crate::console::format::counted;
+use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
+use crate::{CLUSTER, TopicListing};
 use askama::Template;
 use axum::Router;
 use axum::extract::Query;
@@ -20,9 +20,9 @@ use tokio::time::timeout;
 
 const ROWS: usize = 50;
 /// The page waits at most this long for statistics.
-const FIGURES_LIMIT: Duration = Duration::from_secs(1);
+const STATS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout when sorting needs the statistics of all topics.
-const SORT_LIMIT: Duration = Duration::from_secs(5);
+const SORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The values of `sort` other than the default order by name.
 const BY_PARTITIONS: &str = "partitions";
 const BY_RECORDS: &str = "records";
@@ -34,7 +34,7 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Which {
+struct ListQuery {
     /// A substring of the name.
     find: String,
     /// By name, or by a column with the largest value first.
@@ -45,7 +45,7 @@ struct Which {
     page: Option<usize>,
 }
 
-impl Which {
+impl ListQuery {
     fn has_internal(&self) -> bool {
         self.internal == "shown"
     }
@@ -55,28 +55,28 @@ impl Which {
     }
 
     /// The statistic to sort by, if it must be fetched from the brokers.
-    fn figure(&self) -> Option<fn(&Held) -> Option<i64>> {
+    fn sort_key(&self) -> Option<fn(&TopicSize) -> Option<i64>> {
         match &*self.sort {
-            BY_RECORDS => Some(|held| held.records),
-            BY_SIZE => Some(|held| held.bytes),
+            BY_RECORDS => Some(|totals| totals.records),
+            BY_SIZE => Some(|totals| totals.bytes),
             _ => None,
         }
     }
 
     /// The URL of this list with another sort order or visibility of internal topics.
     fn with(&self, sort: &str, internal: bool) -> String {
-        let mut address = format!("/ui/topics?find={}", encoded(&self.find));
+        let mut url = format!("/ui/topics?find={}", encoded(&self.find));
         if !sort.is_empty() {
-            address += &format!("&sort={}", encoded(sort));
+            url += &format!("&sort={}", encoded(sort));
         }
         if internal {
-            address += "&internal=shown";
+            url += "&internal=shown";
         }
-        address
+        url
     }
 
     /// The matching topics in order, and the number of hidden internal topics.
-    fn choose(&self, mut topics: Vec<Listed>) -> (Vec<Listed>, usize) {
+    fn filter(&self, mut topics: Vec<TopicListing>) -> (Vec<TopicListing>, usize) {
         let find = self.find.trim().to_lowercase();
         topics.retain(|topic| find.is_empty() || topic.name.to_lowercase().contains(&find));
         let found = topics.len();
@@ -90,8 +90,8 @@ impl Which {
 }
 
 struct Row {
-    topic: Listed,
-    held: Held,
+    topic: TopicListing,
+    totals: TopicSize,
     is_compacted: bool,
 }
 
@@ -99,7 +99,7 @@ struct Row {
 #[template(path = "topics.html")]
 struct Page {
     frame: Frame,
-    which: Which,
+    query: ListQuery,
     /// The URL prefix for pagination links.
     base: String,
     rows: Vec<Row>,
@@ -116,40 +116,43 @@ struct Page {
 
 impl Page {
     /// Whether some statistics were not reported in time.
-    fn lacks_figures(&self) -> bool {
-        let mut held = self.rows.iter().map(|row| &row.held);
-        held.any(|held| held.records.is_none() || self.has_sizes && held.bytes.is_none())
+    fn lacks_stats(&self) -> bool {
+        let mut totals = self.rows.iter().map(|row| &row.totals);
+        totals.any(|totals| totals.records.is_none() || self.has_sizes && totals.bytes.is_none())
     }
 }
 
-async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
-    let topics = visit.console.house.topics(&visit.person);
-    let (topics, hidden) = which.choose(topics);
+async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
+    let topics = visit.console.broker.topics(&visit.user);
+    let (topics, hidden) = query.filter(topics);
     let found = topics.len();
     let pages = found.div_ceil(ROWS).max(1);
-    let page = which.page.unwrap_or(1).clamp(1, pages);
+    let page = query.page.unwrap_or(1).clamp(1, pages);
     let skipped = (page - 1) * ROWS;
-    let (mut rows, unsorted): (Vec<Row>, _) = match which.figure() {
-        Some(figure) => {
-            let mut all = with_figures(&visit, topics, SORT_LIMIT).await;
-            all.sort_by_key(|row| Reverse(figure(&row.held)));
-            let unsorted = all.iter().filter(|row| figure(&row.held).is_none()).count();
+    let (mut rows, unsorted): (Vec<Row>, _) = match query.sort_key() {
+        Some(sort_key) => {
+            let mut all = with_stats(&visit, topics, SORT_TIMEOUT).await;
+            all.sort_by_key(|row| Reverse(sort_key(&row.totals)));
+            let unsorted = all
+                .iter()
+                .filter(|row| sort_key(&row.totals).is_none())
+                .count();
             (all.into_iter().skip(skipped).take(ROWS).collect(), unsorted)
         }
         None => {
             let shown = topics.into_iter().skip(skipped).take(ROWS).collect();
-            (with_figures(&visit, shown, FIGURES_LIMIT).await, 0)
+            (with_stats(&visit, shown, STATS_TIMEOUT).await, 0)
         }
     };
     mark_compacted(&visit, &mut rows).await;
     let page = Page {
         frame: visit.frame(Section::Topics, "Topics"),
-        base: format!("{}&", which.with(&which.sort, which.has_internal())),
+        base: format!("{}&", query.with(&query.sort, query.has_internal())),
         rows,
         unsorted,
         has_sizes: visit.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)),
         may_create: may_create(&visit),
-        which,
+        query,
         found,
         hidden,
         page,
@@ -159,9 +162,9 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
 }
 
 /// Adds statistics to the rows. Topics are listed even if their statistics time out.
-async fn with_figures(visit: &Visit, topics: Vec<Listed>, limit: Duration) -> Vec<Row> {
+async fn with_stats(visit: &PageRequest, topics: Vec<TopicListing>, limit: Duration) -> Vec<Row> {
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let asked = async {
+    let request = async {
         let admin = visit.admin().await.ok()?;
         // The client keeps refreshing the metadata of topics requested by name, so request only a
         // few that way.
@@ -174,15 +177,15 @@ async fn with_figures(visit: &Visit, topics: Vec<Listed>, limit: Duration) -> Ve
             all
         };
         let contents = admin.contents(&known, limit).await;
-        let held = known
+        let totals = known
             .iter()
-            .map(|topic| (topic.name.clone(), Held::of(topic, &contents)));
-        Some(held.collect())
+            .map(|topic| (topic.name.clone(), TopicSize::of(topic, &contents)));
+        Some(totals.collect())
     };
-    let held = timeout(limit + limit / 2, asked).await;
-    let mut held: HashMap<String, Held> = held.ok().flatten().unwrap_or_default();
+    let totals = timeout(limit + limit / 2, request).await;
+    let mut totals: HashMap<String, TopicSize> = totals.ok().flatten().unwrap_or_default();
     let rows = topics.into_iter().map(|topic| Row {
-        held: held.remove(&topic.name).unwrap_or_default(),
+        totals: totals.remove(&topic.name).unwrap_or_default(),
         is_compacted: false,
         topic,
     });
@@ -190,18 +193,18 @@ async fn with_figures(visit: &Visit, topics: Vec<Listed>, limit: Duration) -> Ve
 }
 
 /// Needs the DescribeConfigs permission on each topic.
-async fn mark_compacted(visit: &Visit, rows: &mut [Row]) {
+async fn mark_compacted(visit: &PageRequest, rows: &mut [Row]) {
     let Ok(admin) = visit.admin().await else {
         return;
     };
     let admin = &admin;
-    let may_ask = |row: &&mut Row| {
+    let may_describe = |row: &&mut Row| {
         visit.may(
             Operation::DescribeConfigs,
             (ResourceType::Topic, &row.topic.name),
         )
     };
-    let each = rows.iter_mut().filter(may_ask).map(|row| async move {
+    let each = rows.iter_mut().filter(may_describe).map(|row| async move {
         let topic = ConfigResource::Topic(row.topic.name.clone());
         let settings = admin.describe_configs(&topic).await.unwrap_or_default();
         let policy = settings.into_iter().find(|s| s.name == "cleanup.policy");
@@ -209,15 +212,15 @@ async fn mark_compacted(visit: &Visit, rows: &mut [Row]) {
         row.is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
     });
     // On a timeout, show the list without these tags.
-    let _ = timeout(FIGURES_LIMIT, join_all(each.collect::<Vec<_>>())).await;
+    let _ = timeout(STATS_TIMEOUT, join_all(each.collect::<Vec<_>>())).await;
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn listed(name: &str, partitions: usize) -> Listed {
-        Listed {
+    fn listed(name: &str, partitions: usize) -> TopicListing {
+        TopicListing {
             name: name.to_owned(),
             partitions,
             replicas: 3,
@@ -225,7 +228,7 @@ mod tests {
         }
     }
 
-    fn chosen(which: &Which) -> (Vec<String>, usize) {
+    fn chosen(query: &ListQuery) -> (Vec<String>, usize) {
         let topics = [
             ("Orders", 3),
             ("__offsets", 50),
@@ -233,33 +236,33 @@ mod tests {
             ("users", 3),
         ];
         let topics = topics.map(|(name, partitions)| listed(name, partitions));
-        let (topics, hidden) = which.choose(topics.to_vec());
+        let (topics, hidden) = query.filter(topics.to_vec());
         (topics.into_iter().map(|topic| topic.name).collect(), hidden)
     }
 
     #[test]
     fn topics_are_found_by_part_of_their_name_in_any_case() {
         let find = " ORDERS ".to_owned();
-        let which = Which {
+        let query = ListQuery {
             find,
-            ..Which::default()
+            ..ListQuery::default()
         };
         assert_eq!(
-            chosen(&which),
+            chosen(&query),
             (vec!["Orders".into(), "orders-eu".into()], 0)
         );
     }
 
     #[test]
-    fn internal_topics_are_there_when_asked_for() {
-        let mut which = Which {
+    fn internal_topics_are_listed_on_request() {
+        let mut query = ListQuery {
             sort: BY_PARTITIONS.to_owned(),
-            ..Which::default()
+            ..ListQuery::default()
         };
-        let (names, hidden) = chosen(&which);
+        let (names, hidden) = chosen(&query);
         assert_eq!((&*names[0], names.len(), hidden), ("orders-eu", 3, 1));
-        which.internal = "shown".to_owned();
-        let (names, hidden) = chosen(&which);
+        query.internal = "shown".to_owned();
+        let (names, hidden) = chosen(&query);
         assert_eq!((&*names[0], names.len(), hidden), ("__offsets", 4, 0));
     }
 }

@@ -3,17 +3,17 @@
 //! Brokers only read forward, so reading backward uses windows that each end where the previous one
 //! began. The window size adapts to the records read so far.
 
-use super::Found;
+use super::RecordEntry;
 use std::ops::Range;
-use tidelog_client::{ConsumerRecord, Excerpt};
+use tidelog_client::{ConsumerRecord, RecordPage};
 
 /// The direction of reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum Direction {
     /// Newest first.
-    Back,
+    Backward,
     /// Oldest first.
-    On,
+    Forward,
 }
 
 /// The limits of one read.
@@ -29,9 +29,9 @@ const RECORD_BYTES: usize = 16;
 
 #[derive(Debug)]
 pub struct Cursor {
-    way: Way,
+    direction: Direction,
     step: Step,
-    left: Range<i64>,
+    remaining: Range<i64>,
     /// The number of offsets in the next backward window.
     window: i64,
     /// An offset at which an earlier read stopped for size, so records are known to precede it.
@@ -40,11 +40,11 @@ pub struct Cursor {
 
 impl Cursor {
     /// Reads `offsets` of a partition.
-    pub fn new(way: Way, step: Step, offsets: Range<i64>) -> Cursor {
+    pub fn new(direction: Direction, step: Step, offsets: Range<i64>) -> Cursor {
         Cursor {
-            way,
+            direction,
             step,
-            left: offsets,
+            remaining: offsets,
             // Start with the last batch, which shows how large records are.
             window: 1,
             floor: None,
@@ -52,21 +52,21 @@ impl Cursor {
     }
 
     pub fn is_done(&self) -> bool {
-        self.left.is_empty()
+        self.remaining.is_empty()
     }
 
     /// The offsets that have not been read yet.
-    pub fn left(&self) -> Range<i64> {
-        self.left.clone()
+    pub fn remaining(&self) -> Range<i64> {
+        self.remaining.clone()
     }
 
     /// The offset to read from next.
-    pub fn from(&self) -> i64 {
-        match self.way {
-            Way::On => self.left.start,
-            Way::Back => {
-                let end = self.left.end;
-                let begin = self.left.start.max(end - self.window);
+    pub fn next_offset(&self) -> i64 {
+        match self.direction {
+            Direction::Forward => self.remaining.start,
+            Direction::Backward => {
+                let end = self.remaining.end;
+                let begin = self.remaining.start.max(end - self.window);
                 // There may be a gap between those records and the end; bisect to find where it
                 // starts.
                 let floor = self.floor.filter(|floor| begin < *floor);
@@ -77,33 +77,36 @@ impl Cursor {
 
     /// Consumes the result of a read and returns its records in reading order. The result may be
     /// empty even though more remain.
-    pub fn take(&mut self, excerpt: Excerpt) -> Vec<Found> {
-        let from = self.from();
+    pub fn take(&mut self, page: RecordPage) -> Vec<RecordEntry> {
+        let from = self.next_offset();
         // Records past the end offset may belong to an open transaction.
-        self.left.end = self.left.end.min(excerpt.end_offset.max(self.left.start));
-        let reached = match excerpt.batches.is_empty() {
+        self.remaining.end = self
+            .remaining
+            .end
+            .min(page.end_offset.max(self.remaining.start));
+        let reached = match page.batches.is_empty() {
             true => i64::MAX,
-            false => excerpt.next_offset,
+            false => page.next_offset,
         };
-        match self.way {
-            Way::On => {
-                let read = self.left.start..reached.min(self.left.end);
-                self.left.start = read.end.max(self.left.start);
-                found(excerpt, &read)
+        match self.direction {
+            Direction::Forward => {
+                let read = self.remaining.start..reached.min(self.remaining.end);
+                self.remaining.start = read.end.max(self.remaining.start);
+                found(page, &read)
             }
-            Way::Back if reached < self.left.end => {
+            Direction::Backward if reached < self.remaining.end => {
                 self.floor = Some(reached);
                 if self.window <= self.step.offsets {
                     self.window = (reached - from).clamp(1, (self.window / 2).max(1));
                 }
                 Vec::new()
             }
-            Way::Back => {
-                let begin = from.min(excerpt.first_offset).max(self.left.start);
-                let read = begin.min(self.left.end)..self.left.end;
-                self.left.end = read.start;
-                let mut found = found(excerpt, &read);
-                self.learn(&read, &found);
+            Direction::Backward => {
+                let begin = from.min(page.first_offset).max(self.remaining.start);
+                let read = begin.min(self.remaining.end)..self.remaining.end;
+                self.remaining.end = read.start;
+                let mut found = found(page, &read);
+                self.adapt_window(&read, &found);
                 found.reverse();
                 found
             }
@@ -111,9 +114,9 @@ impl Cursor {
     }
 
     /// Sizes the next window from the records of the last one.
-    fn learn(&mut self, read: &Range<i64>, found: &[Found]) {
+    fn adapt_window(&mut self, read: &Range<i64>, found: &[RecordEntry]) {
         if found.is_empty() {
-            if self.floor.is_some_and(|floor| floor >= self.left.end) {
+            if self.floor.is_some_and(|floor| floor >= self.remaining.end) {
                 (self.floor, self.window) = (None, 1);
             } else {
                 // Compaction leaves gaps of any length.
@@ -138,11 +141,11 @@ pub fn size(record: &ConsumerRecord) -> usize {
     RECORD_BYTES + bytes(&record.key) + bytes(&record.value) + headers
 }
 
-fn found(excerpt: Excerpt, read: &Range<i64>) -> Vec<Found> {
-    let batches = excerpt.batches.into_iter();
+fn found(page: RecordPage, read: &Range<i64>) -> Vec<RecordEntry> {
+    let batches = page.batches.into_iter();
     let found = batches.flat_map(|batch| {
         let (compression, has_append_time) = (batch.compression, batch.has_append_time);
-        batch.records.into_iter().map(move |record| Found {
+        batch.records.into_iter().map(move |record| RecordEntry {
             record,
             compression,
             has_append_time,
@@ -168,7 +171,7 @@ mod tests {
 
         /// Each record is read once and in order, for any batch sizes and gaps.
         #[test]
-        fn both_ways_find_each_record_once(
+        fn both_directions_read_each_record_once(
             batches in proptest::collection::vec((0i64..2_000, 1usize..20, 0usize..300), 0..30),
             cut in (0i64..3_000, 0i64..3_000),
             bytes in 1usize..5_000,
@@ -181,32 +184,32 @@ mod tests {
                 model.write(&vec![vec![b'x'; size]; count]);
             }
             model.stable = model.end() - open.min(model.end());
-            let asked = cut.0.min(cut.1)..cut.0.max(cut.1).min(model.end());
+            let range = cut.0.min(cut.1)..cut.0.max(cut.1).min(model.end());
             let expected: Vec<i64> = model
                 .offsets()
-                .filter(|offset| asked.contains(offset) && *offset < model.stable)
+                .filter(|offset| range.contains(offset) && *offset < model.stable)
                 .collect();
             let step = Step { bytes, offsets };
-            for way in [Way::On, Way::Back] {
-                let mut cursor = Cursor::new(way, step, asked.clone());
+            for direction in [Direction::Forward, Direction::Backward] {
+                let mut cursor = Cursor::new(direction, step, range.clone());
                 let mut read = Vec::new();
                 let mut reads = 0;
                 while !cursor.is_done() {
-                    let found = cursor.take(model.read(cursor.from(), bytes));
+                    let found = cursor.take(model.read(cursor.next_offset(), bytes));
                     read.extend(found.iter().map(|found| found.record.offset));
                     reads += 1;
                     prop_assert!(reads < 3_000, "the cursor does not terminate: {cursor:?}");
                 }
-                if way == Way::Back {
+                if direction == Direction::Backward {
                     read.reverse();
                 }
-                prop_assert_eq!(&read, &expected, "{:?}", way);
+                prop_assert_eq!(&read, &expected, "{:?}", direction);
             }
         }
     }
 
     #[test]
-    fn the_way_back_takes_few_steps() {
+    fn reading_backward_takes_few_steps() {
         let mut model = Model::default();
         for _ in 0..10_000 {
             model.write(&[vec![b'x'; 100]]);
@@ -215,16 +218,20 @@ mod tests {
             bytes: 64 << 10,
             offsets: 50,
         };
-        let mut cursor = Cursor::new(Way::Back, step, 0..10_000);
-        let read = [(), ()].map(|()| cursor.take(model.read(cursor.from(), step.bytes)).len());
+        let mut cursor = Cursor::new(Direction::Backward, step, 0..10_000);
+        let read = [(), ()].map(|()| {
+            cursor
+                .take(model.read(cursor.next_offset(), step.bytes))
+                .len()
+        });
         assert_eq!(read, [1, 50]);
         // A huge gap is crossed in few reads.
         model.skip(1 << 40);
         model.write(&[vec![b'x'; 100]]);
-        let mut cursor = Cursor::new(Way::Back, step, 0..model.end());
+        let mut cursor = Cursor::new(Direction::Backward, step, 0..model.end());
         let mut reads = 0;
-        while cursor.left().end > 10_000 {
-            cursor.take(model.read(cursor.from(), step.bytes));
+        while cursor.remaining().end > 10_000 {
+            cursor.take(model.read(cursor.next_offset(), step.bytes));
             reads += 1;
         }
         assert!(reads < 60, "{reads}");

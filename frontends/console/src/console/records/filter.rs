@@ -1,9 +1,9 @@
 //! Search filters for records: text, a regular expression or a JSON condition. Filters have no side
 //! effects and run in time linear in the record's size.
 
-use super::Found;
+use super::RecordEntry;
 use super::path::Path;
-use super::shown::{Part, Shown, around, rendered, without_schema_id};
+use super::render::{Part, Rendered, around, rendered, without_schema_id};
 use regex::bytes::{Regex, RegexBuilder};
 use serde::Deserialize;
 use std::ops::Range;
@@ -41,14 +41,14 @@ impl Kind {
 }
 
 #[derive(Debug, Clone)]
-enum Sought {
+enum Matcher {
     Pattern(Regex),
     Value(Path),
 }
 
 #[derive(Debug, Clone)]
 pub struct Filter {
-    sought: Sought,
+    matcher: Matcher,
     pub in_keys: bool,
     pub in_values: bool,
     pub in_headers: bool,
@@ -57,10 +57,10 @@ pub struct Filter {
 /// The part of a record that matched, with surrounding text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Hit {
-    Key(Shown),
-    Value(Shown),
+    Key(Rendered),
+    Value(Rendered),
     /// The header's name and value.
-    Header(String, Shown),
+    Header(String, Rendered),
 }
 
 impl Filter {
@@ -69,9 +69,9 @@ impl Filter {
     /// # Errors
     /// Returns a message if the text is not valid for its kind.
     pub fn new(kind: Kind, text: &str) -> Result<Filter, String> {
-        let pattern = |pattern: &str, any_case| {
+        let pattern = |pattern: &str, ignore_case| {
             let built = RegexBuilder::new(pattern)
-                .case_insensitive(any_case)
+                .case_insensitive(ignore_case)
                 .size_limit(PATTERN_BYTES_MAX)
                 .dfa_size_limit(PATTERN_BYTES_MAX)
                 .build();
@@ -82,13 +82,13 @@ impl Filter {
                 error => format!("the regular expression is invalid: {error}"),
             })
         };
-        let sought = match kind {
-            Kind::Text => Sought::Pattern(pattern(&regex::escape(text), true)?),
-            Kind::Pattern => Sought::Pattern(pattern(text, false)?),
-            Kind::Json => Sought::Value(Path::parse(text)?),
+        let matcher = match kind {
+            Kind::Text => Matcher::Pattern(pattern(&regex::escape(text), true)?),
+            Kind::Pattern => Matcher::Pattern(pattern(text, false)?),
+            Kind::Json => Matcher::Value(Path::parse(text)?),
         };
         Ok(Filter {
-            sought,
+            matcher,
             in_keys: true,
             in_values: true,
             in_headers: true,
@@ -96,7 +96,7 @@ impl Filter {
     }
 
     /// The first match in a record.
-    pub fn find(&self, found: &Found) -> Option<Hit> {
+    pub fn find(&self, found: &RecordEntry) -> Option<Hit> {
         let record = &found.record;
         let key = record.key.as_ref().filter(|_| self.in_keys);
         let value = record.value.as_ref().filter(|_| self.in_values);
@@ -106,7 +106,7 @@ impl Filter {
             Some(Hit::Key(around(
                 key,
                 Part::Key,
-                self.place(key, Part::Key)?,
+                self.match_range(key, Part::Key)?,
             )))
         };
         let in_value = || {
@@ -114,24 +114,27 @@ impl Filter {
             Some(Hit::Value(around(
                 value,
                 Part::Value,
-                self.place(value, Part::Value)?,
+                self.match_range(value, Part::Value)?,
             )))
         };
         let in_header = || {
             headers.into_iter().find_map(|header| {
                 let value = header.value.as_deref().unwrap_or_default();
-                let by_name = || self.place(header.key.as_bytes(), Part::Value).map(|_| 0..0);
-                let place = self.place(value, Part::Value).or_else(by_name)?;
-                let shown = around(value, Part::Value, place);
+                let by_name = || {
+                    self.match_range(header.key.as_bytes(), Part::Value)
+                        .map(|_| 0..0)
+                };
+                let range = self.match_range(value, Part::Value).or_else(by_name)?;
+                let shown = around(value, Part::Value, range);
                 Some(Hit::Header(header.key.clone(), shown))
             })
         };
         in_key().or_else(in_value).or_else(in_header)
     }
 
-    fn place(&self, bytes: &[u8], part: Part) -> Option<Range<usize>> {
-        match &self.sought {
-            Sought::Pattern(pattern) => {
+    fn match_range(&self, bytes: &[u8], part: Part) -> Option<Range<usize>> {
+        match &self.matcher {
+            Matcher::Pattern(pattern) => {
                 let in_bytes = pattern.find(bytes).map(|found| found.range());
                 in_bytes.or_else(|| {
                     let displayed = rendered(bytes, part)?;
@@ -139,7 +142,7 @@ impl Filter {
                 })
             }
             // The match position is unknown, so show the start of the value.
-            Sought::Value(path) => path.is_in(without_schema_id(bytes)).then_some(0..0),
+            Matcher::Value(path) => path.matches(without_schema_id(bytes)).then_some(0..0),
         }
     }
 }
@@ -149,7 +152,7 @@ mod tests {
     use super::*;
     use tidelog_client::{ConsumerRecord, Header};
 
-    fn record() -> Found {
+    fn record() -> RecordEntry {
         let record = ConsumerRecord {
             topic: "t".into(),
             partition: 0,
@@ -162,7 +165,7 @@ mod tests {
                 value: Some("shop".into()),
             }],
         };
-        Found {
+        RecordEntry {
             record,
             compression: None,
             has_append_time: false,
@@ -170,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_finds_what_it_says() {
+    fn each_kind_matches_as_documented() {
         let hit = |kind, text: &str| Filter::new(kind, text).expect(text).find(&record());
         assert!(matches!(hit(Kind::Text, "key-"), Some(Hit::Key(shown)) if shown.hit == "Key-"));
         assert!(matches!(hit(Kind::Text, "tea"), Some(Hit::Value(shown)) if shown.hit == "Tea"));
@@ -199,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_that_are_left_out_are_not_looked_at() {
+    fn excluded_parts_are_not_searched() {
         let mut filter = Filter::new(Kind::Text, "17").expect("a text");
         filter.in_keys = false;
         assert!(matches!(filter.find(&record()), Some(Hit::Value(_))));
@@ -208,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_that_would_take_much_memory_are_refused() {
+    fn oversized_and_invalid_patterns_are_rejected() {
         let reason = Filter::new(Kind::Pattern, r"(\w{200}){200}").expect_err("too large");
         assert!(reason.contains("too large"), "{reason}");
         let reason = Filter::new(Kind::Pattern, "(").expect_err("invalid pattern");

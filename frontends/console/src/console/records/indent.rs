@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_deep_takes_no_more_room_than_others() {
+    fn indentation_depth_is_capped() {
         let deep = "[".repeat(60_000);
         assert!(indented(&deep).len() < 70 * deep.len());
     }

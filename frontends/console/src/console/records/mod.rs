@@ -1,27 +1,27 @@
 //! Reads and formats a topic's records for display.
 //!
-//! [`spans`] resolves offset ranges, [`cursor`] reads one partition in either direction, [`walk`]
-//! merges partitions into pages, and [`search`] scans them with a [`filter`]. [`shown`] renders
+//! [`spans`] resolves offset ranges, [`cursor`] reads one partition in either direction, [`merge`]
+//! merges partitions into pages, and [`search`] scans them with a [`filter`]. [`render`] renders
 //! keys and values as text, and [`row`] builds list rows.
 
 mod condition;
 pub mod cursor;
 pub mod filter;
 mod indent;
+pub mod merge;
 #[cfg(test)]
 mod model;
 mod path;
+pub mod render;
 pub mod row;
 pub mod search;
-pub mod shown;
 pub mod spans;
-pub mod walk;
 
 use tidelog_client::{Compression, ConsumerRecord};
 
 /// A record with metadata from its batch.
 #[derive(Debug, Clone)]
-pub struct Found {
+pub struct RecordEntry {
     pub record: ConsumerRecord,
     /// `None` if unknown.
     pub compression: Option<Compression>,

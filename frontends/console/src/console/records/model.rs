@@ -1,10 +1,10 @@
 //! An in-memory partition for tests: batches with gaps between them, read as a broker would.
 
-use super::walk::{Log, Read};
+use super::merge::{Log, Read};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use std::collections::BTreeMap;
-use tidelog_client::{ConsumerRecord, Error, ErrorCode, Excerpt, StoredBatch};
+use tidelog_client::{ConsumerRecord, Error, ErrorCode, RecordPage, StoredBatch};
 
 #[derive(Debug, Default, Clone)]
 pub struct Model {
@@ -33,11 +33,11 @@ impl Model {
     /// Like [`Model::write`], with the timestamp of the first record.
     pub fn write_at(&mut self, time_ms: i64, values: &[Vec<u8>]) {
         let base = self.end;
-        let records = values.iter().zip(0..).map(|(value, place)| ConsumerRecord {
+        let records = values.iter().zip(0..).map(|(value, index)| ConsumerRecord {
             topic: "t".into(),
             partition: 0,
-            offset: base + place,
-            timestamp_ms: time_ms + place,
+            offset: base + index,
+            timestamp_ms: time_ms + index,
             key: None,
             value: Some(value.clone().into()),
             headers: Vec::new(),
@@ -52,14 +52,14 @@ impl Model {
         records.map(|record| record.offset)
     }
 
-    pub fn read(&self, from: i64, bytes_max: usize) -> Excerpt {
+    pub fn read(&self, from: i64, bytes_max: usize) -> RecordPage {
         let last = |records: &[ConsumerRecord]| records.last().map_or(0, |record| record.offset);
-        let behind = self.batches.iter().filter(|(base, records)| {
-            let is_there = last(records) >= from;
-            is_there && *base < self.stable
+        let following = self.batches.iter().filter(|(base, records)| {
+            let reaches_start = last(records) >= from;
+            reaches_start && *base < self.stable
         });
         let mut bytes = 0;
-        let mut taken = behind.take_while(|(_, records)| {
+        let mut taken = following.take_while(|(_, records)| {
             let is_first = bytes == 0;
             bytes += records.iter().map(super::cursor::size).sum::<usize>();
             is_first || bytes <= bytes_max
@@ -67,7 +67,7 @@ impl Model {
         let first = taken.next();
         let all: Vec<_> = first.into_iter().chain(taken).collect();
         let end = from.max(self.stable);
-        Excerpt {
+        RecordPage {
             first_offset: all.first().map_or(end, |(base, _)| *base),
             next_offset: all.last().map_or(end, |(_, records)| last(records) + 1),
             end_offset: self.stable,

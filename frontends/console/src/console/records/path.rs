@@ -9,7 +9,7 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Step {
     Name(String),
-    Place(usize),
+    Index(usize),
     /// `*`: any key or index.
     Any,
 }
@@ -33,20 +33,20 @@ impl Path {
                  and one value, such as user.id = 17 or items[*].name != \"green tea\"."
             )
         };
-        let (place, condition) = Condition::split(text).ok_or_else(wrong)?;
-        let place = place.strip_prefix('$').unwrap_or(place);
+        let (segment, condition) = Condition::split(text).ok_or_else(wrong)?;
+        let segment = segment.strip_prefix('$').unwrap_or(segment);
         let mut steps = Vec::new();
-        for part in place.split('.') {
-            let (name, places) = part.split_at(part.find('[').unwrap_or(part.len()));
+        for part in segment.split('.') {
+            let (name, indexes) = part.split_at(part.find('[').unwrap_or(part.len()));
             match name {
                 "" => {}
                 "*" => steps.push(Step::Any),
                 name => steps.push(Step::Name(name.trim_matches(['"', '\'']).to_owned())),
             }
-            for place in places.split('[').skip(1) {
-                steps.push(match place.strip_suffix(']').ok_or_else(wrong)? {
+            for segment in indexes.split('[').skip(1) {
+                steps.push(match segment.strip_suffix(']').ok_or_else(wrong)? {
                     "*" => Step::Any,
-                    place => Step::Place(place.parse().map_err(|_| wrong())?),
+                    segment => Step::Index(segment.parse().map_err(|_| wrong())?),
                 });
             }
         }
@@ -57,8 +57,8 @@ impl Path {
     }
 
     /// Whether `json` has a matching value at the path. Invalid JSON never matches.
-    pub fn is_in(&self, json: &[u8]) -> bool {
-        let here = Here {
+    pub fn matches(&self, json: &[u8]) -> bool {
+        let here = PathVisitor {
             steps: &self.steps,
             condition: &self.condition,
         };
@@ -68,12 +68,12 @@ impl Path {
 }
 
 #[derive(Clone, Copy)]
-struct Here<'a> {
+struct PathVisitor<'a> {
     steps: &'a [Step],
     condition: &'a Condition,
 }
 
-impl<'de> DeserializeSeed<'de> for Here<'_> {
+impl<'de> DeserializeSeed<'de> for PathVisitor<'_> {
     type Value = bool;
 
     fn deserialize<D: Deserializer<'de>>(self, value: D) -> Result<bool, D::Error> {
@@ -87,7 +87,7 @@ impl<'de> DeserializeSeed<'de> for Here<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Here<'_> {
+impl<'de> Visitor<'de> for PathVisitor<'_> {
     type Value = bool;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -95,17 +95,17 @@ impl<'de> Visitor<'de> for Here<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<bool, A::Error> {
-        let mut is_there = false;
+        let mut is_match = false;
         while let Some(name) = map.next_key::<String>()? {
             match self.steps {
                 [Step::Any, rest @ ..] => {
-                    is_there |= map.next_value_seed(Here {
+                    is_match |= map.next_value_seed(PathVisitor {
                         steps: rest,
                         ..self
                     })?
                 }
-                [Step::Name(wanted), rest @ ..] if *wanted == name => {
-                    is_there |= map.next_value_seed(Here {
+                [Step::Name(expected), rest @ ..] if *expected == name => {
+                    is_match |= map.next_value_seed(PathVisitor {
                         steps: rest,
                         ..self
                     })?;
@@ -113,31 +113,30 @@ impl<'de> Visitor<'de> for Here<'_> {
                 _ => drop(map.next_value::<IgnoredAny>()?),
             }
         }
-        Ok(is_there)
+        Ok(is_match)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<bool, A::Error> {
-        let mut is_there = false;
-        for place in 0.. {
+        let mut is_match = false;
+        for segment in 0.. {
             let next = match self.steps {
-                [Step::Any, rest @ ..] => list.next_element_seed(Here {
+                [Step::Any, rest @ ..] => list.next_element_seed(PathVisitor {
                     steps: rest,
                     ..self
                 })?,
-                [Step::Place(wanted), rest @ ..] if *wanted == place => {
-                    list.next_element_seed(Here {
+                [Step::Index(expected), rest @ ..] if *expected == segment => list
+                    .next_element_seed(PathVisitor {
                         steps: rest,
                         ..self
-                    })?
-                }
+                    })?,
                 _ => list.next_element::<IgnoredAny>()?.map(|_| false),
             };
             match next {
-                Some(found) => is_there |= found,
+                Some(found) => is_match |= found,
                 None => break,
             }
         }
-        Ok(is_there)
+        Ok(is_match)
     }
 
     fn visit_bool<E>(self, _: bool) -> Result<bool, E> {
@@ -170,10 +169,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_found_at_its_place_only() {
+    fn a_value_matches_only_at_its_path() {
         let json = br#"{"user":{"id":17,"name":"Ann \"A\"","old":null},
                         "items":[{"sku":"a","n":1.50},{"sku":"b","tags":["x","y"]}],"id":3}"#;
-        for (text, is_there) in [
+        for (text, is_match) in [
             ("user.id = 17", true),
             ("$.user.id=17", true),
             ("id = 17", false),
@@ -190,17 +189,17 @@ mod tests {
             ("items[0].n = 1.5", true),
         ] {
             let path = Path::parse(text).expect(text);
-            assert_eq!(path.is_in(json), is_there, "{text}");
+            assert_eq!(path.matches(json), is_match, "{text}");
         }
         let path = Path::parse("id = 3").expect("a path");
-        assert!(!path.is_in(b"no json") && !path.is_in(b"[3]") && !path.is_in(br#"{"id":3"#));
+        assert!(!path.matches(b"no json") && !path.matches(b"[3]") && !path.matches(br#"{"id":3"#));
     }
 
     #[test]
     fn operators_compare_numbers_by_value_and_strings_as_text() {
         let json = br#"{"status":"new","total":10,"price":3.50,"id":9007199254740993,
                         "day":"2026-01-02","count":"12","tags":["a"],"ok":true}"#;
-        for (text, is_there) in [
+        for (text, is_match) in [
             (r#"status == "new""#, true),
             ("status = 'new'", true),
             (r#""status" = new"#, true),
@@ -222,12 +221,12 @@ mod tests {
             ("ok = true", true),
         ] {
             let path = Path::parse(text).expect(text);
-            assert_eq!(path.is_in(json), is_there, "{text}");
+            assert_eq!(path.matches(json), is_match, "{text}");
         }
     }
 
     #[test]
-    fn what_is_no_place_is_refused_with_an_example() {
+    fn an_invalid_condition_is_rejected_with_an_example() {
         for text in [
             "",
             "a",

@@ -1,9 +1,9 @@
 //! A record as a row of a list.
 
-use super::Found;
+use super::RecordEntry;
 use super::filter::Hit;
-use super::shown::{Form, Part, Shown, short};
-use crate::console::amounts::size;
+use super::render::{Form, Part, Rendered, short};
+use crate::console::format::size;
 use crate::console::time::Moment;
 
 /// The display formats of keys and values.
@@ -19,15 +19,15 @@ pub struct Row {
     pub offset: i64,
     /// `None` if the record has no timestamp, as in the oldest formats.
     pub time: Option<Moment>,
-    pub key: Option<Shown>,
+    pub key: Option<Rendered>,
     /// `None` for a tombstone.
-    pub value: Option<Shown>,
+    pub value: Option<Rendered>,
     /// The header that a search matched.
-    pub header: Option<(String, Shown)>,
+    pub header: Option<(String, Rendered)>,
 }
 
 impl Row {
-    pub fn of(found: &Found, forms: Forms) -> Row {
+    pub fn of(found: &RecordEntry, forms: Forms) -> Row {
         let record = &found.record;
         let short = |bytes: &Option<bytes::Bytes>, part, form| {
             let bytes = bytes.as_ref()?;
@@ -44,7 +44,7 @@ impl Row {
     }
 
     /// A row with a search match highlighted.
-    pub fn of_hit(found: &Found, hit: Hit) -> Row {
+    pub fn of_hit(found: &RecordEntry, hit: Hit) -> Row {
         let row = Row::of(found, Forms::default());
         match hit {
             Hit::Key(key) => Row {

@@ -1,11 +1,11 @@
 //! Searches a topic in small steps with pauses between them, so that producers take priority. A
 //! search stops when its budget is spent, and reports where to resume.
 
-use super::Found;
-use super::cursor::{Cursor, Step, Way, size};
+use super::RecordEntry;
+use super::cursor::{Cursor, Direction, Step, size};
 use super::filter::{Filter, Hit};
+use super::merge::Log;
 use super::spans::Spans;
-use super::walk::Log;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,10 +17,10 @@ const STEP: Step = Step {
     offsets: 1 << 20,
 };
 /// A pause lasts this many times as long as the preceding step.
-const REST: u32 = 2;
+const PAUSE_FACTOR: u32 = 2;
 /// Caps the pause. Longer pauses would waste time, because a slow response may only mean that the
 /// broker was waiting for others.
-const REST_MAX: Duration = Duration::from_millis(200);
+const MAX_PAUSE: Duration = Duration::from_millis(200);
 
 /// Limits that stop a search before the end of the topic.
 #[derive(Debug, Clone, Copy)]
@@ -32,7 +32,7 @@ pub struct Budget {
 
 /// Why a search stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum End {
+pub enum StopReason {
     /// All records were searched.
     All,
     Time,
@@ -52,20 +52,20 @@ pub struct Progress {
     pub time_ms: Option<i64>,
 }
 
-struct Lane {
+struct PartitionScan {
     cursor: Cursor,
     /// The timestamp of the last record read. The partition that lags furthest is read next.
     time_ms: Option<i64>,
     /// The resume offset, if it differs from the cursor's position.
-    goes_on: Option<i64>,
+    resume_at: Option<i64>,
 }
 
 pub struct Search {
     log: Arc<dyn Log>,
     filter: Arc<Filter>,
-    way: Way,
+    direction: Direction,
     budget: Budget,
-    lanes: BTreeMap<i32, Lane>,
+    scans: BTreeMap<i32, PartitionScan>,
     offsets: i64,
     started: Instant,
     progress: Progress,
@@ -77,42 +77,44 @@ impl Search {
     pub fn new(
         log: Arc<dyn Log>,
         filter: Filter,
-        way: Way,
+        direction: Direction,
         spans: &Spans,
         budget: Budget,
     ) -> Search {
-        let lanes = spans.iter().map(|(&partition, span)| {
-            let lane = Lane {
-                cursor: Cursor::new(way, STEP, span.clone()),
+        let scans = spans.iter().map(|(&partition, span)| {
+            let scan = PartitionScan {
+                cursor: Cursor::new(direction, STEP, span.clone()),
                 time_ms: None,
-                goes_on: None,
+                resume_at: None,
             };
-            (partition, lane)
+            (partition, scan)
         });
         let mut search = Search {
             log,
             filter: Arc::new(filter),
-            way,
+            direction,
             budget,
-            lanes: lanes.collect(),
+            scans: scans.collect(),
             offsets: 0,
             started: Instant::now(),
             progress: Progress::default(),
             failed: Vec::new(),
         };
-        search.offsets = search.left();
+        search.offsets = search.remaining();
         search
     }
 
-    fn left(&self) -> i64 {
-        let left = self.lanes.values().map(|lane| lane.cursor.left());
-        left.map(|left| (left.end - left.start).max(0)).sum()
+    fn remaining(&self) -> i64 {
+        let remaining = self.scans.values().map(|scan| scan.cursor.remaining());
+        remaining
+            .map(|remaining| (remaining.end - remaining.start).max(0))
+            .sum()
     }
 
     pub fn progress(&self) -> Progress {
         let percent = match self.offsets {
             0 => 100,
-            offsets => ((offsets - self.left()) as f64 / offsets as f64 * 100.0) as u8,
+            offsets => ((offsets - self.remaining()) as f64 / offsets as f64 * 100.0) as u8,
         };
         Progress {
             percent: percent.min(100),
@@ -121,29 +123,29 @@ impl Search {
     }
 
     /// Why the search has stopped, or `None` if it can continue.
-    pub fn end(&self) -> Option<End> {
+    pub fn end(&self) -> Option<StopReason> {
         let Budget { time, bytes, hits } = self.budget;
         if self.progress.hits >= hits {
-            return Some(End::Hits);
+            return Some(StopReason::Hits);
         }
         if self.next().is_none() {
-            return Some(End::All);
+            return Some(StopReason::All);
         }
         if self.progress.bytes >= bytes {
-            return Some(End::Bytes);
+            return Some(StopReason::Bytes);
         }
-        (self.started.elapsed() >= time).then_some(End::Time)
+        (self.started.elapsed() >= time).then_some(StopReason::Time)
     }
 
     /// The offset at which to resume in each partition.
     pub fn marks(&self) -> BTreeMap<i32, i64> {
-        let marks = self.lanes.iter().map(|(&partition, lane)| {
-            let left = lane.cursor.left();
-            let here = match self.way {
-                Way::Back => left.end,
-                Way::On => left.start,
+        let marks = self.scans.iter().map(|(&partition, scan)| {
+            let remaining = scan.cursor.remaining();
+            let position = match self.direction {
+                Direction::Backward => remaining.end,
+                Direction::Forward => remaining.start,
             };
-            (partition, lane.goes_on.unwrap_or(here))
+            (partition, scan.resume_at.unwrap_or(position))
         });
         marks.collect()
     }
@@ -153,16 +155,16 @@ impl Search {
         let has_failed =
             |partition: &i32| self.failed.iter().any(|(failed, _)| failed == partition);
         let open = self
-            .lanes
+            .scans
             .iter()
-            .filter(|(partition, lane)| !lane.cursor.is_done() && !has_failed(partition));
+            .filter(|(partition, scan)| !scan.cursor.is_done() && !has_failed(partition));
         // A partition that has not been read yet comes first.
-        let behind = |lane: &Lane| match (self.way, lane.time_ms) {
+        let priority = |scan: &PartitionScan| match (self.direction, scan.time_ms) {
             (_, None) => i64::MIN,
-            (Way::Back, Some(time)) => time.saturating_neg(),
-            (Way::On, Some(time)) => time,
+            (Direction::Backward, Some(time)) => time.saturating_neg(),
+            (Direction::Forward, Some(time)) => time,
         };
-        let next = open.min_by_key(|(_, lane)| behind(lane));
+        let next = open.min_by_key(|(_, scan)| priority(scan));
         next.map(|(partition, _)| *partition)
     }
 
@@ -170,23 +172,26 @@ impl Search {
     ///
     /// # Errors
     /// Fails if the read fails as a whole.
-    pub async fn step(&mut self) -> Result<Vec<(Found, Hit)>> {
+    pub async fn step(&mut self) -> Result<Vec<(RecordEntry, Hit)>> {
         let Some(partition) = self.next() else {
             return Ok(Vec::new());
         };
         let started = Instant::now();
-        let from = self.lanes.get(&partition).map_or(0, |l| l.cursor.from());
+        let from = self
+            .scans
+            .get(&partition)
+            .map_or(0, |l| l.cursor.next_offset());
         let read = self.log.read(&[(partition, from)], STEP.bytes).await?;
         let mut hits = Vec::new();
-        for (partition, excerpt) in read {
-            let Some(lane) = self.lanes.get_mut(&partition) else {
+        for (partition, page) in read {
+            let Some(scan) = self.scans.get_mut(&partition) else {
                 continue;
             };
-            match excerpt {
-                Ok(excerpt) => {
-                    let found = lane.cursor.take(excerpt);
+            match page {
+                Ok(page) => {
+                    let found = scan.cursor.take(page);
                     let last = found.last().map(|found| found.record.timestamp_ms);
-                    lane.time_ms = last.or(lane.time_ms);
+                    scan.time_ms = last.or(scan.time_ms);
                     self.progress.time_ms = last.or(self.progress.time_ms);
                     self.progress.records += found.len() as u64;
                     self.progress.bytes += found.iter().map(|f| size(&f.record)).sum::<usize>();
@@ -195,30 +200,30 @@ impl Search {
                 Err(error) => self.failed.push((partition, error)),
             }
         }
-        self.give(partition, &mut hits);
-        let rest = started.elapsed() * REST;
-        tokio::time::sleep(rest.min(REST_MAX)).await;
+        self.apply_hit_limit(partition, &mut hits);
+        let pause = started.elapsed() * PAUSE_FACTOR;
+        tokio::time::sleep(pause.min(MAX_PAUSE)).await;
         Ok(hits)
     }
 
     /// Drops the hits that exceed the budget. A resumed search finds them again.
-    fn give(&mut self, partition: i32, hits: &mut Vec<(Found, Hit)>) {
+    fn apply_hit_limit(&mut self, partition: i32, hits: &mut Vec<(RecordEntry, Hit)>) {
         hits.truncate(self.budget.hits - self.progress.hits);
         self.progress.hits += hits.len();
         if self.progress.hits == self.budget.hits
             && let Some((last, _)) = hits.last()
-            && let Some(lane) = self.lanes.get_mut(&partition)
+            && let Some(scan) = self.scans.get_mut(&partition)
         {
-            lane.goes_on = Some(match self.way {
-                Way::Back => last.record.offset,
-                Way::On => last.record.offset + 1,
+            scan.resume_at = Some(match self.direction {
+                Direction::Backward => last.record.offset,
+                Direction::Forward => last.record.offset + 1,
             });
         }
     }
 }
 
 /// Applies the filter on a blocking thread, because it may be slow.
-async fn matching(filter: Arc<Filter>, found: Vec<Found>) -> Vec<(Found, Hit)> {
+async fn matching(filter: Arc<Filter>, found: Vec<RecordEntry>) -> Vec<(RecordEntry, Hit)> {
     let matching = tokio::task::spawn_blocking(move || {
         let hits = found.into_iter().filter_map(|found| {
             let hit = filter.find(&found)?;
@@ -259,74 +264,77 @@ mod tests {
 
     fn search(
         topic: &Arc<BTreeMap<i32, Model>>,
-        way: Way,
+        direction: Direction,
         spans: &Spans,
         budget: Budget,
     ) -> Search {
         let filter = Filter::new(Kind::Pattern, "/[0-9]*0$").expect("a pattern");
-        Search::new(topic.clone(), filter, way, spans, budget)
+        Search::new(topic.clone(), filter, direction, spans, budget)
     }
 
     #[tokio::test]
-    async fn a_search_goes_on_where_it_stopped_and_finds_each_hit_once() {
+    async fn a_resumed_search_finds_each_hit_once() {
         let (topic, all) = topic();
-        for way in [Way::Back, Way::On] {
+        for direction in [Direction::Backward, Direction::Forward] {
             let mut spans = all.clone();
             let mut hits = Vec::new();
             loop {
-                let mut search = search(&topic, way, &spans, BUDGET);
+                let mut search = search(&topic, direction, &spans, BUDGET);
                 while search.end().is_none() {
                     let found = search.step().await.expect("hits");
-                    let places = found.iter().map(|(found, _)| found.record.value.clone());
-                    hits.extend(places.flatten());
+                    let values = found.iter().map(|(found, _)| found.record.value.clone());
+                    hits.extend(values.flatten());
                 }
                 assert!(search.progress().hits <= BUDGET.hits);
-                if search.end() == Some(End::All) {
+                if search.end() == Some(StopReason::All) {
                     assert_eq!(search.progress().percent, 100);
                     break;
                 }
-                assert_eq!(search.end(), Some(End::Hits));
-                spans = beyond(&spans, &search.marks(), way);
+                assert_eq!(search.end(), Some(StopReason::Hits));
+                spans = beyond(&spans, &search.marks(), direction);
             }
-            assert_eq!(hits.len(), 40, "{way:?}");
+            assert_eq!(hits.len(), 40, "{direction:?}");
             hits.sort();
             hits.dedup();
-            assert_eq!(hits.len(), 40, "{way:?}");
+            assert_eq!(hits.len(), 40, "{direction:?}");
         }
     }
 
     #[tokio::test]
-    async fn a_search_ends_with_its_budget() {
+    async fn a_search_stops_when_its_budget_is_spent() {
         let (topic, spans) = topic();
         let little = Budget {
             bytes: 1,
             hits: 1_000,
             ..BUDGET
         };
-        let mut search = search(&topic, Way::On, &spans, little);
+        let mut search = search(&topic, Direction::Forward, &spans, little);
         search.step().await.expect("a step");
-        assert_eq!(search.end(), Some(End::Bytes));
+        assert_eq!(search.end(), Some(StopReason::Bytes));
         let short = Budget {
             time: Duration::ZERO,
             ..BUDGET
         };
-        let search = self::search(&topic, Way::On, &spans, short);
-        assert_eq!(search.end(), Some(End::Time));
+        let search = self::search(&topic, Direction::Forward, &spans, short);
+        assert_eq!(search.end(), Some(StopReason::Time));
     }
 
     #[tokio::test]
-    async fn a_partition_that_cannot_be_read_does_not_end_it() {
+    async fn an_unreadable_partition_does_not_stop_the_search() {
         let (topic, mut spans) = topic();
         spans.insert(7, 0..100);
         let budget = Budget {
             hits: 100,
             ..BUDGET
         };
-        let mut search = search(&topic, Way::Back, &spans, budget);
+        let mut search = search(&topic, Direction::Backward, &spans, budget);
         while search.end().is_none() {
             search.step().await.expect("a step");
         }
-        assert_eq!((search.end(), search.progress().hits), (Some(End::All), 40));
+        assert_eq!(
+            (search.end(), search.progress().hits),
+            (Some(StopReason::All), 40)
+        );
         assert_eq!(search.failed.len(), 1);
     }
 }

@@ -1,8 +1,8 @@
 //! The offset ranges to read: of one or all partitions, from a position that the user typed, or
 //! before or after another page.
 
-use super::cursor::Way;
-use crate::console::{Result, Trouble};
+use super::cursor::Direction;
+use crate::console::{PageError, Result};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{Admin, PartitionContents, StartPosition, TopicInfo, TopicPartition};
 use tidelog_values::clock::now_ms;
-use tidelog_values::position::{Place, place};
+use tidelog_values::position::{Position, parse_position};
 
 /// Half-open ranges of offsets, by partition.
 pub type Spans = BTreeMap<i32, Range<i64>>;
@@ -19,7 +19,7 @@ pub type Spans = BTreeMap<i32, Range<i64>>;
 pub type Contents = BTreeMap<TopicPartition, PartitionContents>;
 
 /// A leader that does not respond within this time is skipped.
-const ENDS_LIMIT: Duration = Duration::from_secs(3);
+const OFFSETS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The offset ranges of one partition or of all. `known` holds what leaders have already reported.
 /// Partitions whose leaders do not respond are omitted.
@@ -36,24 +36,24 @@ pub async fn all(
         && topic.partition(partition).is_none()
     {
         let what = format!("partition {partition} of topic {}", topic.name);
-        return Err(Trouble::Missing(what));
+        return Err(PageError::NotFound(what));
     }
     let led = topic.partitions.iter().filter(|p| p.leader.is_some());
-    let asked_again;
+    let refetched;
     let contents = match known.len() < led.count() {
         false => known,
         true => {
             let topics = std::slice::from_ref(topic);
-            asked_again = admin.contents(topics, ENDS_LIMIT).await;
-            &asked_again
+            refetched = admin.contents(topics, OFFSETS_TIMEOUT).await;
+            &refetched
         }
     };
-    let spans = contents.iter().map(|(place, contents)| {
+    let spans = contents.iter().map(|(position, contents)| {
         let span = contents.start_offset..contents.end_offset;
-        (place.partition, span)
+        (position.partition, span)
     });
-    let wanted = spans.filter(|(index, _)| partition.is_none_or(|wanted| wanted == *index));
-    Ok(wanted.collect())
+    let selected = spans.filter(|(index, _)| partition.is_none_or(|selected| selected == *index));
+    Ok(selected.collect())
 }
 
 /// Resolves a position typed by the user to an offset in each partition.
@@ -67,14 +67,14 @@ pub async fn find(
     spans: &Spans,
     text: &str,
 ) -> Result<Result<BTreeMap<i32, i64>, String>> {
-    let place = match place(text.trim()) {
-        Ok(place) => place,
+    let position = match parse_position(text.trim()) {
+        Ok(position) => position,
         Err(reason) => return Ok(Err(format!("Invalid position “{}”: {reason}", text.trim()))),
     };
-    let time = match place {
-        Place::Time(ms) => ms,
-        Place::Ago(ms) => (now_ms() - ms).max(0),
-        place => return Ok(Ok(by_offset(spans, place))),
+    let time = match position {
+        Position::Time(ms) => ms,
+        Position::Ago(ms) => (now_ms() - ms).max(0),
+        position => return Ok(Ok(by_offset(spans, position))),
     };
     let at = |&partition: &i32| (topic.to_owned(), partition, StartPosition::Timestamp(time));
     let found = admin.offsets(spans.keys().map(at)).await?;
@@ -84,12 +84,12 @@ pub async fn find(
         .collect()))
 }
 
-fn by_offset(spans: &Spans, place: Place) -> BTreeMap<i32, i64> {
-    let offset = |span: &Range<i64>| match place {
-        Place::Earliest => span.start,
-        Place::Offset(offset) | Place::Forward(offset) => offset,
-        Place::Back(count) => span.end.saturating_sub(count),
-        Place::Latest | Place::Time(_) | Place::Ago(_) => span.end,
+fn by_offset(spans: &Spans, position: Position) -> BTreeMap<i32, i64> {
+    let offset = |span: &Range<i64>| match position {
+        Position::Earliest => span.start,
+        Position::Offset(offset) | Position::Forward(offset) => offset,
+        Position::Back(count) => span.end.saturating_sub(count),
+        Position::Latest | Position::Time(_) | Position::Ago(_) => span.end,
     };
     let offsets = spans.iter().map(|(&partition, span)| {
         let offset = offset(span).clamp(span.start, span.end.max(span.start));
@@ -122,17 +122,17 @@ pub fn read_marks(text: &str) -> BTreeMap<i32, i64> {
 /// The part of `spans` before or after `marks`. A partition without a mark counts as entirely
 /// newer.
 #[must_use]
-pub fn beyond(spans: &Spans, marks: &BTreeMap<i32, i64>, way: Way) -> Spans {
+pub fn beyond(spans: &Spans, marks: &BTreeMap<i32, i64>, direction: Direction) -> Spans {
     let beyond = spans.iter().map(|(&partition, span)| {
         let (start, end) = (span.start, span.end.max(span.start));
         let mark = marks
             .get(&partition)
             .map_or(start, |&m| m.clamp(start, end));
-        let left = match way {
-            Way::Back => start..mark,
-            Way::On => mark..end,
+        let remaining = match direction {
+            Direction::Backward => start..mark,
+            Direction::Forward => mark..end,
         };
-        (partition, left)
+        (partition, remaining)
     });
     beyond.collect()
 }
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_are_read_as_they_were_written() {
+    fn marks_round_trip() {
         let offsets = BTreeMap::from([(0, 17), (3, 0), (12, i64::MAX)]);
         let text = marks(offsets.clone());
         assert_eq!(text, "0-17_3-0_12-9223372036854775807");
@@ -151,17 +151,17 @@ mod tests {
     }
 
     #[test]
-    fn what_is_beyond_marks_never_leaves_what_is_kept() {
+    fn ranges_beyond_marks_stay_within_the_log() {
         let spans = Spans::from([(0, 10..20), (1, 10..20), (2, 0..5)]);
         let marks = BTreeMap::from([(0, 15), (1, 3)]);
-        let back = beyond(&spans, &marks, Way::Back);
+        let back = beyond(&spans, &marks, Direction::Backward);
         assert_eq!(back, Spans::from([(0, 10..15), (1, 10..10), (2, 0..0)]));
-        let on = beyond(&spans, &marks, Way::On);
+        let on = beyond(&spans, &marks, Direction::Forward);
         assert_eq!(on, Spans::from([(0, 15..20), (1, 10..20), (2, 0..5)]));
     }
 
     #[test]
-    fn places_are_kept_within_a_partition() {
+    fn positions_are_clamped_to_the_partition() {
         let spans = Spans::from([(0, 10..20), (1, 0..3)]);
         for (text, offsets) in [
             ("earliest", [10, 0]),
@@ -169,7 +169,7 @@ mod tests {
             ("12", [12, 3]),
             ("-5", [15, 0]),
         ] {
-            let found = by_offset(&spans, place(text).expect("a position"));
+            let found = by_offset(&spans, parse_position(text).expect("a position"));
             assert_eq!(found.into_values().collect::<Vec<_>>(), offsets, "{text}");
         }
     }

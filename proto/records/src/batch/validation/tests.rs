@@ -136,7 +136,7 @@ proptest! {
     /// The result depends on neither the codec nor chunk boundaries, and accepted records are
     /// readable.
     #[test]
-    fn a_changed_byte_gets_one_verdict(position in 0usize..33, byte in any::<u8>()) {
+    fn a_changed_byte_gives_the_same_result_in_every_codec(position in 0usize..33, byte in any::<u8>()) {
         let mut records = record(&[0, 1, 2, b'v', 2, 2, b'k', 1]).repeat(3);
         records[position] = byte;
         let batches = batches(3, &records);

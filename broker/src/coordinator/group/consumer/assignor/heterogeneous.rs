@@ -16,8 +16,8 @@ pub fn assign(group: &GroupSpec<'_>) -> BTreeMap<String, Partitions> {
         let Some(previous) = spec.previous else {
             continue;
         };
-        for partition in model.free_of(member, previous) {
-            model.give(partition, member);
+        for partition in model.retainable(member, previous) {
+            model.assign_to(partition, member);
         }
     }
 
@@ -28,7 +28,7 @@ pub fn assign(group: &GroupSpec<'_>) -> BTreeMap<String, Partitions> {
             if model.owner(partition).is_none()
                 && let Some(member) = least_loaded(&model, *topic)
             {
-                model.give(partition, member);
+                model.assign_to(partition, member);
             }
         }
     }
@@ -76,7 +76,7 @@ fn balance_topic(model: &mut Model<'_>, topic: usize) -> bool {
         let Some(partition) = owned.get_mut(&most).and_then(Vec::pop) else {
             return moved;
         };
-        model.give(partition, least);
+        model.assign_to(partition, least);
         owned.entry(least).or_default().push(partition);
         moved = true;
     }

@@ -66,7 +66,7 @@ impl Assignor {
         }
     }
 
-    pub fn named(name: &str) -> Option<Assignor> {
+    pub fn from_name(name: &str) -> Option<Assignor> {
         Assignor::ALL.into_iter().find(|a| a.name() == name)
     }
 

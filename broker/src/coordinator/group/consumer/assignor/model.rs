@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// The owner of an unassigned partition.
-const NOBODY: usize = usize::MAX;
+const UNASSIGNED: usize = usize::MAX;
 
 /// A topic's range in the list of all partitions, which is ordered by topic and then by partition.
 pub struct Slice {
@@ -52,7 +52,7 @@ impl<'a> Model<'a> {
             members: group.members.keys().copied().collect(),
             topics,
             subscribers: by_topic.into_values().collect(),
-            owner: vec![NOBODY; end],
+            owner: vec![UNASSIGNED; end],
             load: vec![0; group.members.len()],
         }
     }
@@ -67,7 +67,7 @@ impl<'a> Model<'a> {
 
     /// The partitions of `previous` that `member` can keep: they still exist, are subscribed to,
     /// and are still unassigned.
-    pub fn free_of(&self, member: usize, previous: &Partitions) -> Vec<usize> {
+    pub fn retainable(&self, member: usize, previous: &Partitions) -> Vec<usize> {
         let mut found = Vec::new();
         for (topic, partitions) in previous {
             let Ok(at) = self.topics.binary_search_by_key(topic, |s| s.id) else {
@@ -82,14 +82,14 @@ impl<'a> Model<'a> {
                     .iter()
                     .filter_map(|p| usize::try_from(*p).ok())
                     .map(|p| slice.start + p)
-                    .filter(|p| *p < slice.end && self.owner[*p] == NOBODY),
+                    .filter(|p| *p < slice.end && self.owner[*p] == UNASSIGNED),
             );
         }
         found
     }
 
     /// Assigns a partition to a member, taking it from its current owner.
-    pub fn give(&mut self, partition: usize, member: usize) {
+    pub fn assign_to(&mut self, partition: usize, member: usize) {
         if let Some(before) = self.owner(partition) {
             self.load[before] -= 1;
         }
@@ -98,7 +98,7 @@ impl<'a> Model<'a> {
     }
 
     pub fn owner(&self, partition: usize) -> Option<usize> {
-        Some(self.owner[partition]).filter(|o| *o != NOBODY)
+        Some(self.owner[partition]).filter(|o| *o != UNASSIGNED)
     }
 
     /// Returns the assignment of every member.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// A test group: topic sizes, and members with their subscriptions and previous assignments.
 #[derive(Debug, Clone)]
-struct Given {
+struct TestGroup {
     topics: Vec<u32>,
     members: Vec<(BTreeSet<usize>, Partitions)>,
 }
@@ -17,10 +17,10 @@ fn member(index: usize) -> String {
     format!("member-{index:04}")
 }
 
-fn run(given: &Given, assignor: Assignor) -> BTreeMap<String, Partitions> {
-    let names: Vec<String> = (0..given.members.len()).map(member).collect();
+fn run(group: &TestGroup, assignor: Assignor) -> BTreeMap<String, Partitions> {
+    let names: Vec<String> = (0..group.members.len()).map(member).collect();
     let spec = GroupSpec {
-        members: given
+        members: group
             .members
             .iter()
             .enumerate()
@@ -33,7 +33,7 @@ fn run(given: &Given, assignor: Assignor) -> BTreeMap<String, Partitions> {
                 (names[i].as_str(), spec)
             })
             .collect(),
-        topics: given
+        topics: group
             .topics
             .iter()
             .enumerate()
@@ -48,12 +48,12 @@ fn count(assigned: &Partitions) -> usize {
 }
 
 /// Every partition of every subscribed topic has exactly one owner, which is subscribed to it.
-fn check_complete(given: &Given, assigned: &BTreeMap<String, Partitions>) {
-    assert_eq!(assigned.len(), given.members.len());
-    for (t, partitions) in given.topics.iter().enumerate() {
-        let subscribed = given.members.iter().any(|(topics, _)| topics.contains(&t));
+fn check_complete(group: &TestGroup, assigned: &BTreeMap<String, Partitions>) {
+    assert_eq!(assigned.len(), group.members.len());
+    for (t, partitions) in group.topics.iter().enumerate() {
+        let subscribed = group.members.iter().any(|(topics, _)| topics.contains(&t));
         let mut owners = BTreeMap::new();
-        for (m, (topics, _)) in given.members.iter().enumerate() {
+        for (m, (topics, _)) in group.members.iter().enumerate() {
             for p in assigned[&member(m)].get(&topic(t)).into_iter().flatten() {
                 assert!(topics.contains(&t), "member {m} is not subscribed to {t}");
                 assert!(owners.insert(*p, m).is_none(), "{t}-{p} has two owners");
@@ -66,7 +66,7 @@ fn check_complete(given: &Given, assigned: &BTreeMap<String, Partitions>) {
 }
 
 /// Generates a group whose members have disjoint previous assignments.
-fn arb_given(homogeneous: bool) -> impl Strategy<Value = Given> {
+fn arb_group(homogeneous: bool) -> impl Strategy<Value = TestGroup> {
     (prop::collection::vec(1u32..12, 1..6), 1usize..9).prop_flat_map(move |(topics, members)| {
         let all = topics.len();
         let subscription = prop::collection::btree_set(0..all, 0..=all);
@@ -94,16 +94,16 @@ fn arb_given(homogeneous: bool) -> impl Strategy<Value = Given> {
                             .insert((i % 14) as i32);
                     }
                 }
-                Given { topics, members }
+                TestGroup { topics, members }
             })
     })
 }
 
 /// The number of partitions that moved or were newly assigned.
-fn movements(given: &Given, assigned: &BTreeMap<String, Partitions>) -> usize {
-    (0..given.members.len())
+fn movements(group: &TestGroup, assigned: &BTreeMap<String, Partitions>) -> usize {
+    (0..group.members.len())
         .map(|m| {
-            let previous = &given.members[m].1;
+            let previous = &group.members[m].1;
             assigned[&member(m)]
                 .iter()
                 .flat_map(|(t, ps)| ps.iter().map(move |p| (t, p)))
@@ -115,18 +115,18 @@ fn movements(given: &Given, assigned: &BTreeMap<String, Partitions>) -> usize {
 
 /// The minimum number of movements for a balanced assignment, where each member keeps as many
 /// partitions as it can.
-fn least_movements(given: &Given) -> usize {
-    let members = given.members.len();
-    let common = &given.members[0].0;
-    let total: usize = common.iter().map(|t| given.topics[*t] as usize).sum();
+fn least_movements(group: &TestGroup) -> usize {
+    let members = group.members.len();
+    let common = &group.members[0].0;
+    let total: usize = common.iter().map(|t| group.topics[*t] as usize).sum();
     let (quota, mut extra) = (total / members, total % members);
     let mut kept = 0;
-    for (_, previous) in &given.members {
+    for (_, previous) in &group.members {
         let valid = previous
             .iter()
             .map(|(t, ps)| {
                 let index = (t.as_u128() - 1) as usize;
-                let below = |p: &&i32| (**p as u32) < given.topics[index];
+                let below = |p: &&i32| (**p as u32) < group.topics[index];
                 if common.contains(&index) {
                     ps.iter().filter(below).count()
                 } else {
@@ -145,25 +145,25 @@ fn least_movements(given: &Given) -> usize {
 
 proptest! {
     #[test]
-    fn uniform_is_even_and_moves_the_least(given in arb_given(true)) {
-        let assigned = run(&given, Assignor::Uniform);
-        check_complete(&given, &assigned);
+    fn uniform_is_even_and_moves_the_least(group in arb_group(true)) {
+        let assigned = run(&group, Assignor::Uniform);
+        check_complete(&group, &assigned);
         let loads: Vec<usize> = assigned.values().map(count).collect();
         let (least, most) = (loads.iter().min().unwrap(), loads.iter().max().unwrap());
         prop_assert!(most - least <= 1, "{loads:?}");
-        prop_assert_eq!(movements(&given, &assigned), least_movements(&given));
+        prop_assert_eq!(movements(&group, &assigned), least_movements(&group));
     }
 
     #[test]
     fn uniform_over_different_subscriptions_is_as_even_as_single_moves_make_it(
-        given in arb_given(false)
+        group in arb_group(false)
     ) {
-        let assigned = run(&given, Assignor::Uniform);
-        check_complete(&given, &assigned);
-        let loads: Vec<usize> = (0..given.members.len()).map(|m| count(&assigned[&member(m)])).collect();
+        let assigned = run(&group, Assignor::Uniform);
+        check_complete(&group, &assigned);
+        let loads: Vec<usize> = (0..group.members.len()).map(|m| count(&assigned[&member(m)])).collect();
         for (m, load) in loads.iter().enumerate() {
             for t in assigned[&member(m)].keys() {
-                for (other, (topics, _)) in given.members.iter().enumerate() {
+                for (other, (topics, _)) in group.members.iter().enumerate() {
                     if topics.contains(&((t.as_u128() - 1) as usize)) {
                         prop_assert!(*load <= loads[other] + 1, "{m} could give {t} to {other}: {loads:?}");
                     }
@@ -173,18 +173,18 @@ proptest! {
     }
 
     #[test]
-    fn uniform_leaves_alone_what_it_made(mut given in arb_given(false)) {
-        let first = run(&given, Assignor::Uniform);
-        for (m, (_, previous)) in given.members.iter_mut().enumerate() {
+    fn uniform_is_stable_on_its_own_result(mut group in arb_group(false)) {
+        let first = run(&group, Assignor::Uniform);
+        for (m, (_, previous)) in group.members.iter_mut().enumerate() {
             *previous = first[&member(m)].clone();
         }
-        prop_assert_eq!(run(&given, Assignor::Uniform), first);
+        prop_assert_eq!(run(&group, Assignor::Uniform), first);
     }
 
     #[test]
-    fn range_is_complete_and_contiguous(given in arb_given(false)) {
-        let assigned = run(&given, Assignor::Range);
-        check_complete(&given, &assigned);
+    fn range_is_complete_and_contiguous(group in arb_group(false)) {
+        let assigned = run(&group, Assignor::Range);
+        check_complete(&group, &assigned);
         for partitions in assigned.values().flat_map(Partitions::values) {
             let (first, last) = (partitions.first().unwrap(), partitions.last().unwrap());
             prop_assert_eq!(partitions.len() as i32, last - first + 1);
@@ -193,13 +193,13 @@ proptest! {
 }
 
 #[test]
-fn range_cuts_topics_of_one_size_at_the_same_places() {
+fn range_co_partitions_topics_of_the_same_size() {
     let both: BTreeSet<usize> = [0, 1].into();
-    let given = Given {
+    let group = TestGroup {
         topics: vec![3, 3],
         members: vec![(both.clone(), Partitions::new()), (both, Partitions::new())],
     };
-    let assigned = run(&given, Assignor::Range);
+    let assigned = run(&group, Assignor::Range);
     let first: BTreeSet<i32> = [0, 1].into();
     let second: BTreeSet<i32> = [2].into();
     assert_eq!(
@@ -233,30 +233,30 @@ fn range_follows_instance_ids() {
 fn one_of_many_members_leaves() {
     let topics: Vec<u32> = vec![100; 10];
     let all: BTreeSet<usize> = (0..10).collect();
-    let mut given = Given {
+    let mut group = TestGroup {
         topics,
         members: vec![(all, Partitions::new()); 500],
     };
-    let first = run(&given, Assignor::Uniform);
-    for (m, (_, previous)) in given.members.iter_mut().enumerate() {
+    let first = run(&group, Assignor::Uniform);
+    for (m, (_, previous)) in group.members.iter_mut().enumerate() {
         *previous = first[&member(m)].clone();
     }
-    given.members.pop();
-    let began = std::time::Instant::now();
-    let second = run(&given, Assignor::Uniform);
+    group.members.pop();
+    let started = std::time::Instant::now();
+    let second = run(&group, Assignor::Uniform);
     println!(
         "500 members, 1,000 partitions, one leaves: {:?}",
-        began.elapsed()
+        started.elapsed()
     );
-    check_complete(&given, &second);
-    assert_eq!(movements(&given, &second), 2);
+    check_complete(&group, &second);
+    assert_eq!(movements(&group, &second), 2);
     // One different subscription selects the heterogeneous algorithm.
-    given.members[0].0.remove(&3);
-    let began = std::time::Instant::now();
-    let third = run(&given, Assignor::Uniform);
+    group.members[0].0.remove(&3);
+    let started = std::time::Instant::now();
+    let third = run(&group, Assignor::Uniform);
     println!(
         "the same with different subscriptions: {:?}",
-        began.elapsed()
+        started.elapsed()
     );
-    check_complete(&given, &third);
+    check_complete(&group, &third);
 }

@@ -22,28 +22,28 @@ pub fn assign(group: &GroupSpec<'_>) -> BTreeMap<String, Partitions> {
         let Some(previous) = spec.previous else {
             continue;
         };
-        let free = model.free_of(member, previous);
+        let free = model.retainable(member, previous);
         let mut keep = quota;
         if free.len() > quota && extra > 0 {
             keep += 1;
             extra -= 1;
         }
         for partition in free.into_iter().take(keep) {
-            model.give(partition, member);
+            model.assign_to(partition, member);
         }
     }
 
     // The remaining capacity of each member: up to the quota, and one above it for the first few.
-    let mut room: Vec<usize> = model
+    let mut capacity: Vec<usize> = model
         .load
         .iter()
         .map(|load| {
-            let mut room = quota.saturating_sub(*load);
+            let mut capacity = quota.saturating_sub(*load);
             if *load <= quota && extra > 0 {
-                room += 1;
+                capacity += 1;
                 extra -= 1;
             }
-            room
+            capacity
         })
         .collect();
     // Assign round-robin, so that the partitions of one topic are spread over many members.
@@ -53,11 +53,11 @@ pub fn assign(group: &GroupSpec<'_>) -> BTreeMap<String, Partitions> {
             continue;
         }
         // Every unassigned partition fits, because the quotas add up to the number of partitions.
-        while room[next % members] == 0 {
+        while capacity[next % members] == 0 {
             next += 1;
         }
-        room[next % members] -= 1;
-        model.give(partition, next % members);
+        capacity[next % members] -= 1;
+        model.assign_to(partition, next % members);
         next += 1;
     }
     model.finish()

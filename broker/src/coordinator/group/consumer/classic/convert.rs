@@ -6,7 +6,7 @@ use crate::coordinator::group::consumer::group::ConsumerGroup;
 use crate::coordinator::group::consumer::member::{
     ClassicMember, CurrentAssignment, MemberMetadata, MemberState,
 };
-use crate::coordinator::group::consumer::partitions::{Held, Partitions};
+use crate::coordinator::group::consumer::partitions::{PartitionEpochs, Partitions};
 use crate::coordinator::group::consumer::records::{Change, GroupMetadata};
 use crate::metadata::MetadataImage;
 use bytes::Bytes;
@@ -46,7 +46,7 @@ impl ConsumerGroup {
         changes: &mut Vec<Change>,
     ) -> Result<ConsumerGroup, Malformed> {
         let epoch = group.generation;
-        let mut made = ConsumerGroup::default();
+        let mut converted = ConsumerGroup::default();
         let mut parts: Vec<Change> = Vec::new();
         let mut currents: Vec<Change> = Vec::new();
         for member in &group.members {
@@ -76,8 +76,8 @@ impl ConsumerGroup {
                     epoch,
                     previous_epoch: epoch,
                     state: MemberState::Stable,
-                    assigned: held(&assigned, epoch),
-                    revoking: Held::new(),
+                    assigned: with_epoch(&assigned, epoch),
+                    revoking: PartitionEpochs::new(),
                 }),
             ));
             parts.push(Change::TargetMember(member.id.clone(), Some(assigned)));
@@ -88,19 +88,19 @@ impl ConsumerGroup {
         })));
         parts.push(Change::Target(Some(epoch)));
         for change in parts.into_iter().chain(currents) {
-            made.change(changes, change);
+            converted.change(changes, change);
         }
-        Ok(made)
+        Ok(converted)
     }
 
     /// Converts the group to a classic group in which each member has its target assignment.
     /// Requires [`ConsumerGroup::is_all_classic`].
     pub fn to_classic(&self, image: &MetadataImage) -> ConvertedGroup {
-        let nothing = Partitions::new();
+        let empty = Partitions::new();
         let members = self.members.iter().filter_map(|(id, member)| {
             let classic = member.metadata.classic.as_ref()?;
             let (_, metadata) = classic.protocols.first()?;
-            let target = self.target.get(id).unwrap_or(&nothing);
+            let target = self.target.get(id).unwrap_or(&empty);
             Some(ConvertedMember {
                 id: id.clone(),
                 instance_id: member.metadata.instance_id.clone(),
@@ -119,7 +119,7 @@ impl ConsumerGroup {
     }
 }
 
-fn held(partitions: &Partitions, epoch: i32) -> Held {
+fn with_epoch(partitions: &Partitions, epoch: i32) -> PartitionEpochs {
     partitions
         .iter()
         .map(|(topic, partitions)| (*topic, partitions.iter().map(|p| (*p, epoch)).collect()))

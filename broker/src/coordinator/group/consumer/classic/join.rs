@@ -2,7 +2,7 @@
 
 use super::embedded::Subscription;
 use super::{Identity, PROTOCOL_TYPE};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::consumer::group::ConsumerGroup;
 use crate::coordinator::group::consumer::heartbeat::{Context, Update, check_instance};
 use crate::coordinator::group::consumer::member::{ClassicMember, MemberMetadata};
@@ -13,7 +13,7 @@ use kafka_protocol::error::ResponseError;
 /// A JoinGroup request.
 #[derive(Debug, Clone)]
 pub struct Join<'a> {
-    pub who: Identity<'a>,
+    pub identity: Identity<'a>,
     /// The id to assign if the member has none.
     pub new_member_id: &'a str,
     pub client_id: &'a str,
@@ -51,24 +51,24 @@ impl ConsumerGroup {
         cx: Context<'_>,
         join: &Join<'_>,
         changes: &mut Vec<Change>,
-    ) -> Result<Joined, Refused> {
-        let known = join.who.member_id;
-        self.check_room(known, cx.settings.max_size)?;
+    ) -> Result<Joined, ApiError> {
+        let requested_id = join.identity.member_id;
+        self.check_capacity(requested_id, cx.settings.max_size)?;
         let (protocol, subscription) = self.check_protocols(join)?;
-        let id = if known.is_empty() {
+        let id = if requested_id.is_empty() {
             join.new_member_id.to_owned()
         } else {
-            known.to_owned()
+            requested_id.to_owned()
         };
-        if known.is_empty() && join.needs_member_id && join.who.instance_id.is_none() {
+        if requested_id.is_empty() && join.needs_member_id && join.identity.instance_id.is_none() {
             return Ok(Joined::MemberIdRequired(id));
         }
-        self.admit_classic(join.who, &id, changes)?;
+        self.admit_classic(join.identity, &id, changes)?;
 
         let before = self.members.get(&id).map(|m| m.metadata.clone());
         let before = before.unwrap_or_default();
         let metadata = MemberMetadata {
-            instance_id: join.who.instance_id.map(str::to_owned),
+            instance_id: join.identity.instance_id.map(str::to_owned),
             rack_id: subscription.rack_id.clone().or(before.rack_id.clone()),
             client_id: join.client_id.to_owned(),
             client_host: join.client_host.to_owned(),
@@ -91,10 +91,10 @@ impl ConsumerGroup {
             subscription_changed,
             owned: Some(&owned),
         };
-        self.move_on(cx, &update, changes)?;
+        self.advance(cx, &update, changes)?;
 
         self.renew_session(&id, cx.turn.clock_ms, cx.settings);
-        let timers = self.timers.of(&id);
+        let timers = self.timers.requested(&id);
         timers.join = None;
         timers.rebalance = None;
         timers.sync = Some(cx.turn.clock_ms + i64::from(join.rebalance_timeout_ms));
@@ -108,20 +108,20 @@ impl ConsumerGroup {
 
     /// Returns the first protocol and its subscription, if the other classic members support one of
     /// the member's protocols.
-    fn check_protocols(&self, join: &Join<'_>) -> Result<(String, Subscription), Refused> {
+    fn check_protocols(&self, join: &Join<'_>) -> Result<(String, Subscription), ApiError> {
         let inconsistent = || {
-            Refused::new(
+            ApiError::new(
                 ResponseError::InconsistentGroupProtocol,
                 format!(
                     "Member {}'s protocols are not supported.",
-                    join.who.member_id
+                    join.identity.member_id
                 ),
             )
         };
         let shared = |name: &String| {
             self.members
                 .iter()
-                .filter(|(id, _)| *id != join.who.member_id)
+                .filter(|(id, _)| *id != join.identity.member_id)
                 .filter_map(|(_, m)| m.metadata.classic.as_ref())
                 .all(|c| c.protocols.iter().any(|(n, _)| n == name))
         };
@@ -135,20 +135,20 @@ impl ConsumerGroup {
 
     fn admit_classic(
         &mut self,
-        who: Identity<'_>,
+        identity: Identity<'_>,
         id: &str,
         changes: &mut Vec<Change>,
-    ) -> Result<(), Refused> {
-        let Some(instance) = who.instance_id else {
+    ) -> Result<(), ApiError> {
+        let Some(instance) = identity.instance_id else {
             return Ok(());
         };
         match self.static_member(instance).cloned() {
-            Some(former) if who.member_id.is_empty() => {
+            Some(former) if identity.member_id.is_empty() => {
                 self.replace_static(&former, id, changes);
                 Ok(())
             }
             Some(former) => check_instance(&former, id, instance),
-            None if who.member_id.is_empty() => Ok(()),
+            None if identity.member_id.is_empty() => Ok(()),
             None => Err(self.unknown_member(id)),
         }
     }

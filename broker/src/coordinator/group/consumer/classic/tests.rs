@@ -41,7 +41,7 @@ impl Classic {
         }
     }
 
-    fn who(&self) -> Identity<'_> {
+    fn identity(&self) -> Identity<'_> {
         Identity {
             member_id: &self.id,
             instance_id: self.instance.as_deref(),
@@ -51,7 +51,7 @@ impl Classic {
     fn join(&mut self, world: &mut World) -> Result<(), ResponseError> {
         let metadata = subscription(world, &["t"], &self.owned);
         let join = Join {
-            who: self.who(),
+            identity: self.identity(),
             new_member_id: "made-by-the-broker",
             client_id: "c",
             client_host: "/127.0.0.1",
@@ -84,7 +84,12 @@ impl Classic {
         }
         let assignment = world
             .group
-            .classic_sync(cx, self.who(), self.generation, (Some("consumer"), None))
+            .classic_sync(
+                cx,
+                self.identity(),
+                self.generation,
+                (Some("consumer"), None),
+            )
             .map_err(|r| r.error)?;
         self.owned = embedded::decode_assignment(&assignment, &world.turn.image).unwrap();
         Ok(())
@@ -96,17 +101,17 @@ impl Classic {
             turn: &turn,
             settings: &settings,
         };
-        let told = world
+        let result = world
             .group
-            .classic_heartbeat(cx, self.who(), self.generation);
-        told.map_err(|r| r.error)
+            .classic_heartbeat(cx, self.identity(), self.generation);
+        result.map_err(|r| r.error)
     }
 
     /// Sends a heartbeat, and rejoins if the coordinator asks for it.
     fn beat(&mut self, world: &mut World) -> Result<(), ResponseError> {
         match self.heartbeat(world) {
             Err(ResponseError::RebalanceInProgress) => self.join(world),
-            told => told,
+            result => result,
         }
     }
 
@@ -119,7 +124,7 @@ fn classic_group(world: &World, members: &[(&str, &[i32])]) -> ConvertedGroup {
     let members = members
         .iter()
         .map(|(id, partitions)| {
-            let held: Partitions =
+            let owned: Partitions =
                 [(world.id_of("t"), partitions.iter().copied().collect())].into();
             ConvertedMember {
                 id: (*id).to_owned(),
@@ -130,9 +135,9 @@ fn classic_group(world: &World, members: &[(&str, &[i32])]) -> ConvertedGroup {
                 session_timeout_ms: 10_000,
                 protocols: vec![(
                     "cooperative-sticky".to_owned(),
-                    subscription(world, &["t"], &held),
+                    subscription(world, &["t"], &owned),
                 )],
-                assignment: embedded::encode_assignment(1, &held, &world.turn.image),
+                assignment: embedded::encode_assignment(1, &owned, &world.turn.image),
             }
         })
         .collect();
@@ -143,7 +148,7 @@ fn classic_group(world: &World, members: &[(&str, &[i32])]) -> ConvertedGroup {
 }
 
 #[test]
-fn a_group_goes_over_member_by_member_and_back() {
+fn a_group_upgrades_member_by_member_and_downgrades() {
     let mut world = World::new(&[("t", 6)]);
     let before = classic_group(&world, &[("x", &[0, 1, 2]), ("y", &[3, 4, 5])]);
     world.group =
@@ -158,13 +163,13 @@ fn a_group_goes_over_member_by_member_and_back() {
     (y.generation, y.owned) = (7, [(t, [3, 4, 5].into())].into());
     let mut z = Client::new("z", &["t"]);
     for _ in 0..4 {
-        z.beat(&mut world).unwrap();
-        z.obey();
+        z.heartbeat(&mut world).unwrap();
+        z.apply_assignment();
         x.beat(&mut world).unwrap();
         y.beat(&mut world).unwrap();
     }
-    z.beat(&mut world).unwrap();
-    z.obey();
+    z.heartbeat(&mut world).unwrap();
+    z.apply_assignment();
     assert_eq!((x.count(), y.count(), z.count()), (2, 2, 2));
     assert!(!world.group.is_all_classic());
     assert_same(&world.group, &world.replayed());
@@ -187,22 +192,22 @@ fn a_group_goes_over_member_by_member_and_back() {
 fn a_classic_member_joins_a_consumer_group() {
     let mut world = World::new(&[("t", 4)]);
     let mut a = Client::new("a", &["t"]);
-    a.beat(&mut world).unwrap();
-    a.obey();
+    a.heartbeat(&mut world).unwrap();
+    a.apply_assignment();
     let mut c = Classic::new("");
     c.join(&mut world).unwrap();
     assert_eq!(c.id, "made-by-the-broker");
     assert_eq!(c.count(), 0);
     for _ in 0..2 {
-        a.beat(&mut world).unwrap();
-        a.obey();
+        a.heartbeat(&mut world).unwrap();
+        a.apply_assignment();
     }
     c.beat(&mut world).unwrap();
     assert_eq!((a.count(), c.count()), (2, 2));
     // The classic member has its own session timeout.
-    world.pass(9_999);
+    world.advance_clock(9_999);
     assert_eq!(world.group.member_count(), 2);
-    world.pass(1);
+    world.advance_clock(1);
     assert_eq!(world.group.member_count(), 1);
     assert_eq!(c.beat(&mut world), Err(ResponseError::UnknownMemberId));
 }
@@ -211,7 +216,7 @@ fn a_classic_member_joins_a_consumer_group() {
 fn requests_of_classic_members_are_checked() {
     let mut world = World::new(&[("t", 4)]);
     let mut a = Client::new("a", &["t"]);
-    a.beat(&mut world).unwrap();
+    a.heartbeat(&mut world).unwrap();
     let mut c = Classic::new("");
     c.join(&mut world).unwrap();
     let (turn, settings) = (world.turn.clone(), world.settings.clone());
@@ -220,7 +225,7 @@ fn requests_of_classic_members_are_checked() {
         settings: &settings,
     };
     let group = &mut world.group;
-    let error = |result: Result<(), Refused>| result.unwrap_err().error;
+    let error = |result: Result<(), ApiError>| result.unwrap_err().error;
     let of = |member_id| Identity {
         member_id,
         instance_id: None,
@@ -235,7 +240,7 @@ fn requests_of_classic_members_are_checked() {
         ResponseError::UnknownMemberId
     );
     assert_eq!(
-        error(group.classic_heartbeat(cx, c.who(), c.generation + 1)),
+        error(group.classic_heartbeat(cx, c.identity(), c.generation + 1)),
         ResponseError::IllegalGeneration
     );
     let static_member = Identity {
@@ -246,20 +251,20 @@ fn requests_of_classic_members_are_checked() {
         error(group.classic_heartbeat(cx, static_member, c.generation)),
         ResponseError::UnknownMemberId
     );
-    let wrong = group.classic_sync(cx, c.who(), c.generation, (Some("connect"), None));
+    let mismatched = group.classic_sync(cx, c.identity(), c.generation, (Some("connect"), None));
     assert_eq!(
-        wrong.unwrap_err().error,
+        mismatched.unwrap_err().error,
         ResponseError::InconsistentGroupProtocol
     );
     assert_eq!(
         group.check_classic_leave(of("a")).unwrap_err().error,
         ResponseError::UnknownMemberId
     );
-    assert_eq!(group.check_classic_leave(c.who()).unwrap(), c.id);
+    assert_eq!(group.check_classic_leave(c.identity()).unwrap(), c.id);
 }
 
 #[test]
-fn embedded_bytes_of_any_kind_are_read_or_refused() {
+fn any_embedded_bytes_are_decoded_or_rejected() {
     let image = crate::metadata::MetadataImage::default();
     for length in 0..24 {
         for fill in [0, 1, 255] {
@@ -268,16 +273,16 @@ fn embedded_bytes_of_any_kind_are_read_or_refused() {
             let _ = embedded::decode_assignment(&bytes, &image);
         }
     }
-    let mut held = Partitions::new();
-    held.insert(Uuid::from_u128(9), [1].into());
+    let mut owned = Partitions::new();
+    owned.insert(Uuid::from_u128(9), [1].into());
     // A deleted topic is omitted.
-    let bytes = embedded::encode_assignment(3, &held, &image);
+    let bytes = embedded::encode_assignment(3, &owned, &image);
     assert_eq!(bytes.as_ref(), [0, 3, 0, 0, 0, 0, 255, 255, 255, 255]);
 }
 
 /// Until then, rejoining would change nothing.
 #[test]
-fn members_join_again_when_the_next_assignment_is_due() {
+fn members_rejoin_when_the_next_assignment_is_due() {
     let mut world = World::new(&[("t", 4)]);
     world.settings.assignment_interval_ms = 1_000;
     let (mut a, mut b) = (Classic::new("a"), Classic::new("b"));
@@ -285,10 +290,10 @@ fn members_join_again_when_the_next_assignment_is_due() {
     b.join(&mut world).unwrap();
     assert_eq!((a.count(), b.count()), (4, 0));
     for ms in [0, 999] {
-        world.pass(ms);
+        world.advance_clock(ms);
         assert_eq!([&a, &b].map(|m| m.heartbeat(&mut world)), [Ok(()), Ok(())]);
     }
-    world.pass(1);
+    world.advance_clock(1);
     for _ in 0..3 {
         a.beat(&mut world).unwrap();
         b.beat(&mut world).unwrap();

@@ -1,7 +1,7 @@
 //! Admits members and validates their identity.
 
 use super::{Context, Heartbeat};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::consumer::group::ConsumerGroup;
 use crate::coordinator::group::consumer::member::{
     CurrentAssignment, JOINING, LEAVING_STATIC, Member,
@@ -19,10 +19,10 @@ impl ConsumerGroup {
         heartbeat: &Heartbeat,
         owned: Option<&Partitions>,
         changes: &mut Vec<Change>,
-    ) -> Result<String, Refused> {
+    ) -> Result<String, ApiError> {
         let request = &heartbeat.request;
         let id = request.member_id.as_str();
-        self.check_room(id, cx.settings.max_size)?;
+        self.check_capacity(id, cx.settings.max_size)?;
         let id = if id.is_empty() {
             heartbeat.new_member_id.clone()
         } else {
@@ -48,7 +48,7 @@ impl ConsumerGroup {
             return Ok(id);
         }
         let Some(former) = former else {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::UnknownMemberId,
                 format!("Instance id {instance} is unknown."),
             ));
@@ -60,30 +60,34 @@ impl ConsumerGroup {
 
     /// # Errors
     /// `GROUP_MAX_SIZE_REACHED` if `id` is not a member and the group is full.
-    pub(in super::super) fn check_room(&self, id: &str, max_size: usize) -> Result<(), Refused> {
+    pub(in super::super) fn check_capacity(
+        &self,
+        id: &str,
+        max_size: usize,
+    ) -> Result<(), ApiError> {
         if self.members.len() < max_size || self.members.contains_key(id) {
             return Ok(());
         }
-        Err(Refused::new(
+        Err(ApiError::new(
             ResponseError::GroupMaxSizeReached,
             format!("The consumer group has reached its maximum capacity of {max_size} members."),
         ))
     }
 
-    pub(in super::super) fn unknown_member(&self, id: &str) -> Refused {
-        Refused::new(
+    pub(in super::super) fn unknown_member(&self, id: &str) -> ApiError {
+        ApiError::new(
             ResponseError::UnknownMemberId,
             format!("Member {id} is not a member of the group."),
         )
     }
 
     /// A static member of this protocol releases its instance id by leaving with epoch -2.
-    fn check_released(&self, former: &str, id: &str, instance: &str) -> Result<(), Refused> {
+    fn check_released(&self, former: &str, id: &str, instance: &str) -> Result<(), ApiError> {
         let member = &self.members[former];
         if member.current.epoch == LEAVING_STATIC || member.metadata.classic.is_some() {
             return Ok(());
         }
-        Err(Refused::new(
+        Err(ApiError::new(
             ResponseError::UnreleasedInstanceId,
             format!(
                 "Static member {id} with instance id {instance} cannot join the group because the \
@@ -131,11 +135,11 @@ pub(in super::super) fn check_instance(
     owner: &str,
     id: &str,
     instance: &str,
-) -> Result<(), Refused> {
+) -> Result<(), ApiError> {
     if owner == id {
         return Ok(());
     }
-    Err(Refused::new(
+    Err(ApiError::new(
         ResponseError::FencedInstanceId,
         format!("Static member {id} with instance id {instance} was fenced by member {owner}."),
     ))
@@ -144,21 +148,21 @@ pub(in super::super) fn check_instance(
 /// Accepts the member's current epoch, and 0 from a member that rejoins. Also accepts the previous
 /// epoch, since a response may have been lost, if the member owns only partitions that are assigned
 /// to it.
-fn check_epoch(member: &Member, epoch: i32, owned: Option<&Partitions>) -> Result<(), Refused> {
+fn check_epoch(member: &Member, epoch: i32, owned: Option<&Partitions>) -> Result<(), ApiError> {
     let current = &member.current;
-    let late = epoch == current.previous_epoch && owned.is_some_and(|o| current.covers(o));
-    if epoch == JOINING || epoch == current.epoch || (epoch < current.epoch && late) {
+    let is_previous = epoch == current.previous_epoch && owned.is_some_and(|o| current.covers(o));
+    if epoch == JOINING || epoch == current.epoch || (epoch < current.epoch && is_previous) {
         return Ok(());
     }
-    let than = if epoch > current.epoch {
+    let comparison = if epoch > current.epoch {
         "greater"
     } else {
         "smaller"
     };
-    Err(Refused::new(
+    Err(ApiError::new(
         ResponseError::FencedMemberEpoch,
         format!(
-            "The consumer group member has a {than} member epoch ({epoch}) than the one known by \
+            "The consumer group member has a {comparison} member epoch ({epoch}) than the one known by \
              the group coordinator ({}). The member must abandon all its partitions and rejoin.",
             current.epoch
         ),

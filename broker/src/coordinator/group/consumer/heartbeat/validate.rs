@@ -1,7 +1,7 @@
 //! Heartbeat validation that does not depend on the group's state.
 
 use super::Heartbeat;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::consumer::assignor::Assignor;
 use crate::coordinator::group::consumer::member::{JOINING, LEAVING_STATIC};
 use crate::coordinator::group::consumer::settings::ConsumerGroupSettings;
@@ -15,10 +15,10 @@ const FIRST_WITH_CLIENTS_MEMBER_ID: i16 = 1;
 ///
 /// # Errors
 /// `INVALID_REQUEST`, `UNSUPPORTED_ASSIGNOR`.
-pub fn validate(heartbeat: &Heartbeat, settings: &ConsumerGroupSettings) -> Result<(), Refused> {
+pub fn validate(heartbeat: &Heartbeat, settings: &ConsumerGroupSettings) -> Result<(), ApiError> {
     let request = &heartbeat.request;
     let is_blank = |s: &StrBytes| s.trim().is_empty();
-    let not_blank = |value: &Option<StrBytes>, what: &str| {
+    let not_blank = |value: &Option<StrBytes>, field: &str| {
         if value.as_ref().is_some_and(is_blank) {
             return Err(invalid(format!("{what} can't be empty.")));
         }
@@ -67,12 +67,12 @@ pub fn validate(heartbeat: &Heartbeat, settings: &ConsumerGroupSettings) -> Resu
     }
 }
 
-fn supported(name: &str, settings: &ConsumerGroupSettings) -> Result<(), Refused> {
-    if Assignor::named(name).is_some_and(|a| settings.assignors.contains(&a)) {
+fn supported(name: &str, settings: &ConsumerGroupSettings) -> Result<(), ApiError> {
+    if Assignor::from_name(name).is_some_and(|a| settings.assignors.contains(&a)) {
         return Ok(());
     }
     let known: Vec<&str> = settings.assignors.iter().map(|a| a.name()).collect();
-    Err(Refused::new(
+    Err(ApiError::new(
         ResponseError::UnsupportedAssignor,
         format!(
             "ServerAssignor {name} is not supported. Supported assignors: {}.",
@@ -81,6 +81,6 @@ fn supported(name: &str, settings: &ConsumerGroupSettings) -> Result<(), Refused
     ))
 }
 
-fn invalid(message: impl Into<String>) -> Refused {
-    Refused::new(ResponseError::InvalidRequest, message)
+fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ResponseError::InvalidRequest, message)
 }

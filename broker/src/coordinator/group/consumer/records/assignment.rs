@@ -1,7 +1,7 @@
 //! ConsumerGroupTargetAssignmentMemberValue and ConsumerGroupCurrentMemberAssignmentValue.
 
 use crate::coordinator::group::consumer::member::{CurrentAssignment, MemberState};
-use crate::coordinator::group::consumer::partitions::{Held, Partitions};
+use crate::coordinator::group::consumer::partitions::{PartitionEpochs, Partitions};
 use crate::coordinator::{Malformed, Reader, Writer};
 
 /// Tag of the epochs at which partitions were assigned (KIP-1251).
@@ -30,13 +30,13 @@ pub fn decode_target(r: &mut Reader<'_>) -> Result<Partitions, Malformed> {
 
 pub fn encode_current(w: &mut Writer, v: &CurrentAssignment) {
     w.i32(v.epoch).i32(v.previous_epoch).i8(v.state.code());
-    encode_held(w, &v.assigned);
-    encode_held(w, &v.revoking);
+    encode_partition_epochs(w, &v.assigned);
+    encode_partition_epochs(w, &v.revoking);
     w.no_tags();
 }
 
-fn encode_held(w: &mut Writer, held: &Held) {
-    w.array_of(true, held, |w, (topic, partitions)| {
+fn encode_partition_epochs(w: &mut Writer, assigned: &PartitionEpochs) {
+    w.array_of(true, assigned, |w, (topic, partitions)| {
         w.uuid(*topic);
         w.array_of(true, partitions.keys(), |w, p| {
             w.i32(*p);
@@ -58,14 +58,17 @@ pub fn decode_current(r: &mut Reader<'_>) -> Result<CurrentAssignment, Malformed
     Ok(CurrentAssignment {
         epoch,
         previous_epoch: r.i32()?,
-        state: MemberState::of(r.i8()?),
-        assigned: decode_held(r, epoch)?,
-        revoking: decode_held(r, epoch)?,
+        state: MemberState::from_code(r.i8()?),
+        assigned: decode_partition_epochs(r, epoch)?,
+        revoking: decode_partition_epochs(r, epoch)?,
     })
 }
 
 /// Kafka before 4.3 wrote no assignment epochs; the member epoch is then used for all partitions.
-fn decode_held(r: &mut Reader<'_>, member_epoch: i32) -> Result<Held, Malformed> {
+fn decode_partition_epochs(
+    r: &mut Reader<'_>,
+    member_epoch: i32,
+) -> Result<PartitionEpochs, Malformed> {
     let topics = r.array_of(true, |r| {
         let topic = r.uuid()?;
         let partitions = r.array_of(true, Reader::i32)?;
@@ -76,12 +79,12 @@ fn decode_held(r: &mut Reader<'_>, member_epoch: i32) -> Result<Held, Malformed>
             }
             Ok(())
         })?;
-        let held = partitions
+        let assigned = partitions
             .into_iter()
             .enumerate()
             .map(|(i, p)| (p, epochs.get(i).copied().unwrap_or(member_epoch)))
             .collect();
-        Ok((topic, held))
+        Ok((topic, assigned))
     })?;
     Ok(topics.into_iter().collect())
 }

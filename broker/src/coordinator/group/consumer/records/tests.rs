@@ -1,6 +1,6 @@
 use super::*;
 use crate::coordinator::group::consumer::member::{ClassicMember, MemberState};
-use crate::coordinator::group::consumer::partitions::Held;
+use crate::coordinator::group::consumer::partitions::PartitionEpochs;
 use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
@@ -15,7 +15,7 @@ fn arb_partitions() -> impl Strategy<Value = Partitions> {
     prop::collection::btree_map(topic, set, 0..4)
 }
 
-fn arb_held() -> impl Strategy<Value = Held> {
+fn arb_partition_epochs() -> impl Strategy<Value = PartitionEpochs> {
     let set = prop::collection::btree_map(any::<i32>(), any::<i32>(), 0..5);
     let topic = any::<u128>().prop_map(Uuid::from_u128);
     prop::collection::btree_map(topic, set, 0..4)
@@ -58,15 +58,22 @@ fn arb_member() -> impl Strategy<Value = MemberMetadata> {
 }
 
 fn arb_change() -> impl Strategy<Value = Change> {
-    let current = (any::<i32>(), any::<i32>(), 0i8..3, arb_held(), arb_held()).prop_map(
-        |(epoch, previous_epoch, state, assigned, revoking)| CurrentAssignment {
-            epoch,
-            previous_epoch,
-            state: MemberState::of(state),
-            assigned,
-            revoking,
-        },
-    );
+    let current = (
+        any::<i32>(),
+        any::<i32>(),
+        0i8..3,
+        arb_partition_epochs(),
+        arb_partition_epochs(),
+    )
+        .prop_map(
+            |(epoch, previous_epoch, state, assigned, revoking)| CurrentAssignment {
+                epoch,
+                previous_epoch,
+                state: MemberState::from_code(state),
+                assigned,
+                revoking,
+            },
+        );
     let group = (any::<i32>(), any::<i64>()).prop_map(|(epoch, metadata_hash)| GroupMetadata {
         epoch,
         metadata_hash,
@@ -94,14 +101,14 @@ fn arb_change() -> impl Strategy<Value = Change> {
 
 proptest! {
     #[test]
-    fn records_come_back(group in text(), change in arb_change()) {
+    fn records_round_trip(group in text(), change in arb_change()) {
         let record = change.encode(&group);
         let read = decode(&record.key, record.value.as_deref());
         prop_assert_eq!(read, Ok(Some(GroupRecord { group, change })));
     }
 
     #[test]
-    fn any_bytes_are_read_or_refused(
+    fn any_bytes_are_decoded_or_rejected(
         kind in 0i16..20, key in prop::collection::vec(any::<u8>(), 0..40),
         value in prop::collection::vec(any::<u8>(), 0..80)
     ) {
@@ -113,7 +120,7 @@ proptest! {
 
 /// The expected bytes are derived from Kafka's message definitions.
 #[test]
-fn bytes_are_kafkas() {
+fn encoding_matches_kafka() {
     let record = Change::Group(Some(GroupMetadata {
         epoch: 7,
         metadata_hash: 0,
@@ -131,7 +138,7 @@ fn bytes_are_kafkas() {
         previous_epoch: 2,
         state: MemberState::UnreleasedPartitions,
         assigned: [(topic, [(9, 3)].into())].into(),
-        revoking: Held::new(),
+        revoking: PartitionEpochs::new(),
     };
     let record = Change::Current("m".to_owned(), Some(current)).encode("g");
     assert_eq!(record.key.as_ref(), [0, 8, 0, 1, b'g', 0, 1, b'm']);

@@ -5,8 +5,8 @@ use crate::config::{BrokerConfig, Source};
 use crate::coordinator::group::consumer::classic::PROTOCOL_TYPE;
 use crate::coordinator::group::consumer::heartbeat::Heartbeat;
 use crate::coordinator::group::{
-    Answer, CommitOffset, CommitRequest, Confirmed, FetchRequest, Group, GroupConfig, GroupShard,
-    JoinRequest, Leaving, Request, SyncRequest, TxnCommitRequest,
+    CommitOffset, CommitRequest, Confirmed, FetchRequest, Group, GroupConfig, GroupResponse,
+    GroupShard, JoinRequest, LeavingMember, Request, SyncRequest, TxnCommitRequest,
 };
 use crate::coordinator::{Effects, NewRecord, Record, Shard, Token, Turn, Write, Writer};
 use crate::metadata::image::PartitionMeta;
@@ -32,7 +32,7 @@ pub(in crate::coordinator::group) struct World {
     pub(in crate::coordinator::group) shard: GroupShard,
     pub(in crate::coordinator::group) turn: Turn,
     written: Vec<NewRecord>,
-    answers: HashMap<Token, Answer>,
+    responses: HashMap<Token, GroupResponse>,
     next_token: u64,
 }
 
@@ -72,12 +72,12 @@ impl World {
                 image: Arc::new(image),
             },
             written: Vec::new(),
-            answers: HashMap::new(),
+            responses: HashMap::new(),
             next_token: 0,
         }
     }
 
-    fn carry_out(&mut self, mut effects: Effects<Answer>) {
+    fn apply_effects(&mut self, mut effects: Effects<GroupResponse>) {
         for write in effects.take_writes() {
             match write {
                 Write::Record(record) => self.written.push(record),
@@ -86,7 +86,7 @@ impl World {
                 other => panic!("{other:?}"),
             }
         }
-        self.answers.extend(effects.take_answers());
+        self.responses.extend(effects.take_responses());
     }
 
     fn start(&mut self, request: Request) -> Token {
@@ -94,20 +94,22 @@ impl World {
         self.next_token += 1;
         let mut effects = Effects::default();
         self.shard.handle(&self.turn, token, request, &mut effects);
-        self.carry_out(effects);
+        self.apply_effects(effects);
         token
     }
 
-    pub(in crate::coordinator::group) fn ask(&mut self, request: Request) -> Answer {
+    pub(in crate::coordinator::group) fn call(&mut self, request: Request) -> GroupResponse {
         let token = self.start(request);
-        self.answers.remove(&token).expect("an immediate response")
+        self.responses
+            .remove(&token)
+            .expect("an immediate response")
     }
 
-    pub(in crate::coordinator::group) fn pass(&mut self, ms: i64) {
+    pub(in crate::coordinator::group) fn advance_clock(&mut self, ms: i64) {
         self.turn.clock_ms += ms;
         let mut effects = Effects::default();
         self.shard.tick(&self.turn, &mut effects);
-        self.carry_out(effects);
+        self.apply_effects(effects);
     }
 
     /// Checks that replaying the written records rebuilds the same state.
@@ -142,7 +144,7 @@ impl World {
         }
     }
 
-    fn beat(&mut self, member: &str, epoch: i32) -> ConsumerGroupHeartbeatResponse {
+    fn consumer_heartbeat(&mut self, member: &str, epoch: i32) -> ConsumerGroupHeartbeatResponse {
         let joining = epoch == 0;
         let request = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(GroupId(text("g")))
@@ -157,10 +159,10 @@ impl World {
             new_member_id: String::new(),
             client_id: "c".to_owned(),
             client_host: "/127.0.0.1".to_owned(),
-            sight: Default::default(),
+            visibility: Default::default(),
         };
-        match self.ask(Request::ConsumerHeartbeat(Box::new(heartbeat))) {
-            Answer::ConsumerHeartbeat(answer) => answer,
+        match self.call(Request::ConsumerHeartbeat(Box::new(heartbeat))) {
+            GroupResponse::ConsumerHeartbeat(response) => response,
             other => panic!("{other:?}"),
         }
     }
@@ -188,8 +190,8 @@ impl World {
     }
 
     fn joined(&mut self, token: Token) -> JoinGroupResponse {
-        match self.answers.remove(&token) {
-            Some(Answer::Join(answer)) => answer,
+        match self.responses.remove(&token) {
+            Some(GroupResponse::Join(response)) => response,
             other => panic!("{other:?}"),
         }
     }
@@ -205,8 +207,8 @@ impl World {
                 .collect(),
             ..SyncRequest::default()
         };
-        match self.ask(Request::Sync(request)) {
-            Answer::Sync(answer) => answer,
+        match self.call(Request::Sync(request)) {
+            GroupResponse::Sync(response) => response,
             other => panic!("{other:?}"),
         }
     }
@@ -218,8 +220,8 @@ impl World {
             instance_id: None,
             generation,
         };
-        match self.ask(request) {
-            Answer::Done(result) => result,
+        match self.call(request) {
+            GroupResponse::Done(result) => result,
             other => panic!("{other:?}"),
         }
     }
@@ -239,8 +241,8 @@ impl World {
             topics: vec![("t".to_owned(), vec![offset])],
             ..CommitRequest::default()
         };
-        match self.ask(Request::Commit(request)) {
-            Answer::Committed(result) => result.err(),
+        match self.call(Request::Commit(request)) {
+            GroupResponse::Committed(result) => result.err(),
             other => panic!("{other:?}"),
         }
     }
@@ -278,8 +280,8 @@ impl World {
             producer: (7, 0),
             confirmed: Confirmed::ForEpoch,
         };
-        match self.ask(Request::CommitTransactional(request)) {
-            Answer::Committed(result) => result.err(),
+        match self.call(Request::CommitTransactional(request)) {
+            GroupResponse::Committed(result) => result.err(),
             other => panic!("{other:?}"),
         }
     }
@@ -290,8 +292,8 @@ impl World {
             states: Vec::new(),
             types: Vec::new(),
         };
-        match self.ask(request) {
-            Answer::Listed(listed) => listed.iter().map(|l| (l.state, l.kind)).collect(),
+        match self.call(request) {
+            GroupResponse::Listed(listed) => listed.iter().map(|l| (l.state, l.kind)).collect(),
             other => panic!("{other:?}"),
         }
     }
@@ -326,12 +328,12 @@ fn assignment(partitions: &[i32]) -> Bytes {
 }
 
 #[test]
-fn a_classic_group_goes_over_while_it_works_and_back() {
+fn a_classic_group_upgrades_online_and_downgrades() {
     let mut world = World::new(&[]);
     let (old, generation) = world.classic_group();
-    let answer = world.beat("new", 0);
+    let response = world.consumer_heartbeat("new", 0);
     assert_eq!(
-        (answer.error_code, answer.member_epoch),
+        (response.error_code, response.member_epoch),
         (0, generation + 1)
     );
     assert_eq!(world.listed(), [("Reconciling", "consumer")]);
@@ -348,15 +350,15 @@ fn a_classic_group_goes_over_while_it_works_and_back() {
     );
     let synced = world.sync(&old, joined.generation_id, &[]);
     assert_eq!(synced.assignment, assignment(&[0, 1]));
-    let answer = world.beat("new", generation + 1);
-    let told = answer.assignment.unwrap().topic_partitions;
-    assert_eq!(told[0].partitions, [2, 3]);
+    let response = world.consumer_heartbeat("new", generation + 1);
+    let assigned = response.assignment.unwrap().topic_partitions;
+    assert_eq!(assigned[0].partitions, [2, 3]);
     assert_eq!(world.listed(), [("Stable", "consumer")]);
     assert_eq!(world.commit(&old, generation + 1, 7), None);
     world.check_replay();
 
     // The new member leaves, so the group is downgraded and starts a rebalance.
-    assert_eq!(world.beat("new", -1).error_code, 0);
+    assert_eq!(world.consumer_heartbeat("new", -1).error_code, 0);
     assert_eq!(world.listed(), [("PreparingRebalance", "classic")]);
     world.check_replay();
     assert_eq!(world.heartbeat(&old, generation + 2), again);
@@ -367,41 +369,41 @@ fn a_classic_group_goes_over_while_it_works_and_back() {
         (0, generation + 3)
     );
     assert_eq!(&*joined.leader, old.as_str());
-    let fetched = world.ask(Request::Fetch(FetchRequest {
+    let fetched = world.call(Request::Fetch(FetchRequest {
         group: "g".to_owned(),
         ..FetchRequest::default()
     }));
-    let Answer::Fetched(Ok(topics)) = fetched else {
+    let GroupResponse::Fetched(Ok(topics)) = fetched else {
         panic!("{fetched:?}");
     };
     assert_eq!(topics[0].1[0].committed.as_ref().unwrap().offset, 3);
 }
 
 #[test]
-fn members_that_wait_are_sent_away_when_the_group_goes_over() {
+fn parked_joins_fail_when_the_group_is_upgraded() {
     let mut world = World::new(&[]);
     let (_, _) = world.classic_group();
     // A second member waits until the first joins again.
     let parked = world.join("", "range");
-    assert!(!world.answers.contains_key(&parked));
-    assert_eq!(world.beat("new", 0).error_code, 0);
+    assert!(!world.responses.contains_key(&parked));
+    assert_eq!(world.consumer_heartbeat("new", 0).error_code, 0);
     let error = world.joined(parked).error_code;
     assert_eq!(error, ResponseError::RebalanceInProgress.code());
     world.check_replay();
 }
 
 #[test]
-fn the_policy_decides() {
+fn the_migration_policy_is_enforced() {
     let mut world = World::new(&[("group.consumer.migration.policy", "downgrade")]);
     let (old, generation) = world.classic_group();
-    let error = world.beat("new", 0).error_code;
+    let error = world.consumer_heartbeat("new", 0).error_code;
     assert_eq!(error, ResponseError::GroupIdNotFound.code());
     assert_eq!(world.heartbeat(&old, generation), Ok(()));
 
     let mut world = World::new(&[("group.consumer.migration.policy", "upgrade")]);
     world.classic_group();
-    assert_eq!(world.beat("new", 0).error_code, 0);
-    world.beat("new", -1);
+    assert_eq!(world.consumer_heartbeat("new", 0).error_code, 0);
+    world.consumer_heartbeat("new", -1);
     assert_eq!(world.listed(), [("Assigning", "consumer")]);
 
     // A group with another protocol type cannot be upgraded.
@@ -416,42 +418,42 @@ fn the_policy_decides() {
         ..JoinRequest::default()
     }));
     assert_eq!(world.joined(token).error_code, 0);
-    let error = world.beat("new", 0).error_code;
+    let error = world.consumer_heartbeat("new", 0).error_code;
     assert_eq!(error, ResponseError::GroupIdNotFound.code());
 }
 
 /// Kafka Streams sends its tasks with the assignment, which a consumer group cannot carry.
 #[test]
-fn a_group_whose_assignor_says_more_than_partitions_stays_classic() {
+fn a_group_with_assignment_user_data_stays_classic() {
     let mut with_data = assignment(&[0, 1, 2, 3]).to_vec();
     let none = with_data.split_off(with_data.len() - 4);
     assert_eq!(none, [0xff; 4]);
     with_data.extend([0, 0, 0, 1, 9]);
     let mut world = World::new(&[]);
     let (old, generation) = world.classic_group_with(with_data.into());
-    let refused = world.beat("new", 0);
-    assert_eq!(refused.error_code, ResponseError::GroupIdNotFound.code());
+    let rejected = world.consumer_heartbeat("new", 0);
+    assert_eq!(rejected.error_code, ResponseError::GroupIdNotFound.code());
     assert_eq!(world.heartbeat(&old, generation), Ok(()));
     assert_eq!(world.listed(), [("Stable", "classic")]);
 }
 
 #[test]
-fn a_group_nobody_is_in_takes_whoever_comes() {
+fn an_empty_group_accepts_either_protocol() {
     let mut world = World::new(&[]);
     let (old, _) = world.classic_group();
-    let leaving = Leaving {
+    let leaving = LeavingMember {
         member_id: old,
         instance_id: None,
     };
-    world.ask(Request::Leave {
+    world.call(Request::Leave {
         group: "g".to_owned(),
         members: vec![leaving],
     });
-    let answer = world.beat("new", 0);
-    assert_eq!((answer.error_code, answer.member_epoch), (0, 1));
+    let response = world.consumer_heartbeat("new", 0);
+    assert_eq!((response.error_code, response.member_epoch), (0, 1));
     assert_eq!(world.listed(), [("Stable", "consumer")]);
     world.check_replay();
-    assert_eq!(world.beat("new", -1).error_code, 0);
+    assert_eq!(world.consumer_heartbeat("new", -1).error_code, 0);
     let (_, generation) = world.classic_group();
     assert_eq!(generation, 1);
     world.check_replay();
@@ -459,43 +461,43 @@ fn a_group_nobody_is_in_takes_whoever_comes() {
 
 /// Every request gets a response or is parked, even if the group is empty.
 #[test]
-fn members_of_before_are_told_that_nobody_knows_them() {
+fn former_members_get_unknown_member_id() {
     let mut world = World::new(&[]);
-    world.beat("a", 0);
-    world.beat("a", -1);
+    world.consumer_heartbeat("a", 0);
+    world.consumer_heartbeat("a", -1);
     let unknown = ResponseError::UnknownMemberId;
     let token = world.join("a", "range");
     assert_eq!(world.joined(token).error_code, unknown.code());
     assert_eq!(world.sync("a", 1, &[]).error_code, unknown.code());
     assert_eq!(world.heartbeat("a", 1), Err(unknown));
-    let leaving = Leaving {
+    let leaving = LeavingMember {
         member_id: "a".to_owned(),
         instance_id: None,
     };
-    let left = world.ask(Request::Leave {
+    let left = world.call(Request::Leave {
         group: "g".to_owned(),
         members: vec![leaving],
     });
-    assert_eq!(left, Answer::Left(vec![Err(unknown)]));
+    assert_eq!(left, GroupResponse::Left(vec![Err(unknown)]));
     assert_eq!(world.listed(), [("Empty", "consumer")]);
     world.check_replay();
 }
 
 #[test]
-fn sessions_run_out_by_the_shards_clock() {
+fn sessions_expire_by_the_shards_clock() {
     let mut world = World::new(&[]);
     assert_eq!(world.shard.next_deadline(), None);
-    world.beat("a", 0);
+    world.consumer_heartbeat("a", 0);
     assert_eq!(world.shard.next_deadline(), Some(45_000));
-    world.pass(40_000);
-    world.beat("a", 1);
-    world.pass(44_999);
+    world.advance_clock(40_000);
+    world.consumer_heartbeat("a", 1);
+    world.advance_clock(44_999);
     assert_eq!(world.listed(), [("Stable", "consumer")]);
-    world.pass(1);
+    world.advance_clock(1);
     assert_eq!(world.listed(), [("Empty", "consumer")]);
     world.check_replay();
     assert_eq!(
-        world.beat("a", 1).error_code,
+        world.consumer_heartbeat("a", 1).error_code,
         ResponseError::UnknownMemberId.code()
     );
 }
@@ -503,7 +505,7 @@ fn sessions_run_out_by_the_shards_clock() {
 #[test]
 fn commits_need_the_members_epoch() {
     let mut world = World::new(&[]);
-    world.beat("a", 0);
+    world.consumer_heartbeat("a", 0);
     assert_eq!(world.commit("a", 1, 9), None);
     assert_eq!(
         world.commit("a", 1, 8),
@@ -522,32 +524,35 @@ fn commits_need_the_members_epoch() {
         Some(ResponseError::UnknownMemberId)
     );
     // A non-empty group cannot be deleted.
-    let deleted = world.ask(Request::DeleteGroups(vec!["g".to_owned()]));
+    let deleted = world.call(Request::DeleteGroups(vec!["g".to_owned()]));
     assert_eq!(
         deleted,
-        Answer::Left(vec![Err(ResponseError::NonEmptyGroup)])
+        GroupResponse::Left(vec![Err(ResponseError::NonEmptyGroup)])
     );
-    assert_eq!(world.beat("a", -1).error_code, 0);
+    assert_eq!(world.consumer_heartbeat("a", -1).error_code, 0);
     assert_eq!(world.commit("", -1, 9), None);
-    let deleted = world.ask(Request::DeleteGroups(vec!["g".to_owned()]));
-    assert_eq!(deleted, Answer::Left(vec![Ok(())]));
+    let deleted = world.call(Request::DeleteGroups(vec!["g".to_owned()]));
+    assert_eq!(deleted, GroupResponse::Left(vec![Ok(())]));
     world.check_replay();
     assert_eq!(
-        world.beat("a", 1).error_code,
+        world.consumer_heartbeat("a", 1).error_code,
         ResponseError::GroupIdNotFound.code()
     );
 }
 
 /// A member's description includes all partitions that no other member can own yet.
 #[test]
-fn partitions_are_shown_until_they_are_given_up() {
+fn partitions_are_described_until_they_are_revoked() {
     let mut world = World::new(&[]);
-    world.beat("a", 0);
-    world.beat("b", 0);
-    let told = world.beat("a", 1).assignment.expect("a smaller assignment");
-    assert_eq!(told.topic_partitions[0].partitions, [0, 1]);
-    let Answer::ConsumerDescribed(groups) =
-        world.ask(Request::ConsumerDescribe(vec!["g".to_owned()]))
+    world.consumer_heartbeat("a", 0);
+    world.consumer_heartbeat("b", 0);
+    let assigned = world
+        .consumer_heartbeat("a", 1)
+        .assignment
+        .expect("a smaller assignment");
+    assert_eq!(assigned.topic_partitions[0].partitions, [0, 1]);
+    let GroupResponse::ConsumerDescribed(groups) =
+        world.call(Request::ConsumerDescribe(vec!["g".to_owned()]))
     else {
         panic!("no description");
     };
@@ -564,7 +569,7 @@ fn partitions_are_shown_until_they_are_given_up() {
 #[test]
 fn producers_commit_with_a_members_epoch_or_without_a_member() {
     let mut world = World::new(&[]);
-    assert_eq!(world.beat("a", 0).member_epoch, 1);
+    assert_eq!(world.consumer_heartbeat("a", 0).member_epoch, 1);
     assert_eq!(world.commit_transactional("", -1, 0), None);
     assert_eq!(world.commit_transactional("a", 1, 0), None);
     let unknown = Some(ResponseError::UnknownMemberId);
@@ -573,9 +578,9 @@ fn producers_commit_with_a_members_epoch_or_without_a_member() {
     let illegal = Some(ResponseError::IllegalGeneration);
     assert_eq!(world.commit_transactional("a", 2, 0), illegal);
     // Another member joins and leaves while the first keeps its partitions.
-    world.beat("b", 0);
-    world.beat("b", -1);
-    assert_eq!(world.beat("a", 1).member_epoch, 3);
+    world.consumer_heartbeat("b", 0);
+    world.consumer_heartbeat("b", -1);
+    assert_eq!(world.consumer_heartbeat("a", 1).member_epoch, 3);
     assert_eq!(world.commit_transactional("a", 1, 0), None);
     assert_eq!(world.commit_transactional("a", 4, 0), illegal);
     let stale = Some(ResponseError::StaleMemberEpoch);

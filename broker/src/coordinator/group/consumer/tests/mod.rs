@@ -2,16 +2,16 @@
 
 mod fencing;
 mod random;
-mod sight;
 mod steps;
+mod visibility;
 
 use super::group::ConsumerGroup;
 use super::heartbeat::{Context, Heartbeat, validate};
 use super::partitions::Partitions;
 use super::records::{Change, GroupRecord, decode};
 use super::settings::ConsumerGroupSettings;
-use super::sight::Sight;
-use crate::api_error::Refused;
+use super::visibility::Visibility;
+use crate::api_error::ApiError;
 use crate::coordinator::Turn;
 use crate::metadata::image::PartitionMeta;
 use crate::metadata::{MetadataImage, Topic};
@@ -89,28 +89,28 @@ impl World {
     pub fn send(
         &mut self,
         heartbeat: &Heartbeat,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refused> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
         validate(heartbeat, &self.settings)?;
         let cx = Context {
             turn: &self.turn,
             settings: &self.settings,
         };
         let mut changes = Vec::new();
-        let answer = if heartbeat.is_leaving() {
+        let response = if heartbeat.is_leaving() {
             self.group.leave(cx, heartbeat, &mut changes)
         } else {
             self.group.heartbeat(cx, heartbeat, &mut changes)
         };
         assert!(
-            answer.is_ok() || changes.is_empty(),
-            "{answer:?} with {changes:?}"
+            response.is_ok() || changes.is_empty(),
+            "{response:?} with {changes:?}"
         );
         self.written.append(&mut changes);
-        answer
+        response
     }
 
     /// Advances the clock and removes expired members.
-    pub fn pass(&mut self, ms: i64) {
+    pub fn advance_clock(&mut self, ms: i64) {
         self.turn.clock_ms += ms;
         let ids: Vec<String> = self
             .group
@@ -167,11 +167,11 @@ pub(super) struct Client {
     pub instance: Option<String>,
     pub topics: Vec<String>,
     pub regex: Option<String>,
-    pub sight: Sight,
+    pub visibility: Visibility,
     pub epoch: i32,
     pub owned: Partitions,
     /// The last assignment that the client received.
-    pub told: Partitions,
+    pub assigned: Partitions,
 }
 
 impl Client {
@@ -181,10 +181,10 @@ impl Client {
             instance: None,
             topics: topics.iter().map(|t| (*t).to_owned()).collect(),
             regex: None,
-            sight: Sight::default(),
+            visibility: Visibility::default(),
             epoch: 0,
             owned: Partitions::new(),
-            told: Partitions::new(),
+            assigned: Partitions::new(),
         }
     }
 
@@ -215,21 +215,21 @@ impl Client {
             new_member_id: "made-by-the-broker".to_owned(),
             client_id: "client".to_owned(),
             client_host: "/127.0.0.1".to_owned(),
-            sight: self.sight.clone(),
+            visibility: self.visibility.clone(),
         }
     }
 
     /// Sends a heartbeat and records the response.
-    pub fn beat(&mut self, world: &mut World) -> Result<(), Refused> {
-        let answer = world.send(&self.request())?;
-        self.take(&answer);
+    pub fn heartbeat(&mut self, world: &mut World) -> Result<(), ApiError> {
+        let response = world.send(&self.request())?;
+        self.receive(&response);
         Ok(())
     }
 
-    pub fn take(&mut self, answer: &ConsumerGroupHeartbeatResponse) {
-        self.epoch = answer.member_epoch;
-        if let Some(assignment) = &answer.assignment {
-            self.told = assignment
+    pub fn receive(&mut self, response: &ConsumerGroupHeartbeatResponse) {
+        self.epoch = response.member_epoch;
+        if let Some(assignment) = &response.assignment {
+            self.assigned = assignment
                 .topic_partitions
                 .iter()
                 .map(|t| (t.topic_id, t.partitions.iter().copied().collect()))
@@ -238,22 +238,22 @@ impl Client {
     }
 
     /// Revokes and acquires partitions to match the last assignment.
-    pub fn obey(&mut self) {
-        self.owned = self.told.clone();
+    pub fn apply_assignment(&mut self) {
+        self.owned = self.assigned.clone();
     }
 
-    pub fn leave(&mut self, world: &mut World, epoch: i32) -> Result<(), Refused> {
+    pub fn leave(&mut self, world: &mut World, epoch: i32) -> Result<(), ApiError> {
         self.epoch = epoch;
         let result = world.send(&self.request());
-        self.forget();
+        self.reset();
         result.map(drop)
     }
 
     /// Abandons all partitions, as a fenced client does.
-    pub fn forget(&mut self) {
+    pub fn reset(&mut self) {
         self.epoch = 0;
         self.owned.clear();
-        self.told.clear();
+        self.assigned.clear();
     }
 
     pub fn count(&self) -> usize {

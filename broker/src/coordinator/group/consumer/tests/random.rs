@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone)]
 enum Event {
     /// A heartbeat. The response may be lost, and the client may be slow to apply it.
-    Beat {
+    Heartbeat {
         client: usize,
         lost: bool,
-        obeys: bool,
+        applies: bool,
     },
     Leave {
         client: usize,
-        for_good: bool,
+        permanently: bool,
     },
     Subscribe {
         client: usize,
@@ -27,7 +27,7 @@ enum Event {
         topic: usize,
         partitions: usize,
     },
-    Pass {
+    AdvanceClock {
         ms: i64,
     },
     /// Another broker takes over.
@@ -41,19 +41,19 @@ fn arb_event() -> impl Strategy<Value = Event> {
     let client = 0..CLIENTS;
     prop_oneof![
         12 => (client.clone(), prop::bool::weighted(0.15), prop::bool::weighted(0.7))
-            .prop_map(|(client, lost, obeys)| Event::Beat { client, lost, obeys }),
+            .prop_map(|(client, lost, applies)| Event::Heartbeat { client, lost, applies }),
         1 => (client.clone(), any::<bool>())
-            .prop_map(|(client, for_good)| Event::Leave { client, for_good }),
+            .prop_map(|(client, permanently)| Event::Leave { client, permanently }),
         2 => (client, prop::collection::vec(0usize..4, 0..4), any::<bool>())
             .prop_map(|(client, topics, regex)| Event::Subscribe { client, topics, regex }),
         1 => (0usize..4, 0usize..5).prop_map(|(topic, partitions)| Event::Topic { topic, partitions }),
-        1 => (0i64..20_000).prop_map(|ms| Event::Pass { ms }),
+        1 => (0i64..20_000).prop_map(|ms| Event::AdvanceClock { ms }),
         1 => Just(Event::Replay),
     ]
 }
 
-fn client(index: usize, life: usize) -> Client {
-    let mut client = Client::new(&format!("m{index}-{life}"), &["a1", "b1"]);
+fn client(index: usize, incarnation: usize) -> Client {
+    let mut client = Client::new(&format!("m{index}-{incarnation}"), &["a1", "b1"]);
     // Two of them are static.
     client.instance = (index < 2).then(|| format!("i{index}"));
     client
@@ -75,14 +75,14 @@ fn check_exclusive(world: &World, clients: &[Client]) {
     }
 }
 
-fn beat(world: &mut World, client: &mut Client, lost: bool, obeys: bool) {
+fn send_heartbeat(world: &mut World, client: &mut Client, lost: bool, applies: bool) {
     match world.send(&client.request()) {
-        Err(_) => client.forget(),
+        Err(_) => client.reset(),
         Ok(_) if lost => {}
-        Ok(answer) => {
-            client.take(&answer);
-            if obeys {
-                client.obey();
+        Ok(response) => {
+            client.receive(&response);
+            if applies {
+                client.apply_assignment();
             }
         }
     }
@@ -92,23 +92,23 @@ fn run(events: Vec<Event>, assignment_interval_ms: i32) {
     let mut world = World::new(&[("a1", 3), ("a2", 2), ("b1", 4)]);
     world.settings.assignment_interval_ms = assignment_interval_ms;
     let mut clients: Vec<Client> = (0..CLIENTS).map(|i| client(i, 0)).collect();
-    for (life, event) in events.into_iter().enumerate() {
+    for (incarnation, event) in events.into_iter().enumerate() {
         match event {
-            Event::Beat {
+            Event::Heartbeat {
                 client,
                 lost,
-                obeys,
+                applies,
             } => {
-                beat(&mut world, &mut clients[client], lost, obeys);
+                send_heartbeat(&mut world, &mut clients[client], lost, applies);
             }
             Event::Leave {
                 client: index,
-                for_good,
+                permanently,
             } => {
                 let is_static = clients[index].instance.is_some();
-                let epoch = if is_static && !for_good { -2 } else { -1 };
+                let epoch = if is_static && !permanently { -2 } else { -1 };
                 let _ = clients[index].leave(&mut world, epoch);
-                clients[index] = client(index, life + 1);
+                clients[index] = client(index, incarnation + 1);
             }
             Event::Subscribe {
                 client,
@@ -130,7 +130,7 @@ fn run(events: Vec<Event>, assignment_interval_ms: i32) {
                     world.set_topic(TOPICS[topic], partitions);
                 }
             }
-            Event::Pass { ms } => world.pass(ms),
+            Event::AdvanceClock { ms } => world.advance_clock(ms),
             Event::Replay => {
                 let mut group = world.replayed();
                 group.start_timers(world.turn.clock_ms, &world.settings);
@@ -143,9 +143,9 @@ fn run(events: Vec<Event>, assignment_interval_ms: i32) {
     assert_same(&world.group, &world.compacted());
     for _ in 0..12 {
         for client in &mut clients {
-            beat(&mut world, client, false, true);
+            send_heartbeat(&mut world, client, false, true);
         }
-        world.pass(5_000);
+        world.advance_clock(5_000);
         check_exclusive(&world, &clients);
     }
     assert_eq!(world.group.state(), GroupState::Stable);
@@ -158,10 +158,14 @@ fn run(events: Vec<Event>, assignment_interval_ms: i32) {
             .filter_map(|c| c.owned.get(&topic.id))
             .map(|p| p.len())
             .sum();
-        let wanted = world.group.is_subscribed_to(name);
+        let is_subscribed = world.group.is_subscribed_to(name);
         assert_eq!(
             owned,
-            if wanted { topic.partitions.len() } else { 0 },
+            if is_subscribed {
+                topic.partitions.len()
+            } else {
+                0
+            },
             "{name}"
         );
     }
@@ -171,7 +175,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn lives_of_groups(
+    fn random_events_preserve_the_invariants(
         events in prop::collection::vec(arb_event(), 0..70),
         interval_ms in prop::sample::select(vec![0, 0, 4_000]),
     ) {

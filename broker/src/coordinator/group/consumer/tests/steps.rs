@@ -2,35 +2,35 @@ use super::*;
 use crate::coordinator::group::consumer::group::GroupState;
 
 #[test]
-fn a_second_member_gets_what_the_first_gives_up() {
+fn a_second_member_gets_the_partitions_that_the_first_revokes() {
     let mut world = World::new(&[("t", 4)]);
     let mut a = Client::new("a", &["t"]);
     let mut b = Client::new("b", &["t"]);
-    a.beat(&mut world).unwrap();
-    a.obey();
+    a.heartbeat(&mut world).unwrap();
+    a.apply_assignment();
     assert_eq!((a.epoch, a.count()), (1, 4));
     assert_eq!(world.group.state(), GroupState::Stable);
 
-    b.beat(&mut world).unwrap();
-    b.obey();
+    b.heartbeat(&mut world).unwrap();
+    b.apply_assignment();
     // `b` is at the new epoch with no partitions, because `a` still owns all of them.
     assert_eq!((b.epoch, b.count()), (2, 0));
     assert_eq!(world.group.state(), GroupState::Reconciling);
 
-    a.beat(&mut world).unwrap();
+    a.heartbeat(&mut world).unwrap();
     // `a` is asked to revoke two partitions, and stays at its old epoch until it has.
     assert_eq!(
-        (a.epoch, a.told.values().map(|p| p.len()).sum::<usize>()),
+        (a.epoch, a.assigned.values().map(|p| p.len()).sum::<usize>()),
         (1, 2)
     );
-    a.beat(&mut world).unwrap();
-    b.beat(&mut world).unwrap();
-    assert_eq!((a.epoch, b.told.len()), (1, 0));
-    a.obey();
-    a.beat(&mut world).unwrap();
+    a.heartbeat(&mut world).unwrap();
+    b.heartbeat(&mut world).unwrap();
+    assert_eq!((a.epoch, b.assigned.len()), (1, 0));
+    a.apply_assignment();
+    a.heartbeat(&mut world).unwrap();
     assert_eq!(a.epoch, 2);
-    b.beat(&mut world).unwrap();
-    b.obey();
+    b.heartbeat(&mut world).unwrap();
+    b.apply_assignment();
     assert_eq!((a.count(), b.count()), (2, 2));
     assert_eq!(world.group.state(), GroupState::Stable);
     assert_same(&world.group, &world.replayed());
@@ -42,23 +42,23 @@ fn the_next_assignment_waits_for_its_interval() {
     world.settings.assignment_interval_ms = 1_000;
     let mut a = Client::new("a", &["t"]);
     let mut b = Client::new("b", &["t"]);
-    a.beat(&mut world).unwrap();
-    a.obey();
+    a.heartbeat(&mut world).unwrap();
+    a.apply_assignment();
     assert_eq!(a.count(), 4, "the first assignment is not delayed");
-    for (ms, told) in [(0, 4), (999, 4), (1, 2)] {
-        world.pass(ms);
-        b.beat(&mut world).unwrap();
-        a.beat(&mut world).unwrap();
+    for (ms, expected) in [(0, 4), (999, 4), (1, 2)] {
+        world.advance_clock(ms);
+        b.heartbeat(&mut world).unwrap();
+        a.heartbeat(&mut world).unwrap();
         assert_eq!(
-            a.told.values().map(|p| p.len()).sum::<usize>(),
-            told,
+            a.assigned.values().map(|p| p.len()).sum::<usize>(),
+            expected,
             "{ms}"
         );
     }
-    a.obey();
-    a.beat(&mut world).unwrap();
-    b.beat(&mut world).unwrap();
-    b.obey();
+    a.apply_assignment();
+    a.heartbeat(&mut world).unwrap();
+    b.heartbeat(&mut world).unwrap();
+    b.apply_assignment();
     assert_eq!((a.count(), b.count()), (2, 2));
     assert_eq!(world.group.state(), GroupState::Stable);
 }
@@ -72,18 +72,18 @@ fn a_member_that_does_not_revoke_does_not_stop_the_others() {
     let mut quick = Client::new("quick", &["t"]);
     for _ in 0..3 {
         for client in [&mut slow, &mut quick] {
-            client.beat(&mut world).unwrap();
-            client.obey();
+            client.heartbeat(&mut world).unwrap();
+            client.apply_assignment();
         }
     }
     assert_eq!((slow.count(), quick.count()), (3, 3));
     let mut third = Client::new("third", &["t"]);
     for _ in 0..3 {
         // The slow member keeps sending heartbeats but revokes nothing.
-        slow.beat(&mut world).unwrap();
+        slow.heartbeat(&mut world).unwrap();
         for client in [&mut quick, &mut third] {
-            client.beat(&mut world).unwrap();
-            client.obey();
+            client.heartbeat(&mut world).unwrap();
+            client.apply_assignment();
         }
     }
     // The quick member revoked one partition, and the third member received it.
@@ -92,15 +92,15 @@ fn a_member_that_does_not_revoke_does_not_stop_the_others() {
 
     // The slow member is removed after its rebalance timeout, although it kept sending heartbeats.
     for _ in 0..4 {
-        world.pass(10_000);
-        let _ = slow.beat(&mut world);
+        world.advance_clock(10_000);
+        let _ = slow.heartbeat(&mut world);
         for client in [&mut quick, &mut third] {
-            client.beat(&mut world).unwrap();
-            client.obey();
+            client.heartbeat(&mut world).unwrap();
+            client.apply_assignment();
         }
     }
     assert_eq!(
-        slow.beat(&mut world).unwrap_err().error,
+        slow.heartbeat(&mut world).unwrap_err().error,
         kafka_protocol::error::ResponseError::UnknownMemberId
     );
     assert_eq!((quick.count(), third.count()), (3, 3));
@@ -113,18 +113,18 @@ fn a_silent_member_is_removed_after_its_session() {
     let mut b = Client::new("b", &["t"]);
     for _ in 0..3 {
         for client in [&mut a, &mut b] {
-            client.beat(&mut world).unwrap();
-            client.obey();
+            client.heartbeat(&mut world).unwrap();
+            client.apply_assignment();
         }
     }
-    world.pass(44_999);
+    world.advance_clock(44_999);
     assert_eq!(world.group.member_count(), 2);
-    a.beat(&mut world).unwrap();
-    world.pass(1);
+    a.heartbeat(&mut world).unwrap();
+    world.advance_clock(1);
     assert_eq!(world.group.member_count(), 1);
     assert_eq!(world.group.state(), GroupState::Assigning);
-    a.beat(&mut world).unwrap();
-    a.obey();
+    a.heartbeat(&mut world).unwrap();
+    a.apply_assignment();
     assert_eq!(a.count(), 2);
 }
 
@@ -137,8 +137,8 @@ fn new_partitions_and_topics_are_noticed() {
     let mut round = |world: &mut World| {
         for _ in 0..3 {
             for client in [&mut a, &mut b] {
-                client.beat(world).unwrap();
-                client.obey();
+                client.heartbeat(world).unwrap();
+                client.apply_assignment();
             }
         }
         (a.count(), b.count())
@@ -164,58 +164,58 @@ fn new_partitions_and_topics_are_noticed() {
 }
 
 #[test]
-fn an_answer_that_is_lost_is_given_again() {
+fn a_lost_response_is_sent_again() {
     let mut world = World::new(&[("t", 4)]);
     let mut a = Client::new("a", &["t"]);
-    a.beat(&mut world).unwrap();
-    a.obey();
+    a.heartbeat(&mut world).unwrap();
+    a.apply_assignment();
     let mut b = Client::new("b", &["t"]);
-    b.beat(&mut world).unwrap();
-    a.beat(&mut world).unwrap();
-    a.obey();
+    b.heartbeat(&mut world).unwrap();
+    a.heartbeat(&mut world).unwrap();
+    a.apply_assignment();
     // The responses that move `a` to epoch 2 are lost twice.
     world.send(&a.request()).unwrap();
     world.send(&a.request()).unwrap();
     assert_eq!(a.epoch, 1);
-    a.beat(&mut world).unwrap();
+    a.heartbeat(&mut world).unwrap();
     assert_eq!((a.epoch, a.count()), (2, 2));
 }
 
 #[test]
-fn a_static_member_comes_back_to_its_partitions() {
+fn a_static_member_gets_its_partitions_back() {
     let mut world = World::new(&[("t", 4)]);
     let mut a = Client::new("a", &["t"]);
     let mut b = Client::new("b", &["t"]);
     b.instance = Some("i".to_owned());
     for _ in 0..3 {
         for client in [&mut a, &mut b] {
-            client.beat(&mut world).unwrap();
-            client.obey();
+            client.heartbeat(&mut world).unwrap();
+            client.apply_assignment();
         }
     }
     let (epoch, had) = (world.group.epoch(), b.owned.clone());
     b.leave(&mut world, -2).unwrap();
-    a.beat(&mut world).unwrap();
-    a.obey();
+    a.heartbeat(&mut world).unwrap();
+    a.apply_assignment();
     assert_eq!((world.group.epoch(), a.count()), (epoch, 2));
     let mut again = Client::new("b2", &["t"]);
     again.instance = Some("i".to_owned());
-    again.beat(&mut world).unwrap();
-    again.obey();
+    again.heartbeat(&mut world).unwrap();
+    again.apply_assignment();
     assert_eq!((world.group.epoch(), &again.owned), (epoch, &had));
     assert_same(&world.group, &world.replayed());
     // The static member does not return, so the others get its partitions.
     again.leave(&mut world, -2).unwrap();
-    world.pass(30_000);
-    a.beat(&mut world).unwrap();
-    world.pass(15_000);
-    a.beat(&mut world).unwrap();
-    a.obey();
+    world.advance_clock(30_000);
+    a.heartbeat(&mut world).unwrap();
+    world.advance_clock(15_000);
+    a.heartbeat(&mut world).unwrap();
+    a.apply_assignment();
     assert_eq!(a.count(), 4);
 }
 
 #[test]
-fn the_assignor_most_ask_for_is_used() {
+fn the_most_requested_assignor_is_used() {
     let mut world = World::new(&[("t", 6), ("u", 6)]);
     let mut clients: Vec<Client> = (0..3)
         .map(|i| Client::new(&format!("m{i}"), &["t", "u"]))
@@ -224,9 +224,9 @@ fn the_assignor_most_ask_for_is_used() {
         for client in &mut clients {
             let mut heartbeat = client.request();
             heartbeat.request.server_assignor = Some(text("range"));
-            let answer = world.send(&heartbeat).unwrap();
-            client.take(&answer);
-            client.obey();
+            let response = world.send(&heartbeat).unwrap();
+            client.receive(&response);
+            client.apply_assignment();
         }
     }
     let (t, u) = (world.id_of("t"), world.id_of("u"));

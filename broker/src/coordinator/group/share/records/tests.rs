@@ -24,8 +24,10 @@ fn arb_topics() -> impl Strategy<Value = UsedTopics> {
         name,
         first_partitions,
     });
-    (by_topic(used), by_topic(text()))
-        .prop_map(|(used, forgetting)| UsedTopics { used, forgetting })
+    (by_topic(used), by_topic(text())).prop_map(|(used, forgetting)| UsedTopics {
+        used,
+        deleting: forgetting,
+    })
 }
 
 fn arb_change() -> impl Strategy<Value = Change> {
@@ -64,14 +66,14 @@ fn arb_change() -> impl Strategy<Value = Change> {
 
 proptest! {
     #[test]
-    fn records_come_back(group in text(), change in arb_change()) {
+    fn records_round_trip(group in text(), change in arb_change()) {
         let record = change.encode(&group);
         let read = decode(&record.key, record.value.as_deref());
         prop_assert_eq!(read, Ok(Some(GroupRecord { group, change })));
     }
 
     #[test]
-    fn any_bytes_are_read_or_refused(
+    fn any_bytes_are_decoded_or_rejected(
         kind in 9i16..17, key in prop::collection::vec(any::<u8>(), 0..40),
         value in prop::collection::vec(any::<u8>(), 0..80)
     ) {
@@ -83,7 +85,7 @@ proptest! {
 
 /// The expected bytes are those that the classes of Kafka 4.4 write.
 #[test]
-fn bytes_are_kafkas() {
+fn encoding_matches_kafka() {
     let topic = Uuid::from_u128(5);
     let id = topic.as_bytes().as_slice();
     let m = || "m".to_owned();
@@ -114,7 +116,7 @@ fn bytes_are_kafkas() {
     };
     let topics = UsedTopics {
         used: [(topic, used)].into(),
-        forgetting: [(topic, "u".to_owned())].into(),
+        deleting: [(topic, "u".to_owned())].into(),
     };
     for (change, kind, expected) in [
         (

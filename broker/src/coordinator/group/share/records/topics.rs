@@ -15,7 +15,7 @@ pub fn encode(w: &mut Writer, v: &UsedTopics) {
         });
         w.no_tags();
     });
-    w.array_of(true, &v.forgetting, |w, (id, name)| {
+    w.array_of(true, &v.deleting, |w, (id, name)| {
         w.uuid(*id).string(true, name).no_tags();
     });
     w.no_tags();
@@ -37,15 +37,15 @@ fn used(r: &mut Reader<'_>) -> Result<(Uuid, UsedTopic), Malformed> {
 
 pub fn decode(r: &mut Reader<'_>) -> Result<UsedTopics, Malformed> {
     // Topics that Kafka was still initializing are initialized on first use.
-    let beginning = r.array_of(true, used)?;
-    let begun = r.array_of(true, used)?;
-    let forgetting = r.array_of(true, |r| {
+    let initializing = r.array_of(true, used)?;
+    let initialized = r.array_of(true, used)?;
+    let deleting = r.array_of(true, |r| {
         let topic = (r.uuid()?, r.string(true)?);
         r.skip_tagged()?;
         Ok(topic)
     })?;
     Ok(UsedTopics {
-        used: beginning.into_iter().chain(begun).collect(),
-        forgetting: forgetting.into_iter().collect(),
+        used: initializing.into_iter().chain(initialized).collect(),
+        deleting: deleting.into_iter().collect(),
     })
 }

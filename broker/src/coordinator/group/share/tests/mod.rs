@@ -8,7 +8,7 @@ use super::group::ShareGroup;
 use super::heartbeat::{Context, Heartbeat, Reply};
 use super::records::{Change, GroupRecord, decode};
 use super::settings::ShareGroupSettings;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::Turn;
 use crate::coordinator::group::consumer::partitions::Partitions;
 use crate::coordinator::group::streams::tests::with_topic;
@@ -44,8 +44,8 @@ impl World {
         let before = self.turn.image.clone();
         self.turn.image = Arc::new(with_topic(&before, name, partitions));
         let now = self.turn.image.clone();
-        let is_gone = |id| before.topic_by_id(id).is_some() && now.topic_by_id(id).is_none();
-        self.group.drop_topics(is_gone, &mut self.written);
+        let is_deleted = |id| before.topic_by_id(id).is_some() && now.topic_by_id(id).is_none();
+        self.group.drop_topics(is_deleted, &mut self.written);
     }
 
     /// Adds partitions to a topic.
@@ -60,7 +60,7 @@ impl World {
     }
 
     /// Advances the clock and expires sessions.
-    fn pass(&mut self, ms: i64) {
+    fn advance_clock(&mut self, ms: i64) {
         self.turn.clock_ms += ms;
         self.turn.now_ms += ms;
         let expired = self.group.timers.expired(self.turn.clock_ms);
@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    fn beat(&mut self, heartbeat: &Heartbeat) -> Result<Reply, Refused> {
+    fn send_heartbeat(&mut self, heartbeat: &Heartbeat) -> Result<Reply, ApiError> {
         heartbeat.validate()?;
         let cx = Context {
             turn: &self.turn,
@@ -101,7 +101,7 @@ struct Client {
     id: String,
     epoch: i32,
     topics: Vec<&'static str>,
-    has: Partitions,
+    assigned: Partitions,
     /// The interval until the next heartbeat.
     next_ms: i32,
 }
@@ -127,26 +127,29 @@ impl Client {
     }
 
     /// Sends a heartbeat, whose response may be lost. A fenced client rejoins.
-    fn beat(&mut self, world: &mut World, lost: bool) -> Result<Reply, Refused> {
-        let reply = world.beat(&self.heartbeat(self.epoch));
+    fn send_heartbeat(&mut self, world: &mut World, lost: bool) -> Result<Reply, ApiError> {
+        let reply = world.send_heartbeat(&self.heartbeat(self.epoch));
         match &reply {
             _ if lost => {}
             Ok(reply) => {
                 self.epoch = reply.epoch;
                 self.next_ms = reply.heartbeat_interval_ms;
                 if let Some(partitions) = &reply.partitions {
-                    self.has.clone_from(partitions);
+                    self.assigned.clone_from(partitions);
                 }
             }
             Err(_) => {
                 self.epoch = 0;
-                self.has.clear();
+                self.assigned.clear();
             }
         }
         reply
     }
 
     fn count(&self) -> usize {
-        self.has.values().map(|partitions| partitions.len()).sum()
+        self.assigned
+            .values()
+            .map(|partitions| partitions.len())
+            .sum()
     }
 }

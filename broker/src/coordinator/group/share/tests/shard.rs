@@ -1,13 +1,13 @@
 //! Share groups in a shard with groups of other protocols.
 
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::consumer::heartbeat::Heartbeat as ConsumerHeartbeat;
 use crate::coordinator::group::consumer::shard::tests::World;
 use crate::coordinator::group::share::heartbeat::{Heartbeat, Reply};
-use crate::coordinator::group::share::topics::TopicsAsked;
+use crate::coordinator::group::share::topics::TopicsOperation;
 use crate::coordinator::group::streams::heartbeat::Heartbeat as StreamsHeartbeat;
 use crate::coordinator::group::streams::topology::Topology;
-use crate::coordinator::group::{Answer, CommitOffset, CommitRequest, JoinRequest, Request};
+use crate::coordinator::group::{CommitOffset, CommitRequest, GroupResponse, JoinRequest, Request};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::GroupId;
@@ -15,7 +15,7 @@ use kafka_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHea
 use kafka_protocol::protocol::StrBytes;
 
 /// Sends the heartbeat of a member that subscribes to the topic of [`World`].
-fn beat(world: &mut World, group: &str, epoch: i32) -> Result<Reply, Refused> {
+fn send_heartbeat(world: &mut World, group: &str, epoch: i32) -> Result<Reply, ApiError> {
     let heartbeat = Heartbeat {
         group: group.to_owned(),
         member_id: "m".to_owned(),
@@ -23,8 +23,8 @@ fn beat(world: &mut World, group: &str, epoch: i32) -> Result<Reply, Refused> {
         topics: (epoch == 0).then(|| ["t".to_owned()].into()),
         ..Heartbeat::default()
     };
-    match world.ask(Request::ShareHeartbeat(Box::new(heartbeat))) {
-        Answer::ShareHeartbeat(reply) => reply,
+    match world.call(Request::ShareHeartbeat(Box::new(heartbeat))) {
+        GroupResponse::ShareHeartbeat(reply) => reply,
         other => panic!("{other:?}"),
     }
 }
@@ -34,8 +34,8 @@ fn listed(world: &mut World) -> Vec<(String, &'static str, &'static str)> {
         states: Vec::new(),
         types: vec!["share".to_owned()],
     };
-    match world.ask(all) {
-        Answer::Listed(groups) => {
+    match world.call(all) {
+        GroupResponse::Listed(groups) => {
             let groups = groups.into_iter();
             groups.map(|g| (g.protocol_type, g.kind, g.state)).collect()
         }
@@ -53,16 +53,16 @@ fn commit(group: &str) -> Request {
     })
 }
 
-fn topics(world: &mut World, asked: TopicsAsked) -> Result<usize, ResponseError> {
+fn topics(world: &mut World, operation: TopicsOperation) -> Result<usize, ResponseError> {
     let group = "g".to_owned();
-    match world.ask(Request::ShareTopics { group, asked }) {
-        Answer::ShareTopics(topics) => topics.map(|t| t.len()).map_err(|r| r.error),
+    match world.call(Request::ShareTopics { group, operation }) {
+        GroupResponse::ShareTopics(topics) => topics.map(|t| t.len()).map_err(|r| r.error),
         other => panic!("{other:?}"),
     }
 }
 
 /// The errors that members of the other protocols get when they try to join.
-fn others(world: &mut World) -> [ResponseError; 3] {
+fn join_with_other_protocols(world: &mut World) -> [ResponseError; 3] {
     let code = |code| ResponseError::try_from_code(code).expect("an error code");
     let join = JoinRequest {
         group: "g".to_owned(),
@@ -72,7 +72,7 @@ fn others(world: &mut World) -> [ResponseError; 3] {
         session_timeout_ms: 10_000,
         ..JoinRequest::default()
     };
-    let Answer::Join(classic) = world.ask(Request::Join(join)) else {
+    let GroupResponse::Join(classic) = world.call(Request::Join(join)) else {
         panic!("no response");
     };
     let request = ConsumerGroupHeartbeatRequest::default()
@@ -87,9 +87,9 @@ fn others(world: &mut World) -> [ResponseError; 3] {
         new_member_id: String::new(),
         client_id: String::new(),
         client_host: String::new(),
-        sight: Default::default(),
+        visibility: Default::default(),
     }));
-    let Answer::ConsumerHeartbeat(consumer) = world.ask(consumer) else {
+    let GroupResponse::ConsumerHeartbeat(consumer) = world.call(consumer) else {
         panic!("no response");
     };
     let streams = Request::StreamsHeartbeat(Box::new(StreamsHeartbeat {
@@ -99,7 +99,7 @@ fn others(world: &mut World) -> [ResponseError; 3] {
         topology: Some(Topology::default()),
         ..StreamsHeartbeat::default()
     }));
-    let Answer::StreamsHeartbeat(Err(streams)) = world.ask(streams) else {
+    let GroupResponse::StreamsHeartbeat(Err(streams)) = world.call(streams) else {
         panic!("not rejected");
     };
     [
@@ -110,62 +110,74 @@ fn others(world: &mut World) -> [ResponseError; 3] {
 }
 
 #[test]
-fn a_name_is_of_one_kind_of_group_until_it_is_deleted() {
+fn a_group_id_keeps_its_type_until_it_is_deleted() {
     let not_found = ResponseError::GroupIdNotFound;
-    let refused = [
+    let rejections = [
         ResponseError::InconsistentGroupProtocol,
         not_found,
         not_found,
     ];
     let mut world = World::new(&[]);
-    world.ask(commit("other"));
-    assert_eq!(beat(&mut world, "other", 0).unwrap_err().error, not_found);
-    assert_eq!(beat(&mut world, "g", 1).unwrap_err().error, not_found);
-    let reply = beat(&mut world, "g", 0).unwrap();
+    world.call(commit("other"));
+    assert_eq!(
+        send_heartbeat(&mut world, "other", 0).unwrap_err().error,
+        not_found
+    );
+    assert_eq!(
+        send_heartbeat(&mut world, "g", 1).unwrap_err().error,
+        not_found
+    );
+    let reply = send_heartbeat(&mut world, "g", 0).unwrap();
     assert_eq!(reply.partitions.expect("partitions").len(), 1);
-    assert_eq!(others(&mut world), refused);
-    assert_eq!(world.ask(commit("g")), Answer::Committed(Err(not_found)));
+    assert_eq!(join_with_other_protocols(&mut world), rejections);
+    assert_eq!(
+        world.call(commit("g")),
+        GroupResponse::Committed(Err(not_found))
+    );
 
     // The group remains after its last member has left, for any length of time.
-    world.pass(45_000);
+    world.advance_clock(45_000);
     let empty = ("share".to_owned(), "share", "Empty");
     assert_eq!(listed(&mut world), std::slice::from_ref(&empty));
     world.turn.now_ms += 365 * 86_400_000;
-    world.pass(86_400_000);
+    world.advance_clock(86_400_000);
     assert_eq!(listed(&mut world), [empty]);
-    assert_eq!(others(&mut world), refused);
+    assert_eq!(join_with_other_protocols(&mut world), rejections);
     world.check_replay();
 
     // The group's partition state must be deleted first.
     let delete = || Request::DeleteGroups(vec!["g".to_owned()]);
-    let left = Answer::Left(vec![Err(ResponseError::NonEmptyGroup)]);
-    assert_eq!(world.ask(delete()), left);
+    let left = GroupResponse::Left(vec![Err(ResponseError::NonEmptyGroup)]);
+    assert_eq!(world.call(delete()), left);
     let used = world.turn.image.topic("t").expect("a topic").id;
-    assert_eq!(topics(&mut world, TopicsAsked::Forget(None)), Ok(1));
-    assert_eq!(world.ask(delete()), left);
-    let forgotten = TopicsAsked::Forgotten(vec![used]);
-    assert_eq!(topics(&mut world, forgotten), Ok(0));
-    assert_eq!(world.ask(delete()), Answer::Left(vec![Ok(())]));
+    assert_eq!(topics(&mut world, TopicsOperation::Delete(None)), Ok(1));
+    assert_eq!(world.call(delete()), left);
+    let deleted = TopicsOperation::Deleted(vec![used]);
+    assert_eq!(topics(&mut world, deleted), Ok(0));
+    assert_eq!(world.call(delete()), GroupResponse::Left(vec![Ok(())]));
     assert!(listed(&mut world).is_empty());
     world.check_replay();
     assert_eq!(
-        topics(&mut world, TopicsAsked::Forget(None)),
+        topics(&mut world, TopicsOperation::Delete(None)),
         Err(not_found)
     );
 }
 
 #[test]
-fn whoever_reads_or_moves_a_group_makes_it() {
+fn reading_or_resetting_offsets_creates_the_group() {
     let mut world = World::new(&[]);
     let used = world.turn.image.topic("t").expect("a topic").id;
-    assert_eq!(topics(&mut world, TopicsAsked::Used), Ok(0));
+    assert_eq!(topics(&mut world, TopicsOperation::List), Ok(0));
     assert!(listed(&mut world).is_empty());
-    assert_eq!(topics(&mut world, TopicsAsked::Read(vec![used])), Ok(1));
-    assert_eq!(topics(&mut world, TopicsAsked::Move(vec![used])), Ok(1));
+    assert_eq!(topics(&mut world, TopicsOperation::Read(vec![used])), Ok(1));
+    assert_eq!(
+        topics(&mut world, TopicsOperation::Reset(vec![used])),
+        Ok(1)
+    );
     assert_eq!(listed(&mut world).len(), 1);
     world.check_replay();
-    beat(&mut world, "g", 0).unwrap();
-    let moved = topics(&mut world, TopicsAsked::Move(vec![used]));
-    assert_eq!(moved, Err(ResponseError::NonEmptyGroup));
+    send_heartbeat(&mut world, "g", 0).unwrap();
+    let reset = topics(&mut world, TopicsOperation::Reset(vec![used]));
+    assert_eq!(reset, Err(ResponseError::NonEmptyGroup));
     world.check_replay();
 }

@@ -1,7 +1,7 @@
 //! Admits members and validates their identity.
 
 use super::{Heartbeat, fenced};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::streams::group::StreamsGroup;
 use crate::coordinator::group::streams::member::{
     CurrentAssignment, JOINING, LEAVING_STATIC, Member, MemberState,
@@ -16,7 +16,7 @@ impl StreamsGroup {
         &self,
         heartbeat: &Heartbeat,
         max_size: usize,
-    ) -> Result<Option<&String>, Refused> {
+    ) -> Result<Option<&String>, ApiError> {
         let id = &heartbeat.member_id;
         let instance = heartbeat.instance_id.as_deref();
         let former = instance.and_then(|instance| self.static_members.get(instance));
@@ -32,7 +32,7 @@ impl StreamsGroup {
         {
             let released = self.members.get(former);
             if released.is_some_and(|member| member.current.epoch != LEAVING_STATIC) {
-                return Err(Refused::new(
+                return Err(ApiError::new(
                     ResponseError::UnreleasedInstanceId,
                     format!(
                         "Static member {id} with instance id {instance} cannot join the group because \
@@ -43,7 +43,7 @@ impl StreamsGroup {
             return Ok(Some(former));
         }
         if self.members.len() >= max_size && !self.members.contains_key(id) {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::GroupMaxSizeReached,
                 format!(
                     "The streams group has reached its maximum capacity of {max_size} members."
@@ -55,9 +55,9 @@ impl StreamsGroup {
 
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`.
-    pub(in super::super) fn member(&self, id: &str) -> Result<&Member, Refused> {
+    pub(in super::super) fn member(&self, id: &str) -> Result<&Member, ApiError> {
         self.members.get(id).ok_or_else(|| {
-            Refused::new(
+            ApiError::new(
                 ResponseError::UnknownMemberId,
                 format!("Member {id} is not a member of the group."),
             )
@@ -67,16 +67,20 @@ impl StreamsGroup {
     /// # Errors
     /// `UNKNOWN_MEMBER_ID` if the instance id is unknown, `FENCED_INSTANCE_ID` if another member
     /// owns it.
-    pub(in super::super) fn check_instance(&self, instance: &str, id: &str) -> Result<(), Refused> {
+    pub(in super::super) fn check_instance(
+        &self,
+        instance: &str,
+        id: &str,
+    ) -> Result<(), ApiError> {
         match self.static_members.get(instance) {
             Some(owner) if owner == id => Ok(()),
-            Some(owner) => Err(Refused::new(
+            Some(owner) => Err(ApiError::new(
                 ResponseError::FencedInstanceId,
                 format!(
                     "Static member {id} with instance id {instance} was fenced by member {owner}."
                 ),
             )),
-            None => Err(Refused::new(
+            None => Err(ApiError::new(
                 ResponseError::UnknownMemberId,
                 format!("Instance id {instance} is unknown."),
             )),
@@ -104,7 +108,7 @@ impl StreamsGroup {
 
 /// Accepts the member's current epoch. Also accepts the previous epoch, since a response may have
 /// been lost, if the member owns only tasks that are assigned to it.
-fn check_epoch(member: &Member, heartbeat: &Heartbeat) -> Result<(), Refused> {
+fn check_epoch(member: &Member, heartbeat: &Heartbeat) -> Result<(), ApiError> {
     let (current, epoch) = (&member.current, heartbeat.epoch);
     let owned = heartbeat.owned.as_ref();
     if current.state == MemberState::Unknown && owned.is_none_or(|owned| !owned.is_empty()) {
@@ -113,18 +117,18 @@ fn check_epoch(member: &Member, heartbeat: &Heartbeat) -> Result<(), Refused> {
              and rejoin.",
         ));
     }
-    let late = epoch == current.previous_epoch
+    let is_previous = epoch == current.previous_epoch
         && owned.is_some_and(|owned| current.assigned.covers(owned));
-    if epoch == current.epoch || (epoch < current.epoch && late) {
+    if epoch == current.epoch || (epoch < current.epoch && is_previous) {
         return Ok(());
     }
-    let than = if epoch > current.epoch {
+    let comparison = if epoch > current.epoch {
         "greater"
     } else {
         "smaller"
     };
     Err(fenced(format!(
-        "The streams group member has a {than} member epoch ({epoch}) than the one known by the group \
+        "The streams group member has a {comparison} member epoch ({epoch}) than the one known by the group \
          coordinator ({}). The member must abandon all its tasks and rejoin.",
         current.epoch
     )))

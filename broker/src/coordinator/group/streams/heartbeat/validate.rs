@@ -1,23 +1,23 @@
 //! Heartbeat validation that does not depend on the group's state.
 
 use super::{Heartbeat, invalid};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::streams::member::{JOINING, LEAVING_STATIC};
 
 /// Validates the fields of a heartbeat.
 ///
 /// # Errors
 /// `INVALID_REQUEST`, `STREAMS_INVALID_TOPOLOGY`.
-pub fn validate(heartbeat: &Heartbeat) -> Result<(), Refused> {
+pub fn validate(heartbeat: &Heartbeat) -> Result<(), ApiError> {
     let names = [
         ("MemberId", Some(&heartbeat.member_id)),
         ("GroupId", Some(&heartbeat.group)),
         ("InstanceId", heartbeat.instance_id.as_ref()),
         ("RackId", heartbeat.rack_id.as_ref()),
     ];
-    for (what, value) in names {
+    for (field, value) in names {
         if value.is_some_and(|value| value.trim().is_empty()) {
-            return Err(invalid(format!("{what} can't be empty.")));
+            return Err(invalid(format!("{field} can't be empty.")));
         }
     }
     match heartbeat.epoch {

@@ -2,7 +2,7 @@
 
 use crate::coordinator::group::streams::member::{CurrentAssignment, MemberState};
 use crate::coordinator::group::streams::tasks::{
-    Assignment, Held, TaskId, Tasks, by_subtopology, of_subtopology,
+    Assignment, OwnedTasks, TaskId, Tasks, by_subtopology, of_subtopology,
 };
 use crate::coordinator::{Malformed, Reader, Writer};
 use std::collections::BTreeMap;
@@ -27,19 +27,19 @@ pub fn decode_target(r: &mut Reader<'_>) -> Result<Assignment, Malformed> {
 
 pub fn encode_current(w: &mut Writer, v: &CurrentAssignment) {
     w.i32(v.epoch).i32(v.previous_epoch).i8(v.state.code());
-    for held in [&v.assigned, &v.revoking] {
-        encode_active(w, &held.active);
-        encode_tasks(w, &held.standby);
-        encode_tasks(w, &held.warmup);
+    for owned in [&v.assigned, &v.revoking] {
+        encode_active(w, &owned.active);
+        encode_tasks(w, &owned.standby);
+        encode_tasks(w, &owned.warmup);
     }
     w.no_tags();
 }
 
 pub fn decode_current(r: &mut Reader<'_>) -> Result<CurrentAssignment, Malformed> {
     let epoch = r.i32()?;
-    let (previous_epoch, state) = (r.i32()?, MemberState::of(r.i8()?));
-    let mut held = || -> Result<Held, Malformed> {
-        Ok(Held {
+    let (previous_epoch, state) = (r.i32()?, MemberState::from_code(r.i8()?));
+    let mut owned = || -> Result<OwnedTasks, Malformed> {
+        Ok(OwnedTasks {
             active: decode_active(r, epoch)?,
             standby: decode_tasks(r)?,
             warmup: decode_tasks(r)?,
@@ -49,8 +49,8 @@ pub fn decode_current(r: &mut Reader<'_>) -> Result<CurrentAssignment, Malformed
         epoch,
         previous_epoch,
         state,
-        assigned: held()?,
-        revoking: held()?,
+        assigned: owned()?,
+        revoking: owned()?,
     })
 }
 

@@ -1,6 +1,6 @@
 use super::*;
 use crate::coordinator::group::streams::member::{Endpoint, MemberState};
-use crate::coordinator::group::streams::tasks::{Held, TaskId, Tasks, of_subtopology};
+use crate::coordinator::group::streams::tasks::{OwnedTasks, TaskId, Tasks, of_subtopology};
 use crate::coordinator::group::streams::tests::word_count;
 use crate::coordinator::group::streams::topology::{Copartitioned, InternalTopic, Subtopology};
 use proptest::prelude::*;
@@ -20,9 +20,9 @@ fn arb_tasks() -> impl Strategy<Value = Tasks> {
     prop::collection::btree_set(arb_task(), 0..6)
 }
 
-fn arb_held() -> impl Strategy<Value = Held> {
+fn arb_owned_tasks() -> impl Strategy<Value = OwnedTasks> {
     let active = prop::collection::btree_map(arb_task(), any::<i32>(), 0..6);
-    (active, arb_tasks(), arb_tasks()).prop_map(|(active, standby, warmup)| Held {
+    (active, arb_tasks(), arb_tasks()).prop_map(|(active, standby, warmup)| OwnedTasks {
         active,
         standby,
         warmup,
@@ -59,15 +59,22 @@ fn arb_member() -> impl Strategy<Value = MemberMetadata> {
 }
 
 fn arb_change() -> impl Strategy<Value = Change> {
-    let current = (any::<i32>(), any::<i32>(), 1i8..4, arb_held(), arb_held()).prop_map(
-        |(epoch, previous_epoch, state, assigned, revoking)| CurrentAssignment {
-            epoch,
-            previous_epoch,
-            state: MemberState::of(state),
-            assigned,
-            revoking,
-        },
-    );
+    let current = (
+        any::<i32>(),
+        any::<i32>(),
+        1i8..4,
+        arb_owned_tasks(),
+        arb_owned_tasks(),
+    )
+        .prop_map(
+            |(epoch, previous_epoch, state, assigned, revoking)| CurrentAssignment {
+                epoch,
+                previous_epoch,
+                state: MemberState::from_code(state),
+                assigned,
+                revoking,
+            },
+        );
     let group = (
         any::<i32>(),
         any::<i64>(),
@@ -92,7 +99,7 @@ fn arb_change() -> impl Strategy<Value = Change> {
         });
     prop_oneof![
         prop::option::of(group).prop_map(Change::Group),
-        any::<bool>().prop_map(|there| Change::Topology(there.then(word_count))),
+        any::<bool>().prop_map(|is_present| Change::Topology(is_present.then(word_count))),
         (text(), prop::option::of(arb_member())).prop_map(|(id, v)| Change::Member(id, v)),
         prop::option::of(target).prop_map(Change::Target),
         (text(), prop::option::of(tasks)).prop_map(|(id, v)| Change::TargetMember(id, v)),
@@ -102,14 +109,14 @@ fn arb_change() -> impl Strategy<Value = Change> {
 
 proptest! {
     #[test]
-    fn records_come_back(group in text(), change in arb_change()) {
+    fn records_round_trip(group in text(), change in arb_change()) {
         let record = change.encode(&group);
         let read = decode(&record.key, record.value.as_deref());
         prop_assert_eq!(read, Ok(Some(GroupRecord { group, change })));
     }
 
     #[test]
-    fn any_bytes_are_read_or_refused(
+    fn any_bytes_are_decoded_or_rejected(
         kind in 16i16..25, key in prop::collection::vec(any::<u8>(), 0..40),
         value in prop::collection::vec(any::<u8>(), 0..80)
     ) {
@@ -124,7 +131,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[track_caller]
-fn same(change: Change, key: &str, value: &str) {
+fn assert_encoding(change: Change, key: &str, value: &str) {
     let record = change.encode("g");
     assert_eq!(hex(&record.key), key);
     assert_eq!(record.value.as_deref().map(hex).as_deref(), Some(value));
@@ -136,7 +143,7 @@ fn tasks(subtopology: &str, partitions: &[i32]) -> Tasks {
 
 /// The expected bytes are those that the classes of Kafka 4.4 write.
 #[test]
-fn bytes_are_kafkas() {
+fn encoding_matches_kafka() {
     let pair = || BTreeMap::from([("k".to_owned(), "v".to_owned())]);
     let group = GroupMetadata {
         epoch: 7,
@@ -145,31 +152,31 @@ fn bytes_are_kafkas() {
         settings: pair(),
     };
     let value = "000000000007000000000000000502000400000000010602026b027600";
-    same(Change::Group(Some(group)), "0011000167", value);
+    assert_encoding(Change::Group(Some(group)), "0011000167", value);
     let plain = GroupMetadata {
         epoch: 7,
         metadata_hash: 5,
         ..GroupMetadata::default()
     };
     let value = "000000000007000000000000000500";
-    same(Change::Group(Some(plain)), "0011000167", value);
+    assert_encoding(Change::Group(Some(plain)), "0011000167", value);
     let target = TargetEpoch {
         epoch: 3,
         assigned_ms: 9,
     };
     let value = "0000000000030100080000000000000009";
-    same(Change::Target(Some(target)), "0014000167", value);
+    assert_encoding(Change::Target(Some(target)), "0014000167", value);
     let target = Assignment {
         active: tasks("0", &[1]),
         ..Assignment::default()
     };
     let change = Change::TargetMember("m".to_owned(), Some(target));
-    same(change, "001500016700016d", "0000020230020000000100010100");
+    assert_encoding(change, "001500016700016d", "0000020230020000000100010100");
 }
 
 /// The expected bytes are those that the classes of Kafka 4.4 write.
 #[test]
-fn bytes_of_members_are_kafkas() {
+fn member_encoding_matches_kafka() {
     let member = MemberMetadata {
         instance_id: Some("i".to_owned()),
         client_id: "c".to_owned(),
@@ -186,27 +193,27 @@ fn bytes_of_members_are_kafkas() {
     };
     let value = "00000269000263032f68000000050000000002700102659c400002026b02760000";
     let change = Change::Member("m".to_owned(), Some(member));
-    same(change, "001300016700016d", value);
+    assert_encoding(change, "001300016700016d", value);
     let current = CurrentAssignment {
         epoch: 3,
         previous_epoch: 2,
         state: MemberState::UnrevokedTasks,
-        assigned: Held {
+        assigned: OwnedTasks {
             active: tasks("0", &[1, 2]).into_iter().zip([2, 3]).collect(),
             standby: tasks("1", &[4]),
-            ..Held::default()
+            ..OwnedTasks::default()
         },
-        revoking: Held::default(),
+        revoking: OwnedTasks::default(),
     };
     let value = "0000000000030000000202020230030000000100000002010009030000000200000003\
                  0202310200000004000101010100";
     let change = Change::Current("m".to_owned(), Some(current));
-    same(change, "001600016700016d", value);
+    assert_encoding(change, "001600016700016d", value);
 }
 
 /// The expected bytes are those that the classes of Kafka 4.4 write.
 #[test]
-fn bytes_of_topologies_are_kafkas() {
+fn topology_encoding_matches_kafka() {
     let topic = InternalTopic {
         name: "r".to_owned(),
         partitions: 2,
@@ -230,5 +237,5 @@ fn bytes_of_topologies_are_kafkas() {
     };
     let value = "000000000001020230020273010102027702027200000002000302026b0276000002\
                  02000001020000000000";
-    same(Change::Topology(Some(topology)), "0017000167", value);
+    assert_encoding(Change::Topology(Some(topology)), "0017000167", value);
 }

@@ -15,15 +15,15 @@ pub fn encode(w: &mut Writer, v: &Topology) {
         topics(w, &part.changelogs);
         names(w, &part.repartition_sinks);
         topics(w, &part.repartition_sources);
-        w.array_of(true, &part.copartitioned, |w, together| {
+        w.array_of(true, &part.copartitioned, |w, group| {
             let Copartitioned {
                 sources,
                 source_regexes,
                 repartition_sources,
-            } = together;
-            for places in [sources, source_regexes, repartition_sources] {
-                w.array_of(true, places, |w, place| {
-                    w.i16(*place);
+            } = group;
+            for indexes in [sources, source_regexes, repartition_sources] {
+                w.array_of(true, indexes, |w, index| {
+                    w.i16(*index);
                 });
             }
             w.no_tags();
@@ -65,13 +65,13 @@ fn read_part(r: &mut Reader<'_>) -> Result<(String, Subtopology), Malformed> {
         repartition_sinks: read_names(r)?,
         repartition_sources: read_topics(r)?,
         copartitioned: r.array_of(true, |r| {
-            let together = Copartitioned {
+            let group = Copartitioned {
                 sources: r.array_of(true, Reader::i16)?,
                 source_regexes: r.array_of(true, Reader::i16)?,
                 repartition_sources: r.array_of(true, Reader::i16)?,
             };
             r.skip_tagged()?;
-            Ok(together)
+            Ok(group)
         })?,
     };
     r.skip_tagged()?;

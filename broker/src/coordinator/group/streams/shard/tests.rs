@@ -1,12 +1,12 @@
 //! Streams groups in a shard with groups of other protocols.
 
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::consumer::heartbeat::Heartbeat as ConsumerHeartbeat;
 use crate::coordinator::group::consumer::shard::tests::World;
 use crate::coordinator::group::streams::heartbeat::{Heartbeat, Reply};
 use crate::coordinator::group::streams::topology::{Subtopology, Topology};
 use crate::coordinator::group::{
-    Answer, CommitOffset, CommitRequest, FetchRequest, JoinRequest, Request,
+    CommitOffset, CommitRequest, FetchRequest, GroupResponse, JoinRequest, Request,
 };
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
@@ -34,9 +34,9 @@ fn heartbeat(epoch: i32) -> Heartbeat {
     }
 }
 
-fn beat(world: &mut World, epoch: i32) -> Result<Box<Reply>, Refused> {
-    match world.ask(Request::StreamsHeartbeat(Box::new(heartbeat(epoch)))) {
-        Answer::StreamsHeartbeat(reply) => reply,
+fn send_heartbeat(world: &mut World, epoch: i32) -> Result<Box<Reply>, ApiError> {
+    match world.call(Request::StreamsHeartbeat(Box::new(heartbeat(epoch)))) {
+        GroupResponse::StreamsHeartbeat(reply) => reply,
         other => panic!("{other:?}"),
     }
 }
@@ -46,8 +46,8 @@ fn listed(world: &mut World) -> Vec<(&'static str, &'static str)> {
         states: Vec::new(),
         types: Vec::new(),
     };
-    match world.ask(all) {
-        Answer::Listed(groups) => groups.into_iter().map(|g| (g.kind, g.state)).collect(),
+    match world.call(all) {
+        GroupResponse::Listed(groups) => groups.into_iter().map(|g| (g.kind, g.state)).collect(),
         other => panic!("{other:?}"),
     }
 }
@@ -67,22 +67,22 @@ fn commit(generation: i32) -> Request {
 }
 
 #[test]
-fn a_group_without_members_becomes_one_of_streams_and_keeps_its_offsets() {
+fn an_empty_group_becomes_a_streams_group_and_keeps_its_offsets() {
     let mut world = World::new(&[("group.streams.initial.rebalance.delay.ms", "0")]);
-    world.ask(commit(-1));
+    world.call(commit(-1));
     assert_eq!(listed(&mut world), [("classic", "Empty")]);
     assert_eq!(
-        beat(&mut world, 1).unwrap_err().error,
+        send_heartbeat(&mut world, 1).unwrap_err().error,
         ResponseError::GroupIdNotFound
     );
-    let reply = beat(&mut world, 0).unwrap();
+    let reply = send_heartbeat(&mut world, 0).unwrap();
     assert_eq!(reply.tasks.expect("tasks").active.len(), 4);
     assert_eq!(listed(&mut world), [("streams", "Stable")]);
     let fetch = FetchRequest {
         group: "g".to_owned(),
         ..FetchRequest::default()
     };
-    let Answer::Fetched(Ok(offsets)) = world.ask(Request::Fetch(fetch)) else {
+    let GroupResponse::Fetched(Ok(offsets)) = world.call(Request::Fetch(fetch)) else {
         panic!("no offsets");
     };
     assert_eq!(
@@ -93,20 +93,20 @@ fn a_group_without_members_becomes_one_of_streams_and_keeps_its_offsets() {
 
     // Once its member has expired, the group can be deleted with its offsets.
     let delete = || Request::DeleteGroups(vec!["g".to_owned()]);
-    let refused = Answer::Left(vec![Err(ResponseError::NonEmptyGroup)]);
-    assert_eq!(world.ask(delete()), refused);
-    world.pass(45_000);
+    let rejected = GroupResponse::Left(vec![Err(ResponseError::NonEmptyGroup)]);
+    assert_eq!(world.call(delete()), rejected);
+    world.advance_clock(45_000);
     assert_eq!(listed(&mut world), [("streams", "Empty")]);
     world.check_replay();
-    assert_eq!(world.ask(delete()), Answer::Left(vec![Ok(())]));
+    assert_eq!(world.call(delete()), GroupResponse::Left(vec![Ok(())]));
     assert!(listed(&mut world).is_empty());
     world.check_replay();
 }
 
 #[test]
-fn other_protocols_are_refused_while_there_are_members() {
+fn other_protocols_are_rejected_while_there_are_members() {
     let mut world = World::new(&[]);
-    beat(&mut world, 0).unwrap();
+    send_heartbeat(&mut world, 0).unwrap();
     let join = JoinRequest {
         group: "g".to_owned(),
         new_member_id: "new".to_owned(),
@@ -115,7 +115,7 @@ fn other_protocols_are_refused_while_there_are_members() {
         session_timeout_ms: 10_000,
         ..JoinRequest::default()
     };
-    let Answer::Join(joined) = world.ask(Request::Join(join)) else {
+    let GroupResponse::Join(joined) = world.call(Request::Join(join)) else {
         panic!("no response");
     };
     let expected = ResponseError::InconsistentGroupProtocol.code();
@@ -132,13 +132,13 @@ fn other_protocols_are_refused_while_there_are_members() {
         new_member_id: String::new(),
         client_id: String::new(),
         client_host: String::new(),
-        sight: Default::default(),
+        visibility: Default::default(),
     };
-    let Answer::ConsumerHeartbeat(refused) =
-        world.ask(Request::ConsumerHeartbeat(Box::new(consumer)))
+    let GroupResponse::ConsumerHeartbeat(rejected) =
+        world.call(Request::ConsumerHeartbeat(Box::new(consumer)))
     else {
         panic!("no response");
     };
-    assert_eq!(refused.error_code, ResponseError::GroupIdNotFound.code());
+    assert_eq!(rejected.error_code, ResponseError::GroupIdNotFound.code());
     assert_eq!(listed(&mut world), [("streams", "Assigning")]);
 }

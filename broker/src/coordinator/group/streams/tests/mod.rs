@@ -11,7 +11,7 @@ use super::records::{Change, GroupRecord, decode};
 use super::settings::StreamsGroupSettings;
 use super::tasks::Assignment;
 use super::topology::{InternalTopic, Subtopology, Topology};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::Turn;
 use crate::metadata::image::PartitionMeta;
 use crate::metadata::{MetadataImage, Topic};
@@ -105,7 +105,7 @@ impl World {
         self.turn.image = Arc::new(with_topic(&self.turn.image, name, partitions));
     }
 
-    pub fn send(&mut self, heartbeat: &Heartbeat) -> Result<Reply, Refused> {
+    pub fn send(&mut self, heartbeat: &Heartbeat) -> Result<Reply, ApiError> {
         validate(heartbeat)?;
         let cx = Context {
             turn: &self.turn,
@@ -126,14 +126,14 @@ impl World {
     }
 
     /// Creates the missing topics that a reply lists.
-    pub fn make(&mut self, missing: &[InternalTopic]) {
+    pub fn create_topics(&mut self, missing: &[InternalTopic]) {
         for topic in missing {
             self.set_topic(&topic.name, topic.partitions as usize);
         }
     }
 
     /// Advances the clock and removes expired members.
-    pub fn pass(&mut self, ms: i64) {
+    pub fn advance_clock(&mut self, ms: i64) {
         self.turn.clock_ms += ms;
         let expired = self.group.timers.expired(self.turn.clock_ms);
         let ids: Vec<String> = expired.into_iter().map(|(id, _)| id).collect();
@@ -182,9 +182,9 @@ pub(super) struct Client {
     pub epoch: i32,
     pub owned: Assignment,
     /// The last assignment that the client received.
-    pub told: Assignment,
+    pub assigned: Assignment,
     /// The tasks that the client last reported; it sends only changes.
-    said: Option<Assignment>,
+    reported: Option<Assignment>,
     pub topology: Topology,
 }
 
@@ -196,15 +196,15 @@ impl Client {
             instance: None,
             epoch: JOINING,
             owned: Assignment::default(),
-            told: Assignment::default(),
-            said: None,
+            assigned: Assignment::default(),
+            reported: None,
             topology: word_count(),
         }
     }
 
     pub fn request(&self) -> Heartbeat {
         let joining = self.epoch == JOINING;
-        let news = joining || self.said.as_ref() != Some(&self.owned);
+        let has_changes = joining || self.reported.as_ref() != Some(&self.owned);
         Heartbeat {
             group: "g".to_owned(),
             member_id: self.id.clone(),
@@ -214,7 +214,7 @@ impl Client {
             client_host: "/127.0.0.1".to_owned(),
             rebalance_timeout_ms: joining.then_some(30_000),
             topology: joining.then(|| self.topology.clone()),
-            owned: news.then(|| self.owned.clone()),
+            owned: has_changes.then(|| self.owned.clone()),
             process_id: joining.then(|| self.process.clone()),
             endpoints_epoch: -1,
             ..Heartbeat::default()
@@ -222,44 +222,44 @@ impl Client {
     }
 
     /// Sends a heartbeat and records the response, unless the response is lost.
-    pub fn beat(&mut self, world: &mut World, lost: bool) -> Result<Reply, Refused> {
+    pub fn heartbeat(&mut self, world: &mut World, lost: bool) -> Result<Reply, ApiError> {
         let request = self.request();
         let reply = world.send(&request);
         match &reply {
-            Ok(_) if lost => self.said = None,
+            Ok(_) if lost => self.reported = None,
             Ok(reply) => {
-                self.said = request.owned.or(self.said.take());
+                self.reported = request.owned.or(self.reported.take());
                 self.epoch = reply.epoch;
                 if let Some(tasks) = &reply.tasks {
-                    self.told = tasks.clone();
+                    self.assigned = tasks.clone();
                 }
             }
-            Err(_) => self.forget(),
+            Err(_) => self.reset(),
         }
         reply
     }
 
     /// Revokes and acquires tasks to match the last assignment.
-    pub fn obey(&mut self) {
-        self.owned = self.told.clone();
+    pub fn apply_assignment(&mut self) {
+        self.owned = self.assigned.clone();
     }
 
-    pub fn leave(&mut self, world: &mut World, epoch: i32) -> Result<Reply, Refused> {
+    pub fn leave(&mut self, world: &mut World, epoch: i32) -> Result<Reply, ApiError> {
         let request = Heartbeat {
             epoch,
             topology: None,
             ..self.request()
         };
         let reply = world.send(&request);
-        self.forget();
+        self.reset();
         reply
     }
 
     /// Abandons all tasks, as a fenced client does.
-    pub fn forget(&mut self) {
+    pub fn reset(&mut self) {
         self.epoch = JOINING;
         self.owned = Assignment::default();
-        self.told = Assignment::default();
-        self.said = None;
+        self.assigned = Assignment::default();
+        self.reported = None;
     }
 }

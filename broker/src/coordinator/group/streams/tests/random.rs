@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone)]
 enum Event {
     /// A heartbeat. The response may be lost, and the client may be slow to apply it.
-    Beat {
+    Heartbeat {
         client: usize,
         lost: bool,
-        obeys: bool,
+        applies: bool,
     },
     Leave {
         client: usize,
-        for_good: bool,
+        permanently: bool,
     },
     /// The client exits without leaving, and another one replaces it.
     Die {
@@ -29,7 +29,7 @@ enum Event {
     Source {
         partitions: usize,
     },
-    Pass {
+    AdvanceClock {
         ms: i64,
     },
     /// Another broker takes over.
@@ -42,26 +42,29 @@ fn arb_event() -> impl Strategy<Value = Event> {
     let client = 0..CLIENTS;
     prop_oneof![
         12 => (client.clone(), prop::bool::weighted(0.15), prop::bool::weighted(0.7))
-            .prop_map(|(client, lost, obeys)| Event::Beat { client, lost, obeys }),
+            .prop_map(|(client, lost, applies)| Event::Heartbeat { client, lost, applies }),
         1 => (client.clone(), any::<bool>())
-            .prop_map(|(client, for_good)| Event::Leave { client, for_good }),
+            .prop_map(|(client, permanently)| Event::Leave { client, permanently }),
         1 => client.prop_map(|client| Event::Die { client }),
         1 => (0usize..5).prop_map(|partitions| Event::Source { partitions }),
-        1 => (0i64..20_000).prop_map(|ms| Event::Pass { ms }),
+        1 => (0i64..20_000).prop_map(|ms| Event::AdvanceClock { ms }),
         1 => Just(Event::Replay),
     ]
 }
 
 /// Three processes: two of them have two threads. The first two clients are static.
-fn client(index: usize, life: usize) -> Client {
-    let mut client = Client::new(&format!("m{index}-{life}"), &format!("p{}", index / 2));
+fn client(index: usize, incarnation: usize) -> Client {
+    let mut client = Client::new(
+        &format!("m{index}-{incarnation}"),
+        &format!("p{}", index / 2),
+    );
     client.instance = (index < 2).then(|| format!("i{index}"));
     client
 }
 
 fn check_exclusive(world: &World, clients: &[Client]) {
     let mut active: BTreeMap<&TaskId, &str> = BTreeMap::new();
-    let mut held: BTreeMap<(&str, &TaskId), &str> = BTreeMap::new();
+    let mut owners: BTreeMap<(&str, &TaskId), &str> = BTreeMap::new();
     for client in clients {
         if !world.group.members.contains_key(&client.id) {
             continue;
@@ -71,18 +74,18 @@ fn check_exclusive(world: &World, clients: &[Client]) {
             assert_eq!(before, None, "{task:?} also runs at {}", client.id);
         }
         for task in client.owned.active.iter().chain(&client.owned.standby) {
-            let before = held.insert((&client.process, task), &client.id);
+            let before = owners.insert((&client.process, task), &client.id);
             assert_eq!(before, None, "{} has {task:?} too", client.id);
         }
     }
 }
 
-fn beat(world: &mut World, client: &mut Client, lost: bool, obeys: bool) {
-    let reply = client.beat(world, lost);
+fn send_heartbeat(world: &mut World, client: &mut Client, lost: bool, applies: bool) {
+    let reply = client.heartbeat(world, lost);
     if let Ok(reply) = reply {
-        world.make(&reply.missing);
-        if obeys && !lost {
-            client.obey();
+        world.create_topics(&reply.missing);
+        if applies && !lost {
+            client.apply_assignment();
         }
     }
 }
@@ -99,25 +102,25 @@ fn run(events: Vec<Event>, settings: StreamsGroupSettings) {
     let replicas = settings.standby_replicas;
     world.settings = settings;
     let mut clients: Vec<Client> = (0..CLIENTS).map(|i| client(i, 0)).collect();
-    for (life, event) in events.into_iter().enumerate() {
+    for (incarnation, event) in events.into_iter().enumerate() {
         match event {
-            Event::Beat {
+            Event::Heartbeat {
                 client,
                 lost,
-                obeys,
-            } => beat(&mut world, &mut clients[client], lost, obeys),
+                applies,
+            } => send_heartbeat(&mut world, &mut clients[client], lost, applies),
             Event::Leave {
                 client: index,
-                for_good,
+                permanently,
             } => {
                 let is_static = clients[index].instance.is_some();
-                let epoch = if is_static && !for_good { -2 } else { -1 };
+                let epoch = if is_static && !permanently { -2 } else { -1 };
                 let _ = clients[index].leave(&mut world, epoch);
-                clients[index] = client(index, life + 1);
+                clients[index] = client(index, incarnation + 1);
             }
-            Event::Die { client: index } => clients[index] = client(index, life + 1),
+            Event::Die { client: index } => clients[index] = client(index, incarnation + 1),
             Event::Source { partitions } => set_source(&mut world, partitions),
-            Event::Pass { ms } => world.pass(ms),
+            Event::AdvanceClock { ms } => world.advance_clock(ms),
             Event::Replay => {
                 let mut group = world.replayed();
                 world.turn.leader_epoch += 1;
@@ -133,18 +136,19 @@ fn run(events: Vec<Event>, settings: StreamsGroupSettings) {
     set_source(&mut world, 4);
     for _ in 0..30 {
         for client in &mut clients {
-            beat(&mut world, client, false, true);
+            send_heartbeat(&mut world, client, false, true);
         }
         check_exclusive(&world, &clients);
-        let obeyed = clients.iter().all(|c| c.owned == c.told);
+        let all_applied = clients.iter().all(|c| c.owned == c.assigned);
         let alive = |id: &String| clients.iter().any(|client| client.id == *id);
         let no_dead = world.group.members.keys().all(alive);
         // A new coordinator assumes for a while that the topics are unchanged.
-        let has_looked = world.group.configured.is_some();
-        if obeyed && no_dead && has_looked && world.group.state() == GroupState::Stable {
+        let has_checked_topics = world.group.configured.is_some();
+        if all_applied && no_dead && has_checked_topics && world.group.state() == GroupState::Stable
+        {
             break;
         }
-        world.pass(5_000);
+        world.advance_clock(5_000);
     }
     assert_eq!(world.group.state(), GroupState::Stable);
     for (subtopology, copies) in [("0", 0), ("1", replicas.min(2))] {
@@ -166,7 +170,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn lives_of_groups(
+    fn random_events_preserve_the_invariants(
         events in prop::collection::vec(arb_event(), 0..70),
         assignment_interval_ms in prop::sample::select(vec![0, 0, 4_000]),
         initial_rebalance_delay_ms in prop::sample::select(vec![0, 3_000]),

@@ -1,7 +1,7 @@
 //! Partition counts of internal topics.
 
 use super::{internal, with_topic, word_count};
-use crate::coordinator::group::streams::topics::{Problem, configure};
+use crate::coordinator::group::streams::topics::{TopicProblem, configure};
 use crate::coordinator::group::streams::topology::{
     Copartitioned, InternalTopic, Subtopology, Topology,
 };
@@ -43,7 +43,7 @@ fn join(partitions_of_r: i32) -> Topology {
 }
 
 #[test]
-fn what_is_joined_has_one_size() {
+fn copartitioned_topics_have_the_same_size() {
     let image = image(&[("a", 4), ("b", 2)]);
     let configured = configure(&join(0), &image).unwrap();
     assert_eq!(configured.partitions["r"], 4);
@@ -51,24 +51,24 @@ fn what_is_joined_has_one_size() {
     assert_eq!(configured.parts["1"].tasks, 4);
     let fixed = configure(&join(3), &image).unwrap();
     assert!(
-        matches!(fixed.problem, Some(Problem::IncorrectlyPartitioned(why)) if why.contains("a has 4, r has 3"))
+        matches!(fixed.problem, Some(TopicProblem::IncorrectlyPartitioned(why)) if why.contains("a has 4, r has 3"))
     );
     assert!(configure(&join(4), &image).unwrap().parts["1"].tasks == 4);
 }
 
 #[test]
-fn topics_of_another_size_are_no_use() {
+fn internal_topics_of_the_wrong_size_are_reported() {
     let image = image(&[("in", 4), ("words", 4), ("counts", 2)]);
     let configured = configure(&word_count(), &image).unwrap();
     let problem = configured.problem.expect("a problem");
     assert!(
-        matches!(problem, Problem::IncorrectlyPartitioned(why) if why.contains("counts has 2"))
+        matches!(problem, TopicProblem::IncorrectlyPartitioned(why) if why.contains("counts has 2"))
     );
     assert!(configured.missing.is_empty() && configured.parts.is_empty());
 }
 
 #[test]
-fn a_loop_has_the_size_of_what_comes_in() {
+fn a_cycle_takes_the_size_of_its_input() {
     // The second subtopology reads its own output.
     let mut topology = word_count();
     let counts = topology.subtopologies.get_mut("1").unwrap();
@@ -80,12 +80,12 @@ fn a_loop_has_the_size_of_what_comes_in() {
     topology.subtopologies.remove("0");
     let counts = topology.subtopologies.get_mut("1").unwrap();
     counts.repartition_sources.remove(0);
-    let refused = configure(&topology, &image(&[])).unwrap_err();
-    assert_eq!(refused.error, ResponseError::StreamsInvalidTopology);
+    let rejection = configure(&topology, &image(&[])).unwrap_err();
+    assert_eq!(rejection.error, ResponseError::StreamsInvalidTopology);
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn invalid_topologies_are_rejected() {
     let mut topology = word_count();
     assert!(topology.check().is_ok());
     topology.subtopologies.get_mut("1").unwrap().changelogs[0].partitions = 2;

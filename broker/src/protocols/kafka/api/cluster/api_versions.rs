@@ -4,9 +4,9 @@
 use crate::metadata::MetadataImage;
 use crate::metadata::features::FEATURES;
 use crate::protocols::kafka::api::context::RequestContext;
-use crate::protocols::kafka::api::served;
+use crate::protocols::kafka::api::supported;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
-use crate::protocols::kafka::wire::reply::{Answer, Head};
+use crate::protocols::kafka::wire::response::{Head, ResponseFuture};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
@@ -21,7 +21,7 @@ const FIRST_WITH_CLIENT: i16 = 3;
 /// The first version whose clients accept a minimum feature level of 0, which means "off".
 const FIRST_WITH_LEVEL_ZERO: i16 = 4;
 /// The node id that means "none".
-const NOBODY: i32 = -1;
+const NO_NODE_ID: i32 = -1;
 /// The APIs of KIP-714.
 const TELEMETRY: [i16; 2] = [
     ApiKey::GetTelemetrySubscriptions as i16,
@@ -32,26 +32,26 @@ impl Layout for ApiVersionsRequest {
     const LAYOUT: Shape = Self::TABLE.shape;
 }
 
-pub fn start(context: RequestContext, head: Head, request: ApiVersionsRequest) -> Answer {
+pub fn start(context: RequestContext, head: Head, request: ApiVersionsRequest) -> ResponseFuture {
     let image = context.broker.cluster.metadata.load();
-    let response = answer(&request, head.version, context.broker.cluster.id, &image);
-    note_software(&context, &request, &response);
+    let response = respond(&request, head.version, context.broker.cluster.id, &image);
+    record_software(&context, &request, &response);
     Box::pin(std::future::ready(head.encode(&response).map(Some)))
 }
 
 /// Handles a request of a supported version.
-fn answer(
+fn respond(
     request: &ApiVersionsRequest,
     version: i16,
     id: BrokerId,
     image: &MetadataImage,
 ) -> ApiVersionsResponse {
-    let refused = |error: ResponseError| {
+    let error_response = |error: ResponseError| {
         ApiVersionsResponse::default()
             .with_error_code(error.code())
             .with_finalized_features_epoch(-1)
     };
-    let named = |text: &str| {
+    let is_valid_name = |text: &str| {
         // KIP-511: letters, digits, dots and dashes, starting and ending with a letter or digit.
         let inner = |c: u8| c.is_ascii_alphanumeric() || c == b'.' || c == b'-';
         let ends = |c: Option<&u8>| c.is_some_and(u8::is_ascii_alphanumeric);
@@ -59,23 +59,24 @@ fn answer(
         ends(bytes.first()) && ends(bytes.last()) && bytes.iter().all(|c| inner(*c))
     };
     let valid = version < FIRST_WITH_CLIENT
-        || (named(&request.client_software_name) && named(&request.client_software_version));
+        || (is_valid_name(&request.client_software_name)
+            && is_valid_name(&request.client_software_version));
     // The cluster id and the node id must be both set or both unset.
-    if !valid || request.cluster_id.is_some() != (request.node_id != NOBODY) {
-        return refused(ResponseError::InvalidRequest);
+    if !valid || request.cluster_id.is_some() != (request.node_id != NO_NODE_ID) {
+        return error_response(ResponseError::InvalidRequest);
     }
     if is_misrouted(request, id, image) {
-        return refused(ResponseError::RebootstrapRequired);
+        return error_response(ResponseError::RebootstrapRequired);
     }
-    let is_advertised = |key: i16| !TELEMETRY.contains(&key) || wants_client_metrics(image);
+    let is_advertised = |key: i16| !TELEMETRY.contains(&key) || has_metrics_subscriptions(image);
     with_features(response(0, is_advertised), version, image)
 }
 
 /// As in Kafka, the telemetry APIs are advertised only if a subscription exists, because librdkafka
 /// logs a line for each client that uses them.
-fn wants_client_metrics(image: &MetadataImage) -> bool {
+fn has_metrics_subscriptions(image: &MetadataImage) -> bool {
     image
-        .kept_client_metrics()
+        .raw_client_metrics()
         .is_some_and(|all| !all.is_empty())
 }
 
@@ -89,7 +90,7 @@ fn is_misrouted(request: &ApiVersionsRequest, id: BrokerId, image: &MetadataImag
 }
 
 /// Records the client's software name and version in the session.
-fn note_software(
+fn record_software(
     context: &RequestContext,
     request: &ApiVersionsRequest,
     response: &ApiVersionsResponse,
@@ -123,7 +124,7 @@ fn with_features(
             .with_min_version(feature.min.max(min))
             .with_max_version(feature.max)
     });
-    let used = FEATURES.iter().filter_map(|feature| {
+    let finalized = FEATURES.iter().filter_map(|feature| {
         let level = image.feature_level(feature.name);
         (level > 0).then(|| {
             FinalizedFeatureKey::default()
@@ -134,12 +135,12 @@ fn with_features(
     });
     response
         .with_supported_features(supported.collect())
-        .with_finalized_features(used.collect())
+        .with_finalized_features(finalized.collect())
         .with_finalized_features_epoch(image.features_epoch)
 }
 
 fn response(error_code: i16, is_advertised: impl Fn(i16) -> bool) -> ApiVersionsResponse {
-    let keys = served::all()
+    let keys = supported::all()
         .iter()
         .filter(|api| is_advertised(api.key))
         .map(|api| {

@@ -3,7 +3,7 @@
 use super::operations;
 use crate::acl::{CLUSTER, ResourceType};
 use crate::protocols::kafka::api::context::RequestContext;
-use crate::protocols::kafka::api::topics::view::View;
+use crate::protocols::kafka::api::topics::view::ClusterView;
 use crate::protocols::kafka::wire::layout::{BOOL, INT8, Layout, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
 use kafka_protocol::error::ResponseError;
@@ -26,7 +26,7 @@ pub async fn handle(
     let cluster = &context.broker.cluster;
     let response = DescribeClusterResponse::default()
         .with_endpoint_type(BROKERS)
-        .with_cluster_authorized_operations(operations::if_asked(
+        .with_cluster_authorized_operations(operations::if_requested(
             context,
             request.include_cluster_authorized_operations,
             ResourceType::Cluster,
@@ -42,7 +42,7 @@ pub async fn handle(
             .with_error_message(Some(text("this listener is a broker endpoint")));
     }
     let image = cluster.metadata.load();
-    let view = View::of(context, &image);
+    let view = ClusterView::of(context, &image);
     let alive = cluster.node.alive_brokers();
     response
         .with_cluster_id(text(image.cluster_id.clone()))

@@ -21,7 +21,7 @@ pub async fn handle(
     request: DescribeLogDirsRequest,
     _version: i16,
 ) -> DescribeLogDirsResponse {
-    if !context.may_to_cluster(Operation::Describe) {
+    if !context.is_authorized_on_cluster(Operation::Describe) {
         return DescribeLogDirsResponse {
             error_code: ResponseError::ClusterAuthorizationFailed.code(),
             ..DescribeLogDirsResponse::default()
@@ -29,29 +29,29 @@ pub async fn handle(
     }
     let cluster = &context.broker.cluster;
     // Use hash lookups, because both the request and the broker can have many topics.
-    let asked = request.topics.as_ref().map(|topics| {
+    let requested = request.topics.as_ref().map(|topics| {
         let topics = topics
             .iter()
             .map(|t| (t.topic.as_str(), t.partitions.iter().collect()));
         topics.collect::<HashMap<_, HashSet<_>>>()
     });
-    let wanted = |topic: &str, partition: i32| {
-        asked.as_ref().is_none_or(|topics| {
+    let is_requested = |topic: &str, partition: i32| {
+        requested.as_ref().is_none_or(|topics| {
             let partitions = topics.get(topic);
-            partitions.is_some_and(|some| some.is_empty() || some.contains(&partition))
+            partitions.is_some_and(|indexes| indexes.is_empty() || indexes.contains(&partition))
         })
     };
     let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for replica in cluster.node.partitions() {
         let spec = replica.spec();
-        if wanted(&spec.topic, spec.partition) {
+        if is_requested(&spec.topic, spec.partition) {
             let described = DescribeLogDirsPartition {
                 partition_index: spec.partition,
                 partition_size: replica.log().size_bytes() as i64,
                 ..DescribeLogDirsPartition::default()
             };
-            let of_topic = topics.entry(spec.topic.clone()).or_default();
-            of_topic.push(described);
+            let topic_partitions = topics.entry(spec.topic.clone()).or_default();
+            topic_partitions.push(described);
         }
     }
     let topics = topics.into_iter().map(|(name, mut partitions)| {
@@ -62,17 +62,21 @@ pub async fn handle(
         }
     });
     let (total, usable) = cluster.disk_space();
-    let folder = DescribeLogDirsResult {
+    let log_dir = DescribeLogDirsResult {
         log_dir: text(cluster.data_dir().display().to_string()),
         topics: topics.collect(),
         total_bytes: total as i64,
         usable_bytes: usable as i64,
         // A broker that is being decommissioned gets no new partitions.
-        is_cordoned: cluster.metadata.load().leaving().contains(&cluster.id),
+        is_cordoned: cluster
+            .metadata
+            .load()
+            .decommissioning()
+            .contains(&cluster.id),
         ..DescribeLogDirsResult::default()
     };
     DescribeLogDirsResponse {
-        results: vec![folder],
+        results: vec![log_dir],
         ..DescribeLogDirsResponse::default()
     }
 }

@@ -11,10 +11,10 @@ use crate::controller::changes::METADATA_TOPIC;
 use crate::controller::quorum;
 use crate::health;
 use crate::metadata::MetadataImage;
-use crate::peer_calls::{QuorumRecord, ReplicaRecord};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
+use crate::rpc::{QuorumRecord, ReplicaRecord};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
@@ -40,19 +40,19 @@ pub async fn handle(
     request: DescribeQuorumRequest,
     version: i16,
 ) -> DescribeQuorumResponse {
-    if let Err(refused) = context.demand_of_cluster(Operation::Describe) {
-        let message = Some(text(refused.message)).filter(|_| version >= FIRST_WITH_NODES);
+    if let Err(rejection) = context.authorize_cluster(Operation::Describe) {
+        let message = Some(text(rejection.message)).filter(|_| version >= FIRST_WITH_NODES);
         return DescribeQuorumResponse::default()
-            .with_error_code(refused.error.code())
+            .with_error_code(rejection.error.code())
             .with_error_message(message);
     }
-    if !asks_for_metadata(&request) {
-        return refuse(&request, ResponseError::UnknownTopicOrPartition);
+    if !is_for_metadata_partition(&request) {
+        return error_response(&request, ResponseError::UnknownTopicOrPartition);
     }
     let quorum = match quorum::describe(&context.broker.cluster).await {
         Ok(quorum) => quorum,
         Err(error) => {
-            let response = refuse(&request, error);
+            let response = error_response(&request, error);
             return explain(response, &context.broker.cluster, version);
         }
     };
@@ -75,12 +75,12 @@ pub async fn handle(
 
 /// Kafka accepts only a request for its single metadata partition
 /// (`KafkaRaftClient.hasValidTopicPartition`).
-fn asks_for_metadata(request: &DescribeQuorumRequest) -> bool {
+fn is_for_metadata_partition(request: &DescribeQuorumRequest) -> bool {
     matches!(&request.topics[..], [topic] if topic.topic_name.as_str() == METADATA_TOPIC
         && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0))
 }
 
-fn refuse(request: &DescribeQuorumRequest, error: ResponseError) -> DescribeQuorumResponse {
+fn error_response(request: &DescribeQuorumRequest, error: ResponseError) -> DescribeQuorumResponse {
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
             PartitionData::default()
@@ -101,7 +101,7 @@ fn explain(
     cluster: &Cluster,
     version: i16,
 ) -> DescribeQuorumResponse {
-    let reasons = health::without_metadata(cluster);
+    let reasons = health::metadata_problems(cluster);
     if version < FIRST_WITH_NODES || reasons.is_empty() {
         return response;
     }

@@ -48,17 +48,17 @@ pub async fn handle(
         id => id,
     };
     let response = GetTelemetrySubscriptionsResponse::default();
-    let wanted = match broker.telemetry.ask(id, &origin(context)) {
-        Ok(wanted) => wanted,
+    let subscription = match broker.telemetry.subscription(id, &origin(context)) {
+        Ok(subscription) => subscription,
         Err(error) => return response.with_error_code(error.code()),
     };
     response
         .with_client_instance_id(id)
-        .with_subscription_id(wanted.subscription_id)
+        .with_subscription_id(subscription.subscription_id)
         .with_accepted_compression_types(CODECS.map(|codec| codec.id() as i8).to_vec())
-        .with_push_interval_ms(wanted.interval.as_millis() as i32)
-        .with_telemetry_max_bytes(broker.telemetry.bytes_max)
+        .with_push_interval_ms(subscription.interval.as_millis() as i32)
+        .with_telemetry_max_bytes(broker.telemetry.max_bytes)
         // Cumulative values, as in Prometheus, so that the next push makes up for a lost one.
         .with_delta_temporality(false)
-        .with_requested_metrics(wanted.metrics.into_iter().map(text).collect())
+        .with_requested_metrics(subscription.metrics.into_iter().map(text).collect())
 }

@@ -15,7 +15,7 @@ pub async fn handle(
     _version: i16,
 ) -> PushTelemetryResponse {
     let origin = origin(context);
-    let taken = context.broker.telemetry.push(&request, &origin).await;
-    let error = taken.err();
+    let result = context.broker.telemetry.push(&request, &origin).await;
+    let error = result.err();
     PushTelemetryResponse::default().with_error_code(error.map_or(0, |e| e.code()))
 }

@@ -19,17 +19,17 @@ pub async fn handle(
     _version: i16,
 ) -> UnregisterBrokerResponse {
     let response = UnregisterBrokerResponse::default();
-    let unregistered = match context.demand_of_cluster(Operation::Alter) {
+    let unregistered = match context.authorize_cluster(Operation::Alter) {
         Ok(()) => {
             let broker = BrokerId(request.broker_id.0);
             unregister_broker(&context.broker.cluster, broker).await
         }
-        Err(refused) => Err(refused),
+        Err(rejection) => Err(rejection),
     };
     match unregistered {
         Ok(()) => response,
-        Err(refused) => response
-            .with_error_code(refused.error.code())
-            .with_error_message(Some(text(refused.message))),
+        Err(rejection) => response
+            .with_error_code(rejection.error.code())
+            .with_error_message(Some(text(rejection.message))),
     }
 }

@@ -3,7 +3,7 @@
 //! Tools can also request the levels of a Kafka release ([`translate_release`]).
 
 use crate::acl::Operation;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::controller::changes::propose;
 use crate::metadata::MetadataImage;
 use crate::metadata::command::{Command, FeatureUpdate, UpdateFeatures};
@@ -31,7 +31,7 @@ const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 /// A feature of Kafka's controllers. It appears together with `metadata.version` only in a request
 /// for a whole release.
-const OF_CONTROLLERS: &str = "kraft.version";
+const KRAFT_VERSION: &str = "kraft.version";
 
 impl Layout for UpdateFeaturesRequest {
     const LAYOUT: Shape = shape(
@@ -52,9 +52,9 @@ pub async fn handle(
     let done = apply(context, &request, version).await;
     let response = UpdateFeaturesResponse::default();
     match done {
-        Err(refused) => response
-            .with_error_code(refused.error.code())
-            .with_error_message(Some(text(refused.message))),
+        Err(rejection) => response
+            .with_error_code(rejection.error.code())
+            .with_error_message(Some(text(rejection.message))),
         Ok(()) if version < FIRST_WITHOUT_RESULTS => {
             let results = request.feature_updates.into_iter().map(|update| {
                 let result = UpdatableFeatureResult::default().with_feature(update.feature);
@@ -71,10 +71,10 @@ async fn apply(
     context: &RequestContext,
     request: &UpdateFeaturesRequest,
     version: i16,
-) -> Result<(), Refused> {
-    context.demand_of_cluster(Operation::Alter)?;
+) -> Result<(), ApiError> {
+    context.authorize_cluster(Operation::Alter)?;
     if request.feature_updates.is_empty() {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::InvalidRequest,
             "Can not provide empty FeatureUpdates in the request.",
         ));
@@ -90,19 +90,19 @@ async fn apply(
     let cluster = &context.broker.cluster;
     let image = cluster.metadata.load_full();
     let mut command = UpdateFeatures {
-        updates: of_release(&image, updates.collect::<Result<_, Refused>>()?),
+        updates: translate_release(&image, updates.collect::<Result<_, ApiError>>()?),
         validate_only: request.validate_only,
-        asked: Vec::new(),
+        supporting_brokers: Vec::new(),
     };
-    let knows = |id: &BrokerId| {
-        let known = cluster.node.known_metadata_version(*id);
+    let supports_features = |id: &BrokerId| {
+        let known = cluster.node.supported_metadata_version(*id);
         known.is_some_and(|known| known >= FIRST_WITH_FEATURES)
     };
-    let asked = image.brokers.keys().filter(|id| knows(id));
-    command.asked = asked.map(|id| id.0).collect();
+    let requested = image.brokers.keys().filter(|id| supports_features(id));
+    command.supporting_brokers = requested.map(|id| id.0).collect();
     // Also checked at apply time, but brokers that do not know the command cannot even accept it.
     features::check(&image, &command)
-        .map_err(|(_, message)| Refused::new(ResponseError::InvalidUpdateVersion, message))?;
+        .map_err(|(_, message)| ApiError::new(ResponseError::InvalidUpdateVersion, message))?;
     propose(&context.broker.cluster, Command::UpdateFeatures(command))
         .await
         .map(|_| ())
@@ -111,9 +111,9 @@ async fn apply(
 /// Translates `kafka-features upgrade --release-version`. Each feature that Tidelog has gets the
 /// release's level, unless it is already higher. `metadata.version` gets the newest level that any
 /// broker supports, because Kafka's levels of it differ from Tidelog's.
-fn of_release(image: &MetadataImage, mut updates: Vec<FeatureUpdate>) -> Vec<FeatureUpdate> {
+fn translate_release(image: &MetadataImage, mut updates: Vec<FeatureUpdate>) -> Vec<FeatureUpdate> {
     let raises = |name| updates.iter().any(|u| u.name == name && !u.downgrade);
-    if !raises(METADATA_VERSION) || !raises(OF_CONTROLLERS) {
+    if !raises(METADATA_VERSION) || !raises(KRAFT_VERSION) {
         return updates;
     }
     let known = image.broker_features.values();
@@ -125,20 +125,20 @@ fn of_release(image: &MetadataImage, mut updates: Vec<FeatureUpdate>) -> Vec<Fea
             update.level = newest;
         }
         // The tool may be older than the cluster.
-        let present = image.feature_level(&update.name);
-        update.level = update.level.max(present.into());
+        let current = image.feature_level(&update.name);
+        update.level = update.level.max(current.into());
     }
     updates
 }
 
-fn is_downgrade(update: &FeatureUpdateKey, version: i16) -> Result<bool, Refused> {
+fn is_downgrade(update: &FeatureUpdateKey, version: i16) -> Result<bool, ApiError> {
     if version < FIRST_WITH_TYPE {
         return Ok(update.allow_downgrade);
     }
     match update.upgrade_type {
         UPGRADE => Ok(false),
         SAFE_DOWNGRADE | UNSAFE_DOWNGRADE => Ok(true),
-        _ => Err(Refused::new(
+        _ => Err(ApiError::new(
             ResponseError::InvalidUpdateVersion,
             format!(
                 "Invalid update version {} for feature {}. The controller does not support the given \
@@ -153,7 +153,7 @@ fn is_downgrade(update: &FeatureUpdateKey, version: i16) -> Result<bool, Refused
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::features::Known;
+    use crate::metadata::features::SupportedLevels;
 
     fn updates(levels: &[(&str, i32)], downgrade: bool) -> Vec<FeatureUpdate> {
         let update = |(name, level): &(&str, i32)| FeatureUpdate {
@@ -165,14 +165,14 @@ mod tests {
     }
 
     #[test]
-    fn a_release_of_kafka_stands_for_the_newest_levels_that_are_here() {
+    fn a_kafka_release_maps_to_the_newest_supported_levels() {
         let mut image = MetadataImage::default();
-        let known = |newest| Known::from([(METADATA_VERSION.to_owned(), (1, newest))]);
+        let known = |newest| SupportedLevels::from([(METADATA_VERSION.to_owned(), (1, newest))]);
         image.broker_features.insert(BrokerId(1), known(7));
         image.broker_features.insert(BrokerId(2), known(6));
         // The levels that the Kafka 4.4 tool requests for releases 4.3 and 4.4.
         for (metadata, share) in [(30, 1), (33, 2)] {
-            let asked = [
+            let requested = [
                 (METADATA_VERSION, metadata),
                 ("kraft.version", 1),
                 ("transaction.version", 2),
@@ -188,21 +188,21 @@ mod tests {
                 ("share.version", share),
                 ("streams.version", 1),
             ];
-            let set = of_release(&image, updates(&asked, false));
+            let set = translate_release(&image, updates(&requested, false));
             assert_eq!(set, updates(&expected, false));
             // Explicit levels and downgrades are not translated.
-            for asked in [updates(&asked, true), updates(&asked[..1], false)] {
-                assert_eq!(of_release(&image, asked.clone()), asked);
+            for requested in [updates(&requested, true), updates(&requested[..1], false)] {
+                assert_eq!(translate_release(&image, requested.clone()), requested);
             }
         }
         // An older tool lowers no level.
         image.features.insert("share.version".to_owned(), 2);
-        let asked = [
+        let requested = [
             (METADATA_VERSION, 30),
-            (OF_CONTROLLERS, 1),
+            (KRAFT_VERSION, 1),
             ("share.version", 1),
         ];
-        let set = of_release(&image, updates(&asked, false));
+        let set = translate_release(&image, updates(&requested, false));
         let expected = [(METADATA_VERSION, 7), ("share.version", 2)];
         assert_eq!(set, updates(&expected, false));
     }

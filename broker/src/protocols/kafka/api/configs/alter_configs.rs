@@ -4,9 +4,9 @@ use super::describe_configs::{
     RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC,
 };
 use super::incremental_alter_configs::{Changes, apply, null_value};
-use super::{broker_loggers, rights};
+use super::{authorization, broker_loggers};
 use crate::acl::Operation;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BOOL, INT8, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
@@ -43,16 +43,16 @@ pub async fn handle(
                 )
                 .await
             }
-            Err(refused) => Err(refused),
+            Err(rejection) => Err(rejection),
         };
-        let answer = AlterConfigsResourceResponse::default()
+        let response = AlterConfigsResourceResponse::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
         responses.push(match result {
-            Ok(()) => answer.with_error_message(None),
-            Err(refused) => answer
-                .with_error_code(refused.error.code())
-                .with_error_message(Some(text(refused.message))),
+            Ok(()) => response.with_error_message(None),
+            Err(rejection) => response
+                .with_error_code(rejection.error.code())
+                .with_error_message(Some(text(rejection.message))),
         });
     }
     AlterConfigsResponse::default().with_responses(responses)
@@ -62,17 +62,17 @@ pub async fn handle(
 fn whole_replacement(
     context: &RequestContext,
     resource: &AlterConfigsResource,
-) -> Result<Changes, Refused> {
+) -> Result<Changes, ApiError> {
     if resource.resource_type == broker_loggers::RESOURCE {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::InvalidRequest,
             "Logger levels can only be changed with IncrementalAlterConfigs.",
         ));
     }
     let (kind, name) = (resource.resource_type, resource.resource_name.as_str());
-    rights::demand(context, Operation::AlterConfigs, kind, name)?;
+    authorization::authorize(context, Operation::AlterConfigs, kind, name)?;
     let image = context.broker.cluster.metadata.load();
-    let present = match kind {
+    let current = match kind {
         RESOURCE_TOPIC => image
             .topic(&resource.resource_name)
             .map(|t| t.configs.clone()),
@@ -89,7 +89,7 @@ fn whole_replacement(
             .cloned(),
         _ => None,
     };
-    let mut changes: Changes = present
+    let mut changes: Changes = current
         .unwrap_or_default()
         .into_keys()
         .map(|name| (name, None))
@@ -99,7 +99,7 @@ fn whole_replacement(
         let value = value.ok_or_else(|| null_value(&config.name))?;
         let earlier = changes.insert(config.name.to_string(), Some(value.to_string()));
         if let Some(Some(_)) = earlier {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::InvalidRequest,
                 format!(
                     "Error due to duplicate config keys: {}",

@@ -1,7 +1,7 @@
 //! A broker's logger levels, exposed as configs (KIP-412). Changes last until the broker stops.
 
 use super::incremental_alter_configs::Changes;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::log_levels::{self, LogLevels, ROOT};
 use crate::metadata::MetadataImage;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -35,17 +35,19 @@ pub fn resources(image: &MetadataImage, types: &[i8]) -> Vec<(i8, String)> {
 pub fn describe(
     context: &RequestContext,
     name: &str,
-    wants: impl Fn(&str) -> bool,
+    is_requested: impl Fn(&str) -> bool,
 ) -> Result<Vec<DescribeConfigsResourceResult>, (ResponseError, String)> {
     check_broker(context.broker.cluster.id, name)
-        .map_err(|refused| (refused.error, refused.message))?;
-    let loggers = log_levels::of_process().map_or(Vec::new(), LogLevels::all);
-    let loggers = loggers.into_iter().filter(|(logger, _)| wants(logger));
+        .map_err(|rejection| (rejection.error, rejection.message))?;
+    let loggers = log_levels::global().map_or(Vec::new(), LogLevels::all);
+    let loggers = loggers
+        .into_iter()
+        .filter(|(logger, _)| is_requested(logger));
     let described = loggers.map(|(logger, level)| {
-        let word = LEVELS.iter().find(|(_, l)| *l == level);
+        let level_name = LEVELS.iter().find(|(_, l)| *l == level);
         DescribeConfigsResourceResult::default()
             .with_name(text(logger))
-            .with_value(word.map(|(word, _)| text(*word)))
+            .with_value(level_name.map(|(level_name, _)| text(*level_name)))
             .with_config_source(SOURCE)
     });
     Ok(described.collect())
@@ -57,17 +59,17 @@ pub fn alter(
     name: &str,
     changes: &Changes,
     validate_only: bool,
-) -> Result<(), Refused> {
+) -> Result<(), ApiError> {
     check_broker(context.broker.cluster.id, name)?;
-    let invalid = |message: String| Refused::new(ResponseError::InvalidConfig, message);
+    let invalid = |message: String| ApiError::new(ResponseError::InvalidConfig, message);
     let mut levels = Vec::with_capacity(changes.len());
-    for (logger, word) in changes {
+    for (logger, level_name) in changes {
         if !LogLevels::exists(logger) {
             return Err(invalid(format!("Logger {logger} does not exist!")));
         }
-        let Some(word) = word else {
+        let Some(level_name) = level_name else {
             if logger == ROOT {
-                return Err(Refused::new(
+                return Err(ApiError::new(
                     ResponseError::InvalidRequest,
                     "Removing the log level of the root logger is not allowed",
                 ));
@@ -75,31 +77,33 @@ pub fn alter(
             levels.push((logger.clone(), None));
             continue;
         };
-        let level = LEVELS.iter().find(|(w, _)| w.eq_ignore_ascii_case(word));
+        let level = LEVELS
+            .iter()
+            .find(|(w, _)| w.eq_ignore_ascii_case(level_name));
         let (_, level) = level.ok_or_else(|| {
-            let valid = LEVELS.map(|(word, _)| word).join(", ");
+            let valid = LEVELS.map(|(level_name, _)| level_name).join(", ");
             invalid(format!(
-                "Cannot set the log level of {logger} to {word} as it is not a supported log level. Valid \
+                "Cannot set the log level of {logger} to {level_name} as it is not a supported log level. Valid \
                  log levels are {valid}"
             ))
         })?;
         levels.push((logger.clone(), Some(*level)));
     }
-    let present = log_levels::of_process();
-    let present = present
+    let current = log_levels::global();
+    let current = current
         .ok_or_else(|| invalid("The log levels of this process cannot be changed.".to_owned()))?;
     if validate_only {
         return Ok(());
     }
-    present.change(levels).map_err(invalid)
+    current.change(levels).map_err(invalid)
 }
 
-fn check_broker(here: BrokerId, name: &str) -> Result<(), Refused> {
-    if name.parse().ok().map(BrokerId) == Some(here) {
+fn check_broker(local_id: BrokerId, name: &str) -> Result<(), ApiError> {
+    if name.parse().ok().map(BrokerId) == Some(local_id) {
         return Ok(());
     }
-    Err(Refused::new(
+    Err(ApiError::new(
         ResponseError::InvalidRequest,
-        format!("Unexpected broker id, expected {here}, but received {name}"),
+        format!("Unexpected broker id, expected {local_id}, but received {name}"),
     ))
 }

@@ -1,13 +1,13 @@
 //! DescribeConfigs (versions 1 to 4): topics, brokers, groups and client metrics, with sources and
 //! synonyms as in Kafka.
 
-use super::{broker_loggers, rights};
+use super::{authorization, broker_loggers};
 use crate::acl::Operation;
-use crate::config::check::broker_setting;
 use crate::config::table::{
-    BROKER, CLIENT_METRICS, GROUP, Kind, Scope, Setting, TOPIC, TopicSetting, coarser,
+    BROKER, CLIENT_METRICS, GROUP, Kind, Scope, Setting, TOPIC, TopicSetting, coarser_synonyms,
 };
 use crate::config::topic::{TopicSource, effective};
+use crate::config::validate::broker_setting;
 use crate::metadata::MetadataImage;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::ResponseSize;
@@ -54,17 +54,17 @@ pub async fn try_handle(
         .resources
         .iter()
         .map(|resource| {
-            let asked = Asked {
+            let requested = ResourceRequest {
                 resource,
                 synonyms: request.include_synonyms,
                 documentation: request.include_documentation,
             };
-            let answer = DescribeConfigsResult::default()
+            let response = DescribeConfigsResult::default()
                 .with_resource_type(resource.resource_type)
                 .with_resource_name(resource.resource_name.clone());
-            let result = match describe(context, &image, &asked) {
-                Ok(configs) => answer.with_configs(configs).with_error_message(None),
-                Err((error, message)) => answer
+            let result = match describe(context, &image, &requested) {
+                Ok(configs) => response.with_configs(configs).with_error_message(None),
+                Err((error, message)) => response
                     .with_error_code(error.code())
                     .with_error_message(Some(text(message))),
             };
@@ -75,14 +75,14 @@ pub async fn try_handle(
     Ok(DescribeConfigsResponse::default().with_results(results))
 }
 
-struct Asked<'a> {
+struct ResourceRequest<'a> {
     resource: &'a DescribeConfigsResource,
     synonyms: bool,
     documentation: bool,
 }
 
-impl Asked<'_> {
-    fn wants(&self, name: &str) -> bool {
+impl ResourceRequest<'_> {
+    fn includes(&self, name: &str) -> bool {
         self.resource
             .configuration_keys
             .as_ref()
@@ -92,14 +92,18 @@ impl Asked<'_> {
 
 type Described = Result<Vec<DescribeConfigsResourceResult>, (ResponseError, String)>;
 
-fn describe(context: &RequestContext, image: &MetadataImage, asked: &Asked<'_>) -> Described {
-    let name = asked.resource.resource_name.as_str();
-    let kind = asked.resource.resource_type;
-    rights::demand(context, Operation::DescribeConfigs, kind, name)
-        .map_err(|refused| (refused.error, refused.message))?;
+fn describe(
+    context: &RequestContext,
+    image: &MetadataImage,
+    requested: &ResourceRequest<'_>,
+) -> Described {
+    let name = requested.resource.resource_name.as_str();
+    let kind = requested.resource.resource_type;
+    authorization::authorize(context, Operation::DescribeConfigs, kind, name)
+        .map_err(|rejection| (rejection.error, rejection.message))?;
     match kind {
         RESOURCE_TOPIC => {
-            check_topic_name(name).map_err(|refused| (refused.error, refused.message))?;
+            check_topic_name(name).map_err(|rejection| (rejection.error, rejection.message))?;
             let topic = image.topic(name).ok_or_else(|| {
                 (
                     ResponseError::UnknownTopicOrPartition,
@@ -108,10 +112,10 @@ fn describe(context: &RequestContext, image: &MetadataImage, asked: &Asked<'_>) 
             })?;
             Ok(TOPIC
                 .iter()
-                .filter(|s| asked.wants(s.name))
+                .filter(|s| requested.includes(s.name))
                 .map(|s| {
                     let of = (&topic.configs, source_code(TopicSource::Topic));
-                    own_config(context, image, of, s, asked)
+                    resource_config(context, image, of, s, requested)
                 })
                 .collect())
         }
@@ -119,10 +123,18 @@ fn describe(context: &RequestContext, image: &MetadataImage, asked: &Asked<'_>) 
             let set = image.broker_configs.get(&None);
             Ok(BROKER
                 .iter()
-                .filter(|s| asked.wants(s.name))
+                .filter(|s| requested.includes(s.name))
                 .filter_map(|s| {
                     let value = set?.get(s.name)?;
-                    Some(entry(s.name, Some(value), 3, s.kind, s.doc, false, asked))
+                    Some(entry(
+                        s.name,
+                        Some(value),
+                        3,
+                        s.kind,
+                        s.doc,
+                        false,
+                        requested,
+                    ))
                 })
                 .collect())
         }
@@ -139,8 +151,8 @@ fn describe(context: &RequestContext, image: &MetadataImage, asked: &Asked<'_>) 
             }
             Ok(BROKER
                 .iter()
-                .filter(|s| asked.wants(s.name))
-                .map(|s| broker_config(context, image, s, asked))
+                .filter(|s| requested.includes(s.name))
+                .map(|s| broker_config(context, image, s, requested))
                 .collect())
         }
         RESOURCE_CLIENT_METRICS if name.is_empty() => Err((
@@ -152,8 +164,8 @@ fn describe(context: &RequestContext, image: &MetadataImage, asked: &Asked<'_>) 
             let own = image.client_metrics().remove(name).unwrap_or_default();
             Ok(CLIENT_METRICS
                 .iter()
-                .filter(|s| asked.wants(s.name))
-                .map(|s| subscription_config(&own, s, asked))
+                .filter(|s| requested.includes(s.name))
+                .map(|s| subscription_config(&own, s, requested))
                 .collect())
         }
         RESOURCE_GROUP if name.is_empty() => Err((
@@ -166,11 +178,13 @@ fn describe(context: &RequestContext, image: &MetadataImage, asked: &Asked<'_>) 
             let own = image.group_configs.get(name).unwrap_or(&nothing);
             Ok(GROUP
                 .iter()
-                .filter(|s| asked.wants(s.name))
-                .map(|s| own_config(context, image, (own, SOURCE_GROUP), s, asked))
+                .filter(|s| requested.includes(s.name))
+                .map(|s| resource_config(context, image, (own, SOURCE_GROUP), s, requested))
                 .collect())
         }
-        broker_loggers::RESOURCE => broker_loggers::describe(context, name, |n| asked.wants(n)),
+        broker_loggers::RESOURCE => {
+            broker_loggers::describe(context, name, |n| requested.includes(n))
+        }
         other => Err((
             ResponseError::InvalidRequest,
             format!("Unsupported resource type: {other}"),
@@ -179,12 +193,12 @@ fn describe(context: &RequestContext, image: &MetadataImage, asked: &Asked<'_>) 
 }
 
 /// Describes a config of a topic or a group. `own` holds its explicit configs, with their source.
-fn own_config(
+fn resource_config(
     context: &RequestContext,
     image: &MetadataImage,
     (own, own_source): (&BTreeMap<String, String>, i8),
     setting: &TopicSetting,
-    asked: &Asked<'_>,
+    requested: &ResourceRequest<'_>,
 ) -> DescribeConfigsResourceResult {
     let config = &context.broker.cluster.config;
     let (value, source) = effective(setting, own, config, &image.broker_configs);
@@ -199,9 +213,9 @@ fn own_config(
         setting.kind,
         setting.doc,
         false,
-        asked,
+        requested,
     );
-    if asked.synonyms {
+    if requested.synonyms {
         if source == TopicSource::Topic {
             described.synonyms.push(synonym(setting.name, &value, code));
         }
@@ -225,7 +239,7 @@ fn own_config(
 fn subscription_config(
     own: &BTreeMap<String, String>,
     setting: &TopicSetting,
-    asked: &Asked<'_>,
+    requested: &ResourceRequest<'_>,
 ) -> DescribeConfigsResourceResult {
     let (value, source) = match own.get(setting.name) {
         Some(value) => (value.clone(), SOURCE_CLIENT_METRICS),
@@ -235,8 +249,8 @@ fn subscription_config(
         ),
     };
     let (name, kind, doc) = (setting.name, setting.kind, setting.doc);
-    let mut described = entry(name, Some(&value), source, kind, doc, false, asked);
-    if asked.synonyms && source == SOURCE_CLIENT_METRICS {
+    let mut described = entry(name, Some(&value), source, kind, doc, false, requested);
+    if requested.synonyms && source == SOURCE_CLIENT_METRICS {
         described.synonyms.push(synonym(name, &value, source));
     }
     described
@@ -246,7 +260,7 @@ fn broker_config(
     context: &RequestContext,
     image: &MetadataImage,
     setting: &Setting,
-    asked: &Asked<'_>,
+    requested: &ResourceRequest<'_>,
 ) -> DescribeConfigsResourceResult {
     let config = &context.broker.cluster.config;
     let dynamic = |id: Option<BrokerId>| {
@@ -263,10 +277,10 @@ fn broker_config(
     if let Some(value) = dynamic(None) {
         layers.push((setting.name, value, 3));
     }
-    let coarser = coarser(setting.name).iter().map(|(name, _)| *name);
+    let coarser = coarser_synonyms(setting.name).iter().map(|(name, _)| *name);
     let names: Vec<&str> = std::iter::once(setting.name).chain(coarser).collect();
     for name in &names {
-        if let Some(value) = config.given(name) {
+        if let Some(value) = config.configured(name) {
             layers.push((*name, value.to_owned(), 4));
         }
     }
@@ -284,9 +298,9 @@ fn broker_config(
         setting.kind,
         setting.doc,
         read_only,
-        asked,
+        requested,
     );
-    if asked.synonyms {
+    if requested.synonyms {
         described.synonyms = layers
             .iter()
             .map(|(name, value, source)| synonym(name, value, *source))
@@ -312,7 +326,7 @@ fn entry(
     kind: Kind,
     doc: &str,
     read_only: bool,
-    asked: &Asked<'_>,
+    requested: &ResourceRequest<'_>,
 ) -> DescribeConfigsResourceResult {
     let is_secret = kind == Kind::Secret;
     DescribeConfigsResourceResult::default()
@@ -322,7 +336,7 @@ fn entry(
         .with_read_only(read_only)
         .with_config_source(source)
         .with_config_type(type_code(kind))
-        .with_documentation(asked.documentation.then(|| text(without_links(doc))))
+        .with_documentation(requested.documentation.then(|| text(without_links(doc))))
 }
 
 /// Kafka's `ConfigType` ids.
@@ -330,7 +344,7 @@ fn type_code(kind: Kind) -> i8 {
     match kind {
         Kind::Bool => 1,
         Kind::Text | Kind::Counts | Kind::Word(_) => 2,
-        Kind::Topic | Kind::Beginning => 2,
+        Kind::Topic | Kind::OffsetReset => 2,
         Kind::Listener | Kind::Listeners | Kind::Advertised => 2,
         Kind::Int(_, max) | Kind::IntOr(_, _, max) if max <= i64::from(i32::MAX) => 3,
         Kind::Int(..) | Kind::IntOr(..) => 5,
@@ -349,10 +363,10 @@ fn without_links(doc: &str) -> String {
     while let Some((before, after)) = rest.split_once('[') {
         text.push_str(before);
         let link = after.split_once("](");
-        let link = link.and_then(|(words, to)| Some((words, to.split_once(')')?.1)));
+        let link = link.and_then(|(label, to)| Some((label, to.split_once(')')?.1)));
         match link {
-            Some((words, after)) if !words.contains('[') => {
-                text.push_str(words);
+            Some((label, after)) if !label.contains('[') => {
+                text.push_str(label);
                 rest = after;
             }
             _ => {
@@ -369,10 +383,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_are_told_by_their_words() {
+    fn links_are_replaced_by_their_labels() {
         let doc = "see [logins](a.md#b) and [rules](c), not [this] or a[0](";
-        let told = "see logins and rules, not [this] or a[0](";
-        assert_eq!(without_links(doc), told);
+        let expected = "see logins and rules, not [this] or a[0](";
+        assert_eq!(without_links(doc), expected);
         assert_eq!(without_links("nothing"), "nothing");
     }
 }

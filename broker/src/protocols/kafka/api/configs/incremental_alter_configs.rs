@@ -3,19 +3,19 @@
 use super::describe_configs::{
     RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC,
 };
-use super::{broker_loggers, rights};
+use super::{authorization, broker_loggers};
 use crate::acl::Operation;
-use crate::api_error::Refused;
-use crate::config::check::{
-    broker_setting, check, client_metrics_setting, group_setting, kept, nearest, topic_setting,
-};
+use crate::api_error::ApiError;
 use crate::config::client_metrics::Subscription;
 use crate::config::group::check_group_settings;
 use crate::config::table::{BROKER, Scope};
-use crate::config::topic::{check_lags, check_topic_settings, effective};
+use crate::config::topic::{check_compaction_lags, check_topic_settings, effective};
+use crate::config::validate::{
+    broker_setting, check, client_metrics_setting, group_setting, nearest, normalize, topic_setting,
+};
 use crate::config::{DECOMMISSION, MAINTENANCE};
 use crate::controller;
-use crate::controller::changes::{alter_configs, alter_group_configs, judged_by_current};
+use crate::controller::changes::{alter_configs, alter_group_configs, with_current_metadata};
 use crate::metadata::MetadataImage;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BOOL, INT8, Layout, STRING, Shape, shape, structs};
@@ -60,10 +60,10 @@ pub async fn handle(
     for resource in &request.resources {
         let key = (resource.resource_type, resource.resource_name.as_str());
         let once = if repeated.contains(&key) {
-            Err(named_twice())
+            Err(duplicate_resource_error())
         } else {
             // Authorize before reading the current values.
-            rights::demand(context, Operation::AlterConfigs, key.0, key.1)
+            authorization::authorize(context, Operation::AlterConfigs, key.0, key.1)
                 .and_then(|()| changes(context, resource))
         };
         let result = match once {
@@ -78,16 +78,16 @@ pub async fn handle(
                 )
                 .await
             }
-            Err(refused) => Err(refused),
+            Err(rejection) => Err(rejection),
         };
-        let answer = AlterConfigsResourceResponse::default()
+        let response = AlterConfigsResourceResponse::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
         responses.push(match result {
-            Ok(()) => answer.with_error_message(None),
-            Err(refused) => answer
-                .with_error_code(refused.error.code())
-                .with_error_message(Some(text(refused.message))),
+            Ok(()) => response.with_error_message(None),
+            Err(rejection) => response
+                .with_error_code(rejection.error.code())
+                .with_error_message(Some(text(rejection.message))),
         });
     }
     IncrementalAlterConfigsResponse::default().with_responses(responses)
@@ -100,8 +100,8 @@ fn repeated<'a>(named: impl Iterator<Item = (i8, &'a str)>) -> HashSet<(i8, &'a 
 }
 
 /// It would be ambiguous which entry applies.
-fn named_twice() -> Refused {
-    Refused::new(
+fn duplicate_resource_error() -> ApiError {
+    ApiError::new(
         ResponseError::InvalidRequest,
         "Each resource must appear at most once.",
     )
@@ -116,7 +116,7 @@ pub async fn apply(
     name: &str,
     mut changes: Changes,
     validate_only: bool,
-) -> Result<(), Refused> {
+) -> Result<(), ApiError> {
     for (name, value) in &mut changes {
         let kind = match resource_type {
             RESOURCE_TOPIC => topic_setting(name).map(|s| s.kind),
@@ -125,12 +125,12 @@ pub async fn apply(
             _ => group_setting(name).map(|s| s.kind),
         };
         if let (Some(kind), Some(value)) = (kind, value) {
-            *value = kept(kind, value);
+            *value = normalize(kind, value);
         }
     }
     let (topic, broker) = match resource_type {
         RESOURCE_TOPIC => {
-            judged_by_current(&context.broker.cluster, async || {
+            with_current_metadata(&context.broker.cluster, async || {
                 check_topic(context, name, &changes)
             })
             .await?;
@@ -140,12 +140,12 @@ pub async fn apply(
             check_broker(&changes)?;
             let broker = broker_of(context, name)?;
             check_default_lags(context, broker, &changes)?;
-            let of_one = [MAINTENANCE, DECOMMISSION];
-            let of_one = of_one
+            let per_broker = [MAINTENANCE, DECOMMISSION];
+            let per_broker = per_broker
                 .iter()
                 .find(|name| changes.get(**name).is_some_and(Option::is_some));
-            if let (None, Some(name)) = (broker, of_one) {
-                return Err(Refused::new(
+            if let (None, Some(name)) = (broker, per_broker) {
+                return Err(ApiError::new(
                     ResponseError::InvalidConfig,
                     format!(
                         "{name} can only be set for a single broker, not as the cluster default"
@@ -173,7 +173,7 @@ pub async fn apply(
             return broker_loggers::alter(context, name, &changes, validate_only);
         }
         other => {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::InvalidRequest,
                 format!("Unexpected resource type {other}."),
             ));
@@ -191,7 +191,7 @@ pub async fn apply(
     .await
 }
 
-fn broker_of(context: &RequestContext, name: &str) -> Result<Option<BrokerId>, Refused> {
+fn broker_of(context: &RequestContext, name: &str) -> Result<Option<BrokerId>, ApiError> {
     if name.is_empty() {
         return Ok(None);
     }
@@ -208,16 +208,16 @@ fn broker_of(context: &RequestContext, name: &str) -> Result<Option<BrokerId>, R
         {
             Ok(Some(id))
         }
-        _ => Err(Refused::new(
+        _ => Err(ApiError::new(
             ResponseError::InvalidRequest,
             format!("broker {name} is not registered"),
         )),
     }
 }
 
-fn check_group(context: &RequestContext, name: &str, changes: &Changes) -> Result<(), Refused> {
+fn check_group(context: &RequestContext, name: &str, changes: &Changes) -> Result<(), ApiError> {
     if name.is_empty() {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::InvalidRequest,
             "Default group resources are not allowed.",
         ));
@@ -225,16 +225,16 @@ fn check_group(context: &RequestContext, name: &str, changes: &Changes) -> Resul
     let image = context.broker.cluster.metadata.load();
     let own = changed(image.group_configs.get(name), changes);
     check_group_settings(&own, &context.broker.cluster.config, &image.broker_configs)
-        .map_err(|m| Refused::new(ResponseError::InvalidConfig, m))
+        .map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))
 }
 
 fn check_subscription(
     context: &RequestContext,
     name: &str,
     changes: &Changes,
-) -> Result<(), Refused> {
+) -> Result<(), ApiError> {
     if name.is_empty() {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::InvalidRequest,
             "Subscription name can't be empty",
         ));
@@ -243,16 +243,16 @@ fn check_subscription(
     Subscription::parse(&changed(all.get(name), changes)).map(drop)
 }
 
-fn check_topic(context: &RequestContext, name: &str, changes: &Changes) -> Result<(), Refused> {
+fn check_topic(context: &RequestContext, name: &str, changes: &Changes) -> Result<(), ApiError> {
     if name.is_empty() {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::InvalidRequest,
             "Default topic resources are not allowed.",
         ));
     }
     let image = context.broker.cluster.metadata.load();
     let topic = image.topic(name).ok_or_else(|| {
-        Refused::new(
+        ApiError::new(
             ResponseError::UnknownTopicOrPartition,
             format!("The topic '{name}' does not exist."),
         )
@@ -260,11 +260,12 @@ fn check_topic(context: &RequestContext, name: &str, changes: &Changes) -> Resul
     let set = changes.iter();
     let set = set.filter_map(|(name, value)| Some((name.clone(), value.clone()?)));
     let mut checked = check_topic_settings(&set.collect());
-    if checked.is_ok() && names_lags(changes) {
+    if checked.is_ok() && affects_lags(changes) {
         let own = changed(Some(&topic.configs), changes);
-        checked = check_lags(&own, &context.broker.cluster.config, &image.broker_configs);
+        checked =
+            check_compaction_lags(&own, &context.broker.cluster.config, &image.broker_configs);
     }
-    checked.map_err(|m| Refused::new(ResponseError::InvalidConfig, m))
+    checked.map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))
 }
 
 /// The settings of a resource after applying `changes`.
@@ -281,7 +282,7 @@ fn changed(own: Option<&BTreeMap<String, String>>, changes: &Changes) -> BTreeMa
 
 /// Whether the changes affect the compaction lags. An existing conflict between them must not block
 /// other changes.
-fn names_lags(changes: &Changes) -> bool {
+fn affects_lags(changes: &Changes) -> bool {
     let mut names = changes.keys();
     names.any(|name| name.ends_with(".compaction.lag.ms"))
 }
@@ -291,40 +292,40 @@ fn check_default_lags(
     context: &RequestContext,
     of: Option<BrokerId>,
     changes: &Changes,
-) -> Result<(), Refused> {
-    if !names_lags(changes) {
+) -> Result<(), ApiError> {
+    if !affects_lags(changes) {
         return Ok(());
     }
     let config = &context.broker.cluster.config;
     let image = context.broker.cluster.metadata.load();
-    let present = &image.broker_configs;
+    let current = &image.broker_configs;
     // Another broker's settings are checked as if they were this broker's.
-    let one = present.get(&Some(of.unwrap_or(context.broker.cluster.id)));
-    let all = present.get(&None);
+    let one = current.get(&Some(of.unwrap_or(context.broker.cluster.id)));
+    let all = current.get(&None);
     let nothing = Changes::new();
-    let (of_one, of_all) = match of {
+    let (per_broker, cluster_wide) = match of {
         Some(_) => (changes, &nothing),
         None => (&nothing, changes),
     };
     let after = MetadataImage {
         broker_configs: BTreeMap::from([
-            (Some(context.broker.cluster.id), changed(one, of_one)),
-            (None, changed(all, of_all)),
+            (Some(context.broker.cluster.id), changed(one, per_broker)),
+            (None, changed(all, cluster_wide)),
         ]),
         ..MetadataImage::default()
     };
-    check_lags(&BTreeMap::new(), config, &after.broker_configs)
-        .map_err(|m| Refused::new(ResponseError::InvalidConfig, m))
+    check_compaction_lags(&BTreeMap::new(), config, &after.broker_configs)
+        .map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))
 }
 
-fn check_broker(changes: &Changes) -> Result<(), Refused> {
+fn check_broker(changes: &Changes) -> Result<(), ApiError> {
     for (name, value) in changes {
         let Some(value) = value else {
             continue;
         };
-        let invalid = |m: String| Refused::new(ResponseError::InvalidConfig, m);
+        let invalid = |m: String| ApiError::new(ResponseError::InvalidConfig, m);
         if let Some(remedy) = crate::config::tls::alter_remedy(name) {
-            return Err(Refused::new(ResponseError::InvalidRequest, remedy));
+            return Err(ApiError::new(ResponseError::InvalidRequest, remedy));
         }
         let setting = broker_setting(name).ok_or_else(|| {
             let hint = nearest(name, BROKER.iter().map(|s| s.name))
@@ -332,7 +333,7 @@ fn check_broker(changes: &Changes) -> Result<(), Refused> {
             invalid(format!("Unknown broker config name: {name}{hint}"))
         })?;
         if setting.scope == Scope::Static {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::InvalidRequest,
                 format!(
                     "{name} cannot be changed at runtime; set it in the broker's configuration \
@@ -349,13 +350,13 @@ fn check_broker(changes: &Changes) -> Result<(), Refused> {
     Ok(())
 }
 
-fn changes(context: &RequestContext, resource: &AlterConfigsResource) -> Result<Changes, Refused> {
+fn changes(context: &RequestContext, resource: &AlterConfigsResource) -> Result<Changes, ApiError> {
     let mut changes = Changes::new();
     for config in &resource.configs {
         let name = config.name.to_string();
         let value = config.value.as_ref().map(ToString::to_string);
         if changes.contains_key(&name) {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::InvalidRequest,
                 format!("Error due to duplicate config keys: {name}"),
             ));
@@ -374,7 +375,7 @@ fn changes(context: &RequestContext, resource: &AlterConfigsResource) -> Result<
                 return Err(null_value(&name));
             }
             (other, _) => {
-                return Err(Refused::new(
+                return Err(ApiError::new(
                     ResponseError::InvalidRequest,
                     format!("Unknown operation {other}"),
                 ));
@@ -386,8 +387,8 @@ fn changes(context: &RequestContext, resource: &AlterConfigsResource) -> Result<
 }
 
 /// The error for a missing value, which only a delete may omit.
-pub fn null_value(name: &str) -> Refused {
-    Refused::new(
+pub fn null_value(name: &str) -> ApiError {
+    ApiError::new(
         ResponseError::InvalidRequest,
         format!("Null value not supported for : {name}"),
     )
@@ -398,11 +399,11 @@ fn list_change(
     context: &RequestContext,
     resource: &AlterConfigsResource,
     name: &str,
-    words: &str,
+    items: &str,
     operation: i8,
-) -> Result<String, Refused> {
+) -> Result<String, ApiError> {
     let image = context.broker.cluster.metadata.load();
-    let present = match (
+    let current = match (
         resource.resource_type,
         topic_setting(name),
         broker_setting(name),
@@ -428,18 +429,18 @@ fn list_change(
             Some(set.unwrap_or_else(|| setting.default.to_owned()))
         }
         _ => {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::InvalidConfig,
                 format!("Config value append is not allowed for config: {name}"),
             ));
         }
     };
-    let present = present.unwrap_or_default();
-    let mut list: Vec<&str> = present.split(',').filter(|w| !w.is_empty()).collect();
-    for word in words.split(',').map(str::trim) {
-        list.retain(|w| *w != word);
+    let current = current.unwrap_or_default();
+    let mut list: Vec<&str> = current.split(',').filter(|w| !w.is_empty()).collect();
+    for item in items.split(',').map(str::trim) {
+        list.retain(|w| *w != item);
         if operation == APPEND {
-            list.push(word);
+            list.push(item);
         }
     }
     Ok(list.join(","))

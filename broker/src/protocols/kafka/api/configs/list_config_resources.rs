@@ -30,7 +30,7 @@ pub async fn handle(
     request: ListConfigResourcesRequest,
     version: i16,
 ) -> ListConfigResourcesResponse {
-    if !context.may_to_cluster(Operation::DescribeConfigs) {
+    if !context.is_authorized_on_cluster(Operation::DescribeConfigs) {
         let error = ResponseError::ClusterAuthorizationFailed;
         return ListConfigResourcesResponse::default().with_error_code(error.code());
     }
@@ -38,7 +38,7 @@ pub async fn handle(
         // The only type in version 0.
         _ if version == 0 => &[RESOURCE_CLIENT_METRICS],
         [] => &ALL,
-        asked => asked,
+        requested => requested,
     };
     if types.iter().any(|t| !ALL.contains(t)) {
         let error = ResponseError::UnsupportedVersion;

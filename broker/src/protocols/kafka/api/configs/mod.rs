@@ -1,11 +1,11 @@
 //! APIs for the configs of topics, brokers, groups and client metrics subscriptions.
 
 mod alter_configs;
+mod authorization;
 mod broker_loggers;
 mod describe_configs;
 mod incremental_alter_configs;
 mod list_config_resources;
-mod rights;
 
 use super::table::apis;
 use kafka_protocol::messages::*;

@@ -3,16 +3,16 @@
 
 use super::share_version;
 use crate::acl::{Operation, ResourceType};
-use crate::api_error::Refused;
-use crate::coordinator::group::share::remote::ask_here;
-use crate::coordinator::group::share::topics::TopicsAsked;
-use crate::peer_calls::{AskQueue, Offsets, QueueAsked};
+use crate::api_error::ApiError;
+use crate::coordinator::group::share::remote::call_local;
+use crate::coordinator::group::share::topics::TopicsOperation;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::CONCURRENT_MAX;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
+use crate::rpc::{Offsets, QueueOperation, SharePartitionRequest};
 use crate::shares::leaders;
-use crate::shares::leaders::Told;
+use crate::shares::leaders::LeaderResult;
 use kafka_protocol::error::ResponseError;
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_proto_kafka::alter_share_group_offsets::{
@@ -35,9 +35,9 @@ pub async fn handle(
             responses,
             ..AlterShareGroupOffsetsResponse::default()
         },
-        Err(refused) => AlterShareGroupOffsetsResponse {
-            error_code: refused.error.code(),
-            error_message: Some(text(refused.message)),
+        Err(rejection) => AlterShareGroupOffsetsResponse {
+            error_code: rejection.error.code(),
+            error_message: Some(text(rejection.message)),
             ..AlterShareGroupOffsetsResponse::default()
         },
     }
@@ -46,25 +46,25 @@ pub async fn handle(
 async fn alter(
     context: &RequestContext,
     request: AlterShareGroupOffsetsRequest,
-) -> Result<Vec<ResponseTopic>, Refused> {
-    share_version::demand(context)?;
+) -> Result<Vec<ResponseTopic>, ApiError> {
+    share_version::require_enabled(context)?;
     let group = request.group_id.as_str();
-    context.demand(Operation::Read, ResourceType::Group, group)?;
+    context.authorize(Operation::Read, ResourceType::Group, group)?;
     if group.is_empty() {
         let error = ResponseError::InvalidGroupId;
-        return Err(Refused::new(error, "The group id is empty."));
+        return Err(ApiError::new(error, "The group id is empty."));
     }
     let image = context.broker.cluster.metadata.load_full();
-    let mut ids: BTreeMap<&str, Result<Uuid, Refused>> = BTreeMap::new();
+    let mut ids: BTreeMap<&str, Result<Uuid, ApiError>> = BTreeMap::new();
     for topic in &request.topics {
         let name = topic.topic_name.as_str();
-        let allowed = context.demand(Operation::Read, ResourceType::Topic, name);
+        let allowed = context.authorize(Operation::Read, ResourceType::Topic, name);
         let id = allowed.and_then(|()| {
             let error = ResponseError::UnknownTopicOrPartition;
             let topic = image.topic(name);
             topic
                 .map(|topic| topic.id)
-                .ok_or_else(|| Refused::new(error, error.to_string()))
+                .ok_or_else(|| ApiError::new(error, error.to_string()))
         });
         ids.insert(name, id);
     }
@@ -72,20 +72,25 @@ async fn alter(
         ids.get(topic.topic_name.as_str())
             .is_some_and(Result::is_ok)
     };
-    let asked: Vec<AskQueue> = request.topics.iter().filter(known).flat_map(asks).collect();
-    admit(context, group, &request.topics, &ids).await?;
-    let mut told = Vec::with_capacity(asked.len());
-    for some in asked.chunks(CONCURRENT_MAX) {
-        told.extend(leaders::ask(&context.broker.shares, group, some.to_vec()).await);
+    let requests: Vec<SharePartitionRequest> = request
+        .topics
+        .iter()
+        .filter(known)
+        .flat_map(partition_requests)
+        .collect();
+    check_group(context, group, &request.topics, &ids).await?;
+    let mut results = Vec::with_capacity(requests.len());
+    for chunk in requests.chunks(CONCURRENT_MAX) {
+        results.extend(leaders::call_leaders(&context.broker.shares, group, chunk.to_vec()).await);
     }
-    let mut told = told.into_iter();
+    let mut results = results.into_iter();
     let responses = request.topics.iter().map(|topic| {
         let id = &ids[topic.topic_name.as_str()];
         let partitions = topic.partitions.iter().map(|partition| {
             let index = partition.partition_index;
             match id {
-                Ok(_) => response(index, told.next()),
-                Err(refused) => response(index, Some(Err(refused.clone()))),
+                Ok(_) => response(index, results.next()),
+                Err(rejection) => response(index, Some(Err(rejection.clone()))),
             }
         });
         ResponseTopic {
@@ -100,49 +105,55 @@ async fn alter(
     Ok(responses.collect())
 }
 
-fn is_move(partition: &RequestPartition) -> bool {
-    partition.offer_again.is_empty()
+fn is_reset(partition: &RequestPartition) -> bool {
+    partition.redeliver.is_empty()
 }
 
-fn asks(topic: &RequestTopic) -> impl Iterator<Item = AskQueue> {
-    topic.partitions.iter().map(|partition| AskQueue {
-        topic: topic.topic_name.to_string(),
-        partition: partition.partition_index,
-        asked: Some(match partition.start_offset {
-            _ if !is_move(partition) => QueueAsked::OfferAgain(Offsets {
-                offsets: partition.offer_again.clone(),
+fn partition_requests(topic: &RequestTopic) -> impl Iterator<Item = SharePartitionRequest> {
+    topic
+        .partitions
+        .iter()
+        .map(|partition| SharePartitionRequest {
+            topic: topic.topic_name.to_string(),
+            partition: partition.partition_index,
+            operation: Some(match partition.start_offset {
+                _ if !is_reset(partition) => QueueOperation::Redeliver(Offsets {
+                    offsets: partition.redeliver.clone(),
+                }),
+                // Kafka's value for an uninitialized start offset.
+                ..0 => QueueOperation::Delete(()),
+                start => QueueOperation::ResetTo(start),
             }),
-            // Kafka's value for an uninitialized start offset.
-            ..0 => QueueAsked::Forget(()),
-            start => QueueAsked::BeginAt(start),
-        }),
-    })
+        })
 }
 
 /// Only an empty group can be reset. Redelivery is allowed for any group, in the topics that it has
 /// used.
-async fn admit(
+async fn check_group(
     context: &RequestContext,
     group: &str,
     topics: &[RequestTopic],
-    ids: &BTreeMap<&str, Result<Uuid, Refused>>,
-) -> Result<(), Refused> {
-    let of = |is_wanted: fn(&RequestPartition) -> bool| {
+    ids: &BTreeMap<&str, Result<Uuid, ApiError>>,
+) -> Result<(), ApiError> {
+    let topic_ids = |predicate: fn(&RequestPartition) -> bool| {
         let topics = topics.iter();
-        let topics = topics.filter(|topic| topic.partitions.iter().any(is_wanted));
+        let topics = topics.filter(|topic| topic.partitions.iter().any(predicate));
         let ids = topics.filter_map(|topic| ids.get(topic.topic_name.as_str())?.as_ref().ok());
         ids.copied().collect::<BTreeSet<Uuid>>()
     };
-    let (moved, offered) = (of(is_move), of(|partition| !is_move(partition)));
+    let (to_reset, to_redeliver) = (
+        topic_ids(is_reset),
+        topic_ids(|partition| !is_reset(partition)),
+    );
     let groups = &context.broker.groups;
-    if !moved.is_empty() {
-        let asked = TopicsAsked::Move(moved.into_iter().collect());
-        ask_here(groups, group, asked).await?;
+    if !to_reset.is_empty() {
+        let requests = TopicsOperation::Reset(to_reset.into_iter().collect());
+        call_local(groups, group, requests).await?;
     }
-    if !offered.is_empty() {
-        let used = ask_here(groups, group, TopicsAsked::Used).await?;
-        if !offered.iter().all(|id| used.contains_key(id)) {
-            return Err(Refused::new(
+    if !to_redeliver.is_empty() {
+        let used = call_local(groups, group, TopicsOperation::List).await?;
+        if !to_redeliver.iter().all(|id| used.contains_key(id)) {
+            return Err(ApiError::new(
                 ResponseError::GroupIdNotFound,
                 format!("There is no share group {group} that has read all of these topics."),
             ));
@@ -151,17 +162,20 @@ async fn admit(
     Ok(())
 }
 
-fn response(partition_index: i32, told: Option<Result<Told, Refused>>) -> ResponsePartition {
-    match told {
-        Some(Ok(told)) => ResponsePartition {
+fn response(
+    partition_index: i32,
+    results: Option<Result<LeaderResult, ApiError>>,
+) -> ResponsePartition {
+    match results {
+        Some(Ok(results)) => ResponsePartition {
             partition_index,
-            gone: told.gone,
+            deleted: results.missing_offsets,
             ..ResponsePartition::default()
         },
-        Some(Err(refused)) => ResponsePartition {
+        Some(Err(rejection)) => ResponsePartition {
             partition_index,
-            error_code: refused.error.code(),
-            error_message: Some(text(refused.message)),
+            error_code: rejection.error.code(),
+            error_message: Some(text(rejection.message)),
             ..ResponsePartition::default()
         },
         None => ResponsePartition {

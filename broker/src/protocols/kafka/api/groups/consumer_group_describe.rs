@@ -1,7 +1,7 @@
 //! ConsumerGroupDescribe (versions 0 and 1): consumer groups (KIP-848).
 
 use crate::acl::{Operation, ResourceType};
-use crate::coordinator::group::{Answer, Request};
+use crate::coordinator::group::{GroupResponse, Request};
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::describe_all;
@@ -24,18 +24,18 @@ pub async fn try_handle(
     request: ConsumerGroupDescribeRequest,
     version: i16,
 ) -> anyhow::Result<ConsumerGroupDescribeResponse> {
-    let one = |id: GroupId| async move {
+    let describe_one = |id: GroupId| async move {
         let group = describe(context, &id).await;
-        let asked = request.include_authorized_operations && group.error_code == 0;
-        group.with_authorized_operations(operations::if_asked(
+        let requested = request.include_authorized_operations && group.error_code == 0;
+        group.with_authorized_operations(operations::if_requested(
             context,
-            asked,
+            requested,
             ResourceType::Group,
             &id,
         ))
     };
     let size = |group: &DescribedGroup| group.compute_size(version);
-    let groups = describe_all(context, request.group_ids, Clone::clone, one, size).await?;
+    let groups = describe_all(context, request.group_ids, Clone::clone, describe_one, size).await?;
     Ok(ConsumerGroupDescribeResponse::default().with_groups(groups))
 }
 
@@ -46,19 +46,19 @@ async fn describe(context: &RequestContext, id: &GroupId) -> DescribedGroup {
             .with_error_code(error.code())
             .with_error_message(Some(text(message)))
     };
-    if let Err(refused) = context.demand(Operation::Describe, ResourceType::Group, id) {
-        return failed(refused.error, refused.message);
+    if let Err(rejection) = context.authorize(Operation::Describe, ResourceType::Group, id) {
+        return failed(rejection.error, rejection.message);
     }
     if id.is_empty() {
         let message = "The group id is empty.".to_owned();
         return failed(ResponseError::InvalidGroupId, message);
     }
     let broker = &context.broker;
-    let asked = Request::ConsumerDescribe(vec![id.to_string()]);
-    let error = match broker.groups.call(id, asked).await {
-        Ok(Answer::ConsumerDescribed(mut described)) if !described.is_empty() => {
+    let requested = Request::ConsumerDescribe(vec![id.to_string()]);
+    let error = match broker.groups.call(id, requested).await {
+        Ok(GroupResponse::ConsumerDescribed(mut described)) if !described.is_empty() => {
             let group = described.swap_remove(0);
-            if may_know_topics(context, &group) {
+            if can_describe_topics(context, &group) {
                 return group;
             }
             let message = "The group has described topic(s) that the client is not authorized to \
@@ -73,11 +73,11 @@ async fn describe(context: &RequestContext, id: &GroupId) -> DescribedGroup {
 }
 
 /// Whether the client may describe all topics assigned to the members.
-fn may_know_topics(context: &RequestContext, group: &DescribedGroup) -> bool {
+fn can_describe_topics(context: &RequestContext, group: &DescribedGroup) -> bool {
     let members = group.members.iter();
     let assigned = members.flat_map(|member| [&member.assignment, &member.target_assignment]);
     let topics = assigned.flat_map(|assignment| &assignment.topic_partitions);
     let topics: BTreeSet<&str> = topics.map(|topic| topic.topic_name.as_str()).collect();
     let mut topics = topics.into_iter();
-    topics.all(|topic| context.may(Operation::Describe, ResourceType::Topic, topic))
+    topics.all(|topic| context.is_authorized(Operation::Describe, ResourceType::Topic, topic))
 }

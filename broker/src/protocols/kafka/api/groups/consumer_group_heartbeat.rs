@@ -1,10 +1,10 @@
 //! ConsumerGroupHeartbeat (versions 0 and 1): a member of a consumer group (KIP-848).
 
 use crate::acl::{Operation, ResourceType};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::consumer::heartbeat::Heartbeat;
-use crate::coordinator::group::consumer::sight::Sight;
-use crate::coordinator::group::{Answer, Request};
+use crate::coordinator::group::consumer::visibility::Visibility;
+use crate::coordinator::group::{GroupResponse, Request};
 use crate::metadata::features::GROUP_VERSION;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{
@@ -51,10 +51,10 @@ pub async fn handle(
             .with_error_code(ResponseError::UnsupportedVersion.code())
             .with_error_message(Some(text("The feature group.version is at level 0.")));
     }
-    if let Err(refused) = check_rights(context, &request) {
+    if let Err(rejection) = authorize(context, &request) {
         return ConsumerGroupHeartbeatResponse::default()
-            .with_error_code(refused.error.code())
-            .with_error_message(Some(text(refused.message)));
+            .with_error_code(rejection.error.code())
+            .with_error_message(Some(text(rejection.message)));
     }
     let group = request.group_id.clone();
     if group.is_empty() {
@@ -69,15 +69,15 @@ pub async fn handle(
         client_id: context.client_id.as_deref().unwrap_or_default().to_owned(),
         // Java's format for addresses.
         client_host: format!("/{}", context.session.peer.ip()),
-        sight: Sight::of(
+        visibility: Visibility::of(
             &context.broker.access,
             (&context.session.principal, context.session.peer.ip()),
         ),
     };
     let broker = &context.broker;
-    let asked = Request::ConsumerHeartbeat(Box::new(heartbeat));
-    let error = match broker.groups.call(&group, asked).await {
-        Ok(Answer::ConsumerHeartbeat(response)) => return response,
+    let shard_request = Request::ConsumerHeartbeat(Box::new(heartbeat));
+    let error = match broker.groups.call(&group, shard_request).await {
+        Ok(GroupResponse::ConsumerHeartbeat(response)) => return response,
         Ok(_) => ResponseError::UnknownServerError,
         Err(unavailable) => unavailable.error(),
     };
@@ -85,13 +85,14 @@ pub async fn handle(
 }
 
 /// Rejects the whole heartbeat if the member subscribes to a topic that it may not describe.
-fn check_rights(
+fn authorize(
     context: &RequestContext,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), Refused> {
-    context.demand(Operation::Read, ResourceType::Group, &request.group_id)?;
-    let named = request.subscribed_topic_names.iter().flatten();
-    let named: BTreeSet<&str> = named.map(|topic| topic.as_str()).collect();
-    let mut named = named.into_iter();
-    named.try_for_each(|topic| context.demand(Operation::Describe, ResourceType::Topic, topic))
+) -> Result<(), ApiError> {
+    context.authorize(Operation::Read, ResourceType::Group, &request.group_id)?;
+    let subscribed = request.subscribed_topic_names.iter().flatten();
+    let subscribed: BTreeSet<&str> = subscribed.map(|topic| topic.as_str()).collect();
+    let mut subscribed = subscribed.into_iter();
+    subscribed
+        .try_for_each(|topic| context.authorize(Operation::Describe, ResourceType::Topic, topic))
 }

@@ -3,11 +3,11 @@
 
 use super::share_version;
 use crate::acl::{Operation, ResourceType};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::shares::forget::forget;
+use crate::shares::delete_offsets::delete_share_offsets;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use kafka_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
@@ -24,50 +24,51 @@ pub async fn handle(
 ) -> DeleteShareGroupOffsetsResponse {
     match delete(context, request).await {
         Ok(topics) => DeleteShareGroupOffsetsResponse::default().with_responses(topics),
-        Err(refused) => DeleteShareGroupOffsetsResponse::default()
-            .with_error_code(refused.error.code())
-            .with_error_message(Some(text(refused.message))),
+        Err(rejection) => DeleteShareGroupOffsetsResponse::default()
+            .with_error_code(rejection.error.code())
+            .with_error_message(Some(text(rejection.message))),
     }
 }
 
 async fn delete(
     context: &RequestContext,
     request: DeleteShareGroupOffsetsRequest,
-) -> Result<Vec<DeleteShareGroupOffsetsResponseTopic>, Refused> {
-    share_version::demand(context)?;
+) -> Result<Vec<DeleteShareGroupOffsetsResponseTopic>, ApiError> {
+    share_version::require_enabled(context)?;
     let group = request.group_id.as_str();
-    context.demand(Operation::Delete, ResourceType::Group, group)?;
+    context.authorize(Operation::Delete, ResourceType::Group, group)?;
     if group.is_empty() {
         let error = ResponseError::InvalidGroupId;
-        return Err(Refused::new(error, "The group id is empty."));
+        return Err(ApiError::new(error, "The group id is empty."));
     }
     let image = context.broker.cluster.metadata.load_full();
     let ids = request.topics.iter().map(|topic| {
         let name = topic.topic_name.as_str();
-        context.demand(Operation::Read, ResourceType::Topic, name)?;
+        context.authorize(Operation::Read, ResourceType::Topic, name)?;
         let error = ResponseError::UnknownTopicOrPartition;
         let topic = image.topic(name).map(|topic| topic.id);
-        topic.ok_or_else(|| Refused::new(error, error.to_string()))
+        topic.ok_or_else(|| ApiError::new(error, error.to_string()))
     });
-    let ids: Vec<Result<Uuid, Refused>> = ids.collect();
+    let ids: Vec<Result<Uuid, ApiError>> = ids.collect();
     let known = ids.iter().filter_map(|id| id.as_ref().ok().copied());
-    let outcomes = forget(&context.broker.shares, group, Some(known.collect())).await?;
+    let outcomes =
+        delete_share_offsets(&context.broker.shares, group, Some(known.collect())).await?;
     let topics = request.topics.into_iter().zip(ids).map(|(topic, id)| {
         let response =
             DeleteShareGroupOffsetsResponseTopic::default().with_topic_name(topic.topic_name);
         let topic_id = id.as_ref().copied().unwrap_or_default();
         let outcome = id.and_then(|id| match outcomes.get(&id) {
             Some(outcome) => outcome.clone(),
-            None => Err(Refused::new(
+            None => Err(ApiError::new(
                 ResponseError::UnknownTopicOrPartition,
                 "There is no offset information to delete.",
             )),
         });
         match outcome {
             Ok(()) => response.with_topic_id(topic_id),
-            Err(refused) => response
-                .with_error_code(refused.error.code())
-                .with_error_message(Some(text(refused.message))),
+            Err(rejection) => response
+                .with_error_code(rejection.error.code())
+                .with_error_message(Some(text(rejection.message))),
         }
     });
     Ok(topics.collect())

@@ -1,7 +1,7 @@
 //! DescribeGroups (versions 0 to 6).
 
 use crate::acl::{Operation, ResourceType};
-use crate::coordinator::group::{Answer, Request};
+use crate::coordinator::group::{GroupResponse, Request};
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::describe_all;
@@ -14,7 +14,7 @@ use kafka_protocol::protocol::Encodable;
 
 /// The first version that has error messages and reports a missing group as not found instead of
 /// dead.
-const NOT_FOUND: i16 = 6;
+const FIRST_WITH_NOT_FOUND: i16 = 6;
 
 impl Layout for DescribeGroupsRequest {
     const LAYOUT: Shape = shape(5, &[STRINGS, BOOL.since(3)]);
@@ -25,20 +25,21 @@ pub async fn try_handle(
     request: DescribeGroupsRequest,
     version: i16,
 ) -> anyhow::Result<DescribeGroupsResponse> {
-    let one = |id: GroupId| async move {
+    let describe_one = |id: GroupId| async move {
         let mut group = describe(context, &id, version).await;
-        if version >= NOT_FOUND && group.error_code == 0 && &*group.group_state == "Dead" {
+        if version >= FIRST_WITH_NOT_FOUND && group.error_code == 0 && &*group.group_state == "Dead"
+        {
             group.error_code = ResponseError::GroupIdNotFound.code();
             let message = format!("Group {} not found.", group.group_id.0);
             group.error_message = Some(text(message));
         }
-        let asked = request.include_authorized_operations && group.error_code == 0;
+        let requested = request.include_authorized_operations && group.error_code == 0;
         group.authorized_operations =
-            operations::if_asked(context, asked, ResourceType::Group, &id);
+            operations::if_requested(context, requested, ResourceType::Group, &id);
         group
     };
     let size = |group: &DescribedGroup| group.compute_size(version);
-    let groups = describe_all(context, request.groups, Clone::clone, one, size).await?;
+    let groups = describe_all(context, request.groups, Clone::clone, describe_one, size).await?;
     Ok(DescribeGroupsResponse::default().with_groups(groups))
 }
 
@@ -48,14 +49,14 @@ async fn describe(context: &RequestContext, id: &GroupId, version: i16) -> Descr
             .with_group_id(id.clone())
             .with_error_code(error.code())
     };
-    if let Err(refused) = context.demand(Operation::Describe, ResourceType::Group, id) {
-        let message = Some(text(refused.message)).filter(|_| version >= NOT_FOUND);
-        return failed(refused.error).with_error_message(message);
+    if let Err(rejection) = context.authorize(Operation::Describe, ResourceType::Group, id) {
+        let message = Some(text(rejection.message)).filter(|_| version >= FIRST_WITH_NOT_FOUND);
+        return failed(rejection.error).with_error_message(message);
     }
     let broker = &context.broker;
-    let asked = Request::Describe(vec![id.to_string()]);
-    let error = match broker.groups.call(id, asked).await {
-        Ok(Answer::Described(mut described)) if described.len() == 1 => {
+    let requested = Request::Describe(vec![id.to_string()]);
+    let error = match broker.groups.call(id, requested).await {
+        Ok(GroupResponse::Described(mut described)) if described.len() == 1 => {
             return described.remove(0);
         }
         Ok(_) => ResponseError::UnknownServerError,

@@ -4,14 +4,14 @@
 
 use super::share_version;
 use crate::acl::{Operation, ResourceType};
-use crate::api_error::Refused;
-use crate::coordinator::group::share::remote::ask_here;
-use crate::coordinator::group::share::topics::TopicsAsked;
-use crate::peer_calls::{AskQueue, QueueAsked};
+use crate::api_error::ApiError;
+use crate::coordinator::group::share::remote::call_local;
+use crate::coordinator::group::share::topics::TopicsOperation;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::{describe_all, handle_all};
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
+use crate::rpc::{QueueOperation, SharePartitionRequest};
 use crate::shares::leaders;
 use kafka_protocol::error::ResponseError;
 use std::collections::HashSet;
@@ -30,39 +30,39 @@ pub async fn try_handle(
     request: DescribeShareGroupOffsetsRequest,
     version: i16,
 ) -> anyhow::Result<DescribeShareGroupOffsetsResponse> {
-    let one = |asked: RequestGroup| async move {
-        let group_id = asked.group_id.clone();
-        match describe(context, asked).await {
+    let describe_one = |requested: RequestGroup| async move {
+        let group_id = requested.group_id.clone();
+        match describe(context, requested).await {
             Ok(topics) => ResponseGroup {
                 group_id,
                 topics,
                 ..ResponseGroup::default()
             },
-            Err(refused) => ResponseGroup {
+            Err(rejection) => ResponseGroup {
                 group_id,
-                error_code: refused.error.code(),
-                error_message: Some(text(refused.message)),
+                error_code: rejection.error.code(),
+                error_message: Some(text(rejection.message)),
                 ..ResponseGroup::default()
             },
         }
     };
-    let key = |asked: &RequestGroup| asked.group_id.clone();
+    let key = |requested: &RequestGroup| requested.group_id.clone();
     let table = &DescribeShareGroupOffsetsResponse::TABLE;
     let size = |group: &_| Ok(encoded_size(table, group, version)?);
     Ok(DescribeShareGroupOffsetsResponse {
-        groups: describe_all(context, request.groups, key, one, size).await?,
+        groups: describe_all(context, request.groups, key, describe_one, size).await?,
         ..DescribeShareGroupOffsetsResponse::default()
     })
 }
 
 async fn describe(
     context: &RequestContext,
-    asked: RequestGroup,
-) -> Result<Vec<ResponseTopic>, Refused> {
-    share_version::demand(context)?;
-    let group = asked.group_id.as_str();
-    context.demand(Operation::Describe, ResourceType::Group, group)?;
-    let mut topics = match asked.topics {
+    requested: RequestGroup,
+) -> Result<Vec<ResponseTopic>, ApiError> {
+    share_version::require_enabled(context)?;
+    let group = requested.group_id.as_str();
+    context.authorize(Operation::Describe, ResourceType::Group, group)?;
+    let mut topics = match requested.topics {
         Some(topics) => topics,
         None => all_topics(context, group).await?,
     };
@@ -78,12 +78,14 @@ async fn describe(
 }
 
 /// All partitions of the topics that the group uses and the client may describe.
-async fn all_topics(context: &RequestContext, group: &str) -> Result<Vec<RequestTopic>, Refused> {
+async fn all_topics(context: &RequestContext, group: &str) -> Result<Vec<RequestTopic>, ApiError> {
     let broker = &context.broker;
-    let used = ask_here(&broker.groups, group, TopicsAsked::Used).await?;
+    let used = call_local(&broker.groups, group, TopicsOperation::List).await?;
     let image = broker.cluster.metadata.load_full();
     let topics = used.keys().filter_map(|id| image.topic_by_id(*id));
-    let seen = topics.filter(|t| context.sees(Operation::Describe, ResourceType::Topic, &t.name));
+    let seen = topics.filter(|t| {
+        context.is_authorized_unaudited(Operation::Describe, ResourceType::Topic, &t.name)
+    });
     let topics = seen.map(|topic| RequestTopic {
         topic_name: text(topic.name.as_str()),
         partitions: (0..topic.partitions.len() as i32).collect(),
@@ -98,44 +100,51 @@ async fn describe_topic(
 ) -> ResponseTopic {
     let name = topic.topic_name.to_string();
     let image = context.broker.cluster.metadata.load_full();
-    let failed = |partition_index, refused: &Refused| ResponsePartition {
+    let failed = |partition_index, rejection: &ApiError| ResponsePartition {
         partition_index,
         start_offset: -1,
-        error_code: refused.error.code(),
-        error_message: Some(text(refused.message.as_str())),
+        error_code: rejection.error.code(),
+        error_message: Some(text(rejection.message.as_str())),
         ..ResponsePartition::default()
     };
-    let partitions = match context.demand(Operation::Describe, ResourceType::Topic, &name) {
-        Err(refused) => {
+    let partitions = match context.authorize(Operation::Describe, ResourceType::Topic, &name) {
+        Err(rejection) => {
             let partitions = topic.partitions.iter();
-            partitions.map(|index| failed(*index, &refused)).collect()
+            partitions.map(|index| failed(*index, &rejection)).collect()
         }
         Ok(()) => {
-            let asked = topic.partitions.iter().map(|partition| AskQueue {
-                topic: name.clone(),
-                partition: *partition,
-                asked: Some(QueueAsked::Describe(())),
-            });
-            let told = leaders::ask(&context.broker.shares, group, asked.collect()).await;
-            let each = topic.partitions.iter().zip(told);
-            let each = each.map(|(index, told)| match told.map(|told| told.description) {
-                Ok(Some(partition)) => partition,
-                // As in Kafka, an unknown partition has start offset -1 and no error.
-                Err(refused) if refused.error != ResponseError::UnknownTopicOrPartition => {
-                    failed(*index, &refused)
-                }
-                Ok(None) | Err(_) => ResponsePartition {
-                    partition_index: *index,
-                    start_offset: -1,
-                    ..ResponsePartition::default()
+            let requested = topic
+                .partitions
+                .iter()
+                .map(|partition| SharePartitionRequest {
+                    topic: name.clone(),
+                    partition: *partition,
+                    operation: Some(QueueOperation::Describe(())),
+                });
+            let result =
+                leaders::call_leaders(&context.broker.shares, group, requested.collect()).await;
+            let each = topic.partitions.iter().zip(result);
+            let each = each.map(
+                |(index, result)| match result.map(|result| result.description) {
+                    Ok(Some(partition)) => partition,
+                    // As in Kafka, an unknown partition has start offset -1 and no error.
+                    Err(rejection) if rejection.error != ResponseError::UnknownTopicOrPartition => {
+                        failed(*index, &rejection)
+                    }
+                    Ok(None) | Err(_) => ResponsePartition {
+                        partition_index: *index,
+                        start_offset: -1,
+                        ..ResponsePartition::default()
+                    },
                 },
-            });
+            );
             each.collect()
         }
     };
     // A client that may not describe the topic does not learn its id.
-    let may_know = context.sees(Operation::Describe, ResourceType::Topic, &name);
-    let known = image.topic(&name).filter(|_| may_know);
+    let can_describe =
+        context.is_authorized_unaudited(Operation::Describe, ResourceType::Topic, &name);
+    let known = image.topic(&name).filter(|_| can_describe);
     ResponseTopic {
         topic_name: topic.topic_name,
         topic_id: known.map(|topic| topic.id).unwrap_or_default(),

@@ -2,12 +2,12 @@
 //! first request creates the internal topic.
 
 use crate::acl::{Operation, ResourceType};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::topic;
 use crate::coordinator::topic::partition_for;
-use crate::coordinator::{LOOK_EVERY, PATIENCE};
+use crate::coordinator::{ACTIVATION_WAIT, CHECK_INTERVAL};
 use crate::protocols::kafka::api::context::RequestContext;
-use crate::protocols::kafka::api::topics::view::View;
+use crate::protocols::kafka::api::topics::view::ClusterView;
 use crate::protocols::kafka::wire::layout::{INT8, Layout, STRING, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
 use crate::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
@@ -30,7 +30,7 @@ pub async fn handle(
     request: FindCoordinatorRequest,
     version: i16,
 ) -> FindCoordinatorResponse {
-    let until = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + ACTIVATION_WAIT;
     // Log at most one line per request, however many keys it has.
     let mut has_logged = false;
     if version < BATCHED {
@@ -38,35 +38,35 @@ pub async fn handle(
             context,
             request.key_type,
             &request.key,
-            until,
+            deadline,
             &mut has_logged,
         )
         .await
         {
-            Ok(Found { id, host, port }) => FindCoordinatorResponse::default()
+            Ok(CoordinatorAddress { id, host, port }) => FindCoordinatorResponse::default()
                 .with_error_message(Some(text("NONE")))
                 .with_node_id(id)
                 .with_host(text(host))
                 .with_port(i32::from(port)),
-            Err(refused) => FindCoordinatorResponse::default()
-                .with_error_code(refused.error.code())
-                .with_error_message(Some(text(refused.message)))
+            Err(rejection) => FindCoordinatorResponse::default()
+                .with_error_code(rejection.error.code())
+                .with_error_message(Some(text(rejection.message)))
                 .with_node_id(BrokerId(-1))
                 .with_port(-1),
         };
     }
     let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
     for key in request.coordinator_keys {
-        let found = find(context, request.key_type, &key, until, &mut has_logged).await;
-        let answer = Coordinator::default().with_key(key);
+        let found = find(context, request.key_type, &key, deadline, &mut has_logged).await;
+        let coordinator = Coordinator::default().with_key(key);
         coordinators.push(match found {
-            Ok(Found { id, host, port }) => answer
+            Ok(CoordinatorAddress { id, host, port }) => coordinator
                 .with_node_id(id)
                 .with_host(text(host))
                 .with_port(i32::from(port)),
-            Err(refused) => answer
-                .with_error_code(refused.error.code())
-                .with_error_message(Some(text(refused.message)))
+            Err(rejection) => coordinator
+                .with_error_code(rejection.error.code())
+                .with_error_message(Some(text(rejection.message)))
                 .with_node_id(BrokerId(-1))
                 .with_port(-1),
         });
@@ -75,7 +75,7 @@ pub async fn handle(
 }
 
 /// A coordinator and its address for this client.
-struct Found {
+struct CoordinatorAddress {
     id: BrokerId,
     host: String,
     port: u16,
@@ -87,49 +87,53 @@ async fn find(
     context: &RequestContext,
     key_type: i8,
     key: &str,
-    until: Instant,
+    deadline: Instant,
     has_logged: &mut bool,
-) -> Result<Found, Refused> {
-    let failed = |error: ResponseError| Refused::new(error, error.to_string());
+) -> Result<CoordinatorAddress, ApiError> {
+    let failed = |error: ResponseError| ApiError::new(error, error.to_string());
     let name = match key_type {
         GROUP => {
-            context.demand(Operation::Describe, ResourceType::Group, key)?;
+            context.authorize(Operation::Describe, ResourceType::Group, key)?;
             CONSUMER_OFFSETS
         }
         TRANSACTION => {
-            context.demand(Operation::Describe, ResourceType::TransactionalId, key)?;
+            context.authorize(Operation::Describe, ResourceType::TransactionalId, key)?;
             TRANSACTION_STATE
         }
         _ => return Err(failed(ResponseError::InvalidRequest)),
     };
     loop {
-        let refused = match look(context, name, key).await {
+        let rejection = match lookup(context, name, key).await {
             Ok(found) => return Ok(found),
-            Err(refused) => refused,
+            Err(rejection) => rejection,
         };
-        let may_come = refused.error == ResponseError::CoordinatorNotAvailable;
-        if !may_come || Instant::now() >= until {
+        let is_retriable = rejection.error == ResponseError::CoordinatorNotAvailable;
+        if !is_retriable || Instant::now() >= deadline {
             if !std::mem::replace(has_logged, true) {
-                tracing::info!(topic = name, "no coordinator: {}", refused.message);
+                tracing::info!(topic = name, "no coordinator: {}", rejection.message);
             }
             return Err(failed(ResponseError::CoordinatorNotAvailable));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
-async fn look(context: &RequestContext, name: &str, key: &str) -> Result<Found, Refused> {
+async fn lookup(
+    context: &RequestContext,
+    name: &str,
+    key: &str,
+) -> Result<CoordinatorAddress, ApiError> {
     let cluster = &context.broker.cluster;
     let topic = topic::ensure(cluster, name).await?;
     let partition = &topic.partitions[partition_for(key, topic.partitions.len())];
     let leader = cluster.node.leader_of(partition.group);
     let image = cluster.metadata.load();
-    let found = leader.and_then(|l| View::of(context, &image).broker(l.leader));
+    let found = leader.and_then(|l| ClusterView::of(context, &image).broker(l.leader));
     let (broker, host, port) = found.ok_or_else(|| {
         let error = ResponseError::CoordinatorNotAvailable;
-        Refused::new(error, "the partition has no leader")
+        ApiError::new(error, "the partition has no leader")
     })?;
-    Ok(Found {
+    Ok(CoordinatorAddress {
         id: BrokerId(broker.id.0),
         host: host.to_owned(),
         port,

@@ -2,7 +2,7 @@
 
 use crate::acl::{Operation, ResourceType};
 use crate::coordinator::Unavailable;
-use crate::coordinator::group::{Answer, Request};
+use crate::coordinator::group::{GroupResponse, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, Layout, STRING, Shape, shape};
 use crate::protocols::kafka::wire::text::owned;
@@ -18,7 +18,7 @@ pub async fn handle(
     request: HeartbeatRequest,
     _version: i16,
 ) -> HeartbeatResponse {
-    if !context.may(Operation::Read, ResourceType::Group, &request.group_id) {
+    if !context.is_authorized(Operation::Read, ResourceType::Group, &request.group_id) {
         let error = ResponseError::GroupAuthorizationFailed;
         return HeartbeatResponse::default().with_error_code(error.code());
     }
@@ -26,15 +26,15 @@ pub async fn handle(
         let error = ResponseError::InvalidGroupId;
         return HeartbeatResponse::default().with_error_code(error.code());
     }
-    let asked = Request::Heartbeat {
+    let shard_request = Request::Heartbeat {
         group: request.group_id.to_string(),
         member_id: request.member_id.to_string(),
         instance_id: owned(request.group_instance_id.as_ref()),
         generation: request.generation_id,
     };
     let broker = &context.broker;
-    let result = match broker.groups.call(&request.group_id, asked).await {
-        Ok(Answer::Done(result)) => result,
+    let result = match broker.groups.call(&request.group_id, shard_request).await {
+        Ok(GroupResponse::Done(result)) => result,
         Ok(_) => Err(ResponseError::UnknownServerError),
         // As in Kafka, succeed while loading. Members get a full session timeout afterwards.
         Err(Unavailable::Loading) => Ok(()),

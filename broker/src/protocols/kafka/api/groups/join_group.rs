@@ -1,7 +1,7 @@
 //! JoinGroup (versions 0 to 9): the response is delayed until the group's members have joined.
 
 use crate::acl::{Operation, ResourceType};
-use crate::coordinator::group::{Answer, JoinRequest, Request};
+use crate::coordinator::group::{GroupResponse, JoinRequest, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BYTES, INT32, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::{owned, text};
@@ -39,12 +39,13 @@ pub async fn handle(
             .with_generation_id(-1)
             .with_protocol_name(None)
     };
-    let mut response = if context.may(Operation::Read, ResourceType::Group, &request.group_id) {
-        let joined = join(context, &request, version).await;
-        joined.unwrap_or_else(|error| failed(error).with_member_id(request.member_id.clone()))
-    } else {
-        failed(ResponseError::GroupAuthorizationFailed)
-    };
+    let mut response =
+        if context.is_authorized(Operation::Read, ResourceType::Group, &request.group_id) {
+            let joined = join(context, &request, version).await;
+            joined.unwrap_or_else(|error| failed(error).with_member_id(request.member_id.clone()))
+        } else {
+            failed(ResponseError::GroupAuthorizationFailed)
+        };
     if version < NULLABLE_PROTOCOL && response.protocol_name.is_none() {
         response.protocol_name = Some(text(""));
     }
@@ -68,7 +69,7 @@ async fn join(
     let client_id = context.client_id.as_deref().unwrap_or_default();
     // Member ids have Kafka's format.
     let prefix = request.group_instance_id.as_deref().unwrap_or(client_id);
-    let asked = JoinRequest {
+    let join_request = JoinRequest {
         group: request.group_id.to_string(),
         member_id: request.member_id.to_string(),
         new_member_id: format!("{prefix}-{}", Uuid::new_v4()),
@@ -91,12 +92,12 @@ async fn join(
             .map(|p| (p.name.to_string(), p.metadata.to_vec().into()))
             .collect(),
     };
-    let answer = broker
+    let response = broker
         .groups
-        .call(&request.group_id, Request::Join(asked))
+        .call(&request.group_id, Request::Join(join_request))
         .await;
-    match answer {
-        Ok(Answer::Join(response)) => Ok(response),
+    match response {
+        Ok(GroupResponse::Join(response)) => Ok(response),
         Ok(_) => Err(ResponseError::UnknownServerError),
         Err(unavailable) => Err(unavailable.error()),
     }

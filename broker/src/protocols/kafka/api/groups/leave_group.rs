@@ -1,7 +1,7 @@
 //! LeaveGroup (versions 0 to 5): removes one member or, from version 3 on, several.
 
 use crate::acl::{Operation, ResourceType};
-use crate::coordinator::group::{Answer, Leaving, Request};
+use crate::coordinator::group::{GroupResponse, LeavingMember, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::owned;
@@ -57,25 +57,25 @@ async fn leave(
     group: &str,
     members: &[MemberIdentity],
 ) -> Result<Vec<Result<(), ResponseError>>, ResponseError> {
-    if !context.may(Operation::Read, ResourceType::Group, group) {
+    if !context.is_authorized(Operation::Read, ResourceType::Group, group) {
         return Err(ResponseError::GroupAuthorizationFailed);
     }
     if group.is_empty() {
         return Err(ResponseError::InvalidGroupId);
     }
-    let asked = Request::Leave {
+    let shard_request = Request::Leave {
         group: group.to_owned(),
         members: members
             .iter()
-            .map(|m| Leaving {
+            .map(|m| LeavingMember {
                 member_id: m.member_id.to_string(),
                 instance_id: owned(m.group_instance_id.as_ref()),
             })
             .collect(),
     };
     let broker = &context.broker;
-    match broker.groups.call(group, asked).await {
-        Ok(Answer::Left(results)) => Ok(results),
+    match broker.groups.call(group, shard_request).await {
+        Ok(GroupResponse::Left(results)) => Ok(results),
         Ok(_) => Err(ResponseError::UnknownServerError),
         Err(unavailable) => Err(unavailable.error()),
     }

@@ -3,7 +3,7 @@
 
 use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::coordinator::Unavailable;
-use crate::coordinator::group::{Answer, Request};
+use crate::coordinator::group::{GroupResponse, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
@@ -23,7 +23,7 @@ pub async fn handle(
     request: ListGroupsRequest,
     _version: i16,
 ) -> ListGroupsResponse {
-    let partitions = match context.broker.groups.led_soon().await {
+    let partitions = match context.broker.groups.wait_for_active_partitions().await {
         Ok(partitions) => partitions,
         Err(unavailable) => {
             return ListGroupsResponse::default().with_error_code(unavailable.error().code());
@@ -34,21 +34,21 @@ pub async fn handle(
         all.iter().map(|s| s.trim().to_lowercase()).collect()
     };
     let (states, types) = (lower(&request.states_filter), lower(&request.types_filter));
-    let is_wanted = |filter: &HashSet<String>, value: &str| {
+    let matches_filter = |filter: &HashSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_lowercase())
     };
-    let asked = Request::List {
+    let shard_request = Request::List {
         states: Vec::new(),
         types: Vec::new(),
     };
     let groups = &context.broker.groups;
     let each = partitions
         .into_iter()
-        .map(|partition| groups.call_partition(partition, asked.clone()));
+        .map(|partition| groups.call_partition(partition, shard_request.clone()));
     let mut listed = Vec::new();
-    for answer in join_all(each).await {
-        match answer {
-            Ok(Answer::Listed(more)) => listed.extend(more),
+    for response in join_all(each).await {
+        match response {
+            Ok(GroupResponse::Listed(more)) => listed.extend(more),
             // The shard has moved meanwhile. Its new coordinator lists its groups.
             Err(Unavailable::NotCoordinator) => {}
             Err(Unavailable::Loading) => {
@@ -61,10 +61,15 @@ pub async fn handle(
             }
         }
     }
-    listed.retain(|group| is_wanted(&states, group.state) && is_wanted(&types, group.kind));
-    let sees_all = context.sees(Operation::Describe, ResourceType::Cluster, CLUSTER);
-    let sees = |id: &str| sees_all || context.sees(Operation::Describe, ResourceType::Group, id);
-    let groups = listed.into_iter().filter(|group| sees(&group.id));
+    listed
+        .retain(|group| matches_filter(&states, group.state) && matches_filter(&types, group.kind));
+    let can_describe_all =
+        context.is_authorized_unaudited(Operation::Describe, ResourceType::Cluster, CLUSTER);
+    let can_describe = |id: &str| {
+        can_describe_all
+            || context.is_authorized_unaudited(Operation::Describe, ResourceType::Group, id)
+    };
+    let groups = listed.into_iter().filter(|group| can_describe(&group.id));
     let groups = groups.map(|group| {
         ListedGroup::default()
             .with_group_id(GroupId(text(group.id)))

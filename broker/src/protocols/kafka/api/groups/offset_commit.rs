@@ -1,7 +1,7 @@
 //! OffsetCommit (versions 2 to 10).
 
 use crate::acl::{Operation, ResourceType};
-use crate::coordinator::group::{Answer, CommitOffset, CommitRequest, Request};
+use crate::coordinator::group::{CommitOffset, CommitRequest, GroupResponse, Request};
 use crate::metadata::MetadataImage;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
@@ -36,13 +36,14 @@ pub async fn handle(
             topic.name = text(image.topic_name(topic.topic_id));
         }
     }
-    if !context.may(Operation::Read, ResourceType::Group, &request.group_id) {
+    if !context.is_authorized(Operation::Read, ResourceType::Group, &request.group_id) {
         let error = ResponseError::GroupAuthorizationFailed;
         return response(&request, |_, _| error.code());
     }
     let named = request.topics.iter().map(|topic| topic.name.as_str());
-    let is_forbidden =
-        |name: &&str| !name.is_empty() && !context.may(Operation::Read, ResourceType::Topic, name);
+    let is_forbidden = |name: &&str| {
+        !name.is_empty() && !context.is_authorized(Operation::Read, ResourceType::Topic, name)
+    };
     let forbidden: HashSet<&str> = named.filter(is_forbidden).collect();
     let known: Vec<(String, Vec<CommitOffset>)> = request
         .topics
@@ -58,7 +59,7 @@ pub async fn handle(
     let outcome = if known.is_empty() {
         Ok(HashMap::new())
     } else {
-        let asked = CommitRequest {
+        let commit_request = CommitRequest {
             group: request.group_id.to_string(),
             member_id: request.member_id.to_string(),
             instance_id: owned(request.group_instance_id.as_ref()),
@@ -68,7 +69,7 @@ pub async fn handle(
                 .then_some(request.retention_time_ms),
             topics: known,
         };
-        commit(context, asked).await
+        commit(context, commit_request).await
     };
     let code = |topic: &str, partition: i32| match &outcome {
         _ if version >= BY_ID && topic.is_empty() => ResponseError::UnknownTopicId.code(),
@@ -110,33 +111,43 @@ fn exists(image: &MetadataImage, topic: &str, partition: i32) -> bool {
     usize::try_from(partition).is_ok_and(|p| p < count)
 }
 
-fn commit_offset(asked: &OffsetCommitRequestPartition) -> CommitOffset {
-    let metadata = asked.committed_metadata.as_deref().unwrap_or_default();
+fn commit_offset(commit_request: &OffsetCommitRequestPartition) -> CommitOffset {
+    let metadata = commit_request
+        .committed_metadata
+        .as_deref()
+        .unwrap_or_default();
     CommitOffset {
-        partition: asked.partition_index,
-        offset: asked.committed_offset,
-        leader_epoch: asked.committed_leader_epoch,
+        partition: commit_request.partition_index,
+        offset: commit_request.committed_offset,
+        leader_epoch: commit_request.committed_leader_epoch,
         metadata: metadata.to_owned(),
     }
 }
 
 type Codes = HashMap<String, HashMap<i32, i16>>;
 
-async fn commit(context: &RequestContext, asked: CommitRequest) -> Result<Codes, ResponseError> {
+async fn commit(
+    context: &RequestContext,
+    commit_request: CommitRequest,
+) -> Result<Codes, ResponseError> {
     let broker = &context.broker;
-    let group = asked.group.clone();
-    match broker.groups.call(&group, Request::Commit(asked)).await {
-        Ok(Answer::Committed(Ok(topics))) => {
+    let group = commit_request.group.clone();
+    match broker
+        .groups
+        .call(&group, Request::Commit(commit_request))
+        .await
+    {
+        Ok(GroupResponse::Committed(Ok(topics))) => {
             let mut codes = Codes::new();
             for (topic, partitions) in topics {
-                let of_topic = codes.entry(topic).or_default();
+                let topic_codes = codes.entry(topic).or_default();
                 for (partition, result) in partitions {
-                    of_topic.insert(partition, result.err().map_or(0, |e| e.code()));
+                    topic_codes.insert(partition, result.err().map_or(0, |e| e.code()));
                 }
             }
             Ok(codes)
         }
-        Ok(Answer::Committed(Err(error))) => Err(error),
+        Ok(GroupResponse::Committed(Err(error))) => Err(error),
         Ok(_) => Err(ResponseError::UnknownServerError),
         Err(unavailable) => Err(unavailable.error()),
     }

@@ -1,7 +1,7 @@
 //! OffsetDelete (version 0).
 
 use crate::acl::{Operation, ResourceType};
-use crate::coordinator::group::{Answer, Request};
+use crate::coordinator::group::{GroupResponse, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
@@ -21,48 +21,51 @@ pub async fn handle(
     request: OffsetDeleteRequest,
     _version: i16,
 ) -> OffsetDeleteResponse {
-    let refuse =
+    let error_response =
         |error: ResponseError| OffsetDeleteResponse::default().with_error_code(error.code());
-    if !context.may(Operation::Delete, ResourceType::Group, &request.group_id) {
-        return refuse(ResponseError::GroupAuthorizationFailed);
+    if !context.is_authorized(Operation::Delete, ResourceType::Group, &request.group_id) {
+        return error_response(ResponseError::GroupAuthorizationFailed);
     }
     if request.group_id.is_empty() {
-        return refuse(ResponseError::InvalidGroupId);
+        return error_response(ResponseError::InvalidGroupId);
     }
     let broker = &context.broker;
     let image = broker.cluster.metadata.load_full();
     let mut known = Vec::new();
     let mut unknown = Vec::new();
     for topic in &request.topics {
-        let (count, error) = match context.may(Operation::Read, ResourceType::Topic, &topic.name) {
-            true => {
-                let count = image.topic(&topic.name).map_or(0, |t| t.partitions.len());
-                (count, ResponseError::UnknownTopicOrPartition)
-            }
-            false => (0, ResponseError::TopicAuthorizationFailed),
-        };
-        let asked = topic.partitions.iter().map(|p| p.partition_index);
-        let (there, not): (Vec<i32>, Vec<i32>) =
-            asked.partition(|p| usize::try_from(*p).is_ok_and(|p| p < count));
-        known.push((topic.name.to_string(), there));
+        let (count, error) =
+            match context.is_authorized(Operation::Read, ResourceType::Topic, &topic.name) {
+                true => {
+                    let count = image.topic(&topic.name).map_or(0, |t| t.partitions.len());
+                    (count, ResponseError::UnknownTopicOrPartition)
+                }
+                false => (0, ResponseError::TopicAuthorizationFailed),
+            };
+        let requested = topic.partitions.iter().map(|p| p.partition_index);
+        let (existing, missing): (Vec<i32>, Vec<i32>) =
+            requested.partition(|p| usize::try_from(*p).is_ok_and(|p| p < count));
+        known.push((topic.name.to_string(), existing));
         let name = || topic.name.to_string();
-        unknown.extend(not.into_iter().map(|p| (name(), p, Err(error))));
+        unknown.extend(missing.into_iter().map(|p| (name(), p, Err(error))));
     }
-    let asked = Request::DeleteOffsets {
+    let requested = Request::DeleteOffsets {
         group: request.group_id.to_string(),
         topics: known,
     };
-    let mut results = match broker.groups.call(&request.group_id, asked).await {
-        Ok(Answer::Committed(Ok(results))) => results,
-        Ok(Answer::Committed(Err(error))) => return refuse(error),
-        Ok(_) => return refuse(ResponseError::UnknownServerError),
-        Err(unavailable) => return refuse(unavailable.error()),
+    let mut results = match broker.groups.call(&request.group_id, requested).await {
+        Ok(GroupResponse::Committed(Ok(results))) => results,
+        Ok(GroupResponse::Committed(Err(error))) => return error_response(error),
+        Ok(_) => return error_response(ResponseError::UnknownServerError),
+        Err(unavailable) => return error_response(unavailable.error()),
     };
     let names = results.iter().map(|(name, _)| name.clone());
-    let places: HashMap<String, usize> = names.zip(0..).collect();
+    let positions: HashMap<String, usize> = names.zip(0..).collect();
     for (topic, partition, error) in unknown {
-        let place = places.get(&topic).and_then(|place| results.get_mut(*place));
-        if let Some((_, partitions)) = place {
+        let position = positions
+            .get(&topic)
+            .and_then(|position| results.get_mut(*position));
+        if let Some((_, partitions)) = position {
             partitions.push((partition, error));
         }
     }

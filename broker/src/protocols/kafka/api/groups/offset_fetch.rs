@@ -2,12 +2,14 @@
 //! several.
 
 use crate::acl::{Operation, ResourceType};
-use crate::coordinator::group::{Answer, FetchRequest, FetchedOffset, FetchedTopic, Request};
+use crate::coordinator::group::{
+    FetchRequest, FetchedOffset, FetchedTopic, GroupResponse, Request,
+};
 use crate::metadata::MetadataImage;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::describe_all;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
-use crate::protocols::kafka::wire::reply::codec_version;
+use crate::protocols::kafka::wire::response::codec_version;
 use crate::protocols::kafka::wire::text::text;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_fetch_response::{
@@ -41,22 +43,22 @@ pub async fn try_handle(
     }
     let image = context.broker.cluster.metadata.load_full();
     let stable = request.require_stable;
-    let key = |asked: &OffsetFetchRequestGroup| asked.group_id.clone();
-    let one = |asked| batched(context, &image, asked, stable, version);
+    let key = |requested: &OffsetFetchRequestGroup| requested.group_id.clone();
+    let fetch_one = |requested| batched(context, &image, requested, stable, version);
     let codec = codec_version::<OffsetFetchResponse>(version);
     let size = |group: &OffsetFetchResponseGroup| group.compute_size(codec);
-    let groups = describe_all(context, request.groups, key, one, size).await?;
+    let groups = describe_all(context, request.groups, key, fetch_one, size).await?;
     Ok(OffsetFetchResponse::default().with_groups(groups))
 }
 
 async fn batched(
     context: &RequestContext,
     image: &MetadataImage,
-    asked: OffsetFetchRequestGroup,
+    requested: OffsetFetchRequestGroup,
     require_stable: bool,
     version: i16,
 ) -> OffsetFetchResponseGroup {
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     let mut named = |topic: OffsetFetchRequestTopics| {
         if version < BY_ID {
             return Some((topic.name.to_string(), topic.partition_indexes));
@@ -64,36 +66,38 @@ async fn batched(
         let Some(name) = image.topic_names.get(&topic.topic_id) else {
             let error = ResponseError::UnknownTopicId;
             let (partitions, id) = (topic.partition_indexes, topic.topic_id);
-            refused.push(refused_topic(partitions, error).with_topic_id(id));
+            rejected.push(failed_topic(partitions, error).with_topic_id(id));
             return None;
         };
         Some((name.clone(), topic.partition_indexes))
     };
-    let topics = asked.topics;
+    let topics = requested.topics;
     let request = FetchRequest {
-        group: asked.group_id.to_string(),
-        member: asked.member_id.map(|m| (m.to_string(), asked.member_epoch)),
+        group: requested.group_id.to_string(),
+        member: requested
+            .member_id
+            .map(|m| (m.to_string(), requested.member_epoch)),
         topics: topics.map(|topics| topics.into_iter().filter_map(&mut named).collect()),
         require_stable,
     };
-    let group = OffsetFetchResponseGroup::default().with_group_id(GroupId(asked.group_id));
+    let group = OffsetFetchResponseGroup::default().with_group_id(GroupId(requested.group_id));
     match fetch(context, request).await {
         Ok(Fetched { topics, forbidden }) => {
-            refused.extend(forbidden.into_iter().map(|(name, partitions)| {
+            rejected.extend(forbidden.into_iter().map(|(name, partitions)| {
                 let id = image.topic(&name).map(|topic| topic.id).unwrap_or_default();
-                let refused = refused_topic(partitions, ResponseError::TopicAuthorizationFailed);
-                refused.with_name(TopicName(text(name))).with_topic_id(id)
+                let rejected = failed_topic(partitions, ResponseError::TopicAuthorizationFailed);
+                rejected.with_name(TopicName(text(name))).with_topic_id(id)
             }));
             let fetched = topics.into_iter().map(|topic| batched_topic(image, topic));
             // A deleted topic has no id to report its offsets under.
-            let told = fetched.filter(|topic| version < BY_ID || !topic.topic_id.is_nil());
-            group.with_topics(told.chain(refused).collect())
+            let reported = fetched.filter(|topic| version < BY_ID || !topic.topic_id.is_nil());
+            group.with_topics(reported.chain(rejected).collect())
         }
         Err(error) => group.with_error_code(error.code()),
     }
 }
 
-fn refused_topic(partitions: Vec<i32>, error: ResponseError) -> OffsetFetchResponseTopics {
+fn failed_topic(partitions: Vec<i32>, error: ResponseError) -> OffsetFetchResponseTopics {
     let partitions = partitions.into_iter().map(|partition| {
         OffsetFetchResponsePartitions::default()
             .with_partition_index(partition)
@@ -114,30 +118,30 @@ async fn single(
             .map(|t| (t.name.to_string(), t.partition_indexes))
             .collect::<Vec<_>>()
     });
-    let asked = FetchRequest {
+    let requested = FetchRequest {
         group: request.group_id.to_string(),
         member: None,
         topics: topics.clone(),
         require_stable: request.require_stable,
     };
-    match fetch(context, asked).await {
+    match fetch(context, requested).await {
         Ok(Fetched { topics, forbidden }) => {
-            let refused = single_refused(forbidden, ResponseError::TopicAuthorizationFailed);
-            let topics = topics.into_iter().map(single_topic).chain(refused);
+            let rejected = single_failed(forbidden, ResponseError::TopicAuthorizationFailed);
+            let topics = topics.into_iter().map(single_topic).chain(rejected);
             OffsetFetchResponse::default().with_topics(topics.collect())
         }
         Err(error) if version >= WITH_ERROR => {
             OffsetFetchResponse::default().with_error_code(error.code())
         }
         Err(error) => {
-            let topics = single_refused(topics.unwrap_or_default(), error);
+            let topics = single_failed(topics.unwrap_or_default(), error);
             OffsetFetchResponse::default().with_topics(topics.collect())
         }
     }
 }
 
-fn single_refused(
-    topics: Vec<Asked>,
+fn single_failed(
+    topics: Vec<RequestedTopic>,
     error: ResponseError,
 ) -> impl Iterator<Item = OffsetFetchResponseTopic> {
     topics.into_iter().map(move |(name, partitions)| {
@@ -155,26 +159,27 @@ fn single_refused(
 }
 
 /// A topic name and partition indexes.
-type Asked = (String, Vec<i32>);
+type RequestedTopic = (String, Vec<i32>);
 
 struct Fetched {
     topics: Vec<FetchedTopic>,
     /// Requested topics that the client may not describe.
-    forbidden: Vec<Asked>,
+    forbidden: Vec<RequestedTopic>,
 }
 
 async fn fetch(
     context: &RequestContext,
-    mut asked: FetchRequest,
+    mut requested: FetchRequest,
 ) -> Result<Fetched, ResponseError> {
-    let group = asked.group.clone();
-    if !context.may(Operation::Describe, ResourceType::Group, &group) {
+    let group = requested.group.clone();
+    if !context.is_authorized(Operation::Describe, ResourceType::Group, &group) {
         return Err(ResponseError::GroupAuthorizationFailed);
     }
     let mut forbidden = Vec::new();
-    if let Some(named) = &mut asked.topics {
-        let is_forbidden =
-            |(name, _): &mut Asked| !context.may(Operation::Describe, ResourceType::Topic, name);
+    if let Some(named) = &mut requested.topics {
+        let is_forbidden = |(name, _): &mut RequestedTopic| {
+            !context.is_authorized(Operation::Describe, ResourceType::Topic, name)
+        };
         forbidden.extend(named.extract_if(.., is_forbidden));
         // An offset can have kilobytes of metadata, so each partition is returned only once.
         let mut seen = HashSet::new();
@@ -183,26 +188,28 @@ async fn fetch(
             partitions.retain(|index| seen.insert((name, *index)));
         }
     }
-    let are_named = asked.topics.is_some();
+    let has_topic_list = requested.topics.is_some();
     let mut topics = match context
         .broker
         .groups
-        .call(&group, Request::Fetch(asked))
+        .call(&group, Request::Fetch(requested))
         .await
     {
-        Ok(Answer::Fetched(fetched)) => fetched?,
+        Ok(GroupResponse::Fetched(fetched)) => fetched?,
         Ok(_) => return Err(ResponseError::UnknownServerError),
         Err(unavailable) => return Err(unavailable.error()),
     };
-    if !are_named {
-        topics.retain(|(name, _)| context.sees(Operation::Describe, ResourceType::Topic, name));
+    if !has_topic_list {
+        topics.retain(|(name, _)| {
+            context.is_authorized_unaudited(Operation::Describe, ResourceType::Topic, name)
+        });
     }
     Ok(Fetched { topics, forbidden })
 }
 
 /// A partition's offset, leader epoch, metadata and error code. The numbers are −1 if nothing is
 /// committed.
-fn told(offset: FetchedOffset) -> (i64, i32, String, i16) {
+fn offset_fields(offset: FetchedOffset) -> (i64, i32, String, i16) {
     match offset.committed {
         _ if offset.unstable => {
             let code = ResponseError::UnstableOffsetCommit.code();
@@ -225,7 +232,7 @@ fn batched_topic(
     let id = image.topic(&name).map(|topic| topic.id).unwrap_or_default();
     let partitions = offsets.into_iter().map(|offset| {
         let partition = offset.partition;
-        let (committed, epoch, metadata, code) = told(offset);
+        let (committed, epoch, metadata, code) = offset_fields(offset);
         OffsetFetchResponsePartitions::default()
             .with_partition_index(partition)
             .with_committed_offset(committed)
@@ -242,7 +249,7 @@ fn batched_topic(
 fn single_topic((name, offsets): FetchedTopic) -> OffsetFetchResponseTopic {
     let partitions = offsets.into_iter().map(|offset| {
         let partition = offset.partition;
-        let (committed, epoch, metadata, code) = told(offset);
+        let (committed, epoch, metadata, code) = offset_fields(offset);
         OffsetFetchResponsePartition::default()
             .with_partition_index(partition)
             .with_committed_offset(committed)

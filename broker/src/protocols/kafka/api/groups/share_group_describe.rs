@@ -2,8 +2,8 @@
 
 use super::share_version;
 use crate::acl::{Operation, ResourceType};
-use crate::api_error::Refused;
-use crate::coordinator::group::{Answer, Request};
+use crate::api_error::ApiError;
+use crate::coordinator::group::{GroupResponse, Request};
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::describe_all;
@@ -24,49 +24,49 @@ pub async fn try_handle(
     request: ShareGroupDescribeRequest,
     version: i16,
 ) -> anyhow::Result<ShareGroupDescribeResponse> {
-    let one = |id: GroupId| async move {
+    let describe_one = |id: GroupId| async move {
         let id = &id;
         let described = describe(context, id).await;
-        let group = described.unwrap_or_else(|refused| {
+        let group = described.unwrap_or_else(|rejection| {
             DescribedGroup::default()
                 .with_group_id(id.clone())
-                .with_error_code(refused.error.code())
-                .with_error_message(Some(text(refused.message)))
+                .with_error_code(rejection.error.code())
+                .with_error_message(Some(text(rejection.message)))
         });
-        let asked = request.include_authorized_operations && group.error_code == 0;
-        group.with_authorized_operations(operations::if_asked(
+        let requested = request.include_authorized_operations && group.error_code == 0;
+        group.with_authorized_operations(operations::if_requested(
             context,
-            asked,
+            requested,
             ResourceType::Group,
             id,
         ))
     };
     let size = |group: &DescribedGroup| group.compute_size(version);
-    let groups = describe_all(context, request.group_ids, Clone::clone, one, size).await?;
+    let groups = describe_all(context, request.group_ids, Clone::clone, describe_one, size).await?;
     Ok(ShareGroupDescribeResponse::default().with_groups(groups))
 }
 
-async fn describe(context: &RequestContext, id: &GroupId) -> Result<DescribedGroup, Refused> {
-    share_version::demand(context)?;
-    context.demand(Operation::Describe, ResourceType::Group, id)?;
+async fn describe(context: &RequestContext, id: &GroupId) -> Result<DescribedGroup, ApiError> {
+    share_version::require_enabled(context)?;
+    context.authorize(Operation::Describe, ResourceType::Group, id)?;
     if id.is_empty() {
         let error = ResponseError::InvalidGroupId;
-        return Err(Refused::new(error, "The group id is empty."));
+        return Err(ApiError::new(error, "The group id is empty."));
     }
-    let asked = Request::ShareDescribe(id.to_string());
-    match context.broker.groups.call(id, asked).await {
-        Ok(Answer::ShareDescribed(described)) => {
+    let requested = Request::ShareDescribe(id.to_string());
+    match context.broker.groups.call(id, requested).await {
+        Ok(GroupResponse::ShareDescribed(described)) => {
             let described = described?;
-            if may_know_topics(context, &described) {
+            if can_describe_topics(context, &described) {
                 return Ok(described);
             }
-            Err(Refused::new(
+            Err(ApiError::new(
                 ResponseError::TopicAuthorizationFailed,
                 "The group has described topic(s) that the client is not authorized to describe.",
             ))
         }
-        Ok(_) => Err(Refused::new(ResponseError::UnknownServerError, "")),
-        Err(unavailable) => Err(Refused::new(
+        Ok(_) => Err(ApiError::new(ResponseError::UnknownServerError, "")),
+        Err(unavailable) => Err(ApiError::new(
             unavailable.error(),
             "The group coordinator is not available.",
         )),
@@ -74,15 +74,15 @@ async fn describe(context: &RequestContext, id: &GroupId) -> Result<DescribedGro
 }
 
 /// Whether the client may describe all topics that the members are assigned or subscribe to.
-fn may_know_topics(context: &RequestContext, group: &DescribedGroup) -> bool {
+fn can_describe_topics(context: &RequestContext, group: &DescribedGroup) -> bool {
     let members = group.members.iter();
     let topics = members.flat_map(|member| {
         let assigned = member.assignment.topic_partitions.iter();
         let assigned = assigned.map(|topic| topic.topic_name.as_str());
-        let wanted = member.subscribed_topic_names.iter();
-        assigned.chain(wanted.map(|topic| topic.as_str()))
+        let subscribed = member.subscribed_topic_names.iter();
+        assigned.chain(subscribed.map(|topic| topic.as_str()))
     });
     let topics: BTreeSet<&str> = topics.collect();
     let mut topics = topics.into_iter();
-    topics.all(|topic| context.may(Operation::Describe, ResourceType::Topic, topic))
+    topics.all(|topic| context.is_authorized(Operation::Describe, ResourceType::Topic, topic))
 }

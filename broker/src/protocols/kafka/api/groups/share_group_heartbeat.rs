@@ -2,9 +2,9 @@
 
 use super::share_version;
 use crate::acl::{Operation, ResourceType};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::share::heartbeat::{Heartbeat, Reply};
-use crate::coordinator::group::{Answer, Request};
+use crate::coordinator::group::{GroupResponse, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, Layout, STRING, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::{owned, text};
@@ -23,7 +23,7 @@ pub async fn handle(
     _version: i16,
 ) -> ShareGroupHeartbeatResponse {
     let member_id = request.member_id.clone();
-    match beat(context, request).await {
+    match process(context, request).await {
         Ok(reply) => {
             let assignment = reply.partitions.map(|topics| {
                 let topics = topics.into_iter().map(|(id, partitions)| {
@@ -39,25 +39,25 @@ pub async fn handle(
                 .with_heartbeat_interval_ms(reply.heartbeat_interval_ms)
                 .with_assignment(assignment)
         }
-        Err(refused) => ShareGroupHeartbeatResponse::default()
-            .with_error_code(refused.error.code())
-            .with_error_message(Some(text(refused.message))),
+        Err(rejection) => ShareGroupHeartbeatResponse::default()
+            .with_error_code(rejection.error.code())
+            .with_error_message(Some(text(rejection.message))),
     }
 }
 
-async fn beat(
+async fn process(
     context: &RequestContext,
     request: ShareGroupHeartbeatRequest,
-) -> Result<Reply, Refused> {
-    share_version::demand(context)?;
+) -> Result<Reply, ApiError> {
+    share_version::require_enabled(context)?;
     let group = request.group_id.to_string();
-    context.demand(Operation::Read, ResourceType::Group, &group)?;
+    context.authorize(Operation::Read, ResourceType::Group, &group)?;
     let topics = request.subscribed_topic_names;
     let topics: Option<BTreeSet<String>> =
         topics.map(|topics| topics.iter().map(|topic| topic.to_string()).collect());
     // Reject the whole heartbeat if the member subscribes to a topic that it may not describe.
     for topic in topics.iter().flatten() {
-        context.demand(Operation::Describe, ResourceType::Topic, topic)?;
+        context.authorize(Operation::Describe, ResourceType::Topic, topic)?;
     }
     let heartbeat = Heartbeat {
         group: group.clone(),
@@ -70,11 +70,11 @@ async fn beat(
         client_host: format!("/{}", context.session.peer.ip()),
     };
     heartbeat.validate()?;
-    let asked = Request::ShareHeartbeat(Box::new(heartbeat));
-    let error = match context.broker.groups.call(&group, asked).await {
-        Ok(Answer::ShareHeartbeat(reply)) => return reply,
+    let shard_request = Request::ShareHeartbeat(Box::new(heartbeat));
+    let error = match context.broker.groups.call(&group, shard_request).await {
+        Ok(GroupResponse::ShareHeartbeat(reply)) => return reply,
         Ok(_) => ResponseError::UnknownServerError,
         Err(unavailable) => unavailable.error(),
     };
-    Err(Refused::new(error, error.to_string()))
+    Err(ApiError::new(error, error.to_string()))
 }

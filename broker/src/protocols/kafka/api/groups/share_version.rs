@@ -1,6 +1,6 @@
 //! Checks whether share groups are enabled in the cluster.
 
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::metadata::features::SHARE_VERSION;
 use crate::protocols::kafka::api::context::RequestContext;
 use kafka_protocol::error::ResponseError;
@@ -9,12 +9,12 @@ use kafka_protocol::error::ResponseError;
 ///
 /// # Errors
 /// UNSUPPORTED_VERSION, as in Kafka, with a message that names the feature.
-pub fn demand(context: &RequestContext) -> Result<(), Refused> {
+pub fn require_enabled(context: &RequestContext) -> Result<(), ApiError> {
     let image = context.broker.cluster.metadata.load();
     if image.feature_level(SHARE_VERSION) > 0 {
         return Ok(());
     }
-    Err(Refused::new(
+    Err(ApiError::new(
         ResponseError::UnsupportedVersion,
         "The feature share.version is at level 0.",
     ))

@@ -1,12 +1,12 @@
 //! StreamsGroupDescribe (versions 0 and 1): streams groups, their topology and tasks (KIP-1071).
 
 use crate::acl::{Operation, ResourceType};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::coordinator::group::streams::assignor;
 use crate::coordinator::group::streams::describe::{DescribedMember, Description};
 use crate::coordinator::group::streams::tasks::{Assignment, TaskId, Tasks, by_subtopology};
 use crate::coordinator::group::streams::topology::{InternalTopic, Topology};
-use crate::coordinator::group::{Answer, Request};
+use crate::coordinator::group::{GroupResponse, Request};
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::describe_all;
@@ -31,17 +31,18 @@ pub async fn try_handle(
     request: StreamsGroupDescribeRequest,
     version: i16,
 ) -> anyhow::Result<StreamsGroupDescribeResponse> {
-    let one = |id: StrBytes| async move {
+    let describe_one = |id: StrBytes| async move {
         let id = &id;
         let described = describe(context, id).await;
-        let mut group = described.unwrap_or_else(|refused| wire::DescribedGroup {
-            error_code: refused.error.code(),
-            error_message: Some(text(refused.message)),
+        let mut group = described.unwrap_or_else(|rejection| wire::DescribedGroup {
+            error_code: rejection.error.code(),
+            error_message: Some(text(rejection.message)),
             ..wire::DescribedGroup::default()
         });
         group.group_id = id.clone();
-        let asked = request.include_authorized_operations && group.error_code == 0;
-        group.authorized_operations = operations::if_asked(context, asked, ResourceType::Group, id);
+        let requested = request.include_authorized_operations && group.error_code == 0;
+        group.authorized_operations =
+            operations::if_requested(context, requested, ResourceType::Group, id);
         if request.include_topology_description {
             group.topology_description_status = NOT_STORED;
         }
@@ -55,7 +56,7 @@ pub async fn try_handle(
         )?)
     };
     Ok(StreamsGroupDescribeResponse {
-        groups: describe_all(context, request.group_ids, Clone::clone, one, size).await?,
+        groups: describe_all(context, request.group_ids, Clone::clone, describe_one, size).await?,
         ..StreamsGroupDescribeResponse::default()
     })
 }
@@ -63,28 +64,28 @@ pub async fn try_handle(
 async fn describe(
     context: &RequestContext,
     id: &StrBytes,
-) -> Result<wire::DescribedGroup, Refused> {
-    context.demand(Operation::Describe, ResourceType::Group, id)?;
+) -> Result<wire::DescribedGroup, ApiError> {
+    context.authorize(Operation::Describe, ResourceType::Group, id)?;
     if id.is_empty() {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::InvalidGroupId,
             "The group id is empty.",
         ));
     }
-    let asked = Request::StreamsDescribe(id.to_string());
-    match context.broker.groups.call(id, asked).await {
-        Ok(Answer::StreamsDescribed(described)) => {
+    let requested = Request::StreamsDescribe(id.to_string());
+    match context.broker.groups.call(id, requested).await {
+        Ok(GroupResponse::StreamsDescribed(described)) => {
             let described = described?;
-            if may_know_topics(context, &described) {
+            if can_describe_topics(context, &described) {
                 return Ok(group(described));
             }
-            Err(Refused::new(
+            Err(ApiError::new(
                 ResponseError::TopicAuthorizationFailed,
                 "The described group uses topics that the client is not authorized to describe.",
             ))
         }
-        Ok(_) => Err(Refused::new(ResponseError::UnknownServerError, "")),
-        Err(unavailable) => Err(Refused::new(
+        Ok(_) => Err(ApiError::new(ResponseError::UnknownServerError, "")),
+        Err(unavailable) => Err(ApiError::new(
             unavailable.error(),
             "The group coordinator is not available.",
         )),
@@ -92,18 +93,18 @@ async fn describe(
 }
 
 /// Whether the client may describe all topics of the topology.
-fn may_know_topics(context: &RequestContext, group: &Description) -> bool {
+fn can_describe_topics(context: &RequestContext, group: &Description) -> bool {
     let mut topics = group.topology.iter().flat_map(Topology::names);
-    topics.all(|topic| context.may(Operation::Describe, ResourceType::Topic, topic))
+    topics.all(|topic| context.is_authorized(Operation::Describe, ResourceType::Topic, topic))
 }
 
-fn group(of: Description) -> wire::DescribedGroup {
+fn group(source: Description) -> wire::DescribedGroup {
     wire::DescribedGroup {
-        group_state: text(of.state),
-        group_epoch: of.epoch,
-        assignment_epoch: of.target_epoch,
-        topology: of.topology.map(topology),
-        members: of.members.into_iter().map(member).collect(),
+        group_state: text(source.state),
+        group_epoch: source.epoch,
+        assignment_epoch: source.target_epoch,
+        topology: source.topology.map(topology),
+        members: source.members.into_iter().map(member).collect(),
         assignor_name: Some(text(assignor::NAME)),
         ..wire::DescribedGroup::default()
     }
@@ -131,8 +132,8 @@ fn topics(topics: Vec<InternalTopic>) -> Vec<wire::TopicInfo> {
     each.collect()
 }
 
-fn topology(of: Topology) -> wire::Topology {
-    let parts = of
+fn topology(source: Topology) -> wire::Topology {
+    let parts = source
         .subtopologies
         .into_iter()
         .map(|(id, part)| wire::Subtopology {
@@ -143,7 +144,7 @@ fn topology(of: Topology) -> wire::Topology {
             repartition_source_topics: topics(part.repartition_sources),
         });
     wire::Topology {
-        epoch: of.epoch,
+        epoch: source.epoch,
         subtopologies: Some(parts.collect()),
     }
 }
@@ -174,11 +175,11 @@ fn offsets(offsets: BTreeMap<TaskId, i64>) -> Vec<wire::TaskOffset> {
     each.collect()
 }
 
-fn member(of: DescribedMember) -> wire::Member {
-    let metadata = of.member.metadata;
+fn member(source: DescribedMember) -> wire::Member {
+    let metadata = source.member.metadata;
     wire::Member {
-        member_id: text(of.id),
-        member_epoch: of.member.current.epoch,
+        member_id: text(source.id),
+        member_epoch: source.member.current.epoch,
         instance_id: metadata.instance_id.map(text),
         rack_id: metadata.rack_id.map(text),
         client_id: text(metadata.client_id),
@@ -190,10 +191,10 @@ fn member(of: DescribedMember) -> wire::Member {
             port: endpoint.port,
         }),
         client_tags: pairs(metadata.client_tags),
-        task_offsets: offsets(of.progress.offsets),
-        task_end_offsets: offsets(of.progress.end_offsets),
-        assignment: assignment(&of.member.current.assigned.assignment()),
-        target_assignment: assignment(&of.target),
+        task_offsets: offsets(source.progress.offsets),
+        task_end_offsets: offsets(source.progress.end_offsets),
+        assignment: assignment(&source.member.current.assigned.assignment()),
+        target_assignment: assignment(&source.target),
         is_classic: false,
     }
 }

@@ -4,8 +4,8 @@
 //! start immediately.
 
 use crate::acl::{CLUSTER, Operation, ResourceType};
-use crate::api_error::Refused;
-use crate::config::check::{kept, topic_setting};
+use crate::api_error::ApiError;
+use crate::config::validate::{normalize, topic_setting};
 use crate::controller::changes::{NewTopic, create_topic};
 use crate::coordinator::group::streams::endpoints::{EndpointTasks, Partitions};
 use crate::coordinator::group::streams::heartbeat::{Heartbeat, Reply, Status};
@@ -16,7 +16,7 @@ use crate::coordinator::group::streams::tasks::{
 use crate::coordinator::group::streams::topology::{
     Copartitioned, InternalTopic, Subtopology, Topology,
 };
-use crate::coordinator::group::{Answer, Request};
+use crate::coordinator::group::{GroupResponse, Request};
 use crate::metadata::features::STREAMS_VERSION;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::handle_all;
@@ -50,9 +50,9 @@ pub async fn handle(
 ) -> StreamsGroupHeartbeatResponse {
     match serve(context, request).await {
         Ok(reply) => response(reply),
-        Err(refused) => StreamsGroupHeartbeatResponse {
-            error_code: refused.error.code(),
-            error_message: Some(text(refused.message)),
+        Err(rejection) => StreamsGroupHeartbeatResponse {
+            error_code: rejection.error.code(),
+            error_message: Some(text(rejection.message)),
             ..StreamsGroupHeartbeatResponse::default()
         },
     }
@@ -61,19 +61,19 @@ pub async fn handle(
 async fn serve(
     context: &RequestContext,
     request: StreamsGroupHeartbeatRequest,
-) -> Result<Reply, Refused> {
+) -> Result<Reply, ApiError> {
     let image = context.broker.cluster.metadata.load();
     if image.feature_level(STREAMS_VERSION) == 0 {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::UnsupportedVersion,
             "The feature streams.version is at level 0. Once every broker supports it, raise \
              it with `tidelog cluster feature set streams.version 1`.",
         ));
     }
-    context.demand(Operation::Read, ResourceType::Group, &request.group_id)?;
+    context.authorize(Operation::Read, ResourceType::Group, &request.group_id)?;
     let mut heartbeat = heartbeat(context, request)?;
     check_topics(context, heartbeat.topology.as_ref())?;
-    let mut reply = ask(context, &heartbeat).await?;
+    let mut reply = send_heartbeat(context, &heartbeat).await?;
     if reply.missing.is_empty() {
         return Ok(reply);
     }
@@ -86,50 +86,59 @@ async fn serve(
         );
         return Ok(reply);
     }
-    let one = |topic: InternalTopic| async move { create(context, &topic).await };
-    let made = handle_all(reply.missing.clone(), one).await;
-    let failed: Vec<String> = made.into_iter().flatten().collect();
+    let create_one = |topic: InternalTopic| async move { create(context, &topic).await };
+    let created = handle_all(reply.missing.clone(), create_one).await;
+    let failed: Vec<String> = created.into_iter().flatten().collect();
     if failed.is_empty() {
         // Repeat the heartbeat with the member's new epoch, and keep any assignment from the first
         // reply.
         if !heartbeat.is_joining() {
             heartbeat.epoch = reply.epoch;
         }
-        let told = reply.tasks.take();
-        let next = ask(context, &heartbeat).await?;
-        let tasks = next.tasks.clone().or(told);
+        let first_tasks = reply.tasks.take();
+        let next = send_heartbeat(context, &heartbeat).await?;
+        let tasks = next.tasks.clone().or(first_tasks);
         return Ok(Reply { tasks, ..next });
     }
-    let why = format!(" They could not be created: {}.", failed.join("; "));
-    explain(&mut reply, &why);
+    let reason = format!(" They could not be created: {}.", failed.join("; "));
+    explain(&mut reply, &reason);
     Ok(reply)
 }
 
 /// Appends the reason to the status for missing internal topics.
-fn explain(reply: &mut Reply, why: &str) {
+fn explain(reply: &mut Reply, reason: &str) {
     for status in &mut reply.statuses {
         if status.code == Status::MISSING_INTERNAL_TOPICS {
-            status.detail += why;
+            status.detail += reason;
         }
     }
 }
 
 /// The topics that the client may not create.
 fn forbidden<'a>(context: &RequestContext, topics: &'a [InternalTopic]) -> Vec<&'a str> {
-    if context.sees(Operation::Create, ResourceType::Cluster, CLUSTER) {
+    if context.is_authorized_unaudited(Operation::Create, ResourceType::Cluster, CLUSTER) {
         return Vec::new();
     }
     let names = topics.iter().map(|topic| topic.name.as_str());
-    let may = |name: &&str| context.may(Operation::Create, ResourceType::Topic, name);
-    names.filter(|name| !may(name)).collect()
+    let can_create =
+        |name: &&str| context.is_authorized(Operation::Create, ResourceType::Topic, name);
+    names.filter(|name| !can_create(name)).collect()
 }
 
-async fn ask(context: &RequestContext, heartbeat: &Heartbeat) -> Result<Reply, Refused> {
-    let asked = Request::StreamsHeartbeat(Box::new(heartbeat.clone()));
-    match context.broker.groups.call(&heartbeat.group, asked).await {
-        Ok(Answer::StreamsHeartbeat(reply)) => reply.map(|reply| *reply),
-        Ok(_) => Err(Refused::new(ResponseError::UnknownServerError, "")),
-        Err(unavailable) => Err(Refused::new(
+async fn send_heartbeat(
+    context: &RequestContext,
+    heartbeat: &Heartbeat,
+) -> Result<Reply, ApiError> {
+    let shard_request = Request::StreamsHeartbeat(Box::new(heartbeat.clone()));
+    match context
+        .broker
+        .groups
+        .call(&heartbeat.group, shard_request)
+        .await
+    {
+        Ok(GroupResponse::StreamsHeartbeat(reply)) => reply.map(|reply| *reply),
+        Ok(_) => Err(ApiError::new(ResponseError::UnknownServerError, "")),
+        Err(unavailable) => Err(ApiError::new(
             unavailable.error(),
             "The group coordinator is not available.",
         )),
@@ -138,18 +147,19 @@ async fn ask(context: &RequestContext, heartbeat: &Heartbeat) -> Result<Reply, R
 
 /// Validates the topic names before any is stored, and checks that the client may describe all of
 /// them.
-fn check_topics(context: &RequestContext, topology: Option<&Topology>) -> Result<(), Refused> {
+fn check_topics(context: &RequestContext, topology: Option<&Topology>) -> Result<(), ApiError> {
     let names = || topology.into_iter().flat_map(Topology::names);
     for name in names() {
-        let refuse = |why: String| Refused::new(ResponseError::StreamsInvalidTopology, why);
+        let invalid_topology =
+            |reason: String| ApiError::new(ResponseError::StreamsInvalidTopology, reason);
         if is_internal(name) {
-            return Err(refuse(format!(
+            return Err(invalid_topology(format!(
                 "Topic {name} is internal to the cluster and cannot be used in a topology."
             )));
         }
-        check_topic_name(name).map_err(|refused| refuse(refused.message))?;
+        check_topic_name(name).map_err(|rejection| invalid_topology(rejection.message))?;
     }
-    names().try_for_each(|name| context.demand(Operation::Describe, ResourceType::Topic, name))
+    names().try_for_each(|name| context.authorize(Operation::Describe, ResourceType::Topic, name))
 }
 
 /// Creates an internal topic of the application. Returns the reason if the topic does not exist
@@ -157,7 +167,7 @@ fn check_topics(context: &RequestContext, topology: Option<&Topology>) -> Result
 async fn create(context: &RequestContext, topic: &InternalTopic) -> Option<String> {
     let configs = topic.configs.iter().map(|(name, value)| {
         let setting = topic_setting(name);
-        let value = setting.map_or_else(|| value.clone(), |s| kept(s.kind, value));
+        let value = setting.map_or_else(|| value.clone(), |s| normalize(s.kind, value));
         (name.clone(), value)
     });
     let new = NewTopic {
@@ -167,26 +177,26 @@ async fn create(context: &RequestContext, topic: &InternalTopic) -> Option<Strin
         assignments: None,
         configs: configs.collect(),
     };
-    let made = match charge_topic(context, &new, true).await {
+    let created = match charge_topic(context, &new, true).await {
         Ok(()) => create_topic(&context.broker.cluster, &new, CREATE_WAIT).await,
-        Err(refused) => Err(refused),
+        Err(rejection) => Err(rejection),
     };
-    match made {
+    match created {
         Ok(_) => None,
         // Another member created it first.
-        Err(refused) if refused.error == ResponseError::TopicAlreadyExists => None,
-        Err(refused) => Some(format!("{}: {}", topic.name, refused.message)),
+        Err(rejection) if rejection.error == ResponseError::TopicAlreadyExists => None,
+        Err(rejection) => Some(format!("{}: {}", topic.name, rejection.message)),
     }
 }
 
-fn invalid(message: &str) -> Refused {
-    Refused::new(ResponseError::InvalidRequest, message)
+fn invalid(message: &str) -> ApiError {
+    ApiError::new(ResponseError::InvalidRequest, message)
 }
 
 fn heartbeat(
     context: &RequestContext,
     request: StreamsGroupHeartbeatRequest,
-) -> Result<Heartbeat, Refused> {
+) -> Result<Heartbeat, ApiError> {
     let roles = (
         request.active_tasks.as_deref(),
         request.standby_tasks.as_deref(),
@@ -235,39 +245,39 @@ fn heartbeat(
     })
 }
 
-fn tasks(said: &[wire::TaskIds]) -> Tasks {
-    let each = said.iter();
+fn tasks(reported: &[wire::TaskIds]) -> Tasks {
+    let each = reported.iter();
     each.flat_map(|ids| of_subtopology(&ids.subtopology_id, ids.partitions.iter().copied()))
         .collect()
 }
 
-fn offsets(said: &[wire::TaskOffset]) -> Result<BTreeMap<TaskId, i64>, Refused> {
-    let each = said.iter().map(|said| {
+fn offsets(reported: &[wire::TaskOffset]) -> Result<BTreeMap<TaskId, i64>, ApiError> {
+    let each = reported.iter().map(|reported| {
         let task = TaskId {
-            subtopology: said.subtopology_id.to_string(),
-            partition: said.partition,
+            subtopology: reported.subtopology_id.to_string(),
+            partition: reported.partition,
         };
-        (task, said.offset)
+        (task, reported.offset)
     });
     let offsets: BTreeMap<TaskId, i64> = each.collect();
-    if offsets.len() < said.len() {
+    if offsets.len() < reported.len() {
         return Err(invalid("The task offsets list a task twice."));
     }
     Ok(offsets)
 }
 
-fn pairs(said: &[wire::KeyValue]) -> BTreeMap<String, String> {
-    let each = said.iter();
+fn pairs(reported: &[wire::KeyValue]) -> BTreeMap<String, String> {
+    let each = reported.iter();
     each.map(|pair| (pair.key.to_string(), pair.value.to_string()))
         .collect()
 }
 
-fn names(said: &[StrBytes]) -> Vec<String> {
-    said.iter().map(ToString::to_string).collect()
+fn names(reported: &[StrBytes]) -> Vec<String> {
+    reported.iter().map(ToString::to_string).collect()
 }
 
-fn topics(said: &[wire::TopicInfo]) -> Vec<InternalTopic> {
-    let each = said.iter().map(|topic| InternalTopic {
+fn topics(reported: &[wire::TopicInfo]) -> Vec<InternalTopic> {
+    let each = reported.iter().map(|topic| InternalTopic {
         name: topic.name.to_string(),
         partitions: topic.partitions,
         replication_factor: topic.replication_factor,
@@ -276,9 +286,9 @@ fn topics(said: &[wire::TopicInfo]) -> Vec<InternalTopic> {
     each.collect()
 }
 
-fn topology(said: &wire::Topology) -> Result<Topology, Refused> {
-    let parts = said.subtopologies.iter().map(|part| {
-        let together = part.copartition_groups.iter().map(|group| Copartitioned {
+fn topology(reported: &wire::Topology) -> Result<Topology, ApiError> {
+    let parts = reported.subtopologies.iter().map(|part| {
+        let copartition_groups = part.copartition_groups.iter().map(|group| Copartitioned {
             sources: group.source_topics.clone(),
             source_regexes: group.source_topic_regex.clone(),
             repartition_sources: group.repartition_source_topics.clone(),
@@ -289,18 +299,18 @@ fn topology(said: &wire::Topology) -> Result<Topology, Refused> {
             changelogs: topics(&part.state_changelog_topics),
             repartition_sinks: names(&part.repartition_sink_topics),
             repartition_sources: topics(&part.repartition_source_topics),
-            copartitioned: together.collect(),
+            copartitioned: copartition_groups.collect(),
         };
         (part.subtopology_id.to_string(), known)
     });
     let subtopologies: BTreeMap<String, Subtopology> = parts.collect();
-    if subtopologies.len() < said.subtopologies.len() {
+    if subtopologies.len() < reported.subtopologies.len() {
         return Err(invalid(
             "The topology has two subtopologies with the same id.",
         ));
     }
     Ok(Topology {
-        epoch: said.epoch,
+        epoch: reported.epoch,
         subtopologies,
     })
 }
@@ -340,7 +350,7 @@ fn task_ids(tasks: &Tasks) -> Vec<wire::TaskIds> {
     .collect()
 }
 
-fn endpoint(of: EndpointTasks) -> wire::EndpointToPartitions {
+fn endpoint(source: EndpointTasks) -> wire::EndpointToPartitions {
     let partitions = |topics: Partitions| {
         let each = topics.into_iter().map(|(topic, partitions)| {
             let topic = text(topic);
@@ -350,10 +360,10 @@ fn endpoint(of: EndpointTasks) -> wire::EndpointToPartitions {
     };
     wire::EndpointToPartitions {
         user_endpoint: wire::Endpoint {
-            host: text(of.endpoint.host),
-            port: of.endpoint.port,
+            host: text(source.endpoint.host),
+            port: source.endpoint.port,
         },
-        active_partitions: partitions(of.active),
-        standby_partitions: partitions(of.standby),
+        active_partitions: partitions(source.active),
+        standby_partitions: partitions(source.standby),
     }
 }

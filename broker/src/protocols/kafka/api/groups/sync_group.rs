@@ -2,7 +2,7 @@
 //! its own.
 
 use crate::acl::{Operation, ResourceType};
-use crate::coordinator::group::{Answer, Request, SyncRequest};
+use crate::coordinator::group::{GroupResponse, Request, SyncRequest};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BYTES, INT32, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::owned;
@@ -32,18 +32,19 @@ pub async fn handle(
     request: SyncGroupRequest,
     version: i16,
 ) -> SyncGroupResponse {
-    let refuse = |error: ResponseError| SyncGroupResponse::default().with_error_code(error.code());
-    let unsaid = request.protocol_type.is_none() || request.protocol_name.is_none();
-    if version >= FIRST_WITH_PROTOCOL && unsaid {
-        return refuse(ResponseError::InconsistentGroupProtocol);
+    let error_response =
+        |error: ResponseError| SyncGroupResponse::default().with_error_code(error.code());
+    let lacks_protocol = request.protocol_type.is_none() || request.protocol_name.is_none();
+    if version >= FIRST_WITH_PROTOCOL && lacks_protocol {
+        return error_response(ResponseError::InconsistentGroupProtocol);
     }
-    if !context.may(Operation::Read, ResourceType::Group, &request.group_id) {
-        return refuse(ResponseError::GroupAuthorizationFailed);
+    if !context.is_authorized(Operation::Read, ResourceType::Group, &request.group_id) {
+        return error_response(ResponseError::GroupAuthorizationFailed);
     }
     if request.group_id.is_empty() {
-        return refuse(ResponseError::InvalidGroupId);
+        return error_response(ResponseError::InvalidGroupId);
     }
-    let asked = SyncRequest {
+    let sync_request = SyncRequest {
         group: request.group_id.to_string(),
         member_id: request.member_id.to_string(),
         instance_id: owned(request.group_instance_id.as_ref()),
@@ -57,13 +58,13 @@ pub async fn handle(
             .collect(),
     };
     let broker = &context.broker;
-    let answer = broker
+    let result = broker
         .groups
-        .call(&request.group_id, Request::Sync(asked))
+        .call(&request.group_id, Request::Sync(sync_request))
         .await;
-    match answer {
-        Ok(Answer::Sync(response)) => response,
-        Ok(_) => refuse(ResponseError::UnknownServerError),
-        Err(unavailable) => refuse(unavailable.error()),
+    match result {
+        Ok(GroupResponse::Sync(response)) => response,
+        Ok(_) => error_response(ResponseError::UnknownServerError),
+        Err(unavailable) => error_response(unavailable.error()),
     }
 }

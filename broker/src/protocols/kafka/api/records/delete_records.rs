@@ -1,7 +1,7 @@
 //! DeleteRecords (versions 0 to 2): advances the log start offset on all replicas.
 
 use crate::acl::{Operation, ResourceType};
-use crate::partitions::find::{find_led, find_topic};
+use crate::partitions::find::{find_leader, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, INT64, Layout, STRING, Shape, shape, structs};
 use crate::topic_name::is_internal;
@@ -15,8 +15,8 @@ use tidelog_replication::ProposeError;
 
 /// The minimum wait for a majority, however short the client's timeout. Kafka's leader advances its
 /// own log start offset regardless of the timeout, and reports success.
-const LIMIT_MIN_MS: i32 = 5_000;
-const LIMIT_MAX_MS: i32 = 60_000;
+const MIN_TIMEOUT_MS: i32 = 5_000;
+const MAX_TIMEOUT_MS: i32 = 60_000;
 /// The offset that means the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
@@ -29,28 +29,31 @@ pub async fn handle(
     request: DeleteRecordsRequest,
     _version: i16,
 ) -> DeleteRecordsResponse {
-    let limit_ms = request.timeout_ms.clamp(LIMIT_MIN_MS, LIMIT_MAX_MS);
-    let limit = Duration::from_millis(limit_ms.unsigned_abs().into());
+    let timeout_ms = request.timeout_ms.clamp(MIN_TIMEOUT_MS, MAX_TIMEOUT_MS);
+    let timeout = Duration::from_millis(timeout_ms.unsigned_abs().into());
     let mut topics = Vec::with_capacity(request.topics.len());
-    for asked in request.topics {
-        let mut partitions = Vec::with_capacity(asked.partitions.len());
-        let is_allowed = context.may(Operation::Delete, ResourceType::Topic, &asked.name);
-        for partition in &asked.partitions {
+    for requested in request.topics {
+        let mut partitions = Vec::with_capacity(requested.partitions.len());
+        let is_allowed =
+            context.is_authorized(Operation::Delete, ResourceType::Topic, &requested.name);
+        for partition in &requested.partitions {
             let (index, offset) = (partition.partition_index, partition.offset);
             let result = match is_allowed {
-                true => delete(context, &asked.name, index, offset, limit).await,
+                true => delete(context, &requested.name, index, offset, timeout).await,
                 false => Err(ResponseError::TopicAuthorizationFailed),
             };
-            let answer = DeleteRecordsPartitionResult::default()
+            let response = DeleteRecordsPartitionResult::default()
                 .with_partition_index(partition.partition_index);
             partitions.push(match result {
-                Ok(low_watermark) => answer.with_low_watermark(low_watermark),
-                Err(error) => answer.with_low_watermark(-1).with_error_code(error.code()),
+                Ok(low_watermark) => response.with_low_watermark(low_watermark),
+                Err(error) => response
+                    .with_low_watermark(-1)
+                    .with_error_code(error.code()),
             });
         }
         topics.push(
             DeleteRecordsTopicResult::default()
-                .with_name(asked.name)
+                .with_name(requested.name)
                 .with_partitions(partitions),
         );
     }
@@ -62,7 +65,7 @@ async fn delete(
     topic: &str,
     index: i32,
     offset: i64,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<i64, ResponseError> {
     if is_internal(topic) {
         return Err(ResponseError::InvalidTopicException);
@@ -70,7 +73,7 @@ async fn delete(
     let partition = {
         let image = context.broker.cluster.metadata.load();
         let topic = find_topic(&image, topic, None)?;
-        let partition = find_led(&context.broker.cluster, &topic, index, -1)?.partition;
+        let partition = find_leader(&context.broker.cluster, &topic, index, -1)?.partition;
         // A topic that is only compacted keeps the last record of each key.
         if !context.broker.cluster.settings().topic(&topic).delete {
             return Err(ResponseError::PolicyViolation);
@@ -86,7 +89,7 @@ async fn delete(
     if offset < 0 || offset > log.log_end_offset() {
         return Err(ResponseError::OffsetOutOfRange);
     }
-    match tokio::time::timeout(limit, partition.propose_log_start(offset)).await {
+    match tokio::time::timeout(timeout, partition.propose_log_start(offset)).await {
         Ok(Ok(moved)) => Ok(moved.log_start_offset),
         Ok(Err(ProposeError::Timeout)) | Err(_) => Err(ResponseError::RequestTimedOut),
         Ok(Err(_)) => Err(ResponseError::NotLeaderOrFollower),

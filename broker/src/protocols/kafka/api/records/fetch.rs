@@ -1,18 +1,18 @@
 //! Fetch (versions 4 to 18): long poll, size limits, leader epochs, follower fetch by rack.
 //! Sessions are in [`super::fetch_session`].
 
-use super::fetch_encode::{FetchAnswer, PartitionAnswer, encode};
-use super::fetch_session::{Asked, FIRST_WITH_IDS};
-use super::read_rights;
+use super::fetch_authorization;
+use super::fetch_encode::{FetchResult, PartitionResult, encode};
+use super::fetch_session::{FIRST_WITH_IDS, RequestedPartition};
 use crate::metadata::BrokerMeta;
 use crate::partitions::find::find_topic;
-use crate::partitions::read::{Read, ReadError, Terms, Wanted, read};
+use crate::partitions::read::{FetchParams, PartitionRead, PartitionRequest, ReadError, read};
 use crate::protocols::kafka::api::context::RequestContext;
-use crate::protocols::kafka::api::topics::view::View;
+use crate::protocols::kafka::api::topics::view::ClusterView;
 use crate::protocols::kafka::wire::layout::{
     INT8, INT32, INT32S, INT64, Layout, STRING, Shape, UUID, nested, shape, structs,
 };
-use crate::protocols::kafka::wire::reply::{Answer, Head, Reply};
+use crate::protocols::kafka::wire::response::{EncodedResponse, Head, ResponseFuture};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use std::collections::BTreeSet;
@@ -63,33 +63,33 @@ impl Layout for FetchRequest {
     );
 }
 
-pub fn start(context: RequestContext, head: Head, request: FetchRequest) -> Answer {
-    Box::pin(answer(context, head, request))
+pub fn start(context: RequestContext, head: Head, request: FetchRequest) -> ResponseFuture {
+    Box::pin(serve(context, head, request))
 }
 
-async fn answer(
+async fn serve(
     context: RequestContext,
     head: Head,
     request: FetchRequest,
-) -> anyhow::Result<Option<Reply>> {
+) -> anyhow::Result<Option<EncodedResponse>> {
     let sessions = &context.fetch_sessions;
     let mut fetch = match sessions.begin(&request, head.version, Instant::now()) {
         Ok(fetch) => fetch,
         Err(error) => {
-            let answer = FetchAnswer {
+            let response = FetchResult {
                 error_code: error.code(),
-                ..FetchAnswer::default()
+                ..FetchResult::default()
             };
-            return encode(head, answer).map(Some);
+            return encode(head, response).map(Some);
         }
     };
     let wait = request.max_wait_ms.clamp(0, WAIT_MAX_MS);
-    let bill = context.bill.as_ref();
-    let at_once = bill.map_or(usize::MAX, |bill| bill.fetch_bytes_max());
-    let terms = Terms {
+    let usage = context.usage.as_ref();
+    let quota_bytes = usage.map_or(usize::MAX, |usage| usage.fetch_bytes_max());
+    let params = FetchParams {
         wait: Duration::from_millis(u64::from(wait.unsigned_abs())),
-        bytes_min: at_once.min(request.min_bytes.max(0) as usize),
-        bytes_max: at_once.min(request.max_bytes.clamp(0, RESPONSE_MAX_BYTES) as usize),
+        bytes_min: quota_bytes.min(request.min_bytes.max(0) as usize),
+        bytes_max: quota_bytes.min(request.max_bytes.clamp(0, RESPONSE_MAX_BYTES) as usize),
         committed: request.isolation_level == READ_COMMITTED,
         rack: match head.version {
             FIRST_WITH_RACK.. => request.rack_id.as_str(),
@@ -97,18 +97,18 @@ async fn answer(
         },
         listener: &context.session.listener.name,
     };
-    let refused = read_rights::check(&context, head.version, &request, &mut fetch);
-    let asked = fetch.asked.clone();
-    let each = || asked.iter().enumerate();
-    let readable = each().filter(|(place, _)| !refused.contains_key(place));
+    let rejected = fetch_authorization::check(&context, head.version, &request, &mut fetch);
+    let requested = fetch.requested.clone();
+    let each = || requested.iter().enumerate();
+    let readable = each().filter(|(position, _)| !rejected.contains_key(position));
     // Preallocate, because a filter has no size hint and a session may have thousands of
     // partitions.
-    let mut all_wanted = Vec::with_capacity(asked.len());
-    all_wanted.extend(readable.map(|(_, a)| wanted(a, head.version)));
+    let mut partition_requests = Vec::with_capacity(requested.len());
+    partition_requests.extend(readable.map(|(_, a)| partition_request(a, head.version)));
     let cluster = &context.broker.cluster;
     let began = Instant::now();
-    let (read, waited) = read(cluster, &all_wanted, terms).await;
-    let took = began.elapsed().saturating_sub(waited);
+    let (read, waited) = read(cluster, &partition_requests, params).await;
+    let elapsed = began.elapsed().saturating_sub(waited);
     let found = read.iter().filter(|read| !read.records.is_empty());
     let found: u64 = found.map(|read| read.offsets).sum();
     let image = cluster.metadata.load_full();
@@ -116,84 +116,91 @@ async fn answer(
         .iter()
         .filter_map(|r| r.leader)
         .map(|(leader, _)| leader);
-    let endpoints = endpoints(View::of(&context, &image), leaders);
+    let endpoints = endpoints(ClusterView::of(&context, &image), leaders);
     let mut read = read.into_iter();
-    let mut told = Vec::with_capacity(asked.len());
-    told.extend(
-        each().filter_map(|(place, asked)| match refused.get(&place) {
-            Some(error) => Some(PartitionAnswer::failed(asked.partition, *error)),
-            None => read.next().map(|read| told_of(asked.partition, read)),
-        }),
-    );
+    let mut responses = Vec::with_capacity(requested.len());
+    responses.extend(each().filter_map(|(position, requested)| {
+        match rejected.get(&position) {
+            Some(error) => Some(PartitionResult::failed(requested.partition, *error)),
+            None => read
+                .next()
+                .map(|read| partition_response(requested.partition, read)),
+        }
+    }));
     let bytes = || {
-        let records = told.iter().flat_map(|partition| &partition.records);
+        let records = responses.iter().flat_map(|partition| &partition.records);
         records.map(|slice| slice.len()).sum()
     };
-    if bill.is_some_and(|bill| !bill.fetch(bytes())) {
-        return encode(head, sessions.put_off(fetch)).map(Some);
+    if usage.is_some_and(|usage| !usage.try_record_fetch(bytes())) {
+        return encode(head, sessions.throttled_response(fetch)).map(Some);
     }
     if found > 0 {
-        let counts = &context.broker.metrics.counts;
-        counts.read((found, bytes() as u64), took);
+        let counts = &context.broker.metrics.counters;
+        counts.record_read((found, bytes() as u64), elapsed);
     }
     if let Some(trace) = &context.trace {
-        let told = asked.iter().zip(&told);
-        for (asked, told) in told.filter(|(_, told)| !told.records.is_empty()) {
-            let wanted = wanted(asked, head.version);
-            if let Ok(topic) = find_topic(&image, wanted.topic, wanted.topic_id) {
-                trace.reads(&topic, told.index, &told.records, waited);
+        let responses = requested.iter().zip(&responses);
+        for (requested, responses) in
+            responses.filter(|(_, responses)| !responses.records.is_empty())
+        {
+            let target = partition_request(requested, head.version);
+            if let Ok(topic) = find_topic(&image, target.topic, target.topic_id) {
+                trace.record_read(&topic, responses.index, &responses.records, waited);
             }
         }
     }
-    let mut answer = sessions.finish(fetch, told, Instant::now());
-    answer.endpoints = endpoints;
-    encode(head, answer).map(Some)
+    let mut response = sessions.finish(fetch, responses, Instant::now());
+    response.endpoints = endpoints;
+    encode(head, response).map(Some)
 }
 
-fn wanted(asked: &Asked, version: i16) -> Wanted<'_> {
-    let last_epoch = asked.last_fetched_epoch;
-    Wanted {
-        topic: &asked.topic,
-        topic_id: (version >= FIRST_WITH_IDS).then_some(asked.topic_id),
-        partition: asked.partition,
-        epoch: asked.current_leader_epoch,
-        offset: asked.fetch_offset,
+fn partition_request(requested: &RequestedPartition, version: i16) -> PartitionRequest<'_> {
+    let last_epoch = requested.last_fetched_epoch;
+    PartitionRequest {
+        topic: &requested.topic,
+        topic_id: (version >= FIRST_WITH_IDS).then_some(requested.topic_id),
+        partition: requested.partition,
+        epoch: requested.current_leader_epoch,
+        offset: requested.fetch_offset,
         last_epoch: (version >= FIRST_WITH_LAST_EPOCH && last_epoch >= 0).then_some(last_epoch),
-        bytes_max: asked.max_bytes.max(0) as usize,
+        bytes_max: requested.max_bytes.max(0) as usize,
     }
 }
 
-fn told_of(index: i32, read: Read) -> PartitionAnswer {
-    let mut answer = PartitionAnswer {
+fn partition_response(index: i32, read: PartitionRead) -> PartitionResult {
+    let mut response = PartitionResult {
         index,
         error_code: read.error.map_or(0, |e| ResponseError::from(e).code()),
         diverging: read.diverging,
         current_leader: read.leader.map(|(leader, epoch)| (leader.0, epoch)),
         aborted: read.aborted,
         records: read.records,
-        ..PartitionAnswer::default()
+        ..PartitionResult::default()
     };
     if let Some(ends) = read.ends {
-        answer.high_watermark = ends.high_watermark;
-        answer.last_stable_offset = ends.last_stable;
-        answer.log_start_offset = ends.log_start;
+        response.high_watermark = ends.high_watermark;
+        response.last_stable_offset = ends.last_stable;
+        response.log_start_offset = ends.log_start;
     }
-    if let Some(replica) = read.better {
-        answer.preferred_read_replica = replica.0;
+    if let Some(replica) = read.preferred_replica {
+        response.preferred_read_replica = replica.0;
     }
-    answer
+    response
 }
 
 /// The addresses, on the client's listener, of the leaders that the response redirects to.
-pub fn endpoints(view: View<'_>, leaders: impl Iterator<Item = BrokerId>) -> Vec<BrokerMeta> {
+pub fn endpoints(
+    view: ClusterView<'_>,
+    leaders: impl Iterator<Item = BrokerId>,
+) -> Vec<BrokerMeta> {
     let leaders: BTreeSet<BrokerId> = leaders.collect();
     let known = leaders.iter().filter_map(|id| view.broker(*id));
-    let reached = known.map(|(broker, host, port)| BrokerMeta {
+    let reachable = known.map(|(broker, host, port)| BrokerMeta {
         host: host.to_owned(),
         port,
         ..broker.clone()
     });
-    reached.collect()
+    reachable.collect()
 }
 
 impl From<ReadError> for ResponseError {
@@ -201,7 +208,7 @@ impl From<ReadError> for ResponseError {
         match error {
             ReadError::Partition(error) => error.into(),
             ReadError::OutOfRange => ResponseError::OffsetOutOfRange,
-            ReadError::NotYet => ResponseError::OffsetNotAvailable,
+            ReadError::OffsetNotAvailable => ResponseError::OffsetNotAvailable,
             ReadError::Storage => ResponseError::KafkaStorageError,
         }
     }

@@ -1,8 +1,8 @@
 //! Encodes a Fetch response.
 
-use super::pieces::Pieces;
+use super::response_buffer::ResponseBuffer;
 use crate::metadata::BrokerMeta;
-use crate::protocols::kafka::wire::reply::{Head, Reply, start};
+use crate::protocols::kafka::wire::response::{EncodedResponse, Head, start};
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{FetchResponse, TopicName};
@@ -13,23 +13,23 @@ use uuid::Uuid;
 const FLEXIBLE: i16 = 12;
 
 #[derive(Debug, Default)]
-pub struct FetchAnswer {
+pub struct FetchResult {
     pub error_code: i16,
     pub session_id: i32,
-    pub topics: Vec<TopicAnswer>,
+    pub topics: Vec<TopicResult>,
     /// The addresses of the leaders named in `current_leader` (version 16).
     pub endpoints: Vec<BrokerMeta>,
 }
 
 #[derive(Debug, Default)]
-pub struct TopicAnswer {
+pub struct TopicResult {
     pub name: TopicName,
     pub id: Uuid,
-    pub partitions: Vec<PartitionAnswer>,
+    pub partitions: Vec<PartitionResult>,
 }
 
 #[derive(Debug, Clone)]
-pub struct PartitionAnswer {
+pub struct PartitionResult {
     pub index: i32,
     pub error_code: i16,
     pub high_watermark: i64,
@@ -46,9 +46,9 @@ pub struct PartitionAnswer {
     pub records: Vec<Slice>,
 }
 
-impl Default for PartitionAnswer {
+impl Default for PartitionResult {
     fn default() -> Self {
-        PartitionAnswer {
+        PartitionResult {
             index: 0,
             error_code: 0,
             high_watermark: -1,
@@ -63,27 +63,27 @@ impl Default for PartitionAnswer {
     }
 }
 
-impl PartitionAnswer {
+impl PartitionResult {
     pub fn failed(index: i32, error: ResponseError) -> Self {
-        PartitionAnswer {
+        PartitionResult {
             index,
             error_code: error.code(),
-            ..PartitionAnswer::default()
+            ..PartitionResult::default()
         }
     }
 }
 
 /// Encodes the response in the request's version.
-pub fn encode(head: Head, answer: FetchAnswer) -> anyhow::Result<Reply> {
+pub fn encode(head: Head, result: FetchResult) -> anyhow::Result<EncodedResponse> {
     let version = head.version;
-    let mut out = Pieces::new(start::<FetchResponse>(head)?, version >= FLEXIBLE);
+    let mut out = ResponseBuffer::new(start::<FetchResponse>(head)?, version >= FLEXIBLE);
     out.buffer.put_i32(0);
     if version >= 7 {
-        out.buffer.put_i16(answer.error_code);
-        out.buffer.put_i32(answer.session_id);
+        out.buffer.put_i16(result.error_code);
+        out.buffer.put_i32(result.session_id);
     }
-    out.length(Some(answer.topics.len()));
-    for topic in answer.topics {
+    out.length(Some(result.topics.len()));
+    for topic in result.topics {
         if version >= 13 {
             out.buffer.put_slice(topic.id.as_bytes());
         } else {
@@ -95,15 +95,15 @@ pub fn encode(head: Head, answer: FetchAnswer) -> anyhow::Result<Reply> {
         }
         out.no_tags();
     }
-    if version >= 16 && !answer.endpoints.is_empty() {
-        encode_endpoints(&mut out, &answer.endpoints);
+    if version >= 16 && !result.endpoints.is_empty() {
+        encode_endpoints(&mut out, &result.endpoints);
     } else {
         out.no_tags();
     }
     Ok(out.finish())
 }
 
-fn encode_partition(out: &mut Pieces, version: i16, partition: PartitionAnswer) {
+fn encode_partition(out: &mut ResponseBuffer, version: i16, partition: PartitionResult) {
     out.buffer.put_i32(partition.index);
     out.buffer.put_i16(partition.error_code);
     out.buffer.put_i64(partition.high_watermark);
@@ -142,8 +142,8 @@ fn encode_partition(out: &mut Pieces, version: i16, partition: PartitionAnswer) 
 }
 
 /// Tagged field 0 of the response.
-fn encode_endpoints(out: &mut Pieces, endpoints: &[BrokerMeta]) {
-    let mut inner = Pieces::new(BytesMut::new(), true);
+fn encode_endpoints(out: &mut ResponseBuffer, endpoints: &[BrokerMeta]) {
+    let mut inner = ResponseBuffer::new(BytesMut::new(), true);
     inner.endpoints(endpoints);
     out.buffer.put_slice(&[1, 0]);
     out.varint(inner.buffer.len() as u32);
@@ -158,22 +158,22 @@ mod tests {
     use kafka_protocol::protocol::{Decodable, HeaderVersion};
     use tidelog_replication::BrokerId;
 
-    fn answer() -> FetchAnswer {
-        let partition = |index: i32, records: Vec<Slice>| PartitionAnswer {
+    fn sample_result() -> FetchResult {
+        let partition = |index: i32, records: Vec<Slice>| PartitionResult {
             index,
             high_watermark: 70,
             last_stable_offset: 69,
             log_start_offset: 3,
             records,
-            ..PartitionAnswer::default()
+            ..PartitionResult::default()
         };
         let mut diverged = partition(2, Vec::new());
         diverged.aborted = Some(vec![(1000, 17), (1001, 18)]);
         diverged.diverging = Some((4, 17));
         diverged.current_leader = Some((2, 9));
         diverged.error_code = 74;
-        FetchAnswer {
-            topics: vec![TopicAnswer {
+        FetchResult {
+            topics: vec![TopicResult {
                 name: TopicName("topic".into()),
                 id: Uuid::from_u128(7),
                 partitions: vec![
@@ -197,7 +197,7 @@ mod tests {
                 peer_address: String::new(),
                 incarnation: Uuid::nil(),
             }],
-            ..FetchAnswer::default()
+            ..FetchResult::default()
         }
     }
 
@@ -208,8 +208,8 @@ mod tests {
                 version,
                 correlation_id: 42,
             };
-            let reply = encode(head, answer()).expect("encodes");
-            let mut bytes = Bytes::from(reply.pieces.concat());
+            let reply = encode(head, sample_result()).expect("encodes");
+            let mut bytes = Bytes::from(reply.slices.concat());
             assert_eq!(bytes.get_u32() as usize, bytes.len());
             let header_version = FetchResponse::header_version(version);
             let header = ResponseHeader::decode(&mut bytes, header_version).expect("header");

@@ -5,8 +5,8 @@
 //! that creates a session, −1 is a full fetch without a session, and any other epoch must be the
 //! session's next.
 
-use super::fetch_encode::{FetchAnswer, PartitionAnswer, TopicAnswer};
-use super::read_rights::Clearance;
+use super::fetch_authorization::CachedAuthorization;
+use super::fetch_encode::{FetchResult, PartitionResult, TopicResult};
 use crate::connections::limits::ELEMENTS_MAX;
 use crate::protocols::kafka::wire::text::text;
 use kafka_protocol::error::ResponseError;
@@ -31,7 +31,7 @@ const PARTITIONS_MAX: usize = 1_000_000;
 
 /// A partition to fetch, with its fetch position.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Asked {
+pub struct RequestedPartition {
     pub topic: TopicName,
     pub topic_id: Uuid,
     pub partition: i32,
@@ -43,7 +43,7 @@ pub struct Asked {
     pub max_bytes: i32,
 }
 
-impl Asked {
+impl RequestedPartition {
     fn new(topic: &TopicName, topic_id: Uuid, partition: &FetchPartition) -> Self {
         Self {
             topic: topic.clone(),
@@ -83,21 +83,21 @@ impl Key {
 /// A partition with the offsets last sent to the client.
 #[derive(Debug)]
 struct Cached {
-    asked: Asked,
+    requested: RequestedPartition,
     high_watermark: i64,
     log_start_offset: i64,
 }
 
 impl Cached {
     /// Records `result`, and returns whether the response must include it.
-    fn update(&mut self, answer: &PartitionAnswer) -> bool {
-        let failed = answer.error_code != 0 || answer.diverging.is_some();
-        let moved = self.high_watermark != answer.high_watermark
-            || self.log_start_offset != answer.log_start_offset;
+    fn update(&mut self, result: &PartitionResult) -> bool {
+        let failed = result.error_code != 0 || result.diverging.is_some();
+        let moved = self.high_watermark != result.high_watermark
+            || self.log_start_offset != result.log_start_offset;
         // After an error, include the partition again as soon as it recovers.
-        self.high_watermark = if failed { -1 } else { answer.high_watermark };
-        self.log_start_offset = answer.log_start_offset;
-        failed || moved || !answer.records.is_empty() || answer.preferred_read_replica >= 0
+        self.high_watermark = if failed { -1 } else { result.high_watermark };
+        self.log_start_offset = result.log_start_offset;
+        failed || moved || !result.records.is_empty() || result.preferred_read_replica >= 0
     }
 }
 
@@ -108,22 +108,22 @@ struct Session {
     /// The epoch expected in the next request.
     epoch: i32,
     order: BTreeMap<u64, Cached>,
-    places: HashMap<Key, u64>,
-    next_place: u64,
+    positions: HashMap<Key, u64>,
+    next_position: u64,
     /// The total weight of the session's partitions.
     weight: usize,
     /// The cached authorization to read all partitions of the session.
-    clearance: Option<Clearance>,
+    clearance: Option<CachedAuthorization>,
 }
 
 impl Session {
     fn new(by_id: bool) -> Self {
         Self {
             by_id,
-            epoch: following(NEW_SESSION),
+            epoch: next_epoch(NEW_SESSION),
             order: BTreeMap::new(),
-            places: HashMap::new(),
-            next_place: 0,
+            positions: HashMap::new(),
+            next_position: 0,
             weight: 0,
             clearance: None,
         }
@@ -131,22 +131,22 @@ impl Session {
 
     /// A name in a request is a slice of its frame and would keep the whole frame in memory. The
     /// session therefore stores a copy, which adjacent partitions of a topic share.
-    fn put(&mut self, mut asked: Asked) {
-        let place = self.places.get(&asked.key());
-        if let Some(cached) = place.and_then(|p| self.order.get_mut(p)) {
-            asked.topic = std::mem::take(&mut cached.asked.topic);
-            cached.asked = asked;
+    fn put(&mut self, mut requested: RequestedPartition) {
+        let position = self.positions.get(&requested.key());
+        if let Some(cached) = position.and_then(|p| self.order.get_mut(p)) {
+            requested.topic = std::mem::take(&mut cached.requested.topic);
+            cached.requested = requested;
             return;
         }
-        let last = self.order.last_key_value().map(|(_, c)| &c.asked.topic);
-        asked.topic = match last.filter(|last| **last == asked.topic) {
+        let last = self.order.last_key_value().map(|(_, c)| &c.requested.topic);
+        requested.topic = match last.filter(|last| **last == requested.topic) {
             Some(last) => last.clone(),
-            None => TopicName(text(asked.topic.as_str())),
+            None => TopicName(text(requested.topic.as_str())),
         };
-        let key = asked.key();
+        let key = requested.key();
         self.weight += key.weight();
         let cached = Cached {
-            asked,
+            requested,
             high_watermark: -1,
             log_start_offset: -1,
         };
@@ -155,39 +155,39 @@ impl Session {
     }
 
     fn push(&mut self, key: Key, cached: Cached) {
-        self.places.insert(key, self.next_place);
-        self.order.insert(self.next_place, cached);
-        self.next_place += 1;
+        self.positions.insert(key, self.next_position);
+        self.order.insert(self.next_position, cached);
+        self.next_position += 1;
     }
 
-    fn forget(&mut self, key: &Key) {
-        if let Some(place) = self.places.remove(key) {
-            self.order.remove(&place);
+    fn remove(&mut self, key: &Key) {
+        if let Some(position) = self.positions.remove(key) {
+            self.order.remove(&position);
             self.weight -= key.weight();
         }
     }
 
     /// Records `result`, and returns whether the response must include it. A partition that
     /// returned records moves to the end, so that the size limit does not starve the others.
-    fn answered(&mut self, key: Key, answer: &PartitionAnswer) -> bool {
-        let Some(place) = self.places.get(&key).copied() else {
+    fn record_result(&mut self, key: Key, result: &PartitionResult) -> bool {
+        let Some(position) = self.positions.get(&key).copied() else {
             return true;
         };
-        let Some(cached) = self.order.get_mut(&place) else {
+        let Some(cached) = self.order.get_mut(&position) else {
             return true;
         };
-        let tell = cached.update(answer);
-        if !answer.records.is_empty()
-            && let Some(cached) = self.order.remove(&place)
+        let must_include = cached.update(result);
+        if !result.records.is_empty()
+            && let Some(cached) = self.order.remove(&position)
         {
             self.push(key, cached);
         }
-        tell
+        must_include
     }
 }
 
 /// The next epoch, which skips the special values 0 and −1.
-fn following(epoch: i32) -> i32 {
+fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }
 
@@ -200,7 +200,7 @@ struct Slot {
 }
 
 /// The session that a fetch belongs to.
-enum Belonging {
+enum SessionKind {
     None,
     /// A session that is created with the response.
     New {
@@ -210,16 +210,16 @@ enum Belonging {
         id: i32,
         session: Arc<Mutex<Session>>,
         /// The session's next epoch, unless another request has intervened.
-        following: i32,
+        expected_epoch: i32,
     },
 }
 
 /// A fetch in progress, with its partitions in read order.
 pub struct SessionFetch {
-    pub asked: Arc<[Asked]>,
+    pub requested: Arc<[RequestedPartition]>,
     /// The authorization to read all partitions, loaded from the session or to be stored in it.
-    pub clearance: Option<Clearance>,
-    belonging: Belonging,
+    pub clearance: Option<CachedAuthorization>,
+    kind: SessionKind,
 }
 
 /// The sessions of one broker.
@@ -269,15 +269,15 @@ impl FetchSessions {
             if id != 0 {
                 self.cache.lock().remove(id);
             }
-            let belonging = if epoch == NEW_SESSION {
-                Belonging::New { by_id }
+            let kind = if epoch == NEW_SESSION {
+                SessionKind::New { by_id }
             } else {
-                Belonging::None
+                SessionKind::None
             };
             return Ok(SessionFetch {
-                asked: asked(request).collect(),
+                requested: requested_partitions(request).collect(),
                 clearance: None,
-                belonging,
+                kind,
             });
         }
         let mut cache = self.cache.lock();
@@ -293,10 +293,10 @@ impl FetchSessions {
         if session.by_id != by_id {
             return Err(ResponseError::FetchSessionTopicIdError);
         }
-        asked(request).for_each(|asked| session.put(asked));
+        requested_partitions(request).for_each(|requested| session.put(requested));
         for topic in &request.forgotten_topics_data {
             for partition in &topic.partitions {
-                session.forget(&Key::new(&topic.topic, topic.topic_id, *partition));
+                session.remove(&Key::new(&topic.topic, topic.topic_id, *partition));
             }
         }
         let before = std::mem::replace(&mut slot.partitions, session.weight);
@@ -309,39 +309,43 @@ impl FetchSessions {
         if session.order.is_empty() {
             cache.remove(id);
             return Ok(SessionFetch {
-                asked: Arc::default(),
+                requested: Arc::default(),
                 clearance: None,
-                belonging: Belonging::None,
+                kind: SessionKind::None,
             });
         }
-        session.epoch = following(epoch);
+        session.epoch = next_epoch(epoch);
         Ok(SessionFetch {
-            asked: session.order.values().map(|c| c.asked.clone()).collect(),
+            requested: session
+                .order
+                .values()
+                .map(|c| c.requested.clone())
+                .collect(),
             clearance: session.clearance.clone(),
-            belonging: Belonging::Incremental {
+            kind: SessionKind::Incremental {
                 id,
                 session: shared.clone(),
-                following: session.epoch,
+                expected_epoch: session.epoch,
             },
         })
     }
 
     /// The empty response for a throttled client, which then fetches the same data again.
-    pub fn put_off(&self, fetch: SessionFetch) -> FetchAnswer {
-        let Belonging::Incremental {
+    pub fn throttled_response(&self, fetch: SessionFetch) -> FetchResult {
+        let SessionKind::Incremental {
             id,
             session,
-            following,
-        } = fetch.belonging
+            expected_epoch: next_epoch,
+        } = fetch.kind
         else {
-            return FetchAnswer::default();
+            return FetchResult::default();
         };
-        let is_next = session.lock().epoch == following;
+        let is_next = session.lock().epoch == next_epoch;
         let error = (!is_next).then_some(ResponseError::InvalidFetchSessionEpoch);
-        FetchAnswer {
+        FetchResult {
             error_code: error.map_or(0, |error| error.code()),
             session_id: id,
-            ..FetchAnswer::default()
+            ..FetchResult::default()
         }
     }
 
@@ -349,40 +353,42 @@ impl FetchSessions {
     pub fn finish(
         &self,
         fetch: SessionFetch,
-        answers: Vec<PartitionAnswer>,
+        results: Vec<PartitionResult>,
         now: Instant,
-    ) -> FetchAnswer {
-        let told = fetch.asked.iter().zip(answers);
-        match fetch.belonging {
-            Belonging::None => whole(0, told),
-            Belonging::New { by_id } => {
+    ) -> FetchResult {
+        let included = fetch.requested.iter().zip(results);
+        match fetch.kind {
+            SessionKind::None => build_response(0, included),
+            SessionKind::New { by_id } => {
                 let mut session = Session::new(by_id);
-                let told: Vec<_> = told.collect();
-                for (asked, answer) in &told {
-                    session.put((*asked).clone());
-                    session.answered(asked.key(), answer);
+                let included: Vec<_> = included.collect();
+                for (requested, result) in &included {
+                    session.put((*requested).clone());
+                    session.record_result(requested.key(), result);
                 }
                 session.clearance = fetch.clearance;
                 let id = self.cache.lock().add(session, self.slots, now);
-                whole(id, told.into_iter())
+                build_response(id, included.into_iter())
             }
-            Belonging::Incremental {
+            SessionKind::Incremental {
                 id,
                 session,
-                following,
+                expected_epoch: next_epoch,
             } => {
                 let mut session = session.lock();
-                if session.epoch != following {
-                    return FetchAnswer {
+                if session.epoch != next_epoch {
+                    return FetchResult {
                         error_code: ResponseError::InvalidFetchSessionEpoch.code(),
                         session_id: id,
-                        ..FetchAnswer::default()
+                        ..FetchResult::default()
                     };
                 }
                 session.clearance = fetch.clearance;
-                whole(
+                build_response(
                     id,
-                    told.filter(|(asked, answer)| session.answered(asked.key(), answer)),
+                    included.filter(|(requested, result)| {
+                        session.record_result(requested.key(), result)
+                    }),
                 )
             }
         }
@@ -440,37 +446,37 @@ impl Cache {
 }
 
 /// The partitions that a request lists.
-pub fn asked(request: &FetchRequest) -> impl Iterator<Item = Asked> {
+pub fn requested_partitions(request: &FetchRequest) -> impl Iterator<Item = RequestedPartition> {
     request.topics.iter().flat_map(|topic| {
         topic
             .partitions
             .iter()
-            .map(|partition| Asked::new(&topic.topic, topic.topic_id, partition))
+            .map(|partition| RequestedPartition::new(&topic.topic, topic.topic_id, partition))
     })
 }
 
 /// Groups consecutive partitions of a topic under one entry.
-fn whole<'a>(
+fn build_response<'a>(
     session_id: i32,
-    told: impl Iterator<Item = (&'a Asked, PartitionAnswer)>,
-) -> FetchAnswer {
-    let mut topics: Vec<TopicAnswer> = Vec::new();
-    for (asked, answer) in told {
+    included: impl Iterator<Item = (&'a RequestedPartition, PartitionResult)>,
+) -> FetchResult {
+    let mut topics: Vec<TopicResult> = Vec::new();
+    for (requested, result) in included {
         match topics.last_mut() {
-            Some(last) if last.id == asked.topic_id && last.name == asked.topic => {
-                last.partitions.push(answer);
+            Some(last) if last.id == requested.topic_id && last.name == requested.topic => {
+                last.partitions.push(result);
             }
-            _ => topics.push(TopicAnswer {
-                name: asked.topic.clone(),
-                id: asked.topic_id,
-                partitions: vec![answer],
+            _ => topics.push(TopicResult {
+                name: requested.topic.clone(),
+                id: requested.topic_id,
+                partitions: vec![result],
             }),
         }
     }
-    FetchAnswer {
+    FetchResult {
         session_id,
         topics,
-        ..FetchAnswer::default()
+        ..FetchResult::default()
     }
 }
 

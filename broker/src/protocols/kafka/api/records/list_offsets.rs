@@ -1,7 +1,7 @@
 //! ListOffsets (versions 1 to 11): offsets by time, and the special timestamps.
 
 use crate::acl::{Operation, ResourceType};
-use crate::partitions::find::{find_led, find_topic};
+use crate::partitions::find::{find_leader, find_topic};
 use crate::produce::decompression::Slot;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::handle_all;
@@ -60,39 +60,49 @@ pub async fn handle(
     let mut topics = Vec::with_capacity(request.topics.len());
     // Partitions to look up, each with the position of its topic in the response.
     let mut lookups = Vec::new();
-    let mut refused = Vec::new();
-    for (position, mut asked) in request.topics.into_iter().enumerate() {
-        let (error, partitions) =
-            match context.may(Operation::Describe, ResourceType::Topic, &asked.name) {
-                true => {
-                    let repeated = take_repeated(&mut asked.partitions, |p| p.partition_index);
-                    let single = asked.partitions.into_iter();
-                    lookups
-                        .extend(single.map(|partition| (position, asked.name.clone(), partition)));
-                    (ResponseError::InvalidRequest, repeated)
-                }
-                false => (ResponseError::TopicAuthorizationFailed, asked.partitions),
-            };
-        refused.extend(
+    let mut rejected = Vec::new();
+    for (position, mut requested) in request.topics.into_iter().enumerate() {
+        let (error, partitions) = match context.is_authorized(
+            Operation::Describe,
+            ResourceType::Topic,
+            &requested.name,
+        ) {
+            true => {
+                let repeated = take_repeated(&mut requested.partitions, |p| p.partition_index);
+                let single = requested.partitions.into_iter();
+                lookups
+                    .extend(single.map(|partition| (position, requested.name.clone(), partition)));
+                (ResponseError::InvalidRequest, repeated)
+            }
+            false => (
+                ResponseError::TopicAuthorizationFailed,
+                requested.partitions,
+            ),
+        };
+        rejected.extend(
             partitions
                 .iter()
                 .map(|p| (position, failed(p.partition_index, error))),
         );
-        topics.push(ListOffsetsTopicResponse::default().with_name(asked.name));
+        topics.push(ListOffsetsTopicResponse::default().with_name(requested.name));
     }
     // Look up concurrently, because an idle leader must confirm its leadership with its followers,
     // and a partitioned one waits for them.
     let (isolation, searches) = (request.isolation_level, &Semaphore::new(SEARCHES_MAX));
-    let one = |(position, name, asked): (usize, TopicName, ListOffsetsPartition)| async move {
-        let found = find(context, searches, &name, &asked, isolation, version).await;
-        let mut answer = found.unwrap_or_else(|error| failed(asked.partition_index, error));
+    let look_up = |(position, name, requested): (usize, TopicName, ListOffsetsPartition)| async move {
+        let found = find(context, searches, &name, &requested, isolation, version).await;
+        let mut response = found.unwrap_or_else(|error| failed(requested.partition_index, error));
         if version < FIRST_WITH_LEADER_EPOCH {
-            answer.leader_epoch = -1;
+            response.leader_epoch = -1;
         }
-        (position, answer)
+        (position, response)
     };
-    for (position, answer) in handle_all(lookups, one).await.into_iter().chain(refused) {
-        topics[position].partitions.push(answer);
+    for (position, response) in handle_all(lookups, look_up)
+        .await
+        .into_iter()
+        .chain(rejected)
+    {
+        topics[position].partitions.push(response);
     }
     ListOffsetsResponse::default().with_topics(topics)
 }
@@ -110,35 +120,36 @@ async fn find(
     context: &RequestContext,
     searches: &Semaphore,
     name: &str,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     isolation_level: i8,
     version: i16,
 ) -> Result<ListOffsetsPartitionResponse, ResponseError> {
-    let known = asked.timestamp >= 0
+    let known = requested.timestamp >= 0
         || SPECIAL
             .iter()
-            .any(|(special, since)| *special == asked.timestamp && version >= *since);
+            .any(|(special, since)| *special == requested.timestamp && version >= *since);
     if !known {
         return Err(ResponseError::UnsupportedVersion);
     }
     let found = {
         let image = context.broker.cluster.metadata.load();
         let topic = find_topic(&image, name, None)?;
-        find_led(
+        find_leader(
             &context.broker.cluster,
             &topic,
-            asked.partition_index,
-            asked.current_leader_epoch,
+            requested.partition_index,
+            requested.current_leader_epoch,
         )?
     };
     // Another broker may have become the leader and acknowledged records that this one lacks.
-    let needs_end = asked.timestamp >= 0 || [LATEST, MAX_TIMESTAMP].contains(&asked.timestamp);
+    let needs_end =
+        requested.timestamp >= 0 || [LATEST, MAX_TIMESTAMP].contains(&requested.timestamp);
     if needs_end && !found.partition.confirm_leader(found.epoch).await {
         return Err(ResponseError::NotLeaderOrFollower);
     }
     let log = found.partition.log().clone();
     let epoch_of = |log: &PartitionLog, offset| log.epoch_at(offset).unwrap_or(found.epoch);
-    let (timestamp, offset, epoch) = match asked.timestamp {
+    let (timestamp, offset, epoch) = match requested.timestamp {
         LATEST => {
             let end = readable_end(&log, isolation_level);
             (-1, end, found.epoch)
@@ -160,7 +171,7 @@ async fn find(
         }
     };
     Ok(ListOffsetsPartitionResponse::default()
-        .with_partition_index(asked.partition_index)
+        .with_partition_index(requested.partition_index)
         .with_timestamp(timestamp)
         .with_offset(offset)
         .with_leader_epoch(epoch))
@@ -181,11 +192,11 @@ async fn by_time(
     log: Arc<PartitionLog>,
     timestamp: Option<i64>,
 ) -> Result<Option<(i64, i64, i32)>, ResponseError> {
-    let looked = Slot::Lookup.run(host, move || match timestamp {
+    let search = Slot::Lookup.run(host, move || match timestamp {
         Some(timestamp) => log.offset_for_timestamp(timestamp),
         None => log.offset_of_max_timestamp(),
     });
-    match looked.await {
+    match search.await {
         Some(Ok(found)) => Ok(found),
         Some(Err(error)) => {
             tracing::error!("cannot look up offset by timestamp: {error}");

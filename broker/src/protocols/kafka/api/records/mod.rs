@@ -2,13 +2,13 @@
 
 mod delete_records;
 mod fetch;
+mod fetch_authorization;
 pub mod fetch_encode;
 pub mod fetch_session;
 mod list_offsets;
 mod offset_for_leader_epoch;
-mod pieces;
 pub mod produce;
-mod read_rights;
+mod response_buffer;
 mod share_acknowledge;
 mod share_acks;
 mod share_fetch;

@@ -2,7 +2,7 @@
 //! truncation.
 
 use crate::acl::{CLUSTER, Operation, ResourceType};
-use crate::partitions::find::{find_led, find_topic};
+use crate::partitions::find::{find_leader, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, Layout, STRING, Shape, shape, structs};
 use kafka_protocol::error::ResponseError;
@@ -31,14 +31,19 @@ pub async fn handle(
 ) -> OffsetForLeaderEpochResponse {
     let image = context.broker.cluster.metadata.load();
     // ClusterAction suffices, because in Kafka only brokers originally used this API.
-    let is_broker = context.sees(Operation::ClusterAction, ResourceType::Cluster, CLUSTER);
+    let is_broker =
+        context.is_authorized_unaudited(Operation::ClusterAction, ResourceType::Cluster, CLUSTER);
     let topics = request
         .topics
         .into_iter()
-        .map(|asked| {
-            let is_allowed =
-                is_broker || context.may(Operation::Describe, ResourceType::Topic, &asked.topic);
-            let partitions = asked
+        .map(|requested| {
+            let is_allowed = is_broker
+                || context.is_authorized(
+                    Operation::Describe,
+                    ResourceType::Topic,
+                    &requested.topic,
+                );
+            let partitions = requested
                 .partitions
                 .iter()
                 .map(|p| {
@@ -50,8 +55,8 @@ pub async fn handle(
                         let denied = ResponseError::TopicAuthorizationFailed;
                         return end.with_error_code(denied.code());
                     }
-                    let found = find_topic(&image, &asked.topic, None).and_then(|t| {
-                        find_led(
+                    let found = find_topic(&image, &requested.topic, None).and_then(|t| {
+                        find_leader(
                             &context.broker.cluster,
                             &t,
                             p.partition,
@@ -74,7 +79,7 @@ pub async fn handle(
                 })
                 .collect();
             OffsetForLeaderTopicResult::default()
-                .with_topic(asked.topic)
+                .with_topic(requested.topic)
                 .with_partitions(partitions)
         })
         .collect();

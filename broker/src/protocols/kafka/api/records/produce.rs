@@ -1,20 +1,20 @@
 //! Produce (versions 3 to 13): responds once a majority of replicas has the batch.
 
 use crate::acl::{Operation, ResourceType};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::cluster::Cluster;
-use crate::coordinator::transaction::remote::is_passing;
-use crate::coordinator::transaction::verify::{Question, Unconfirmed};
+use crate::coordinator::transaction::remote::is_transient;
+use crate::coordinator::transaction::verify::{Verification, VerificationError};
 use crate::metadata::Topic;
 use crate::partitions::find::{PartitionError, find_topic};
-use crate::produce::{Appending, ProduceError, Producing, RequestBudget, WrongRecord};
+use crate::produce::{InvalidRecord, PendingAppend, ProduceContext, ProduceError, RequestBudget};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::handle_all;
-use crate::protocols::kafka::api::topics::view::View;
+use crate::protocols::kafka::api::topics::view::ClusterView;
 use crate::protocols::kafka::wire::layout::{
     BYTES, INT16, INT32, Layout, STRING, Shape, UUID, shape, structs,
 };
-use crate::protocols::kafka::wire::reply::{Answer, Head};
+use crate::protocols::kafka::wire::response::{Head, ResponseFuture};
 use crate::protocols::kafka::wire::text::text;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_request::ProduceRequest;
@@ -38,7 +38,7 @@ const FIRST_WITH_ZSTD: i16 = 7;
 /// First version whose clients understand TRANSACTION_ABORTABLE.
 const FIRST_WITH_ABORTABLE: i16 = 11;
 /// First version whose clients rely on the leader to add a partition to the transaction (KIP-890).
-const FIRST_THAT_ADDS: i16 = 12;
+const FIRST_WITH_IMPLICIT_ADD: i16 = 12;
 /// First version that names topics by id.
 const FIRST_BY_ID: i16 = 13;
 
@@ -56,7 +56,7 @@ impl Layout for ProduceRequest {
 
 /// Why a partition's records were rejected, as a Kafka error.
 #[derive(Clone)]
-struct Refusal {
+struct PartitionRejection {
     error: ResponseError,
     /// Shared by all partitions of a rejected topic.
     message: Option<StrBytes>,
@@ -64,9 +64,9 @@ struct Refusal {
     records: Vec<BatchIndexAndErrorMessage>,
 }
 
-impl From<ResponseError> for Refusal {
+impl From<ResponseError> for PartitionRejection {
     fn from(error: ResponseError) -> Self {
-        Refusal {
+        PartitionRejection {
             error,
             message: None,
             records: Vec::new(),
@@ -74,11 +74,11 @@ impl From<ResponseError> for Refusal {
     }
 }
 
-impl From<Refused> for Refusal {
-    fn from(refused: Refused) -> Self {
-        Refusal {
-            message: Some(text(refused.message)),
-            ..Refusal::from(refused.error)
+impl From<ApiError> for PartitionRejection {
+    fn from(rejected: ApiError) -> Self {
+        PartitionRejection {
+            message: Some(text(rejected.message)),
+            ..PartitionRejection::from(rejected.error)
         }
     }
 }
@@ -86,7 +86,7 @@ impl From<Refused> for Refusal {
 /// A partition's batch in flight.
 struct Proposed {
     index: i32,
-    outcome: Result<Appending, Refusal>,
+    outcome: Result<PendingAppend, PartitionRejection>,
 }
 
 struct ProposedTopic {
@@ -97,19 +97,19 @@ struct ProposedTopic {
 }
 
 /// Proposes all batches in request order, then responds when all have an outcome.
-pub fn start(context: RequestContext, head: Head, request: ProduceRequest) -> Answer {
+pub fn start(context: RequestContext, head: Head, request: ProduceRequest) -> ResponseFuture {
     let version = head.version;
     let timeout = Duration::from_millis(request.timeout_ms.max(1) as u64);
     let acks = request.acks;
     let topics = propose(&context, version, timeout, request);
     if acks == 0 {
         return Box::pin(async move {
-            unanswered(topics, version).await?;
+            await_acks_zero(topics, version).await?;
             Ok(None)
         });
     }
     Box::pin(async move {
-        let response = answer(&context, topics, timeout, version).await;
+        let response = respond(&context, topics, timeout, version).await;
         head.encode(&response).map(Some)
     })
 }
@@ -122,19 +122,19 @@ fn propose(
 ) -> Vec<ProposedTopic> {
     let broker = &context.broker;
     let cluster = &broker.cluster;
-    let all_refused = check_transaction(context, &request).err();
+    let transaction_error = check_transaction(context, &request).err();
     let image = cluster.metadata.load_full();
     let settings = cluster.settings();
-    let question = |id: &kafka_protocol::messages::TransactionalId| {
+    let verification = |id: &kafka_protocol::messages::TransactionalId| {
         let verifies = settings.broker.transaction_partition_verification_enable;
-        let adds = version >= FIRST_THAT_ADDS;
-        Question::new(id.to_string(), timeout, adds, verifies)
+        let adds = version >= FIRST_WITH_IMPLICIT_ADD;
+        Verification::new(id.to_string(), timeout, adds, verifies)
     };
-    let mut producing = Producing {
+    let mut produce_context = ProduceContext {
         appender: &broker.appender,
-        in_sync: request.acks == -1,
-        without_codec: (version < FIRST_WITH_ZSTD).then_some(Compression::Zstd),
-        transaction: request.transactional_id.as_ref().map(question),
+        enforce_min_insync: request.acks == -1,
+        unsupported_codec: (version < FIRST_WITH_ZSTD).then_some(Compression::Zstd),
+        transaction: request.transactional_id.as_ref().map(verification),
         trace: context.trace.as_deref(),
         budget: RequestBudget::default(),
     };
@@ -143,17 +143,17 @@ fn propose(
     for data in request.topic_data {
         let id = (version >= FIRST_BY_ID).then_some(data.topic_id);
         let topic = find_topic(&image, &data.name, id);
-        let refused = all_refused.clone();
-        let refused = refused.or_else(|| check_topic(context, &data.name, &topic).err());
-        let refused = refused.map(Refusal::from);
+        let rejected = transaction_error.clone();
+        let rejected = rejected.or_else(|| check_topic(context, &data.name, &topic).err());
+        let rejected = rejected.map(PartitionRejection::from);
         let with_config = topic.as_ref().map(|topic| (topic, settings.topic(topic)));
         let partitions = data.partition_data.into_iter().map(|partition| {
-            let outcome = match (&refused, &with_config) {
-                (Some(refused), _) => Err(refused.clone()),
+            let outcome = match (&rejected, &with_config) {
+                (Some(rejected), _) => Err(rejected.clone()),
                 _ if !has_valid_acks => Err(ResponseError::InvalidRequiredAcks.into()),
-                (None, Ok((topic, config))) => producing
+                (None, Ok((topic, config))) => produce_context
                     .append(topic, config, partition.index, partition.records)
-                    .map_err(|error| refusal(error, version)),
+                    .map_err(|error| to_rejection(error, version)),
                 (None, Err(error)) => Err(ResponseError::from(**error).into()),
             };
             Proposed {
@@ -169,19 +169,19 @@ fn propose(
             partitions,
         });
     }
-    producing.verify();
+    produce_context.verify();
     topics
 }
 
 /// Authorizes the transactional id. Non-transactional batches need no permission on it.
-fn check_transaction(context: &RequestContext, request: &ProduceRequest) -> Result<(), Refused> {
+fn check_transaction(context: &RequestContext, request: &ProduceRequest) -> Result<(), ApiError> {
     let Some(id) = &request.transactional_id else {
         return Ok(());
     };
     let partitions = request.topic_data.iter().flat_map(|t| &t.partition_data);
     let mut batches = partitions.filter_map(|p| BatchHeader::parse(p.records.as_deref()?).ok());
     match batches.any(|batch| batch.is_transactional()) {
-        true => context.demand(Operation::Write, ResourceType::TransactionalId, id),
+        true => context.authorize(Operation::Write, ResourceType::TransactionalId, id),
         false => Ok(()),
     }
 }
@@ -189,13 +189,13 @@ fn check_transaction(context: &RequestContext, request: &ProduceRequest) -> Resu
 /// Authorizes writing to a topic. An unknown topic id reveals nothing and needs no authorization.
 fn check_topic(
     context: &RequestContext,
-    named: &str,
+    name: &str,
     found: &Result<Arc<Topic>, PartitionError>,
-) -> Result<(), Refused> {
+) -> Result<(), ApiError> {
     match found {
-        Ok(topic) if named.is_empty() => context.demand_by_id(Operation::Write, &topic.name),
+        Ok(topic) if name.is_empty() => context.authorize_by_id(Operation::Write, &topic.name),
         Err(PartitionError::UnknownTopicId) => Ok(()),
-        _ => context.demand(Operation::Write, ResourceType::Topic, named),
+        _ => context.authorize(Operation::Write, ResourceType::Topic, name),
     }
 }
 
@@ -203,7 +203,7 @@ fn check_topic(
 /// refresh its metadata.
 #[derive(Debug, thiserror::Error)]
 #[error("records for {topic}-{partition} with acks=0 were rejected: {error:?}")]
-pub struct Unanswered {
+pub struct AcksZeroError {
     topic: String,
     partition: i32,
     error: ResponseError,
@@ -214,7 +214,7 @@ pub struct Unanswered {
 ///
 /// # Errors
 /// Returns the first rejection.
-async fn unanswered(topics: Vec<ProposedTopic>, version: i16) -> Result<(), Unanswered> {
+async fn await_acks_zero(topics: Vec<ProposedTopic>, version: i16) -> Result<(), AcksZeroError> {
     let all = topics.into_iter().flat_map(|topic| {
         let name = topic
             .topic
@@ -224,13 +224,16 @@ async fn unanswered(topics: Vec<ProposedTopic>, version: i16) -> Result<(), Unan
     });
     let decide = |(topic, proposed): (String, Proposed)| async move {
         let outcome = match proposed.outcome {
-            Ok(appending) => appending.outcome().await.map_err(|e| refusal(e, version)),
-            Err(refusal) => Err(refusal),
+            Ok(pending) => pending
+                .outcome()
+                .await
+                .map_err(|e| to_rejection(e, version)),
+            Err(rejection) => Err(rejection),
         };
-        outcome.map_err(|refusal| Unanswered {
+        outcome.map_err(|rejection| AcksZeroError {
             topic,
             partition: proposed.index,
-            error: refusal.error,
+            error: rejection.error,
         })
     };
     // Returning early would cancel the batches that are still being validated.
@@ -240,7 +243,7 @@ async fn unanswered(topics: Vec<ProposedTopic>, version: i16) -> Result<(), Unan
         .try_for_each(|outcome| outcome.map(drop))
 }
 
-async fn answer(
+async fn respond(
     context: &RequestContext,
     topics: Vec<ProposedTopic>,
     timeout: Duration,
@@ -251,7 +254,10 @@ async fn answer(
     let mut leaders = BTreeSet::new();
     let mut responses = Vec::with_capacity(topics.len());
     for topic in topics {
-        let mut partitions = handle_all(topic.partitions, |p| settle(p, timeout, version)).await;
+        let mut partitions = handle_all(topic.partitions, |p| {
+            partition_response(p, timeout, version)
+        })
+        .await;
         for response in &mut partitions {
             if response.error_code == ResponseError::NotLeaderOrFollower.code()
                 && let Some(known) = current_leader(cluster, topic.topic.as_deref(), response.index)
@@ -269,35 +275,39 @@ async fn answer(
     }
     ProduceResponse::default()
         .with_responses(responses)
-        .with_node_endpoints(endpoints(View::of(context, &image), &leaders))
+        .with_node_endpoints(endpoints(ClusterView::of(context, &image), &leaders))
 }
 
-async fn settle(proposed: Proposed, timeout: Duration, version: i16) -> PartitionProduceResponse {
+async fn partition_response(
+    proposed: Proposed,
+    timeout: Duration,
+    version: i16,
+) -> PartitionProduceResponse {
     let response = PartitionProduceResponse::default()
         .with_index(proposed.index)
         .with_base_offset(-1)
         .with_log_append_time_ms(-1)
         .with_log_start_offset(-1);
-    let refusal = match proposed.outcome {
-        Ok(appending) => {
-            let append_time_ms = appending.append_time_ms;
-            match tokio::time::timeout(timeout, appending.outcome()).await {
+    let rejection = match proposed.outcome {
+        Ok(pending) => {
+            let append_time_ms = pending.append_time_ms;
+            match tokio::time::timeout(timeout, pending.outcome()).await {
                 Ok(Ok(appended)) => {
                     return response
                         .with_base_offset(appended.base_offset)
                         .with_log_append_time_ms(append_time_ms)
                         .with_log_start_offset(appended.log_start_offset);
                 }
-                Ok(Err(error)) => refusal(error, version),
+                Ok(Err(error)) => to_rejection(error, version),
                 Err(_) => ResponseError::RequestTimedOut.into(),
             }
         }
-        Err(refusal) => refusal,
+        Err(rejection) => rejection,
     };
     response
-        .with_error_code(refusal.error.code())
-        .with_error_message(refusal.message)
-        .with_record_errors(refusal.records)
+        .with_error_code(rejection.error.code())
+        .with_error_message(rejection.message)
+        .with_record_errors(rejection.records)
 }
 
 fn current_leader(
@@ -315,7 +325,7 @@ fn current_leader(
 }
 
 /// The leaders' addresses on the client's listener.
-fn endpoints(view: View<'_>, leaders: &BTreeSet<i32>) -> Vec<NodeEndpoint> {
+fn endpoints(view: ClusterView<'_>, leaders: &BTreeSet<i32>) -> Vec<NodeEndpoint> {
     leaders
         .iter()
         .filter_map(|id| view.broker(tidelog_replication::BrokerId(*id)))
@@ -330,43 +340,47 @@ fn endpoints(view: View<'_>, leaders: &BTreeSet<i32>) -> Vec<NodeEndpoint> {
 }
 
 /// Converts an error for a client of this version.
-fn refusal(error: ProduceError, version: i16) -> Refusal {
+fn to_rejection(error: ProduceError, version: i16) -> PartitionRejection {
     let code = match &error {
         ProduceError::Partition(error) => return ResponseError::from(*error).into(),
         ProduceError::TooFewInSync => return ResponseError::NotEnoughReplicas.into(),
-        ProduceError::Unconfirmed(Unconfirmed::Busy) => {
+        ProduceError::Verification(VerificationError::Busy) => {
             return ResponseError::NotEnoughReplicas.into();
         }
-        ProduceError::Proposal(error) => return of_proposal(error),
+        ProduceError::Proposal(error) => return proposal_rejection(error),
         ProduceError::Internal(_) => ResponseError::InvalidTopicException,
         ProduceError::DiskFull => ResponseError::KafkaStorageError,
         ProduceError::NoRecords => ResponseError::InvalidRecord,
-        ProduceError::Batch(error) => of_batch(error),
+        ProduceError::Batch(error) => batch_error_code(error),
         ProduceError::CodecTooNew(_) => ResponseError::UnsupportedCompressionType,
         ProduceError::NoTransaction => ResponseError::TransactionalIdAuthorizationFailed,
-        ProduceError::Unconfirmed(Unconfirmed::Refused(error)) => of_coordinator(*error, version),
-        ProduceError::Records(wrong, _) => match wrong {
-            WrongRecord::Keyless => ResponseError::InvalidRecord,
-            WrongRecord::TimestampFar { .. } => ResponseError::InvalidTimestamp,
+        ProduceError::Verification(VerificationError::Rejected(error)) => {
+            coordinator_error_code(*error, version)
+        }
+        ProduceError::Records(invalid, _) => match invalid {
+            InvalidRecord::MissingKey => ResponseError::InvalidRecord,
+            InvalidRecord::TimestampOutOfRange { .. } => ResponseError::InvalidTimestamp,
         },
     };
     let records = match &error {
         ProduceError::Records(_, records) => &records[..],
         _ => &[],
     };
-    let records = records.iter().map(|(index, wrong)| {
+    let records = records.iter().map(|(index, invalid)| {
         BatchIndexAndErrorMessage::default()
             .with_batch_index(*index)
-            .with_batch_index_error_message(Some(StrBytes::from_static_str(wrong.about_record())))
+            .with_batch_index_error_message(Some(StrBytes::from_static_str(
+                invalid.record_message(),
+            )))
     });
-    Refusal {
+    PartitionRejection {
         error: code,
         records: records.collect(),
         message: Some(text(error.to_string())),
     }
 }
 
-fn of_batch(error: &BatchError) -> ResponseError {
+fn batch_error_code(error: &BatchError) -> ResponseError {
     match error {
         BatchError::Corrupt(_) => ResponseError::CorruptMessage,
         BatchError::Invalid(_) => ResponseError::InvalidRecord,
@@ -380,39 +394,39 @@ fn of_batch(error: &BatchError) -> ResponseError {
 }
 
 /// Converts a coordinator error for a producer, as in Kafka's `ReplicaManager`.
-fn of_coordinator(error: ResponseError, version: i16) -> ResponseError {
+fn coordinator_error_code(error: ResponseError, version: i16) -> ResponseError {
     match error {
         ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,
         ResponseError::TransactionAbortable if version < FIRST_WITH_ABORTABLE => {
             ResponseError::InvalidTxnState
         }
         // All clients retry after this error without looking for another leader.
-        error if is_passing(error) => ResponseError::NotEnoughReplicas,
+        error if is_transient(error) => ResponseError::NotEnoughReplicas,
         error => error,
     }
 }
 
-fn of_proposal(error: &ProposeError) -> Refusal {
-    let refuse = |error, message: String| Refusal {
+fn proposal_rejection(error: &ProposeError) -> PartitionRejection {
+    let reject = |error, message: String| PartitionRejection {
         message: Some(text(message)),
-        ..Refusal::from(error)
+        ..PartitionRejection::from(error)
     };
     match error {
         ProposeError::NotLeader { .. } | ProposeError::OutcomeUnknown | ProposeError::Stopped => {
             ResponseError::NotLeaderOrFollower.into()
         }
         ProposeError::Timeout => ResponseError::RequestTimedOut.into(),
-        ProposeError::Storage(reason) => refuse(ResponseError::KafkaStorageError, reason.clone()),
+        ProposeError::Storage(reason) => reject(ResponseError::KafkaStorageError, reason.clone()),
         ProposeError::Rejected(rejection) => match rejection {
-            ProducerRejection::OutOfOrderSequence { expected, got } => refuse(
+            ProducerRejection::OutOfOrderSequence { expected, got } => reject(
                 ResponseError::OutOfOrderSequenceNumber,
                 format!("received sequence {got}, expected {expected}"),
             ),
-            ProducerRejection::StaleEpoch { current, got } => refuse(
+            ProducerRejection::StaleEpoch { current, got } => reject(
                 ResponseError::InvalidProducerEpoch,
                 format!("producer epoch {got} is older than the current epoch {current}"),
             ),
-            ProducerRejection::InvalidTxnState => refuse(
+            ProducerRejection::InvalidTxnState => reject(
                 ResponseError::InvalidTxnState,
                 "the record is not part of an ongoing transaction".to_owned(),
             ),

@@ -2,13 +2,13 @@
 //! fetching more (KIP-932).
 
 use super::share_acks::acknowledge;
-use super::share_member::{Leaders, admit, lock_ms};
-use crate::api_error::Refused;
+use super::share_member::{LeaderRedirects, admit, lock_ms};
+use crate::api_error::ApiError;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::shares::Unwritten;
-use crate::shares::sessions::{Asker, FIRST_EPOCH, LAST_EPOCH, SessionError};
+use crate::shares::DeferredAck;
+use crate::shares::sessions::{FIRST_EPOCH, LAST_EPOCH, Requester, SessionError};
 use tidelog_proto_kafka::share_acknowledge::{PartitionData, ShareAcknowledgeTopicResponse};
 use tidelog_proto_kafka::share_fetch::{LeaderIdAndEpoch, NodeEndpoint};
 use tidelog_proto_kafka::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
@@ -23,9 +23,9 @@ pub async fn handle(
     _version: i16,
 ) -> ShareAcknowledgeResponse {
     let served = serve(context, request).await;
-    served.unwrap_or_else(|refused| ShareAcknowledgeResponse {
-        error_code: refused.error.code(),
-        error_message: Some(text(refused.message)),
+    served.unwrap_or_else(|rejection| ShareAcknowledgeResponse {
+        error_code: rejection.error.code(),
+        error_message: Some(text(rejection.message)),
         ..ShareAcknowledgeResponse::default()
     })
 }
@@ -33,7 +33,7 @@ pub async fn handle(
 async fn serve(
     context: &RequestContext,
     request: ShareAcknowledgeRequest,
-) -> Result<ShareAcknowledgeResponse, Refused> {
+) -> Result<ShareAcknowledgeResponse, ApiError> {
     let ids = (request.group_id.as_ref(), request.member_id.as_ref());
     let (group, member) = admit(context, ids.0, ids.1)?;
     let epoch = request.share_session_epoch;
@@ -41,43 +41,47 @@ async fn serve(
         return Err(SessionError::WrongEpoch.into());
     }
     let shares = &context.broker.shares;
-    let asker = Asker {
+    let requester = Requester {
         group,
         member,
         connection: &context.session,
     };
-    let session = shares.sessions.next(&asker, epoch, Vec::new(), &[])?;
-    let said = request.topics.into_iter().flat_map(|topic| {
+    let session = shares.sessions.next(&requester, epoch, Vec::new(), &[])?;
+    let acks = request.topics.into_iter().flat_map(|topic| {
         let partitions = topic.partitions.into_iter();
         partitions.map(move |partition| {
-            let place = (topic.topic_id, partition.partition_index);
-            (place, partition.acknowledgement_batches)
+            let partition_key = (topic.topic_id, partition.partition_index);
+            (partition_key, partition.acknowledgement_batches)
         })
     });
-    let said = said.collect();
-    let (pending, unwritten) = acknowledge(context, &session, said, request.is_renew_ack).await;
-    unwritten.iter().for_each(Unwritten::write);
+    let acks = acks.collect();
+    let (pending, unwritten) = acknowledge(context, &session, acks, request.is_renew_ack).await;
+    unwritten.iter().for_each(DeferredAck::flush);
     let image = context.broker.cluster.metadata.load_full();
-    let mut leaders = Leaders::new(context, &image);
+    let mut leaders = LeaderRedirects::new(context, &image);
     let mut responses: Vec<ShareAcknowledgeTopicResponse> = Vec::new();
-    for (place, outcome) in pending {
-        let refused = outcome.await.err();
-        let error_code = refused.as_ref().map_or(0, |refused| refused.error.code());
-        let leader = leaders.instead(place, error_code).unwrap_or_default();
-        let told = PartitionData {
-            partition_index: place.1,
+    for (partition_key, outcome) in pending {
+        let rejection = outcome.await.err();
+        let error_code = rejection
+            .as_ref()
+            .map_or(0, |rejection| rejection.error.code());
+        let leader = leaders
+            .redirect(partition_key, error_code)
+            .unwrap_or_default();
+        let data = PartitionData {
+            partition_index: partition_key.1,
             error_code,
-            error_message: refused.map(|refused| text(refused.message)),
+            error_message: rejection.map(|rejection| text(rejection.message)),
             current_leader: LeaderIdAndEpoch {
                 leader_id: leader.0,
                 leader_epoch: leader.1,
             },
         };
         match responses.last_mut() {
-            Some(last) if last.topic_id == place.0 => last.partitions.push(told),
+            Some(last) if last.topic_id == partition_key.0 => last.partitions.push(data),
             _ => responses.push(ShareAcknowledgeTopicResponse {
-                topic_id: place.0,
-                partitions: vec![told],
+                topic_id: partition_key.0,
+                partitions: vec![data],
             }),
         }
     }

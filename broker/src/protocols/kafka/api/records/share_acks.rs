@@ -1,50 +1,55 @@
 //! Acknowledgement handling shared by ShareFetch and ShareAcknowledge.
 
-use super::share_member::{Readable, refused};
-use crate::api_error::Refused;
+use super::share_member::{ReadableTopics, to_api_error};
+use crate::api_error::ApiError;
 use crate::protocols::kafka::api::context::RequestContext;
-use crate::shares::sessions::{Place, ShareSession};
-use crate::shares::{AcknowledgeType, Acknowledgement, COMMITTED_WITHIN, ShareError, Unwritten};
+use crate::shares::sessions::{ShareSession, TopicIdPartition};
+use crate::shares::{AcknowledgeType, Acknowledgement, COMMIT_TIMEOUT, DeferredAck, ShareError};
 use futures_util::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
 use tidelog_proto_kafka::share_fetch::AcknowledgementBatch;
 use tokio::time::{Instant, timeout_at};
 
 /// The outcome of one partition's acknowledgements, available once they are committed.
-pub type Pending = (Place, BoxFuture<'static, Result<(), Refused>>);
+pub type Pending = (TopicIdPartition, BoxFuture<'static, Result<(), ApiError>>);
 
 /// Applies acknowledgements, partition by partition. They are in effect when this returns, and
-/// committed when the returned futures complete, which requires writing each [`Unwritten`] first.
+/// committed when the returned futures complete, which requires writing each [`DeferredAck`] first.
 /// An error leaves all records of that partition unchanged.
 pub async fn acknowledge(
     context: &RequestContext,
     session: &ShareSession,
-    said: Vec<(Place, Vec<AcknowledgementBatch>)>,
+    acks: Vec<(TopicIdPartition, Vec<AcknowledgementBatch>)>,
     is_renewal: bool,
-) -> (Vec<Pending>, Vec<Unwritten>) {
+) -> (Vec<Pending>, Vec<DeferredAck>) {
     let image = context.broker.cluster.metadata.load_full();
-    let mut readable = Readable::new(context, &image);
-    let mut pending = Vec::with_capacity(said.len());
+    let mut readable = ReadableTopics::new(context, &image);
+    let mut pending = Vec::with_capacity(acks.len());
     let mut all_unwritten = Vec::new();
-    let deadline = Instant::now() + COMMITTED_WITHIN;
-    for (place, batches) in said {
-        let checked = readable.check(place.0);
-        let checked = checked.and_then(|()| understood(&batches, is_renewal));
+    let deadline = Instant::now() + COMMIT_TIMEOUT;
+    for (partition_key, batches) in acks {
+        let checked = readable.check(partition_key.0);
+        let checked = checked.and_then(|()| parse_batches(&batches, is_renewal));
         let outcome: BoxFuture<'static, _> = match checked {
             Ok(all) if all.is_empty() => Box::pin(std::future::ready(Ok(()))),
             Ok(all) => {
                 session.note_acknowledgement();
-                let queue = context.broker.shares.begun(place, session.group()).await;
-                let acknowledged = match queue {
-                    Ok(Some(queue)) => {
-                        let (outcome, unwritten) = queue.acknowledge_aside(session.member(), &all);
+                let share_partition = context
+                    .broker
+                    .shares
+                    .initialized_partition(partition_key, session.group())
+                    .await;
+                let acknowledged = match share_partition {
+                    Ok(Some(share_partition)) => {
+                        let (outcome, unwritten) =
+                            share_partition.acknowledge_deferred(session.member(), &all);
                         all_unwritten.extend(unwritten);
                         outcome
                     }
                     Ok(None) => {
-                        let why =
+                        let reason =
                             "the group has not fetched any records from this partition".to_owned();
-                        Box::pin(std::future::ready(Err(ShareError::InvalidState(why))))
+                        Box::pin(std::future::ready(Err(ShareError::InvalidState(reason))))
                     }
                     Err(error) => Box::pin(std::future::ready(Err(error))),
                 };
@@ -53,23 +58,23 @@ pub async fn acknowledge(
                     // whose locks are running.
                     let acknowledged = timeout_at(deadline, acknowledged).await;
                     let acknowledged = acknowledged.unwrap_or(Err(ShareError::Lost));
-                    acknowledged.map_err(|error| refused(&error))
+                    acknowledged.map_err(|error| to_api_error(&error))
                 })
             }
-            Err(refused) => Box::pin(std::future::ready(Err(refused))),
+            Err(rejected) => Box::pin(std::future::ready(Err(rejected))),
         };
-        pending.push((place, outcome));
+        pending.push((partition_key, outcome));
     }
     (pending, all_unwritten)
 }
 
 /// Validates one partition's acknowledgements as Kafka does: batches are in offset order, each with
 /// one type for all its records or one type per record.
-fn understood(
+fn parse_batches(
     batches: &[AcknowledgementBatch],
     is_renewal: bool,
-) -> Result<Vec<Acknowledgement>, Refused> {
-    let invalid = |why: &str| Refused::new(ResponseError::InvalidRequest, why);
+) -> Result<Vec<Acknowledgement>, ApiError> {
+    let invalid = |reason: &str| ApiError::new(ResponseError::InvalidRequest, reason);
     let mut next = 0;
     let each = batches.iter().map(|batch| {
         let (first, last) = (batch.first_offset, batch.last_offset);
@@ -77,12 +82,12 @@ fn understood(
             return Err(invalid("Acknowledgement batches must be in offset order."));
         }
         next = last.saturating_add(1);
-        let said = &batch.acknowledge_types;
-        if said.is_empty() || (said.len() > 1 && last - first != said.len() as i64 - 1) {
-            let why = "A batch must have one acknowledgement type, or one for each record.";
-            return Err(invalid(why));
+        let acks = &batch.acknowledge_types;
+        if acks.is_empty() || (acks.len() > 1 && last - first != acks.len() as i64 - 1) {
+            let reason = "A batch must have one acknowledgement type, or one for each record.";
+            return Err(invalid(reason));
         }
-        let types = said.iter().map(|said| match said {
+        let types = acks.iter().map(|acks| match acks {
             0 => Ok(AcknowledgeType::Gap),
             1 => Ok(AcknowledgeType::Accept),
             2 => Ok(AcknowledgeType::Release),
@@ -113,12 +118,12 @@ mod tests {
     }
 
     #[test]
-    fn acknowledgements_are_taken_by_kafkas_rules() {
-        let is_taken = |batches: &[AcknowledgementBatch]| understood(batches, false).is_ok();
-        assert!(is_taken(&[]));
-        assert!(is_taken(&[batch(0, 2, &[1]), batch(3, 5, &[0, 2, 3])]));
-        assert!(is_taken(&[batch(7, i64::MAX, &[1])]));
-        let refused = [
+    fn acknowledgements_are_validated_as_in_kafka() {
+        let is_valid = |batches: &[AcknowledgementBatch]| parse_batches(batches, false).is_ok();
+        assert!(is_valid(&[]));
+        assert!(is_valid(&[batch(0, 2, &[1]), batch(3, 5, &[0, 2, 3])]));
+        assert!(is_valid(&[batch(7, i64::MAX, &[1])]));
+        let rejected = [
             vec![batch(2, 1, &[1])],
             vec![batch(-1, 1, &[1])],
             vec![batch(4, 5, &[1]), batch(0, 1, &[1])],
@@ -130,11 +135,11 @@ mod tests {
             vec![batch(0, 0, &[5])],
             vec![batch(0, 0, &[4])],
         ];
-        for batches in refused {
-            let error = understood(&batches, false).expect_err("rejected").error;
+        for batches in rejected {
+            let error = parse_batches(&batches, false).expect_err("rejected").error;
             assert_eq!(error, ResponseError::InvalidRequest, "{batches:?}");
         }
-        let renewed = understood(&[batch(0, 1, &[4, 1])], true).expect("a renewal");
+        let renewed = parse_batches(&[batch(0, 1, &[4, 1])], true).expect("a renewal");
         let types = [AcknowledgeType::Renew, AcknowledgeType::Accept];
         assert_eq!(renewed[0].types, types);
     }

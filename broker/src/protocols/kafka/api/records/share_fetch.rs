@@ -6,15 +6,17 @@
 //! because it would bring no benefit here.
 
 use super::share_acks::{Pending, acknowledge};
-use super::share_fetch_encode::{ShareAnswer, SharePartition, encode};
-use super::share_member::{Leaders, Readable, admit, lock_ms, refused};
-use crate::api_error::Refused;
+use super::share_fetch_encode::{ShareFetchResult, SharePartitionResult, encode};
+use super::share_member::{LeaderRedirects, ReadableTopics, admit, lock_ms, to_api_error};
+use crate::api_error::ApiError;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
-use crate::protocols::kafka::wire::reply::{Answer, Head, Reply};
-use crate::shares::sessions::poll::Terms;
-use crate::shares::sessions::{Asker, FIRST_EPOCH, LAST_EPOCH, Place, SessionError, ShareSession};
-use crate::shares::{Acquired, Unwritten};
+use crate::protocols::kafka::wire::response::{EncodedResponse, Head, ResponseFuture};
+use crate::shares::sessions::poll::FetchParams;
+use crate::shares::sessions::{
+    FIRST_EPOCH, LAST_EPOCH, Requester, SessionError, ShareSession, TopicIdPartition,
+};
+use crate::shares::{Acquired, DeferredAck};
 use kafka_protocol::error::ResponseError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,74 +35,74 @@ impl Layout for ShareFetchRequest {
     const LAYOUT: Shape = Self::TABLE.shape;
 }
 
-pub fn start(context: RequestContext, head: Head, request: ShareFetchRequest) -> Answer {
-    Box::pin(answer(context, head, request))
+pub fn start(context: RequestContext, head: Head, request: ShareFetchRequest) -> ResponseFuture {
+    Box::pin(respond(context, head, request))
 }
 
-async fn answer(
+async fn respond(
     context: RequestContext,
     head: Head,
     request: ShareFetchRequest,
-) -> anyhow::Result<Option<Reply>> {
-    let answer = serve(&context, request).await;
-    let answer = answer.unwrap_or_else(|refused| ShareAnswer {
-        refused: Some(refused),
-        ..ShareAnswer::default()
+) -> anyhow::Result<Option<EncodedResponse>> {
+    let response = serve(&context, request).await;
+    let response = response.unwrap_or_else(|rejection| ShareFetchResult {
+        rejection: Some(rejection),
+        ..ShareFetchResult::default()
     });
-    encode(head, answer).map(Some)
+    encode(head, response).map(Some)
 }
 
 async fn serve(
     context: &RequestContext,
     mut request: ShareFetchRequest,
-) -> Result<ShareAnswer, Refused> {
+) -> Result<ShareFetchResult, ApiError> {
     let ids = (request.group_id.clone(), request.member_id.clone());
     let (group, member) = admit(context, ids.0.as_ref(), ids.1.as_ref())?;
     check(&request)?;
-    let asker = Asker {
+    let requester = Requester {
         group,
         member,
         connection: &context.session,
     };
-    let session = session(context, &asker, &request).await?;
+    let session = session(context, &requester, &request).await?;
     let epoch = request.share_session_epoch;
-    let said = take_said(&mut request);
-    let (pending, unwritten) = acknowledge(context, &session, said, request.is_renew_ack).await;
-    let mut told = BTreeMap::new();
+    let acks = take_acks(&mut request);
+    let (pending, unwritten) = acknowledge(context, &session, acks, request.is_renew_ack).await;
+    let mut results = BTreeMap::new();
     if epoch != LAST_EPOCH && !request.is_renew_ack {
-        fetch(context, &session, &request, &unwritten, &mut told).await;
-        if session.is_over() {
+        fetch(context, &session, &request, &unwritten, &mut results).await;
+        if session.is_closed() {
             return Err(SessionError::NotFound.into());
         }
         if epoch == FIRST_EPOCH {
             // As in Kafka, the first response lists all partitions, so that the client sees that
             // they are served.
-            for place in session.places() {
-                put(&mut told, place);
+            for partition_key in session.partitions() {
+                result_for(&mut results, partition_key);
             }
         }
     }
-    unwritten.iter().for_each(Unwritten::write);
-    let answer = tell(context, told, pending).await;
+    unwritten.iter().for_each(DeferredAck::flush);
+    let response = build_response(context, results, pending).await;
     if epoch == LAST_EPOCH {
         context.broker.shares.close_session(&session).await;
     }
-    Ok(ShareAnswer {
+    Ok(ShareFetchResult {
         lock_ms: lock_ms(context, group),
-        ..answer
+        ..response
     })
 }
 
 /// Validates the request on its own, without any state.
-fn check(request: &ShareFetchRequest) -> Result<(), Refused> {
-    let invalid = |why: &str| Err(Refused::new(ResponseError::InvalidRequest, why));
-    let wants = [
+fn check(request: &ShareFetchRequest) -> Result<(), ApiError> {
+    let invalid = |reason: &str| Err(ApiError::new(ResponseError::InvalidRequest, reason));
+    let limits = [
         request.max_bytes,
         request.min_bytes,
         request.max_records,
         request.max_wait_ms,
     ];
-    if request.is_renew_ack && wants != [0; 4] {
+    if request.is_renew_ack && limits != [0; 4] {
         return invalid(
             "MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0 if IsRenewAck is set.",
         );
@@ -109,8 +111,8 @@ fn check(request: &ShareFetchRequest) -> Result<(), Refused> {
         return invalid("Unknown ShareAcquireMode.");
     }
     let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
-    let says = partitions.any(|partition| !partition.acknowledgement_batches.is_empty());
-    if request.share_session_epoch == FIRST_EPOCH && says {
+    let has_acks = partitions.any(|partition| !partition.acknowledgement_batches.is_empty());
+    if request.share_session_epoch == FIRST_EPOCH && has_acks {
         return invalid("The first request of a session must not contain acknowledgements.");
     }
     Ok(())
@@ -118,16 +120,16 @@ fn check(request: &ShareFetchRequest) -> Result<(), Refused> {
 
 async fn session(
     context: &RequestContext,
-    asker: &Asker<'_>,
+    requester: &Requester<'_>,
     request: &ShareFetchRequest,
-) -> Result<Arc<ShareSession>, Refused> {
+) -> Result<Arc<ShareSession>, ApiError> {
     let shares = &context.broker.shares;
     let topics = request.topics.iter();
-    let places = topics.flat_map(|topic| {
+    let partition_keys = topics.flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions.map(|partition| (topic.topic_id, partition.partition_index))
     });
-    let places = places.collect();
+    let partition_keys = partition_keys.collect();
     if request.share_session_epoch != FIRST_EPOCH {
         let forgotten = request.forgotten_topics_data.iter();
         let forgotten = forgotten.flat_map(|topic| {
@@ -136,9 +138,11 @@ async fn session(
                 .iter()
                 .map(|index| (topic.topic_id, *index))
         });
-        let forgotten: Vec<Place> = forgotten.collect();
+        let forgotten: Vec<TopicIdPartition> = forgotten.collect();
         let epoch = request.share_session_epoch;
-        return Ok(shares.sessions.next(asker, epoch, places, &forgotten)?);
+        return Ok(shares
+            .sessions
+            .next(requester, epoch, partition_keys, &forgotten)?);
     }
     let max = context
         .broker
@@ -146,7 +150,7 @@ async fn session(
         .config
         .fixed
         .group_share_max_share_sessions;
-    match shares.sessions.open(asker, places, max) {
+    match shares.sessions.open(requester, partition_keys, max) {
         Ok(session) => {
             shares.begin_session(&session).await;
             Ok(session)
@@ -165,112 +169,124 @@ fn wait(request: &ShareFetchRequest) -> Duration {
 }
 
 /// Takes the acknowledgements out of the request.
-fn take_said(
+fn take_acks(
     request: &mut ShareFetchRequest,
 ) -> Vec<(
-    Place,
+    TopicIdPartition,
     Vec<tidelog_proto_kafka::share_fetch::AcknowledgementBatch>,
 )> {
     let topics = request.topics.iter_mut();
-    let said = topics.flat_map(|topic| {
+    let acks = topics.flat_map(|topic| {
         let id = topic.topic_id;
         topic.partitions.iter_mut().map(move |partition| {
             let batches = std::mem::take(&mut partition.acknowledgement_batches);
             ((id, partition.partition_index), batches)
         })
     });
-    said.filter(|(_, batches)| !batches.is_empty()).collect()
+    acks.filter(|(_, batches)| !batches.is_empty()).collect()
 }
 
 /// The result for each partition.
-type Told = BTreeMap<Place, SharePartition>;
+type Results = BTreeMap<TopicIdPartition, SharePartitionResult>;
 
 /// Acquires records from the session's partitions that the client may read.
 async fn fetch(
     context: &RequestContext,
     session: &ShareSession,
     request: &ShareFetchRequest,
-    unwritten: &[Unwritten],
-    told: &mut Told,
+    unwritten: &[DeferredAck],
+    results: &mut Results,
 ) {
     let image = context.broker.cluster.metadata.load_full();
-    let mut readable = Readable::new(context, &image);
-    let mut places = session.places();
-    if places.is_empty() || request.max_records <= 0 || request.max_bytes <= 0 {
+    let mut readable = ReadableTopics::new(context, &image);
+    let mut partition_keys = session.partitions();
+    if partition_keys.is_empty() || request.max_records <= 0 || request.max_bytes <= 0 {
         return;
     }
-    places.retain(|place| match readable.check(place.0) {
+    partition_keys.retain(|partition_key| match readable.check(partition_key.0) {
         Ok(()) => true,
-        Err(refused) => {
-            put(told, *place).refused = Some(refused);
+        Err(rejection) => {
+            result_for(results, *partition_key).rejection = Some(rejection);
             false
         }
     });
-    let bill = context.bill.as_deref();
-    let at_once = bill.map_or(usize::MAX, |bill| bill.fetch_bytes_max());
-    let terms = Terms {
+    let usage = context.usage.as_deref();
+    let quota_bytes = usage.map_or(usize::MAX, |usage| usage.fetch_bytes_max());
+    let params = FetchParams {
         wait: wait(request),
-        bytes_min: at_once.min(request.min_bytes.max(0) as usize),
-        bytes_max: at_once.clamp(1, request.max_bytes.min(RESPONSE_MAX_BYTES) as usize),
-        records_max: request.max_records as usize,
-        strictly: request.share_acquire_mode == RECORD_LIMIT,
-        bill,
-        unwritten,
-        refused: told.keys().copied().collect(),
+        min_bytes: quota_bytes.min(request.min_bytes.max(0) as usize),
+        max_bytes: quota_bytes.clamp(1, request.max_bytes.min(RESPONSE_MAX_BYTES) as usize),
+        max_records: request.max_records as usize,
+        is_strict: request.share_acquire_mode == RECORD_LIMIT,
+        usage,
+        deferred_acks: unwritten,
+        unauthorized: results.keys().copied().collect(),
     };
-    let (handed, waited) = context.broker.shares.poll(session, &places, &terms).await;
-    let mut gave = BTreeSet::new();
+    let (acquisitions, waited) = context
+        .broker
+        .shares
+        .poll(session, &partition_keys, &params)
+        .await;
+    let mut served = BTreeSet::new();
     let mut bytes = 0;
-    for (place, acquired) in handed {
-        let partition = put(told, place);
+    for (partition_key, acquired) in acquisitions {
+        let partition = result_for(results, partition_key);
         match acquired {
             Ok(acquired) => {
                 bytes += acquired.bytes();
-                if let (Some(trace), Some(topic)) = (&context.trace, image.topic_by_id(place.0)) {
+                if let (Some(trace), Some(topic)) =
+                    (&context.trace, image.topic_by_id(partition_key.0))
+                {
                     let only = acquired.ranges.iter().map(|r| (r.first, r.last));
-                    let (of, only) = ((&**topic, place.1), only.collect::<Vec<_>>());
-                    trace.reads_only(of, &acquired.records, Some(&only), waited);
+                    let (of, only) = ((&**topic, partition_key.1), only.collect::<Vec<_>>());
+                    trace.record_partial_read(of, &acquired.records, Some(&only), waited);
                 }
-                gave.insert(place);
+                served.insert(partition_key);
                 partition.acquired = acquired;
             }
-            Err(error) => partition.refused = Some(refused(&error)),
+            Err(error) => partition.rejection = Some(to_api_error(&error)),
         }
     }
-    session.had_their_turn(&gave);
-    if let Some(bill) = bill {
-        bill.fetched(bytes);
+    session.rotate(&served);
+    if let Some(usage) = usage {
+        usage.record_fetch(bytes);
     }
 }
 
-fn put(told: &mut Told, place: Place) -> &mut SharePartition {
-    told.entry(place).or_insert_with(|| SharePartition {
-        index: place.1,
-        acquired: Acquired::default(),
-        ..SharePartition::default()
-    })
+fn result_for(results: &mut Results, partition_key: TopicIdPartition) -> &mut SharePartitionResult {
+    results
+        .entry(partition_key)
+        .or_insert_with(|| SharePartitionResult {
+            index: partition_key.1,
+            acquired: Acquired::default(),
+            ..SharePartitionResult::default()
+        })
 }
 
 /// Waits for the outcomes of the acknowledgements and builds the response.
-async fn tell(context: &RequestContext, mut told: Told, pending: Vec<Pending>) -> ShareAnswer {
-    for (place, outcome) in pending {
-        put(&mut told, place).unacknowledged = outcome.await.err();
+async fn build_response(
+    context: &RequestContext,
+    mut results: Results,
+    pending: Vec<Pending>,
+) -> ShareFetchResult {
+    for (partition_key, outcome) in pending {
+        result_for(&mut results, partition_key).ack_rejection = outcome.await.err();
     }
     let image = context.broker.cluster.metadata.load_full();
-    let mut leaders = Leaders::new(context, &image);
-    let mut answer = ShareAnswer::default();
-    for (place, mut partition) in told {
-        let errors = [&partition.refused, &partition.unacknowledged];
+    let mut leaders = LeaderRedirects::new(context, &image);
+    let mut response = ShareFetchResult::default();
+    for (partition_key, mut partition) in results {
+        let errors = [&partition.rejection, &partition.ack_rejection];
         let codes = errors.map(|error| error.as_ref().map_or(0, |error| error.error.code()));
-        let mut instead = codes
+        let mut redirects = codes
             .into_iter()
-            .filter_map(|code| leaders.instead(place, code));
-        partition.leader = instead.next();
-        match answer.topics.last_mut() {
-            Some((topic, partitions)) if *topic == place.0 => partitions.push(partition),
-            _ => answer.topics.push((place.0, vec![partition])),
+            .filter_map(|code| leaders.redirect(partition_key, code));
+        partition.leader = redirects.next();
+        match response.topics.last_mut() {
+            Some((topic, partitions)) if *topic == partition_key.0 => partitions.push(partition),
+            _ => response.topics.push((partition_key.0, vec![partition])),
         }
     }
-    answer.endpoints = leaders.endpoints();
-    answer
+    response.endpoints = leaders.endpoints();
+    response
 }

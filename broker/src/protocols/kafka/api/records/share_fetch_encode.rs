@@ -1,43 +1,43 @@
 //! Encodes a ShareFetch response. All versions have the same flexible layout.
 
-use super::pieces::Pieces;
-use crate::api_error::Refused;
+use super::response_buffer::ResponseBuffer;
+use crate::api_error::ApiError;
 use crate::metadata::BrokerMeta;
-use crate::protocols::kafka::wire::reply::{Head, Reply, start};
+use crate::protocols::kafka::wire::response::{EncodedResponse, Head, start};
 use crate::shares::Acquired;
 use bytes::BufMut;
 use tidelog_proto_kafka::ShareFetchResponse;
 use uuid::Uuid;
 
 #[derive(Debug, Default)]
-pub struct ShareAnswer {
+pub struct ShareFetchResult {
     /// The top-level error. If it is set, the rest is empty.
-    pub refused: Option<Refused>,
+    pub rejection: Option<ApiError>,
     pub lock_ms: i32,
     /// By topic and partition.
-    pub topics: Vec<(Uuid, Vec<SharePartition>)>,
+    pub topics: Vec<(Uuid, Vec<SharePartitionResult>)>,
     /// The addresses of the leaders named in `leader`.
     pub endpoints: Vec<BrokerMeta>,
 }
 
 #[derive(Debug, Default)]
-pub struct SharePartition {
+pub struct SharePartitionResult {
     pub index: i32,
-    pub refused: Option<Refused>,
+    pub rejection: Option<ApiError>,
     /// Why the partition's acknowledgements were rejected.
-    pub unacknowledged: Option<Refused>,
+    pub ack_rejection: Option<ApiError>,
     /// The current leader and its epoch.
     pub leader: Option<(i32, i32)>,
     pub acquired: Acquired,
 }
 
-pub fn encode(head: Head, answer: ShareAnswer) -> anyhow::Result<Reply> {
-    let mut out = Pieces::new(start::<ShareFetchResponse>(head)?, true);
+pub fn encode(head: Head, result: ShareFetchResult) -> anyhow::Result<EncodedResponse> {
+    let mut out = ResponseBuffer::new(start::<ShareFetchResponse>(head)?, true);
     out.buffer.put_i32(0);
-    put_error(&mut out, answer.refused.as_ref());
-    out.buffer.put_i32(answer.lock_ms);
-    out.length(Some(answer.topics.len()));
-    for (id, partitions) in answer.topics {
+    put_error(&mut out, result.rejection.as_ref());
+    out.buffer.put_i32(result.lock_ms);
+    out.length(Some(result.topics.len()));
+    for (id, partitions) in result.topics {
         out.buffer.put_slice(id.as_bytes());
         out.length(Some(partitions.len()));
         for partition in partitions {
@@ -45,22 +45,22 @@ pub fn encode(head: Head, answer: ShareAnswer) -> anyhow::Result<Reply> {
         }
         out.no_tags();
     }
-    out.endpoints(&answer.endpoints);
+    out.endpoints(&result.endpoints);
     out.no_tags();
     Ok(out.finish())
 }
 
 /// Writes an error code and message.
-fn put_error(out: &mut Pieces, refused: Option<&Refused>) {
+fn put_error(out: &mut ResponseBuffer, rejection: Option<&ApiError>) {
     out.buffer
-        .put_i16(refused.map_or(0, |refused| refused.error.code()));
-    out.string_or_null(refused.map(|refused| refused.message.as_str()));
+        .put_i16(rejection.map_or(0, |rejection| rejection.error.code()));
+    out.string_or_null(rejection.map(|rejection| rejection.message.as_str()));
 }
 
-fn put_partition(out: &mut Pieces, partition: SharePartition) {
+fn put_partition(out: &mut ResponseBuffer, partition: SharePartitionResult) {
     out.buffer.put_i32(partition.index);
-    put_error(out, partition.refused.as_ref());
-    put_error(out, partition.unacknowledged.as_ref());
+    put_error(out, partition.rejection.as_ref());
+    put_error(out, partition.ack_rejection.as_ref());
     let (leader, epoch) = partition.leader.unwrap_or_default();
     out.buffer.put_i32(leader);
     out.buffer.put_i32(epoch);
@@ -88,13 +88,13 @@ mod tests {
     use tidelog_proto_kafka::share_fetch::{AcquiredRecords, LeaderIdAndEpoch};
     use tidelog_replication::BrokerId;
 
-    fn answer() -> ShareAnswer {
+    fn sample_result() -> ShareFetchResult {
         let range = AcquiredRange {
             first: 5,
             last: 6,
             deliveries: 40_000,
         };
-        let gave = SharePartition {
+        let served = SharePartitionResult {
             index: 1,
             acquired: Acquired {
                 is_isolated: false,
@@ -104,19 +104,19 @@ mod tests {
                 ],
                 ranges: vec![range],
             },
-            ..SharePartition::default()
+            ..SharePartitionResult::default()
         };
-        let failed = SharePartition {
+        let failed = SharePartitionResult {
             index: 2,
-            refused: Some(Refused::new(ResponseError::NotLeaderOrFollower, "no")),
-            unacknowledged: Some(Refused::new(ResponseError::InvalidRecordState, "why")),
+            rejection: Some(ApiError::new(ResponseError::NotLeaderOrFollower, "no")),
+            ack_rejection: Some(ApiError::new(ResponseError::InvalidRecordState, "why")),
             leader: Some((2, 9)),
-            ..SharePartition::default()
+            ..SharePartitionResult::default()
         };
-        ShareAnswer {
-            refused: None,
+        ShareFetchResult {
+            rejection: None,
             lock_ms: 30_000,
-            topics: vec![(Uuid::from_u128(7), vec![gave, failed])],
+            topics: vec![(Uuid::from_u128(7), vec![served, failed])],
             endpoints: vec![BrokerMeta {
                 id: BrokerId(2),
                 host: "host".to_owned(),
@@ -130,14 +130,14 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_is_read_back_by_the_table() {
+    fn the_response_is_read_back_by_the_table_decoder() {
         for version in 1..=2 {
             let head = Head {
                 version,
                 correlation_id: 42,
             };
-            let reply = encode(head, answer()).expect("encodes");
-            let mut bytes = Bytes::from(reply.pieces.concat());
+            let reply = encode(head, sample_result()).expect("encodes");
+            let mut bytes = Bytes::from(reply.slices.concat());
             assert_eq!(bytes.get_u32() as usize, bytes.len());
             let header_version = ShareFetchResponse::header_version(version);
             let header = ResponseHeader::decode(&mut bytes, header_version).expect("header");
@@ -146,16 +146,16 @@ mod tests {
             assert!(bytes.is_empty(), "v{version}: {} bytes left", bytes.len());
             assert_eq!(response.acquisition_lock_timeout_ms, 30_000);
             assert_eq!(response.responses[0].topic_id, Uuid::from_u128(7));
-            let [gave, failed] = &response.responses[0].partitions[..] else {
+            let [served, failed] = &response.responses[0].partitions[..] else {
                 panic!("two partitions");
             };
-            assert_eq!(gave.records.as_ref().map(Bytes::len), Some(303));
+            assert_eq!(served.records.as_ref().map(Bytes::len), Some(303));
             let acquired = AcquiredRecords {
                 first_offset: 5,
                 last_offset: 6,
                 delivery_count: i16::MAX,
             };
-            assert_eq!(gave.acquired_records, [acquired]);
+            assert_eq!(served.acquired_records, [acquired]);
             assert_eq!((failed.error_code, failed.acknowledge_error_code), (6, 121));
             assert_eq!(failed.acknowledge_error_message.as_deref(), Some("why"));
             let leader = LeaderIdAndEpoch {

@@ -2,13 +2,13 @@
 
 use super::fetch::endpoints;
 use crate::acl::{Operation, ResourceType};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::metadata::features::SHARE_VERSION;
 use crate::metadata::{BrokerMeta, MetadataImage};
 use crate::protocols::kafka::api::context::RequestContext;
-use crate::protocols::kafka::api::topics::view::View;
+use crate::protocols::kafka::api::topics::view::ClusterView;
 use crate::shares::ShareError;
-use crate::shares::sessions::{Place, SessionError};
+use crate::shares::sessions::{SessionError, TopicIdPartition};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use std::collections::HashMap;
@@ -27,33 +27,33 @@ pub fn admit<'a>(
     context: &RequestContext,
     group: Option<&'a StrBytes>,
     member: Option<&'a StrBytes>,
-) -> Result<(&'a str, &'a str), Refused> {
-    let invalid = |why: &str| Refused::new(ResponseError::InvalidRequest, why);
+) -> Result<(&'a str, &'a str), ApiError> {
+    let invalid = |reason: &str| ApiError::new(ResponseError::InvalidRequest, reason);
     let image = context.broker.cluster.metadata.load();
     if image.feature_level(SHARE_VERSION) == 0 {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::UnsupportedVersion,
             "The feature share.version is at level 0. Once every broker supports it, raise it \
              with `tidelog cluster feature set share.version 1`.",
         ));
     }
     let group = group.ok_or_else(|| invalid("The share group id is missing."))?;
-    context.demand(Operation::Read, ResourceType::Group, group)?;
+    context.authorize(Operation::Read, ResourceType::Group, group)?;
     let member = member.filter(|id| (1..=MEMBER_ID_LENGTH_MAX).contains(&id.chars().count()));
     let member = member.ok_or_else(|| invalid("The member id must have 1 to 36 characters."))?;
     Ok((group, member))
 }
 
 /// Caches which topics the client may read, so that each is authorized once.
-pub struct Readable<'a> {
+pub struct ReadableTopics<'a> {
     context: &'a RequestContext,
     image: &'a MetadataImage,
-    known: HashMap<Uuid, Result<(), Refused>>,
+    known: HashMap<Uuid, Result<(), ApiError>>,
 }
 
-impl<'a> Readable<'a> {
-    pub fn new(context: &'a RequestContext, image: &'a MetadataImage) -> Readable<'a> {
-        Readable {
+impl<'a> ReadableTopics<'a> {
+    pub fn new(context: &'a RequestContext, image: &'a MetadataImage) -> ReadableTopics<'a> {
+        ReadableTopics {
             context,
             image,
             known: HashMap::new(),
@@ -62,41 +62,48 @@ impl<'a> Readable<'a> {
 
     /// # Errors
     /// Fails if the topic does not exist or the client may not read it.
-    pub fn check(&mut self, topic: Uuid) -> Result<(), Refused> {
-        let asked = self.known.entry(topic).or_insert_with(|| {
+    pub fn check(&mut self, topic: Uuid) -> Result<(), ApiError> {
+        let result = self.known.entry(topic).or_insert_with(|| {
             let Some(topic) = self.image.topic_by_id(topic) else {
-                let why = "No topic has this id.";
-                return Err(Refused::new(ResponseError::UnknownTopicId, why));
+                let reason = "No topic has this id.";
+                return Err(ApiError::new(ResponseError::UnknownTopicId, reason));
             };
-            self.context.demand_by_id(Operation::Read, &topic.name)
+            self.context.authorize_by_id(Operation::Read, &topic.name)
         });
-        asked.clone()
+        result.clone()
     }
 }
 
 /// Collects the leaders to which a response redirects the client.
-pub struct Leaders<'a> {
+pub struct LeaderRedirects<'a> {
     context: &'a RequestContext,
     image: &'a MetadataImage,
-    told: Vec<BrokerId>,
+    leaders: Vec<BrokerId>,
 }
 
-impl<'a> Leaders<'a> {
-    pub fn new(context: &'a RequestContext, image: &'a MetadataImage) -> Leaders<'a> {
-        Leaders {
+impl<'a> LeaderRedirects<'a> {
+    pub fn new(context: &'a RequestContext, image: &'a MetadataImage) -> LeaderRedirects<'a> {
+        LeaderRedirects {
             context,
             image,
-            told: Vec::new(),
+            leaders: Vec::new(),
         }
     }
 
     /// Returns the leader and its epoch, if the error means that this broker is not the leader.
-    pub fn instead(&mut self, (topic, partition): Place, error_code: i16) -> Option<(i32, i32)> {
-        let elsewhere = [
+    pub fn redirect(
+        &mut self,
+        (topic, partition): TopicIdPartition,
+        error_code: i16,
+    ) -> Option<(i32, i32)> {
+        let not_leader_errors = [
             ResponseError::NotLeaderOrFollower,
             ResponseError::FencedLeaderEpoch,
         ];
-        if !elsewhere.iter().any(|error| error.code() == error_code) {
+        if !not_leader_errors
+            .iter()
+            .any(|error| error.code() == error_code)
+        {
             return None;
         }
         let partitions = &self.image.topic_by_id(topic)?.partitions;
@@ -107,13 +114,16 @@ impl<'a> Leaders<'a> {
             .cluster
             .node
             .leader_of(partition.group)?;
-        self.told.push(known.leader);
+        self.leaders.push(known.leader);
         Some((known.leader.0, known.epoch))
     }
 
     /// The leaders' addresses on the client's listener.
     pub fn endpoints(self) -> Vec<BrokerMeta> {
-        endpoints(View::of(self.context, self.image), self.told.into_iter())
+        endpoints(
+            ClusterView::of(self.context, self.image),
+            self.leaders.into_iter(),
+        )
     }
 }
 
@@ -123,17 +133,17 @@ pub fn lock_ms(context: &RequestContext, group: &str) -> i32 {
     settings.group(group).share_record_lock_duration_ms
 }
 
-pub fn refused(error: &ShareError) -> Refused {
-    Refused::new(error.into(), error.to_string())
+pub fn to_api_error(error: &ShareError) -> ApiError {
+    ApiError::new(error.into(), error.to_string())
 }
 
-impl From<SessionError> for Refused {
-    fn from(error: SessionError) -> Refused {
+impl From<SessionError> for ApiError {
+    fn from(error: SessionError) -> ApiError {
         let code = match error {
             SessionError::NotFound => ResponseError::ShareSessionNotFound,
             SessionError::WrongEpoch => ResponseError::InvalidShareSessionEpoch,
             SessionError::LimitReached => ResponseError::ShareSessionLimitReached,
         };
-        Refused::new(code, error.to_string())
+        ApiError::new(code, error.to_string())
     }
 }

@@ -1,7 +1,7 @@
 //! Code shared by the ACL APIs.
 
-use crate::acl::{Operation, Pattern, Patterns, ResourceType, RuleFilter};
-use crate::api_error::Refused;
+use crate::acl::{AclBindingFilter, Operation, Pattern, PatternFilter, ResourceType};
+use crate::api_error::ApiError;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Field, INT8, STRING};
 use crate::protocols::kafka::wire::text::owned;
@@ -26,15 +26,15 @@ pub const ALLOW: i8 = 3;
 ///
 /// # Errors
 /// SECURITY_DISABLED, with `text` as the message.
-pub fn check_enabled(context: &RequestContext, text: &str) -> Result<(), Refused> {
-    match context.broker.access.is_on() {
+pub fn check_enabled(context: &RequestContext, text: &str) -> Result<(), ApiError> {
+    match context.broker.access.is_enabled() {
         true => Ok(()),
-        false => Err(Refused::new(ResponseError::SecurityDisabled, text)),
+        false => Err(ApiError::new(ResponseError::SecurityDisabled, text)),
     }
 }
 
-pub fn invalid(message: impl Into<String>) -> Refused {
-    Refused::new(ResponseError::InvalidRequest, message)
+pub fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ResponseError::InvalidRequest, message)
 }
 
 pub fn pattern_type(pattern: &Pattern) -> i8 {
@@ -52,35 +52,35 @@ pub fn permission_type(denies: bool) -> i8 {
 ///
 /// # Errors
 /// INVALID_REQUEST for unknown codes.
-pub fn filter(asked: &DeleteAclsFilter) -> Result<RuleFilter, Refused> {
+pub fn filter(requested: &DeleteAclsFilter) -> Result<AclBindingFilter, ApiError> {
     let unknown = |what: &str, number: i8| invalid(format!("Unknown {what} {number}."));
-    let patterns = match asked.pattern_type_filter {
-        ANY => Patterns::Any,
-        MATCH => Patterns::Match,
-        LITERAL => Patterns::Literal,
-        PREFIXED => Patterns::Prefixed,
+    let patterns = match requested.pattern_type_filter {
+        ANY => PatternFilter::Any,
+        MATCH => PatternFilter::Match,
+        LITERAL => PatternFilter::Literal,
+        PREFIXED => PatternFilter::Prefixed,
         other => return Err(unknown("pattern type", other)),
     };
-    let denies = match asked.permission_type {
+    let denies = match requested.permission_type {
         ANY => None,
         DENY => Some(true),
         ALLOW => Some(false),
         other => return Err(unknown("permission type", other)),
     };
-    let resource = ResourceType::known(asked.resource_type_filter);
-    if resource.is_none() && asked.resource_type_filter != ANY {
-        return Err(unknown("resource type", asked.resource_type_filter));
+    let resource = ResourceType::known(requested.resource_type_filter);
+    if resource.is_none() && requested.resource_type_filter != ANY {
+        return Err(unknown("resource type", requested.resource_type_filter));
     }
-    let operation = Operation::known(asked.operation);
-    if operation.is_none() && asked.operation != ANY {
-        return Err(unknown("operation", asked.operation));
+    let operation = Operation::known(requested.operation);
+    if operation.is_none() && requested.operation != ANY {
+        return Err(unknown("operation", requested.operation));
     }
-    Ok(RuleFilter {
+    Ok(AclBindingFilter {
         resource,
-        name: owned(asked.resource_name_filter.as_ref()),
+        name: owned(requested.resource_name_filter.as_ref()),
         patterns,
-        principal: owned(asked.principal_filter.as_ref()),
-        host: owned(asked.host_filter.as_ref()),
+        principal: owned(requested.principal_filter.as_ref()),
+        host: owned(requested.host_filter.as_ref()),
         operation,
         denies,
     })

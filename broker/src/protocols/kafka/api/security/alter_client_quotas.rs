@@ -3,9 +3,9 @@
 
 use super::quota_entities::{ADDRESS, CLIENT, USER};
 use crate::acl::Operation;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::controller::changes::propose;
-use crate::metadata::access::quotas::{AlterQuotas, Entity, QuotaRecord, Whose};
+use crate::metadata::access::quotas::{AlterQuotas, Entity, EntityName, QuotaRecord};
 use crate::metadata::command::Command;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::structs;
@@ -37,12 +37,12 @@ pub async fn handle(
     request: AlterClientQuotasRequest,
     _version: i16,
 ) -> AlterClientQuotasResponse {
-    let allowed = context.demand_of_cluster(Operation::AlterConfigs);
+    let allowed = context.authorize_cluster(Operation::AlterConfigs);
     let mut results: Vec<_> = match allowed {
         Ok(()) => check(&request.entries),
-        Err(refused) => {
+        Err(rejection) => {
             let entries = request.entries.iter();
-            entries.map(|e| (e, Err(refused.clone()))).collect()
+            entries.map(|e| (e, Err(rejection.clone()))).collect()
         }
     };
     let valid = results
@@ -51,43 +51,47 @@ pub async fn handle(
     let changes: Vec<QuotaRecord> = valid.flatten().cloned().collect();
     if !request.validate_only && !changes.is_empty() {
         let command = Command::AlterQuotas(AlterQuotas { changes });
-        if let Err(refused) = propose(&context.broker.cluster, command).await {
+        if let Err(rejection) = propose(&context.broker.cluster, command).await {
             let valid = results.iter_mut().filter(|(_, checked)| checked.is_ok());
-            valid.for_each(|(_, checked)| *checked = Err(refused.clone()));
+            valid.for_each(|(_, checked)| *checked = Err(rejection.clone()));
         }
     }
     let entries = results
         .into_iter()
-        .map(|(entry, result)| told(entry, result.err()));
+        .map(|(entry, result)| entry_response(entry, result.err()));
     AlterClientQuotasResponse::default().with_entries(entries.collect())
 }
 
-fn told(entry: &EntryData, refused: Option<Refused>) -> response::EntryData {
+fn entry_response(entry: &EntryData, rejection: Option<ApiError>) -> response::EntryData {
     let entity = entry.entity.iter().map(|part| {
         response::EntityData::default()
             .with_entity_type(part.entity_type.clone())
             .with_entity_name(part.entity_name.clone())
     });
     response::EntryData::default()
-        .with_error_code(refused.as_ref().map_or(0, |refused| refused.error.code()))
-        .with_error_message(refused.map(|refused| text(refused.message)))
+        .with_error_code(
+            rejection
+                .as_ref()
+                .map_or(0, |rejection| rejection.error.code()),
+        )
+        .with_error_message(rejection.map(|rejection| text(rejection.message)))
         .with_entity(entity.collect())
 }
 
-fn invalid(reason: impl Into<String>) -> Refused {
-    Refused::new(ResponseError::InvalidRequest, reason)
+fn invalid(reason: impl Into<String>) -> ApiError {
+    ApiError::new(ResponseError::InvalidRequest, reason)
 }
 
 /// Returns each entity's changes or its error. A duplicate entity is reported once and not changed,
 /// because the result would depend on the order.
-fn check(entries: &[EntryData]) -> Vec<(&EntryData, Result<Vec<QuotaRecord>, Refused>)> {
-    let mut results: Vec<(&EntryData, Result<Vec<QuotaRecord>, Refused>)> = Vec::new();
-    let mut places = HashMap::new();
+fn check(entries: &[EntryData]) -> Vec<(&EntryData, Result<Vec<QuotaRecord>, ApiError>)> {
+    let mut results: Vec<(&EntryData, Result<Vec<QuotaRecord>, ApiError>)> = Vec::new();
+    let mut positions = HashMap::new();
     for entry in entries {
-        let name = shown(&entry.entity);
+        let name = format_entity(&entry.entity);
         let reason = format!("Ignoring duplicate entity {name}");
-        let place = *places.entry(name).or_insert(results.len());
-        match results.get_mut(place) {
+        let slot = *positions.entry(name).or_insert(results.len());
+        match results.get_mut(slot) {
             Some((_, result)) => *result = Err(invalid(reason)),
             None => results.push((entry, changes(entry))),
         }
@@ -96,7 +100,7 @@ fn check(entries: &[EntryData]) -> Vec<(&EntryData, Result<Vec<QuotaRecord>, Ref
 }
 
 /// Formats an entity as Kafka does.
-fn shown(entity: &[EntityData]) -> String {
+fn format_entity(entity: &[EntityData]) -> String {
     let parts = entity.iter().map(|part| {
         let name = part.entity_name.as_ref().map_or("null", |name| name);
         format!("{}={name}", &*part.entity_type)
@@ -106,11 +110,11 @@ fn shown(entity: &[EntityData]) -> String {
     format!("ClientQuotaEntity(entries={{{}}})", parts.join(", "))
 }
 
-fn changes(entry: &EntryData) -> Result<Vec<QuotaRecord>, Refused> {
+fn changes(entry: &EntryData) -> Result<Vec<QuotaRecord>, ApiError> {
     let entity = entity(&entry.entity)?;
     let quotas: &[Quota] = match entity.address {
-        Some(_) => &Quota::OF_ADDRESSES,
-        None => &Quota::OF_CLIENTS,
+        Some(_) => &Quota::ADDRESS_QUOTAS,
+        None => &Quota::CLIENT_QUOTAS,
     };
     let mut keys = BTreeSet::new();
     let mut changes = Vec::with_capacity(entry.ops.len());
@@ -119,7 +123,7 @@ fn changes(entry: &EntryData) -> Result<Vec<QuotaRecord>, Refused> {
             return Err(invalid(format!(
                 "Duplicate quota key {} not updating quota for this entity {}",
                 &*change.key,
-                shown(&entry.entity)
+                format_entity(&entry.entity)
             )));
         }
         changes.push(QuotaRecord::new(
@@ -131,11 +135,11 @@ fn changes(entry: &EntryData) -> Result<Vec<QuotaRecord>, Refused> {
     Ok(changes)
 }
 
-fn entity(parts: &[EntityData]) -> Result<Entity, Refused> {
+fn entity(parts: &[EntityData]) -> Result<Entity, ApiError> {
     let mut entity = Entity::default();
     for part in parts {
         let name: &str = &part.entity_type;
-        let place = match name {
+        let slot = match name {
             USER => &mut entity.user,
             CLIENT => &mut entity.client,
             ADDRESS => &mut entity.address,
@@ -144,14 +148,14 @@ fn entity(parts: &[EntityData]) -> Result<Entity, Refused> {
                 return Err(invalid(reason));
             }
         };
-        let whose = match &part.entity_name {
-            None => Whose::Default,
-            Some(whose) if whose.is_empty() => {
+        let entity_name = match &part.entity_name {
+            None => EntityName::Default,
+            Some(entity_name) if entity_name.is_empty() => {
                 return Err(invalid(format!("Empty {name} not supported")));
             }
-            Some(whose) => Whose::Of(whose.to_string()),
+            Some(entity_name) => EntityName::Named(entity_name.to_string()),
         };
-        if place.replace(whose).is_some() {
+        if slot.replace(entity_name).is_some() {
             return Err(invalid(format!(
                 "Invalid client quota entity, duplicate entity entry {name}"
             )));
@@ -164,7 +168,7 @@ fn entity(parts: &[EntityData]) -> Result<Entity, Refused> {
              ClientId",
         )),
         // Host names are rejected, because brokers might resolve them differently.
-        Some(Whose::Of(address)) if address.parse::<IpAddr>().is_err() => {
+        Some(EntityName::Named(address)) if address.parse::<IpAddr>().is_err() => {
             Err(invalid(format!("{address} is not a valid IP address.")))
         }
         _ => Ok(entity),
@@ -172,7 +176,7 @@ fn entity(parts: &[EntityData]) -> Result<Entity, Refused> {
 }
 
 /// Returns the new limit. `None` removes it.
-fn limit(quotas: &[Quota], change: &OpData) -> Result<Option<f64>, Refused> {
+fn limit(quotas: &[Quota], change: &OpData) -> Result<Option<f64>, ApiError> {
     if change.remove {
         return Ok(None);
     }
@@ -183,12 +187,12 @@ fn limit(quotas: &[Quota], change: &OpData) -> Result<Option<f64>, Refused> {
     if limit.is_nan() || limit <= 0.0 {
         return Err(invalid(format!("Quota {key} must be greater than 0")));
     }
-    let (most, kind) = match quota {
+    let (max, kind) = match quota {
         Quota::Produce | Quota::Fetch => (i64::MAX as f64, "a LONG"),
         Quota::Requests | Quota::Partitions => (f64::MAX, "a DOUBLE"),
         Quota::Connections => (f64::from(i32::MAX), "an INT"),
     };
-    if limit > most {
+    if limit > max {
         return Err(invalid(format!(
             "Proposed value for {key} is too large for {kind}."
         )));
@@ -206,9 +210,9 @@ mod tests {
     type Parts<'a> = &'a [(&'a str, Option<&'a str>)];
 
     fn entry(parts: Parts<'_>, ops: &[(&str, Option<f64>)]) -> EntryData {
-        let parts = parts.iter().map(|(name, whose)| {
+        let parts = parts.iter().map(|(name, entity_name)| {
             let part = EntityData::default().with_entity_type(text(*name));
-            part.with_entity_name(whose.map(text))
+            part.with_entity_name(entity_name.map(text))
         });
         let ops = ops.iter().map(|(key, limit)| {
             OpData::default()
@@ -222,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn valid_changes_are_made_beside_others() {
+    fn valid_changes_apply_alongside_invalid_ones() {
         let entries = [
             entry(
                 &[(USER, Some("ann")), (CLIENT, None)],
@@ -246,8 +250,8 @@ mod tests {
             .collect();
         assert_eq!(counts, [Some(2), None, Some(1), None]);
         let ann = Entity {
-            user: Some(Whose::Of("ann".to_owned())),
-            client: Some(Whose::Default),
+            user: Some(EntityName::Named("ann".to_owned())),
+            client: Some(EntityName::Default),
             address: None,
         };
         let expected = vec![
@@ -258,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_ones_are_refused_in_kafkas_words() {
+    fn invalid_changes_are_rejected_with_kafkas_messages() {
         let ann: Parts<'_> = &[(USER, Some("ann"))];
         let home: Parts<'_> = &[(ADDRESS, Some("127.0.0.1"))];
         let bytes = |limit| vec![("producer_byte_rate", Some(limit))];
@@ -303,9 +307,9 @@ mod tests {
                 "Duplicate quota key",
             ),
         ] {
-            let refused = changes(&entry(parts, &ops)).expect_err(part);
-            assert_eq!(refused.error, ResponseError::InvalidRequest);
-            assert!(refused.message.contains(part), "{}", refused.message);
+            let rejection = changes(&entry(parts, &ops)).expect_err(part);
+            assert_eq!(rejection.error, ResponseError::InvalidRequest);
+            assert!(rejection.message.contains(part), "{}", rejection.message);
         }
     }
 }

@@ -4,12 +4,12 @@
 //! restore sends the keys themselves, in a tagged field ([`scram_keys`]).
 
 use crate::acl::Operation;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::cluster::Cluster;
 use crate::controller::changes::propose;
 use crate::metadata::access::tokens::AlterTokens;
 use crate::metadata::access::users::{AlterUsers, Credential, CredentialRecord, ScramHash};
-use crate::metadata::command::{Command, Refusal, Reply};
+use crate::metadata::command::{Command, Rejection, Reply};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::repeated::take_repeated;
 use crate::protocols::kafka::wire::layout::{
@@ -45,7 +45,7 @@ impl Layout for AlterUserScramCredentialsRequest {
 /// The requested change for one user.
 struct Change {
     user: String,
-    record: Result<CredentialRecord, Refused>,
+    record: Result<CredentialRecord, ApiError>,
 }
 
 pub async fn handle(
@@ -53,17 +53,17 @@ pub async fn handle(
     request: AlterUserScramCredentialsRequest,
     _version: i16,
 ) -> AlterUserScramCredentialsResponse {
-    let permitted = context.demand_of_cluster(Operation::Alter);
+    let permitted = context.authorize_cluster(Operation::Alter);
     let results = match permitted {
-        Err(refused) => {
+        Err(rejection) => {
             let deleted = request.deletions.iter().map(|d| &*d.name);
             let set = request.upsertions.iter().map(|u| &*u.name);
-            all_refused(deleted.chain(set), &refused)
+            reject_all(deleted.chain(set), &rejection)
         }
         Ok(()) => {
             // Deriving keys is expensive, so do it only after authorization.
             let mut changes = read(&request);
-            let mut results = take_refused(&mut changes);
+            let mut results = take_invalid(&mut changes);
             results.extend(apply(context, changes).await);
             results
         }
@@ -83,7 +83,7 @@ fn read(request: &AlterUserScramCredentialsRequest) -> Vec<Change> {
     deletions.chain(upsertions).collect()
 }
 
-fn to_remove(deletion: &ScramCredentialDeletion) -> Result<CredentialRecord, Refused> {
+fn to_remove(deletion: &ScramCredentialDeletion) -> Result<CredentialRecord, ApiError> {
     Ok(CredentialRecord {
         hash: check(&deletion.name, deletion.mechanism)? as i32,
         user: deletion.name.to_string(),
@@ -91,9 +91,9 @@ fn to_remove(deletion: &ScramCredentialDeletion) -> Result<CredentialRecord, Ref
     })
 }
 
-fn to_set(upsertion: &ScramCredentialUpsertion) -> Result<CredentialRecord, Refused> {
+fn to_set(upsertion: &ScramCredentialUpsertion) -> Result<CredentialRecord, ApiError> {
     let hash = check(&upsertion.name, upsertion.mechanism)?;
-    let unacceptable = |why| Refused::new(ResponseError::UnacceptableCredential, why);
+    let unacceptable = |reason| ApiError::new(ResponseError::UnacceptableCredential, reason);
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     if iterations < *ITERATIONS.start() {
         return Err(unacceptable("Too few iterations"));
@@ -113,7 +113,7 @@ fn to_set(upsertion: &ScramCredentialUpsertion) -> Result<CredentialRecord, Refu
         }
     } else if upsertion.salted_password.len() == key_bytes {
         let salt = upsertion.salt.to_vec();
-        credential::of_salted(&upsertion.salted_password, salt, iterations, hash)
+        credential::from_salted(&upsertion.salted_password, salt, iterations, hash)
     } else {
         return Err(unacceptable(
             "The salted password does not match the SCRAM mechanism",
@@ -129,32 +129,35 @@ fn to_set(upsertion: &ScramCredentialUpsertion) -> Result<CredentialRecord, Refu
     })
 }
 
-fn check(user: &str, mechanism: i8) -> Result<ScramHash, Refused> {
+fn check(user: &str, mechanism: i8) -> Result<ScramHash, ApiError> {
     if user.is_empty() {
-        let why = "Username must not be empty";
-        return Err(Refused::new(ResponseError::UnacceptableCredential, why));
+        let reason = "Username must not be empty";
+        return Err(ApiError::new(ResponseError::UnacceptableCredential, reason));
     }
     match ScramHash::try_from(i32::from(mechanism)) {
         Ok(hash) if hash != ScramHash::Unknown => Ok(hash),
         _ => {
-            let why = "Unknown SCRAM mechanism";
-            Err(Refused::new(ResponseError::UnsupportedSaslMechanism, why))
+            let reason = "Unknown SCRAM mechanism";
+            Err(ApiError::new(
+                ResponseError::UnsupportedSaslMechanism,
+                reason,
+            ))
         }
     }
 }
 
 /// Removes the changes that are invalid regardless of which users exist, and returns their errors.
-fn take_refused(changes: &mut Vec<Change>) -> Vec<AlterUserScramCredentialsResult> {
+fn take_invalid(changes: &mut Vec<Change>) -> Vec<AlterUserScramCredentialsResult> {
     let repeated = take_repeated(changes, |change| change.user.clone());
-    let twice = Refused::new(
+    let twice = ApiError::new(
         ResponseError::DuplicateResource,
         "A user credential cannot be altered twice in the same request",
     );
-    let mut results = all_refused(users(&repeated), &twice);
+    let mut results = reject_all(users(&repeated), &twice);
     changes.retain(|change| match &change.record {
         Ok(_) => true,
-        Err(refused) => {
-            results.push(result(&change.user, Some(refused)));
+        Err(rejection) => {
+            results.push(result(&change.user, Some(rejection)));
             false
         }
     });
@@ -173,37 +176,37 @@ async fn apply(
         .filter_map(|c| c.record.as_ref().ok().cloned());
     let command = AlterUsers {
         changes: records.collect(),
-        first: false,
+        bootstrap: false,
     };
     // Use a separate task, because a user that deletes itself loses this request's connection.
     let altered = tokio::spawn(alter(context.broker.cluster.clone(), command)).await;
     let failed = |_| {
-        Refused::new(
+        ApiError::new(
             ResponseError::UnknownServerError,
             "The change was interrupted.",
         )
     };
     let reply = match altered.map_err(failed).flatten() {
         Ok(reply) => reply,
-        Err(refused) => return all_refused(users(&changes), &refused),
+        Err(rejection) => return reject_all(users(&changes), &rejection),
     };
     let outcomes = reply.outcomes.into_iter().map(|outcome| {
-        let is_refused = outcome.refusal() != Refusal::None;
-        is_refused.then(|| Refused::new(ResponseError::ResourceNotFound, outcome.message))
+        let is_rejected = outcome.refusal() != Rejection::None;
+        is_rejected.then(|| ApiError::new(ResponseError::ResourceNotFound, outcome.message))
     });
     let each = changes.iter().zip(outcomes);
-    each.map(|(change, refused)| result(&change.user, refused.as_ref()))
+    each.map(|(change, rejection)| result(&change.user, rejection.as_ref()))
         .collect()
 }
 
 /// Commits the changes, then removes the delegation tokens of the users that they removed. A token
 /// would let a removed user connect again.
-async fn alter(cluster: Arc<Cluster>, command: AlterUsers) -> Result<Reply, Refused> {
+async fn alter(cluster: Arc<Cluster>, command: AlterUsers) -> Result<Reply, ApiError> {
     let names: Vec<String> = command.changes.iter().map(|c| c.user.clone()).collect();
     let reply = propose(&cluster, Command::AlterUsers(command)).await?;
     let image = cluster.metadata.load_full();
     let each = names.iter().zip(&reply.outcomes);
-    let changed = each.filter(|(_, outcome)| outcome.refusal() == Refusal::None);
+    let changed = each.filter(|(_, outcome)| outcome.refusal() == Rejection::None);
     let changed = changed.map(|(name, _)| name);
     let removed: BTreeSet<&String> = changed
         .filter(|name| !image.access.users.contains_key(*name))
@@ -215,15 +218,15 @@ async fn alter(cluster: Arc<Cluster>, command: AlterUsers) -> Result<Reply, Refu
         ..AlterTokens::default()
     };
     if !command.remove.is_empty()
-        && let Err(refused) = propose(&cluster, Command::AlterTokens(command)).await
+        && let Err(rejection) = propose(&cluster, Command::AlterTokens(command)).await
     {
         // Not a retriable error: a retry would find no user, and leave the tokens.
         let message = format!(
             "The credentials were changed, but the delegation tokens of removed users may still be \
              valid; expire them. {}",
-            refused.message
+            rejection.message
         );
-        return Err(Refused::new(ResponseError::UnknownServerError, message));
+        return Err(ApiError::new(ResponseError::UnknownServerError, message));
     }
     Ok(reply)
 }
@@ -233,20 +236,20 @@ fn users(changes: &[Change]) -> impl Iterator<Item = &str> {
 }
 
 /// Returns one error per user, as in Kafka.
-fn all_refused<'a>(
+fn reject_all<'a>(
     users: impl Iterator<Item = &'a str>,
-    refused: &Refused,
+    rejection: &ApiError,
 ) -> Vec<AlterUserScramCredentialsResult> {
     let users: BTreeSet<&str> = users.collect();
     let each = users.into_iter();
-    each.map(|user| result(user, Some(refused))).collect()
+    each.map(|user| result(user, Some(rejection))).collect()
 }
 
-fn result(user: &str, refused: Option<&Refused>) -> AlterUserScramCredentialsResult {
+fn result(user: &str, rejection: Option<&ApiError>) -> AlterUserScramCredentialsResult {
     AlterUserScramCredentialsResult::default()
         .with_user(text(user))
-        .with_error_code(refused.map_or(0, |refused| refused.error.code()))
-        .with_error_message(refused.map(|refused| text(refused.message.clone())))
+        .with_error_code(rejection.map_or(0, |rejection| rejection.error.code()))
+        .with_error_message(rejection.map(|rejection| text(rejection.message.clone())))
 }
 
 #[cfg(test)]
@@ -262,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_by_user() {
+    fn invalid_changes_are_rejected_per_user() {
         let deletion = ScramCredentialDeletion::default().with_name(text("both"));
         let request = AlterUserScramCredentialsRequest::default()
             .with_deletions(vec![deletion.with_mechanism(1)])
@@ -276,8 +279,8 @@ mod tests {
                 set("good", 2, 16384, 64),
             ]);
         let mut changes = read(&request);
-        let refused = take_refused(&mut changes);
-        let codes: Vec<_> = refused.iter().map(|r| (&*r.user, r.error_code)).collect();
+        let rejection = take_invalid(&mut changes);
+        let codes: Vec<_> = rejection.iter().map(|r| (&*r.user, r.error_code)).collect();
         assert_eq!(
             codes,
             [

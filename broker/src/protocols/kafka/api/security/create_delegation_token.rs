@@ -1,6 +1,8 @@
 //! CreateDelegationToken (versions 1 to 3): creates a token for the client or for another user.
 
-use super::delegation_tokens::{NO_TIME, USER, change, may_ask, of_requester, secret};
+use super::delegation_tokens::{
+    NO_TIME, USER, change, check_request_allowed, requester_field, secret,
+};
 use crate::acl::{Operation, ResourceType};
 use crate::metadata::access::tokens::{AlterTokens, TokenRecord};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -45,13 +47,13 @@ pub async fn handle(
     let response = CreateDelegationTokenResponse::default()
         .with_principal_type(text(kind))
         .with_principal_name(text(owner))
-        .with_token_requester_principal_type(of_requester(version, USER))
-        .with_token_requester_principal_name(of_requester(version, requester));
+        .with_token_requester_principal_type(requester_field(version, USER))
+        .with_token_requester_principal_name(requester_field(version, requester));
     match create(context, &request, (kind, owner)).await {
         Ok((token, hmac)) => response
             .with_issue_timestamp_ms(token.issued_at)
             .with_expiry_timestamp_ms(token.expires_at)
-            .with_max_timestamp_ms(token.ends_at)
+            .with_max_timestamp_ms(token.max_expires_at)
             .with_token_id(text(token.id))
             .with_hmac(hmac.into()),
         Err(error) => response
@@ -68,10 +70,10 @@ async fn create(
     request: &CreateDelegationTokenRequest,
     (kind, owner): (&str, &str),
 ) -> Result<(TokenRecord, Vec<u8>), ResponseError> {
-    may_ask(context)?;
+    check_request_allowed(context)?;
     let named = format!("{kind}:{owner}");
     let is_own = named == context.session.principal.as_text();
-    if !is_own && !context.may(Operation::CreateTokens, ResourceType::User, &named) {
+    if !is_own && !context.is_authorized(Operation::CreateTokens, ResourceType::User, &named) {
         return Err(ResponseError::DelegationTokenAuthorizationFailed);
     }
     let mut kinds = request.renewers.iter().map(|r| &*r.principal_type);
@@ -87,7 +89,7 @@ async fn create(
         _ => fixed.delegation_token_max_lifetime_ms,
     };
     let now = now_ms();
-    let ends_at = now.saturating_add(lifetime_ms);
+    let max_expires_at = now.saturating_add(lifetime_ms);
     let renewed_by = now.saturating_add(fixed.delegation_token_expiry_time_ms);
     let renewers = request.renewers.iter();
     let token = TokenRecord {
@@ -96,11 +98,11 @@ async fn create(
         requester: context.session.principal.name().to_owned(),
         renewers: renewers.map(|r| r.principal_name.to_string()).collect(),
         issued_at: now,
-        expires_at: ends_at.min(renewed_by),
-        ends_at,
+        expires_at: max_expires_at.min(renewed_by),
+        max_expires_at,
     };
     let image = context.broker.cluster.metadata.load_full();
-    if !has_room(&image.access.tokens, &token) {
+    if !is_within_limit(&image.access.tokens, &token) {
         return Err(ResponseError::PolicyViolation);
     }
     let hmac = tokens::hmac_of(secret, &token.id);
@@ -113,7 +115,7 @@ async fn create(
 }
 
 /// Whether the requester of `new` stays within the size limit.
-fn has_room(tokens: &BTreeMap<String, TokenRecord>, new: &TokenRecord) -> bool {
+fn is_within_limit(tokens: &BTreeMap<String, TokenRecord>, new: &TokenRecord) -> bool {
     let of_requester = tokens.values().filter(|t| t.requester == new.requester);
     let bytes: usize = of_requester.map(TokenRecord::encoded_len).sum();
     bytes + new.encoded_len() <= BYTES_MAX
@@ -124,18 +126,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tokens_of_one_user_take_no_more_than_their_share() {
+    fn the_tokens_of_one_user_are_limited_in_size() {
         let token = |id: &str, requester: &str, renewers| TokenRecord {
             id: id.to_owned(),
             requester: requester.to_owned(),
             renewers: vec!["r".repeat(1 << 20); renewers],
             ..TokenRecord::default()
         };
-        let there = ["a", "b"].map(|id| (id.to_owned(), token(id, "ann", 1)));
-        let there = BTreeMap::from(there);
-        assert!(has_room(&there, &token("c", "ann", 1)));
-        assert!(!has_room(&there, &token("c", "ann", 2)));
-        assert!(has_room(&there, &token("c", "bob", 3)));
-        assert!(!has_room(&there, &token("c", "bob", 4)));
+        let existing = ["a", "b"].map(|id| (id.to_owned(), token(id, "ann", 1)));
+        let existing = BTreeMap::from(existing);
+        assert!(is_within_limit(&existing, &token("c", "ann", 1)));
+        assert!(!is_within_limit(&existing, &token("c", "ann", 2)));
+        assert!(is_within_limit(&existing, &token("c", "bob", 3)));
+        assert!(!is_within_limit(&existing, &token("c", "bob", 4)));
     }
 }

@@ -1,9 +1,9 @@
 //! Code shared by the delegation token APIs (KIP-48).
 
 use crate::acl::Principal;
-use crate::controller::changes::{CATCH_UP_LIMIT, propose};
+use crate::controller::changes::{CATCH_UP_TIMEOUT, propose};
 use crate::metadata::access::tokens::{AlterTokens, TokenRecord};
-use crate::metadata::command::{Command, Refusal};
+use crate::metadata::command::{Command, Rejection};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::text::text;
 use crate::security::tokens;
@@ -18,7 +18,7 @@ pub const NO_TIME: i64 = -1;
 const FIRST_WITH_REQUESTER: i16 = 3;
 
 /// A field about the token's requester, which older versions do not have (KIP-373).
-pub fn of_requester(version: i16, value: &str) -> StrBytes {
+pub fn requester_field(version: i16, value: &str) -> StrBytes {
     match version {
         FIRST_WITH_REQUESTER.. => text(value),
         _ => StrBytes::default(),
@@ -32,7 +32,7 @@ pub fn of_requester(version: i16, value: &str) -> StrBytes {
 /// # Errors
 /// Fails if the client may not use tokens, or no secret is configured.
 pub fn secret(context: &RequestContext) -> Result<&str, ResponseError> {
-    may_ask(context)?;
+    check_request_allowed(context)?;
     let fixed = &context.broker.cluster.config.fixed;
     match fixed.delegation_token_secret_key.reveal() {
         "" => Err(ResponseError::DelegationTokenAuthDisabled),
@@ -44,10 +44,10 @@ pub fn secret(context: &RequestContext) -> Result<&str, ResponseError> {
 ///
 /// # Errors
 /// Fails if the client is anonymous or authenticated with a token.
-pub fn may_ask(context: &RequestContext) -> Result<(), ResponseError> {
+pub fn check_request_allowed(context: &RequestContext) -> Result<(), ResponseError> {
     let session = &context.session;
-    let is_somebody = session.principal != Principal::anonymous();
-    match is_somebody && !session.is_by_token() {
+    let is_authenticated = session.principal != Principal::anonymous();
+    match is_authenticated && !session.is_by_token() {
         true => Ok(()),
         false => Err(ResponseError::DelegationTokenRequestNotAllowed),
     }
@@ -60,13 +60,13 @@ pub fn may_ask(context: &RequestContext) -> Result<(), ResponseError> {
 pub async fn find(context: &RequestContext, hmac: &[u8]) -> Result<TokenRecord, ResponseError> {
     let secret = secret(context)?;
     let cluster = &context.broker.cluster;
-    let look = || tokens::of_hmac(secret, &cluster.metadata.load(), hmac);
-    if let Some(found) = look() {
+    let lookup = || tokens::find_by_hmac(secret, &cluster.metadata.load(), hmac);
+    if let Some(found) = lookup() {
         return Ok(found);
     }
-    let caught_up = cluster.node.catch_up_with_metadata(CATCH_UP_LIMIT).await;
+    let caught_up = cluster.node.catch_up_with_metadata(CATCH_UP_TIMEOUT).await;
     caught_up.map_err(|_| ResponseError::NotController)?;
-    look().ok_or(ResponseError::DelegationTokenNotFound)
+    lookup().ok_or(ResponseError::DelegationTokenNotFound)
 }
 
 /// Checks that the client may change a token.
@@ -85,7 +85,7 @@ pub fn check_renewer(context: &RequestContext, token: &TokenRecord) -> Result<()
 ///
 /// # Errors
 /// DELEGATION_TOKEN_EXPIRED if it has.
-pub fn check_time(token: &TokenRecord) -> Result<(), ResponseError> {
+pub fn check_not_expired(token: &TokenRecord) -> Result<(), ResponseError> {
     match token.expires_at > now_ms() {
         true => Ok(()),
         false => Err(ResponseError::DelegationTokenExpired),
@@ -98,9 +98,9 @@ pub fn check_time(token: &TokenRecord) -> Result<(), ResponseError> {
 /// Fails if a token no longer exists, or the metadata cannot be changed.
 pub async fn change(context: &RequestContext, change: AlterTokens) -> Result<(), ResponseError> {
     let changed = propose(&context.broker.cluster, Command::AlterTokens(change)).await;
-    let reply = changed.map_err(|refused| refused.error)?;
+    let reply = changed.map_err(|rejection| rejection.error)?;
     let mut outcomes = reply.outcomes.iter();
-    match outcomes.all(|outcome| outcome.refusal() == Refusal::None) {
+    match outcomes.all(|outcome| outcome.refusal() == Rejection::None) {
         true => Ok(()),
         false => Err(ResponseError::DelegationTokenNotFound),
     }

@@ -1,9 +1,9 @@
 //! DeleteAcls (versions 1 to 3): deletes the ACLs that match the filters, and lists them.
 
 use super::acls::{ACL, check_enabled, filter, pattern_type, permission_type};
-use crate::acl::{Operation, Rule};
-use crate::api_error::Refused;
-use crate::controller::changes::CATCH_UP_LIMIT;
+use crate::acl::{AclBinding, Operation};
+use crate::api_error::ApiError;
+use crate::controller::changes::CATCH_UP_TIMEOUT;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::ResponseSize;
 use crate::protocols::kafka::wire::layout::{Layout, Shape, shape, structs};
@@ -27,44 +27,45 @@ pub async fn handle(
 ) -> DeleteAclsResponse {
     let deleted = match delete(context, &request.filters).await {
         Ok(deleted) => deleted,
-        Err(refused) => vec![Err(refused); request.filters.len()],
+        Err(rejection) => vec![Err(rejection); request.filters.len()],
     };
     let results = deleted.into_iter().map(|deleted| match deleted {
-        Ok(rules) => DeleteAclsFilterResult::default()
+        Ok(acls) => DeleteAclsFilterResult::default()
             .with_error_message(None)
-            .with_matching_acls(rules.into_iter().map(matching).collect()),
-        Err(refused) => DeleteAclsFilterResult::default()
-            .with_error_code(refused.error.code())
-            .with_error_message(Some(text(refused.message))),
+            .with_matching_acls(acls.into_iter().map(matching).collect()),
+        Err(rejection) => DeleteAclsFilterResult::default()
+            .with_error_code(rejection.error.code())
+            .with_error_message(Some(text(rejection.message))),
     });
     DeleteAclsResponse::default().with_filter_results(results.collect())
 }
 
-type Deleted = Vec<(Arc<Rule>, Result<(), Refused>)>;
+type Deleted = Vec<(Arc<AclBinding>, Result<(), ApiError>)>;
 
 /// Returns the ACLs that each filter matched, with the result of deleting each.
 async fn delete(
     context: &RequestContext,
-    asked: &[DeleteAclsFilter],
-) -> Result<Vec<Result<Deleted, Refused>>, Refused> {
-    context.demand_of_cluster(Operation::Alter)?;
+    requested: &[DeleteAclsFilter],
+) -> Result<Vec<Result<Deleted, ApiError>>, ApiError> {
+    context.authorize_cluster(Operation::Alter)?;
     check_enabled(context, "No Authorizer is configured.")?;
     let cluster = &context.broker.cluster;
-    let current = cluster.node.catch_up_with_metadata(CATCH_UP_LIMIT).await;
+    let current = cluster.node.catch_up_with_metadata(CATCH_UP_TIMEOUT).await;
     current.map_err(|_| {
         let message = "The controller could not be reached to list the current ACLs; try again.";
-        Refused::new(ResponseError::NotController, message)
+        ApiError::new(ResponseError::NotController, message)
     })?;
-    let known = cluster.metadata.load().access.rules.clone();
+    let known = cluster.metadata.load().access.acls.clone();
     // Each filter's matches are listed, so overlapping filters multiply the response.
     let mut size = ResponseSize::new(context);
-    let mut found: Vec<Result<Vec<Arc<Rule>>, Refused>> = Vec::with_capacity(asked.len());
-    for asked in asked {
-        let matches = filter(asked).map(|filter| filter.among(&known));
-        let bytes = matches.iter().flatten().map(|rule| encoded_size(rule));
+    let mut found: Vec<Result<Vec<Arc<AclBinding>>, ApiError>> =
+        Vec::with_capacity(requested.len());
+    for requested in requested {
+        let matches = filter(requested).map(|filter| filter.select(&known));
+        let bytes = matches.iter().flatten().map(|acl| encoded_size(acl));
         size.add(bytes.sum()).map_err(|_| {
             let message = "The filters match too many ACLs for one request.";
-            Refused::new(ResponseError::InvalidRequest, message)
+            ApiError::new(ResponseError::InvalidRequest, message)
         })?;
         found.push(matches);
     }
@@ -73,30 +74,30 @@ async fn delete(
     let each = found.into_iter().map(|found| {
         let found = found?.into_iter();
         // Omit ACLs that a concurrent request has already deleted.
-        let own = found.filter_map(|rule| Some((rule.clone(), removed.get(&rule)?.clone())));
+        let own = found.filter_map(|acl| Some((acl.clone(), removed.get(&acl)?.clone())));
         Ok(own.collect())
     });
     Ok(each.collect())
 }
 
 /// An upper bound on the size of [`matching`] in the response.
-fn encoded_size(rule: &Rule) -> usize {
-    16 + rule.pattern.name().len() + rule.principal.len() + rule.host.len()
+fn encoded_size(acl: &AclBinding) -> usize {
+    16 + acl.pattern.name().len() + acl.principal.len() + acl.host.len()
 }
 
-fn matching((rule, removed): (Arc<Rule>, Result<(), Refused>)) -> DeleteAclsMatchingAcl {
+fn matching((acl, removed): (Arc<AclBinding>, Result<(), ApiError>)) -> DeleteAclsMatchingAcl {
     let matching = DeleteAclsMatchingAcl::default()
-        .with_resource_type(rule.resource.number())
-        .with_resource_name(text(rule.pattern.name()))
-        .with_pattern_type(pattern_type(&rule.pattern))
-        .with_principal(text(&rule.principal))
-        .with_host(text(&rule.host))
-        .with_operation(rule.operation.number())
-        .with_permission_type(permission_type(rule.denies));
+        .with_resource_type(acl.resource.number())
+        .with_resource_name(text(acl.pattern.name()))
+        .with_pattern_type(pattern_type(&acl.pattern))
+        .with_principal(text(&acl.principal))
+        .with_host(text(&acl.host))
+        .with_operation(acl.operation.number())
+        .with_permission_type(permission_type(acl.denies));
     match removed {
         Ok(()) => matching.with_error_message(None),
-        Err(refused) => matching
-            .with_error_code(refused.error.code())
-            .with_error_message(Some(text(refused.message))),
+        Err(rejection) => matching
+            .with_error_code(rejection.error.code())
+            .with_error_message(Some(text(rejection.message))),
     }
 }

@@ -1,9 +1,9 @@
 //! DescribeAcls (versions 1 to 3): lists the ACLs that match a filter.
 
 use super::acls::{ACL, check_enabled, filter, pattern_type, permission_type};
-use crate::acl::{Operation, Rule};
-use crate::api_error::Refused;
-use crate::controller::changes::CATCH_UP_LIMIT;
+use crate::acl::{AclBinding, Operation};
+use crate::api_error::ApiError;
+use crate::controller::changes::CATCH_UP_TIMEOUT;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
@@ -23,20 +23,20 @@ pub async fn handle(
 ) -> DescribeAclsResponse {
     let response = DescribeAclsResponse::default();
     match find(context, request).await {
-        Ok(rules) => response
+        Ok(acls) => response
             .with_error_message(None)
-            .with_resources(by_resource(&rules)),
-        Err(refused) => response
-            .with_error_code(refused.error.code())
-            .with_error_message(Some(text(refused.message))),
+            .with_resources(by_resource(&acls)),
+        Err(rejection) => response
+            .with_error_code(rejection.error.code())
+            .with_error_message(Some(text(rejection.message))),
     }
 }
 
 async fn find(
     context: &RequestContext,
     request: DescribeAclsRequest,
-) -> Result<Vec<Arc<Rule>>, Refused> {
-    context.demand_of_cluster(Operation::Describe)?;
+) -> Result<Vec<Arc<AclBinding>>, ApiError> {
+    context.authorize_cluster(Operation::Describe)?;
     check_enabled(context, "No Authorizer is configured on the broker")?;
     let filter = filter(
         &DeleteAclsFilter::default()
@@ -51,24 +51,24 @@ async fn find(
     let cluster = &context.broker.cluster;
     // Catch up first, because tools list the ACLs that they have just changed, possibly at another
     // broker. Without a metadata leader, nothing can have changed.
-    let _ = cluster.node.catch_up_with_metadata(CATCH_UP_LIMIT).await;
-    Ok(filter.among(&cluster.metadata.load().access.rules))
+    let _ = cluster.node.catch_up_with_metadata(CATCH_UP_TIMEOUT).await;
+    Ok(filter.select(&cluster.metadata.load().access.acls))
 }
 
 /// Groups ACLs by resource. They are already sorted by it.
-fn by_resource(rules: &[Arc<Rule>]) -> Vec<DescribeAclsResource> {
-    let place = |rule: &Arc<Rule>| (rule.resource, rule.pattern.clone());
-    let each = rules.chunk_by(|one, other| place(one) == place(other));
-    let each = each.filter_map(|of_one| {
-        let Rule {
+fn by_resource(acls: &[Arc<AclBinding>]) -> Vec<DescribeAclsResource> {
+    let resource_key = |acl: &Arc<AclBinding>| (acl.resource, acl.pattern.clone());
+    let each = acls.chunk_by(|one, other| resource_key(one) == resource_key(other));
+    let each = each.filter_map(|resource_acls| {
+        let AclBinding {
             resource, pattern, ..
-        } = &**of_one.first()?;
-        let acls = of_one.iter().map(|rule| {
+        } = &**resource_acls.first()?;
+        let acls = resource_acls.iter().map(|acl| {
             AclDescription::default()
-                .with_principal(text(&rule.principal))
-                .with_host(text(&rule.host))
-                .with_operation(rule.operation.number())
-                .with_permission_type(permission_type(rule.denies))
+                .with_principal(text(&acl.principal))
+                .with_host(text(&acl.host))
+                .with_operation(acl.operation.number())
+                .with_permission_type(permission_type(acl.denies))
         });
         let described = DescribeAclsResource::default()
             .with_resource_type(resource.number())

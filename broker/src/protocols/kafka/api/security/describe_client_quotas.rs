@@ -2,8 +2,8 @@
 
 use super::quota_entities::{ADDRESS, part, parts};
 use crate::acl::Operation;
-use crate::api_error::Refused;
-use crate::metadata::access::quotas::{Entity, Quotas, Whose};
+use crate::api_error::ApiError;
+use crate::metadata::access::quotas::{Entity, EntityName, Quotas};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BOOL, INT8, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
@@ -28,37 +28,37 @@ pub async fn handle(
     _version: i16,
 ) -> DescribeClientQuotasResponse {
     let image = context.broker.cluster.metadata.load();
-    let allowed = context.demand_of_cluster(Operation::DescribeConfigs);
+    let allowed = context.authorize_cluster(Operation::DescribeConfigs);
     let found = allowed.and_then(|()| find(&image.access.quotas, &request));
     let response = DescribeClientQuotasResponse::default();
     match found {
         Ok(entries) => response
             .with_error_message(None)
             .with_entries(Some(entries)),
-        Err(refused) => response
-            .with_error_code(refused.error.code())
-            .with_error_message(Some(text(refused.message)))
+        Err(rejection) => response
+            .with_error_code(rejection.error.code())
+            .with_error_message(Some(text(rejection.message)))
             .with_entries(None),
     }
 }
 
 /// A filter component that entities must match.
-struct Wanted<'a> {
+struct ComponentFilter<'a> {
     name: &'a str,
     /// `None` matches any name.
-    whose: Option<Whose>,
+    entity_name: Option<EntityName>,
 }
 
-impl Wanted<'_> {
-    fn of(component: &ComponentData) -> Result<Wanted<'_>, Refused> {
+impl ComponentFilter<'_> {
+    fn of(component: &ComponentData) -> Result<ComponentFilter<'_>, ApiError> {
         let named = component._match.as_ref();
-        let whose = match (component.match_type, named) {
-            (EXACT, Some(name)) => Some(Whose::Of(name.to_string())),
+        let entity_name = match (component.match_type, named) {
+            (EXACT, Some(name)) => Some(EntityName::Named(name.to_string())),
             (EXACT, None) => {
                 let reason = "Request specified MATCH_TYPE_EXACT, but set match string to null.";
                 return Err(invalid(reason));
             }
-            (DEFAULT, None) => Some(Whose::Default),
+            (DEFAULT, None) => Some(EntityName::Default),
             (SPECIFIED, None) => None,
             (kind @ (DEFAULT | SPECIFIED), Some(_)) => {
                 let kind = if kind == DEFAULT {
@@ -72,56 +72,71 @@ impl Wanted<'_> {
             }
             (other, _) => return Err(invalid(format!("Unknown match type {other}"))),
         };
-        Ok(Wanted {
+        Ok(ComponentFilter {
             name: &component.entity_type,
-            whose,
+            entity_name,
         })
     }
 
-    fn fits(&self, entity: &Entity) -> bool {
+    fn matches(&self, entity: &Entity) -> bool {
         let part = part(entity, self.name).and_then(Option::as_ref);
-        part.is_some_and(|part| self.whose.as_ref().is_none_or(|whose| whose == part))
+        part.is_some_and(|part| {
+            self.entity_name
+                .as_ref()
+                .is_none_or(|entity_name| entity_name == part)
+        })
     }
 }
 
-fn invalid(reason: impl Into<String>) -> Refused {
-    Refused::new(ResponseError::InvalidRequest, reason)
+fn invalid(reason: impl Into<String>) -> ApiError {
+    ApiError::new(ResponseError::InvalidRequest, reason)
 }
 
-fn find(quotas: &Quotas, request: &DescribeClientQuotasRequest) -> Result<Vec<EntryData>, Refused> {
-    let mut wanted: Vec<Wanted<'_>> = Vec::with_capacity(request.components.len());
+fn find(
+    quotas: &Quotas,
+    request: &DescribeClientQuotasRequest,
+) -> Result<Vec<EntryData>, ApiError> {
+    let mut component_filter: Vec<ComponentFilter<'_>> =
+        Vec::with_capacity(request.components.len());
     for component in &request.components {
         let name: &str = &component.entity_type;
         if name.is_empty() {
             return Err(invalid("Invalid empty entity type."));
         }
-        if wanted.iter().any(|earlier| earlier.name == name) {
+        if component_filter.iter().any(|earlier| earlier.name == name) {
             return Err(invalid(format!(
                 "Entity type {name} cannot appear more than once in the filter."
             )));
         }
         if part(&Entity::default(), name).is_none() {
             let reason = format!("Unsupported entity type {name}");
-            return Err(Refused::new(ResponseError::UnsupportedVersion, reason));
+            return Err(ApiError::new(ResponseError::UnsupportedVersion, reason));
         }
-        wanted.push(Wanted::of(component)?);
+        component_filter.push(ComponentFilter::of(component)?);
     }
-    if wanted.len() > 1 && wanted.iter().any(|wanted| wanted.name == ADDRESS) {
+    if component_filter.len() > 1
+        && component_filter
+            .iter()
+            .any(|component_filter| component_filter.name == ADDRESS)
+    {
         return Err(invalid(
             "Invalid entity filter component combination. IP filter component should not be used \
              with user or clientId filter component.",
         ));
     }
-    let fits = |entity: &Entity| {
-        let is_all = !request.strict || parts(entity).count() == wanted.len();
-        is_all && wanted.iter().all(|wanted| wanted.fits(entity))
+    let matches = |entity: &Entity| {
+        let is_all = !request.strict || parts(entity).count() == component_filter.len();
+        is_all
+            && component_filter
+                .iter()
+                .all(|component_filter| component_filter.matches(entity))
     };
-    let found = quotas.iter().filter(|(entity, _)| fits(entity));
+    let found = quotas.iter().filter(|(entity, _)| matches(entity));
     let found = found.map(|(entity, limits)| {
-        let entity = parts(entity).map(|(name, whose)| {
+        let entity = parts(entity).map(|(name, entity_name)| {
             EntityData::default()
                 .with_entity_type(StrBytes::from_static_str(name))
-                .with_entity_name(whose.map(text))
+                .with_entity_name(entity_name.map(text))
         });
         let values = limits.iter().map(|(key, limit)| {
             let value = ValueData::default().with_key(text(key.as_str()));
@@ -139,7 +154,11 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    fn of(user: Option<Whose>, client: Option<Whose>, address: Option<Whose>) -> Entity {
+    fn of(
+        user: Option<EntityName>,
+        client: Option<EntityName>,
+        address: Option<EntityName>,
+    ) -> Entity {
         Entity {
             user,
             client,
@@ -148,9 +167,9 @@ mod tests {
     }
 
     /// The entities that a filter matches, each as `TYPE=NAME` with `*` for the default.
-    fn found(strict: bool, filter: &[(&str, i8, Option<&str>)]) -> Result<Vec<String>, Refused> {
-        let named = |name: &str| Some(Whose::Of(name.to_owned()));
-        let default = || Some(Whose::Default);
+    fn found(strict: bool, filter: &[(&str, i8, Option<&str>)]) -> Result<Vec<String>, ApiError> {
+        let named = |name: &str| Some(EntityName::Named(name.to_owned()));
+        let default = || Some(EntityName::Default);
         let all = [
             of(named("ann"), None, None),
             of(named("ann"), named("app"), None),
@@ -161,11 +180,11 @@ mod tests {
         ];
         let limits = BTreeMap::from([("producer_byte_rate".to_owned(), 5.0)]);
         let quotas = all.into_iter().map(|entity| (entity, limits.clone()));
-        let components = filter.iter().map(|(name, kind, whose)| {
+        let components = filter.iter().map(|(name, kind, entity_name)| {
             ComponentData::default()
                 .with_entity_type(text(*name))
                 .with_match_type(*kind)
-                .with_match(whose.map(text))
+                .with_match(entity_name.map(text))
         });
         let request = DescribeClientQuotasRequest::default()
             .with_components(components.collect())
@@ -173,8 +192,8 @@ mod tests {
         let entries = find(&quotas.collect(), &request)?;
         let shown = entries.iter().map(|entry| {
             let parts = entry.entity.iter().map(|part| {
-                let whose = part.entity_name.as_ref().map_or("*", |name| name);
-                format!("{}={whose}", &*part.entity_type)
+                let entity_name = part.entity_name.as_ref().map_or("*", |name| name);
+                format!("{}={entity_name}", &*part.entity_type)
             });
             parts.collect::<Vec<_>>().join(" ")
         });
@@ -214,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_that_make_no_sense_are_refused() {
+    fn invalid_filters_are_rejected() {
         for (filter, error, part) in [
             (vec![("user", EXACT, None)], 42, "set match string to null"),
             (
@@ -236,9 +255,9 @@ mod tests {
                 "should not be used with user",
             ),
         ] {
-            let refused = found(false, &filter).expect_err("rejected");
-            assert_eq!(refused.error.code(), error, "{refused:?}");
-            assert!(refused.message.contains(part), "{refused:?}");
+            let rejection = found(false, &filter).expect_err("rejected");
+            assert_eq!(rejection.error.code(), error, "{rejection:?}");
+            assert!(rejection.message.contains(part), "{rejection:?}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! DescribeDelegationToken (versions 1 to 3): lists the tokens that the client may describe,
 //! including their HMACs.
 
-use super::delegation_tokens::{USER, of_requester, secret};
+use super::delegation_tokens::{USER, requester_field, secret};
 use crate::acl::{Operation, ResourceType};
 use crate::metadata::access::tokens::TokenRecord;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -32,10 +32,11 @@ pub async fn handle(
     let image = context.broker.cluster.metadata.load();
     let owners = request.owners.as_deref().map(user_names);
     let tokens = image.access.tokens.values();
-    let asked = tokens.filter(|token| is_asked(token, owners.as_ref()));
-    let seen = asked.filter(|token| sees(context, token));
+    let requested = tokens.filter(|token| matches_owners(token, owners.as_ref()));
+    let visible = requested.filter(|token| can_describe(context, token));
     response.with_tokens(
-        seen.map(|token| described(version, secret, token))
+        visible
+            .map(|token| described(version, secret, token))
             .collect(),
     )
 }
@@ -46,7 +47,7 @@ fn user_names(owners: &[DescribeDelegationTokenOwner]) -> HashSet<&str> {
 }
 
 /// Whether one of `owners` is the token's owner, requester or renewer. True if no owners are given.
-fn is_asked(token: &TokenRecord, owners: Option<&HashSet<&str>>) -> bool {
+fn matches_owners(token: &TokenRecord, owners: Option<&HashSet<&str>>) -> bool {
     owners.is_none_or(|owners| users(token).any(|user| owners.contains(user)))
 }
 
@@ -56,15 +57,15 @@ fn users(token: &TokenRecord) -> impl Iterator<Item = &str> {
     all.chain(&token.renewers).map(String::as_str)
 }
 
-fn sees(context: &RequestContext, token: &TokenRecord) -> bool {
+fn can_describe(context: &RequestContext, token: &TokenRecord) -> bool {
     let owner = || format!("{USER}:{}", token.owner);
     users(token).any(|user| user == context.session.principal.name())
-        || context.sees(
+        || context.is_authorized_unaudited(
             Operation::Describe,
             ResourceType::DelegationToken,
             &token.id,
         )
-        || context.sees(Operation::DescribeTokens, ResourceType::User, &owner())
+        || context.is_authorized_unaudited(Operation::DescribeTokens, ResourceType::User, &owner())
 }
 
 fn described(version: i16, secret: &str, token: &TokenRecord) -> DescribedDelegationToken {
@@ -76,11 +77,11 @@ fn described(version: i16, secret: &str, token: &TokenRecord) -> DescribedDelega
     DescribedDelegationToken::default()
         .with_principal_type(text(USER))
         .with_principal_name(text(&token.owner))
-        .with_token_requester_principal_type(of_requester(version, USER))
-        .with_token_requester_principal_name(of_requester(version, &token.requester))
+        .with_token_requester_principal_type(requester_field(version, USER))
+        .with_token_requester_principal_name(requester_field(version, &token.requester))
         .with_issue_timestamp(token.issued_at)
         .with_expiry_timestamp(token.expires_at)
-        .with_max_timestamp(token.ends_at)
+        .with_max_timestamp(token.max_expires_at)
         .with_token_id(text(&token.id))
         .with_hmac(tokens::hmac_of(secret, &token.id).into())
         .with_renewers(renewers.collect())
@@ -91,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_found_by_all_whom_they_concern() {
+    fn tokens_match_their_owner_requester_and_renewers() {
         let token = TokenRecord {
             owner: "ann".to_owned(),
             requester: "bob".to_owned(),
@@ -102,10 +103,10 @@ mod tests {
             let owner = DescribeDelegationTokenOwner::default();
             let owner = owner.with_principal_type(text(kind));
             let owners = [owner.with_principal_name(text(name))];
-            is_asked(&token, Some(&user_names(&owners)))
+            matches_owners(&token, Some(&user_names(&owners)))
         };
         assert!(of(USER, "ann") && of(USER, "bob") && of(USER, "eve"));
         assert!(!of(USER, "joe") && !of("Group", "ann"));
-        assert!(is_asked(&token, None) && !is_asked(&token, Some(&HashSet::new())));
+        assert!(matches_owners(&token, None) && !matches_owners(&token, Some(&HashSet::new())));
     }
 }

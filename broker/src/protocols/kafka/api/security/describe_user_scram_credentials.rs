@@ -2,7 +2,7 @@
 //! With a tagged field, super users also get the keys ([`scram_keys`]).
 
 use crate::acl::Operation;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::audit::Change;
 use crate::metadata::access::users::User;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -29,28 +29,28 @@ pub async fn handle(
     request: DescribeUserScramCredentialsRequest,
     _version: i16,
 ) -> DescribeUserScramCredentialsResponse {
-    let asked = request.users.unwrap_or_default();
-    let asked: Vec<String> = asked.iter().map(|user| user.name.to_string()).collect();
+    let requested = request.users.unwrap_or_default();
+    let requested: Vec<String> = requested.iter().map(|user| user.name.to_string()).collect();
     let response = DescribeUserScramCredentialsResponse::default().with_error_message(None);
     let tag = request.unknown_tagged_fields.get(&scram_keys::TAG);
     let exports = tag.is_some_and(|field| field == scram_keys::EXPORT);
     let authorized = if exports {
         authorize_export(context)
     } else {
-        context.demand_of_cluster(Operation::Describe)
+        context.authorize_cluster(Operation::Describe)
     };
-    if let Err(refused) = authorized {
-        let (code, message) = (refused.error.code(), Some(text(refused.message)));
+    if let Err(rejection) = authorized {
+        let (code, message) = (rejection.error.code(), Some(text(rejection.message)));
         let result = DescribeUserScramCredentialsResult::default()
             .with_error_code(code)
             .with_error_message(message.clone());
         return response
             .with_error_code(code)
             .with_error_message(message)
-            .with_results(vec![result; asked.len()]);
+            .with_results(vec![result; requested.len()]);
     }
     let image = context.broker.cluster.metadata.load();
-    let mut response = response.with_results(describe(&image.access.users, asked));
+    let mut response = response.with_results(describe(&image.access.users, requested));
     if exports {
         add_keys(&mut response.results, &image.access.users);
     }
@@ -61,19 +61,21 @@ pub async fn handle(
 }
 
 /// No ACL permits an export, and it is denied without an authorizer too. Each attempt is audited.
-fn authorize_export(context: &RequestContext) -> Result<(), Refused> {
+fn authorize_export(context: &RequestContext) -> Result<(), ApiError> {
     const DENIED: &str = "only the principals in super.users may export credentials";
     let (broker, session) = (&context.broker, &context.session);
     let is_allowed = broker.access.is_super_user(&session.principal);
     let export = Change {
         resource: "User",
         name: "*".to_owned(),
-        asked: "export SCRAM credentials".to_owned(),
-        refused: (!is_allowed).then(|| DENIED.to_owned()),
+        requested: "export SCRAM credentials".to_owned(),
+        rejection: (!is_allowed).then(|| DENIED.to_owned()),
     };
-    broker.audit.changed(session, context.api.name(), &export);
+    broker
+        .audit
+        .record_change(session, context.api.name(), &export);
     if !is_allowed {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::ClusterAuthorizationFailed,
             DENIED,
         ));
@@ -100,27 +102,28 @@ fn add_keys(results: &mut [DescribeUserScramCredentialsResult], users: &BTreeMap
 /// Describes the requested users, or all users if none are requested.
 fn describe(
     users: &BTreeMap<String, User>,
-    mut asked: Vec<String>,
+    mut requested: Vec<String>,
 ) -> Vec<DescribeUserScramCredentialsResult> {
-    if asked.is_empty() {
+    if requested.is_empty() {
         return users.iter().map(|(name, user)| found(name, user)).collect();
     }
-    let refused = |name: &str, error: ResponseError, why: &str| {
+    let rejection = |name: &str, error: ResponseError, reason: &str| {
         DescribeUserScramCredentialsResult::default()
             .with_user(text(name))
             .with_error_code(error.code())
             .with_error_message(Some(text(format!("{why}: {name}"))))
     };
-    let repeated = take_repeated(&mut asked, String::clone);
+    let repeated = take_repeated(&mut requested, String::clone);
     let repeated = repeated.iter().map(|name| {
-        let why = "Cannot describe SCRAM credentials for the same user twice in a single request";
-        refused(name, ResponseError::DuplicateResource, why)
+        let reason =
+            "Cannot describe SCRAM credentials for the same user twice in a single request";
+        rejection(name, ResponseError::DuplicateResource, reason)
     });
-    let described = asked.iter().map(|name| match users.get(name) {
+    let described = requested.iter().map(|name| match users.get(name) {
         Some(user) => found(name, user),
         None => {
-            let why = "Attempt to describe a user credential that does not exist";
-            refused(name, ResponseError::ResourceNotFound, why)
+            let reason = "Attempt to describe a user credential that does not exist";
+            rejection(name, ResponseError::ResourceNotFound, reason)
         }
     });
     described.chain(repeated).collect()
@@ -144,15 +147,15 @@ mod tests {
     use crate::metadata::access::users::{Credential, ScramHash};
 
     #[test]
-    fn each_user_is_described_or_refused_by_itself() {
+    fn each_user_is_described_or_rejected_individually() {
         let credential = Credential {
             iterations: 4096,
             ..Credential::default()
         };
         let ann = User::from([(ScramHash::Sha512, credential)]);
         let users = BTreeMap::from([("ann".to_owned(), ann.clone()), ("bob".to_owned(), ann)]);
-        let codes = |asked: &[&str]| -> Vec<(String, i16, usize)> {
-            let described = describe(&users, asked.iter().map(|s| (*s).to_owned()).collect());
+        let codes = |requested: &[&str]| -> Vec<(String, i16, usize)> {
+            let described = describe(&users, requested.iter().map(|s| (*s).to_owned()).collect());
             let each = described.iter();
             each.map(|r| (r.user.to_string(), r.error_code, r.credential_infos.len()))
                 .collect()

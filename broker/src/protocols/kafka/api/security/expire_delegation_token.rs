@@ -1,7 +1,7 @@
 //! ExpireDelegationToken (versions 1 and 2): changes a token's expiry time, or expires it
 //! immediately.
 
-use super::delegation_tokens::{NO_TIME, change, check_renewer, check_time, find};
+use super::delegation_tokens::{NO_TIME, change, check_not_expired, check_renewer, find};
 use crate::metadata::access::tokens::{AlterTokens, Renewal};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BYTES, INT64, Layout, Shape, shape};
@@ -45,8 +45,8 @@ async fn expire(
         change(context, removed).await?;
         return Ok(period_ms);
     }
-    check_time(&token)?;
-    let expires_at = now_ms().saturating_add(period_ms).min(token.ends_at);
+    check_not_expired(&token)?;
+    let expires_at = now_ms().saturating_add(period_ms).min(token.max_expires_at);
     let changed = AlterTokens {
         renew: vec![Renewal { id, expires_at }],
         ..AlterTokens::default()

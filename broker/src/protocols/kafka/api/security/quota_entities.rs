@@ -1,6 +1,6 @@
 //! Quota entities in Kafka's terms.
 
-use crate::metadata::access::quotas::{Entity, Whose};
+use crate::metadata::access::quotas::{Entity, EntityName};
 
 /// Kafka's entity types.
 pub const USER: &str = "user";
@@ -8,7 +8,7 @@ pub const CLIENT: &str = "client-id";
 pub const ADDRESS: &str = "ip";
 
 /// The entity's part of this type. `None` if the type is unknown.
-pub fn part<'a>(entity: &'a Entity, name: &str) -> Option<&'a Option<Whose>> {
+pub fn part<'a>(entity: &'a Entity, name: &str) -> Option<&'a Option<EntityName>> {
     Some(match name {
         USER => &entity.user,
         CLIENT => &entity.client,
@@ -24,10 +24,10 @@ pub fn parts(entity: &Entity) -> impl Iterator<Item = (&'static str, Option<&str
         (CLIENT, &entity.client),
         (ADDRESS, &entity.address),
     ];
-    all.into_iter().filter_map(|(name, whose)| {
-        Some(match whose.as_ref()? {
-            Whose::Of(whose) => (name, Some(whose.as_str())),
-            Whose::Default => (name, None),
+    all.into_iter().filter_map(|(name, entity_name)| {
+        Some(match entity_name.as_ref()? {
+            EntityName::Named(entity_name) => (name, Some(entity_name.as_str())),
+            EntityName::Default => (name, None),
         })
     })
 }

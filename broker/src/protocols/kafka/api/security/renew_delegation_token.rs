@@ -1,6 +1,6 @@
 //! RenewDelegationToken (versions 1 and 2): extends a token's validity, up to its maximum lifetime.
 
-use super::delegation_tokens::{NO_TIME, change, check_renewer, check_time, find};
+use super::delegation_tokens::{NO_TIME, change, check_not_expired, check_renewer, find};
 use crate::metadata::access::tokens::{AlterTokens, Renewal};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BYTES, INT64, Layout, Shape, shape};
@@ -32,15 +32,15 @@ async fn renew(
     request: &RenewDelegationTokenRequest,
 ) -> Result<i64, ResponseError> {
     let token = find(context, &request.hmac).await?;
-    check_time(&token)?;
+    check_not_expired(&token)?;
     check_renewer(context, &token)?;
     let fixed = &context.broker.cluster.config.fixed;
-    let usual_ms = fixed.delegation_token_expiry_time_ms;
+    let default_period_ms = fixed.delegation_token_expiry_time_ms;
     let period_ms = match request.renew_period_ms {
-        1.. => request.renew_period_ms.min(usual_ms),
-        _ => usual_ms,
+        1.. => request.renew_period_ms.min(default_period_ms),
+        _ => default_period_ms,
     };
-    let expires_at = now_ms().saturating_add(period_ms).min(token.ends_at);
+    let expires_at = now_ms().saturating_add(period_ms).min(token.max_expires_at);
     let id = token.id;
     let renewed = AlterTokens {
         renew: vec![Renewal { id, expires_at }],

@@ -1,7 +1,7 @@
 //! SaslAuthenticate (versions 0 to 2): carries the SASL exchange after a SaslHandshake.
 
 use crate::protocols::kafka::api::context::RequestContext;
-use crate::protocols::kafka::login::{Heard, hear};
+use crate::protocols::kafka::authentication::{SaslOutcome, process_sasl_message};
 use crate::protocols::kafka::wire::layout::{BYTES, Layout, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
 use kafka_protocol::error::ResponseError;
@@ -18,21 +18,23 @@ pub async fn handle(
     _version: i16,
 ) -> SaslAuthenticateResponse {
     let response = SaslAuthenticateResponse::default().with_error_message(None);
-    let refused = |error: ResponseError, message: String| {
+    let error_response = |error: ResponseError, message: String| {
         let response = SaslAuthenticateResponse::default().with_error_code(error.code());
         response.with_error_message(Some(text(message)))
     };
     let (session, connection) = (&context.session, &context.connection);
-    match hear(&context.broker, session, connection, &request.auth_bytes).await {
-        Heard::Answer(answer) => response.with_auth_bytes(answer.into()),
-        Heard::LoggedIn(answer, lasts) => {
-            let lasts_ms = lasts.as_ref().map_or(0, Duration::as_millis);
-            let lasts_ms = i64::try_from(lasts_ms).unwrap_or(i64::MAX);
-            let response = response.with_auth_bytes(answer.into());
-            response.with_session_lifetime_ms(lasts_ms)
+    match process_sasl_message(&context.broker, session, connection, &request.auth_bytes).await {
+        SaslOutcome::Challenge(token) => response.with_auth_bytes(token.into()),
+        SaslOutcome::Authenticated(token, lifetime) => {
+            let lifetime_ms = lifetime.as_ref().map_or(0, Duration::as_millis);
+            let lifetime_ms = i64::try_from(lifetime_ms).unwrap_or(i64::MAX);
+            let response = response.with_auth_bytes(token.into());
+            response.with_session_lifetime_ms(lifetime_ms)
         }
-        Heard::Refused(told) => refused(ResponseError::SaslAuthenticationFailed, told),
-        Heard::OutOfTurn => refused(
+        SaslOutcome::Rejected(message) => {
+            error_response(ResponseError::SaslAuthenticationFailed, message)
+        }
+        SaslOutcome::Unexpected => error_response(
             ResponseError::IllegalSaslState,
             "SaslAuthenticate request received after successful authentication".to_owned(),
         ),

@@ -1,8 +1,8 @@
 //! SaslHandshake (versions 0 and 1): selects the mechanism for authentication or re-authentication.
 
-use crate::listeners::login::Gate;
+use crate::listeners::authentication::SaslListener;
 use crate::protocols::kafka::api::context::RequestContext;
-use crate::protocols::kafka::login::refuse;
+use crate::protocols::kafka::authentication::reject;
 use crate::protocols::kafka::wire::layout::{Layout, STRING, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
 use kafka_protocol::error::ResponseError;
@@ -23,29 +23,29 @@ pub async fn handle(
 ) -> SaslHandshakeResponse {
     let (broker, session) = (&context.broker, &context.session);
     let response = SaslHandshakeResponse::default();
-    let out_of_turn = ResponseError::IllegalSaslState.code();
-    let (Some(gate), Some(login)) = (&session.listener.login, &session.login) else {
-        return response.with_error_code(out_of_turn);
+    let illegal_state = ResponseError::IllegalSaslState.code();
+    let (Some(sasl), Some(auth)) = (&session.listener.sasl, &session.auth) else {
+        return response.with_error_code(illegal_state);
     };
-    let Some(mechanism) = gate.find(&request.mechanism) else {
+    let Some(mechanism) = sasl.find(&request.mechanism) else {
         let reason = "the mechanism is not in sasl.enabled.mechanisms";
-        refuse(broker, session, ("", &request.mechanism), reason).await;
+        reject(broker, session, ("", &request.mechanism), reason).await;
         let unknown = ResponseError::UnsupportedSaslMechanism.code();
         return response
             .with_error_code(unknown)
-            .with_mechanisms(names(gate));
+            .with_mechanisms(names(sasl));
     };
-    if !login.begin(mechanism, version < FIRST_WITH_REQUESTS) {
-        if login.principal().is_none() {
+    if !auth.begin(mechanism, version < FIRST_WITH_REQUESTS) {
+        if auth.principal().is_none() {
             let reason = "the client sent a second SaslHandshake";
-            refuse(broker, session, ("", mechanism.name()), reason).await;
+            reject(broker, session, ("", mechanism.name()), reason).await;
         }
-        return response.with_error_code(out_of_turn);
+        return response.with_error_code(illegal_state);
     }
-    response.with_mechanisms(names(gate))
+    response.with_mechanisms(names(sasl))
 }
 
-fn names(gate: &Gate) -> Vec<StrBytes> {
-    let all = gate.settings.mechanisms.iter();
+fn names(sasl: &SaslListener) -> Vec<StrBytes> {
+    let all = sasl.settings.mechanisms.iter();
     all.map(|mechanism| text(mechanism.name())).collect()
 }

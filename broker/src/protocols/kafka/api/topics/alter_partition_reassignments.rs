@@ -2,7 +2,7 @@
 //! Responds once the change is committed, without waiting for the data to be copied.
 
 use crate::acl::Operation;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::controller::changes::alter_reassignments;
 use crate::metadata::command::ReassignmentChange;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -34,20 +34,20 @@ pub async fn handle(
     request: AlterPartitionReassignmentsRequest,
     version: i16,
 ) -> AlterPartitionReassignmentsResponse {
-    if let Err(refused) = context.demand_of_cluster(Operation::Alter) {
-        return refuse(request, refused);
+    if let Err(rejection) = context.authorize_cluster(Operation::Alter) {
+        return error_response(request, rejection);
     }
     // Before version 1 the replication factor could always be changed.
-    let factor_may_change = version < 1 || request.allow_replication_factor_change;
+    let allow_factor_change = version < 1 || request.allow_replication_factor_change;
     let mut changes = Vec::new();
     let image = context.broker.cluster.metadata.load_full();
     let mut topics: Vec<ReassignableTopicResponse> = Vec::new();
     // The position of each change's outcome in the response.
-    let mut places = Vec::new();
-    for asked in request.topics {
-        let topic = image.topic(&asked.name);
+    let mut positions = Vec::new();
+    for requested in request.topics {
+        let topic = image.topic(&requested.name);
         let mut partitions = Vec::new();
-        for partition in asked.partitions {
+        for partition in requested.partitions {
             let mut response = ReassignablePartitionResponse::default()
                 .with_partition_index(partition.partition_index)
                 .with_error_message(None);
@@ -67,7 +67,7 @@ pub async fn handle(
                     ));
                 }
                 (Some(topic), target) => {
-                    places.push((topics.len(), partitions.len()));
+                    positions.push((topics.len(), partitions.len()));
                     changes.push(ReassignmentChange {
                         topic_id: topic.id.as_bytes().to_vec(),
                         partition: partition.partition_index,
@@ -77,26 +77,26 @@ pub async fn handle(
             }
             partitions.push(response);
         }
-        let answered = ReassignableTopicResponse::default()
-            .with_name(asked.name)
+        let topic_response = ReassignableTopicResponse::default()
+            .with_name(requested.name)
             .with_partitions(partitions);
-        topics.push(answered);
+        topics.push(topic_response);
     }
     let response = AlterPartitionReassignmentsResponse::default()
-        .with_allow_replication_factor_change(factor_may_change)
+        .with_allow_replication_factor_change(allow_factor_change)
         .with_error_message(None);
     if !changes.is_empty() {
-        match alter_reassignments(&context.broker.cluster, changes, factor_may_change).await {
+        match alter_reassignments(&context.broker.cluster, changes, allow_factor_change).await {
             Ok(outcomes) => {
-                for ((topic, partition), outcome) in places.into_iter().zip(outcomes) {
-                    if let Err(Refused { error, message }) = outcome {
-                        let answer = &mut topics[topic].partitions[partition];
-                        answer.error_code = error.code();
-                        answer.error_message = Some(text(message));
+                for ((topic, partition), outcome) in positions.into_iter().zip(outcomes) {
+                    if let Err(ApiError { error, message }) = outcome {
+                        let partition_response = &mut topics[topic].partitions[partition];
+                        partition_response.error_code = error.code();
+                        partition_response.error_message = Some(text(message));
                     }
                 }
             }
-            Err(Refused { error, message }) => {
+            Err(ApiError { error, message }) => {
                 return response
                     .with_error_code(error.code())
                     .with_error_message(Some(text(message)));
@@ -107,11 +107,11 @@ pub async fn handle(
 }
 
 /// Returns the same error for the request and all its partitions.
-fn refuse(
+fn error_response(
     request: AlterPartitionReassignmentsRequest,
-    refused: Refused,
+    rejection: ApiError,
 ) -> AlterPartitionReassignmentsResponse {
-    let (code, message) = (refused.error.code(), Some(text(refused.message)));
+    let (code, message) = (rejection.error.code(), Some(text(rejection.message)));
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
             ReassignablePartitionResponse::default()

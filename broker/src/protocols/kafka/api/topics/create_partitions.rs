@@ -1,11 +1,11 @@
 //! CreatePartitions (versions 0 to 3).
 
-use super::create_topics::AT_ONCE;
-use super::mutation_quota::charge_new;
+use super::create_topics::CONCURRENT_TOPICS;
+use super::mutation_quota::charge_added_partitions;
 use crate::acl::{Operation, ResourceType};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::controller::changes::{create_partitions, leader_wait_limit};
-use crate::metadata::placement::Ahead;
+use crate::metadata::placement::PlannedReplicas;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::repeated::take_repeated;
 use crate::protocols::kafka::wire::layout::{
@@ -37,28 +37,28 @@ pub async fn handle(
     version: i16,
 ) -> CreatePartitionsResponse {
     let repeated = take_repeated(&mut request.topics, |t| t.name.clone());
-    let refuses = version >= FIRST_WITH_QUOTA_ERROR;
-    let how = (request.validate_only, leader_wait_limit(request.timeout_ms));
+    let strict_quota = version >= FIRST_WITH_QUOTA_ERROR;
+    let options = (request.validate_only, leader_wait_limit(request.timeout_ms));
     let mut results = Vec::with_capacity(request.topics.len() + repeated.len());
-    for some in request.topics.chunks(AT_ONCE) {
-        let ahead = Ahead::default();
+    for chunk in request.topics.chunks(CONCURRENT_TOPICS) {
+        let planned = PlannedReplicas::default();
         // Run concurrently, because each waits for the leaders of its new partitions.
-        let each = some
+        let each = chunk
             .iter()
-            .map(|asked| grow(context, asked, refuses, how, &ahead));
-        for (asked, result) in some.iter().zip(join_all(each).await) {
-            let answer = CreatePartitionsTopicResult::default().with_name(asked.name.clone());
+            .map(|requested| grow(context, requested, strict_quota, options, &planned));
+        for (requested, result) in chunk.iter().zip(join_all(each).await) {
+            let response = CreatePartitionsTopicResult::default().with_name(requested.name.clone());
             results.push(match result {
-                Ok(()) => answer.with_error_message(None),
-                Err(refused) => answer
-                    .with_error_code(refused.error.code())
-                    .with_error_message(Some(text(refused.message))),
+                Ok(()) => response.with_error_message(None),
+                Err(rejection) => response
+                    .with_error_code(rejection.error.code())
+                    .with_error_message(Some(text(rejection.message))),
             });
         }
     }
-    results.extend(repeated.into_iter().map(|asked| {
+    results.extend(repeated.into_iter().map(|requested| {
         CreatePartitionsTopicResult::default()
-            .with_name(asked.name)
+            .with_name(requested.name)
             .with_error_code(ResponseError::InvalidRequest.code())
             .with_error_message(Some(text("Duplicate topic name.")))
     }));
@@ -67,27 +67,27 @@ pub async fn handle(
 
 async fn grow(
     context: &RequestContext,
-    asked: &CreatePartitionsTopic,
-    refuses: bool,
+    requested: &CreatePartitionsTopic,
+    strict_quota: bool,
     (validate_only, limit): (bool, Duration),
-    ahead: &Ahead,
-) -> Result<(), Refused> {
-    context.demand(Operation::Alter, ResourceType::Topic, &asked.name)?;
-    charge_new(context, (&asked.name, asked.count), refuses)?;
-    if is_internal(&asked.name) {
-        return Err(Refused::new(
+    planned: &PlannedReplicas,
+) -> Result<(), ApiError> {
+    context.authorize(Operation::Alter, ResourceType::Topic, &requested.name)?;
+    charge_added_partitions(context, (&requested.name, requested.count), strict_quota)?;
+    if is_internal(&requested.name) {
+        return Err(ApiError::new(
             ResponseError::InvalidTopicException,
             "Partitions cannot be added to an internal topic, because its partition count \
              determines the coordinator of each key.",
         ));
     }
-    let assignments = asked.assignments.as_ref().map(|all| {
+    let assignments = requested.assignments.as_ref().map(|all| {
         let each = all.iter();
         each.map(|a| a.broker_ids.iter().map(|b| BrokerId(b.0)).collect())
             .collect()
     });
     let cluster = &context.broker.cluster;
-    let (name, count) = (&asked.name, asked.count);
+    let (name, count) = (&requested.name, requested.count);
     create_partitions(
         cluster,
         name,
@@ -95,7 +95,7 @@ async fn grow(
         assignments,
         validate_only,
         limit,
-        ahead,
+        planned,
     )
     .await
 }

@@ -2,15 +2,15 @@
 
 use super::mutation_quota::charge_topic;
 use crate::acl::{CLUSTER, Operation, ResourceType};
-use crate::api_error::Refused;
-use crate::config::check::{kept, topic_setting};
+use crate::api_error::ApiError;
 use crate::config::table::TOPIC;
 use crate::config::topic::{TopicSource, effective};
+use crate::config::validate::{normalize, topic_setting};
 use crate::controller::changes::{
-    NewTopic, begin_topic, judged_by_current, leader_wait_limit, plan_topic, wait_for_leaders,
+    NewTopic, begin_topic, leader_wait_limit, plan_topic, wait_for_leaders, with_current_metadata,
 };
 use crate::metadata::Topic;
-use crate::metadata::placement::Ahead;
+use crate::metadata::placement::PlannedReplicas;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::ResponseSize;
 use crate::protocols::kafka::api::repeated::take_repeated;
@@ -32,7 +32,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 /// The number of topics that are proposed concurrently.
-pub const AT_ONCE: usize = 100;
+pub const CONCURRENT_TOPICS: usize = 100;
 /// First version whose clients understand THROTTLING_QUOTA_EXCEEDED (KIP-599).
 const FIRST_WITH_QUOTA_ERROR: i16 = 6;
 
@@ -59,11 +59,11 @@ pub async fn handle(
     version: i16,
 ) -> CreateTopicsResponse {
     let limit = leader_wait_limit(request.timeout_ms);
-    let refuse = |asked: &CreatableTopic, refused: Refused| {
+    let error_result = |requested: &CreatableTopic, rejection: ApiError| {
         CreatableTopicResult::default()
-            .with_name(asked.name.clone())
-            .with_error_code(refused.error.code())
-            .with_error_message(Some(text(refused.message)))
+            .with_name(requested.name.clone())
+            .with_error_code(rejection.error.code())
+            .with_error_message(Some(text(rejection.message)))
             .with_num_partitions(-1)
             .with_replication_factor(-1)
             .with_configs(Some(Vec::new()))
@@ -74,18 +74,22 @@ pub async fn handle(
     let deadline = Instant::now() + limit;
     // Created topics must be reported, so a full response rejects only the remaining topics.
     let mut size = ResponseSize::new(context);
-    let mut full: Option<Refused> = None;
-    for some in request.topics.chunks(AT_ONCE) {
+    let mut full: Option<ApiError> = None;
+    for chunk in request.topics.chunks(CONCURRENT_TOPICS) {
         if let Some(full) = &full {
-            results.extend(some.iter().map(|asked| refuse(asked, full.clone())));
+            results.extend(
+                chunk
+                    .iter()
+                    .map(|requested| error_result(requested, full.clone())),
+            );
             continue;
         }
-        let ahead = Ahead::default();
-        let each = some.iter().map(|asked| {
-            let how = (request.validate_only, version);
-            create(context, asked, how, &ahead)
+        let planned = PlannedReplicas::default();
+        let each = chunk.iter().map(|requested| {
+            let options = (request.validate_only, version);
+            create(context, requested, options, &planned)
         });
-        for (asked, result) in some.iter().zip(join_all(each).await) {
+        for (requested, result) in chunk.iter().zip(join_all(each).await) {
             results.push(match result {
                 Ok((result, topic)) => {
                     created.extend(topic);
@@ -95,11 +99,11 @@ pub async fn handle(
                         .is_err()
                     {
                         let message = "Too many topics in one request.";
-                        full = Some(Refused::new(ResponseError::PolicyViolation, message));
+                        full = Some(ApiError::new(ResponseError::PolicyViolation, message));
                     }
                     result
                 }
-                Err(refused) => refuse(asked, refused),
+                Err(rejection) => error_result(requested, rejection),
             });
         }
     }
@@ -108,8 +112,12 @@ pub async fn handle(
         let left = deadline.saturating_duration_since(Instant::now());
         wait_for_leaders(&context.broker.cluster, topic, 0, left).await;
     }
-    let twice = Refused::new(ResponseError::InvalidRequest, "Duplicate topic name.");
-    results.extend(repeated.iter().map(|asked| refuse(asked, twice.clone())));
+    let duplicate = ApiError::new(ResponseError::InvalidRequest, "Duplicate topic name.");
+    results.extend(
+        repeated
+            .iter()
+            .map(|requested| error_result(requested, duplicate.clone())),
+    );
     CreateTopicsResponse::default().with_topics(results)
 }
 
@@ -117,38 +125,43 @@ pub async fn handle(
 ///
 /// # Errors
 /// Names the missing permission.
-pub fn check_right(context: &RequestContext, name: &str) -> Result<(), Refused> {
-    match context.sees(Operation::Create, ResourceType::Cluster, CLUSTER) {
+pub fn authorize_create(context: &RequestContext, name: &str) -> Result<(), ApiError> {
+    match context.is_authorized_unaudited(Operation::Create, ResourceType::Cluster, CLUSTER) {
         true => Ok(()),
-        false => context.demand(Operation::Create, ResourceType::Topic, name),
+        false => context.authorize(Operation::Create, ResourceType::Topic, name),
     }
 }
 
 async fn create(
     context: &RequestContext,
-    asked: &CreatableTopic,
+    requested: &CreatableTopic,
     (validate_only, version): (bool, i16),
-    ahead: &Ahead,
-) -> Result<(CreatableTopicResult, Option<Arc<Topic>>), Refused> {
-    check_right(context, &asked.name)?;
+    planned: &PlannedReplicas,
+) -> Result<(CreatableTopicResult, Option<Arc<Topic>>), ApiError> {
+    authorize_create(context, &requested.name)?;
     let cluster = &context.broker.cluster;
-    let new = new_topic(asked)?;
+    let new = new_topic(requested)?;
     charge_topic(context, &new, version >= FIRST_WITH_QUOTA_ERROR).await?;
     let (topic, id, partitions, factor) = if validate_only {
-        let plan = judged_by_current(cluster, async || plan_topic(cluster, &new, ahead)).await?;
+        let plan =
+            with_current_metadata(cluster, async || plan_topic(cluster, &new, planned)).await?;
         let factor = plan.partitions.first().map_or(0, |p| p.brokers.len());
         (None, Uuid::nil(), plan.partitions.len(), factor)
     } else {
-        let topic = begin_topic(cluster, &new, ahead).await?;
+        let topic = begin_topic(cluster, &new, planned).await?;
         let factor = topic.partitions.first().map_or(0, |p| p.replicas.len());
         let (id, partitions) = (topic.id, topic.partitions.len());
         (Some(topic), id, partitions, factor)
     };
     let result = CreatableTopicResult::default()
-        .with_name(asked.name.clone())
+        .with_name(requested.name.clone())
         .with_error_message(None)
         .with_topic_id(id);
-    if !context.sees(Operation::DescribeConfigs, ResourceType::Topic, &asked.name) {
+    if !context.is_authorized_unaudited(
+        Operation::DescribeConfigs,
+        ResourceType::Topic,
+        &requested.name,
+    ) {
         let result = result
             .with_topic_config_error_code(ResponseError::TopicAuthorizationFailed.code())
             .with_num_partitions(-1)
@@ -190,11 +203,11 @@ pub fn source_code(source: TopicSource) -> i8 {
     }
 }
 
-fn new_topic(asked: &CreatableTopic) -> Result<NewTopic, Refused> {
+fn new_topic(requested: &CreatableTopic) -> Result<NewTopic, ApiError> {
     let mut configs = BTreeMap::new();
-    for config in &asked.configs {
+    for config in &requested.configs {
         let value = config.value.as_ref().ok_or_else(|| {
-            Refused::new(
+            ApiError::new(
                 ResponseError::InvalidConfig,
                 format!(
                     "Null value not supported for topic configs: {}",
@@ -203,30 +216,31 @@ fn new_topic(asked: &CreatableTopic) -> Result<NewTopic, Refused> {
             )
         })?;
         let setting = topic_setting(&config.name);
-        let value = setting.map_or_else(|| value.to_string(), |s| kept(s.kind, value));
+        let value = setting.map_or_else(|| value.to_string(), |s| normalize(s.kind, value));
         configs.insert(config.name.to_string(), value);
     }
     Ok(NewTopic {
-        name: asked.name.to_string(),
-        partitions: (asked.num_partitions != -1).then_some(asked.num_partitions),
-        replication_factor: (asked.replication_factor != -1).then_some(asked.replication_factor),
-        assignments: assignments(asked)?,
+        name: requested.name.to_string(),
+        partitions: (requested.num_partitions != -1).then_some(requested.num_partitions),
+        replication_factor: (requested.replication_factor != -1)
+            .then_some(requested.replication_factor),
+        assignments: assignments(requested)?,
         configs,
     })
 }
 
 /// Manual assignments in partition order. They must list partitions 0, 1, 2 … once each.
-fn assignments(asked: &CreatableTopic) -> Result<Option<Vec<Vec<BrokerId>>>, Refused> {
-    if asked.assignments.is_empty() {
+fn assignments(requested: &CreatableTopic) -> Result<Option<Vec<Vec<BrokerId>>>, ApiError> {
+    if requested.assignments.is_empty() {
         return Ok(None);
     }
-    if asked.num_partitions != -1 || asked.replication_factor != -1 {
-        return Err(Refused::new(
+    if requested.num_partitions != -1 || requested.replication_factor != -1 {
+        return Err(ApiError::new(
             ResponseError::InvalidRequest,
             "A manual partition assignment was specified, but numPartitions or replicationFactor was not set to -1.",
         ));
     }
-    let sets: BTreeMap<i32, Vec<BrokerId>> = asked
+    let sets: BTreeMap<i32, Vec<BrokerId>> = requested
         .assignments
         .iter()
         .map(|a| {
@@ -237,9 +251,9 @@ fn assignments(asked: &CreatableTopic) -> Result<Option<Vec<Vec<BrokerId>>>, Ref
         })
         .collect();
     let contiguous =
-        sets.len() == asked.assignments.len() && sets.keys().copied().eq(0..sets.len() as i32);
+        sets.len() == requested.assignments.len() && sets.keys().copied().eq(0..sets.len() as i32);
     if !contiguous {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::InvalidReplicaAssignment,
             "partitions should be a consecutive 0-based integer sequence",
         ));

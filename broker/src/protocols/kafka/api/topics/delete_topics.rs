@@ -2,8 +2,8 @@
 
 use super::mutation_quota::charge;
 use crate::acl::{CLUSTER, Operation, ResourceType};
-use crate::api_error::Refused;
-use crate::controller::changes::{delete_topic, judged_by_current};
+use crate::api_error::ApiError;
+use crate::controller::changes::{delete_topic, with_current_metadata};
 use crate::metadata::image::Topic;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::handle_all;
@@ -34,7 +34,7 @@ pub async fn handle(
     request: DeleteTopicsRequest,
     version: i16,
 ) -> DeleteTopicsResponse {
-    let mut asked: Vec<(Option<TopicName>, Uuid)> = if version >= 6 {
+    let mut requested: Vec<(Option<TopicName>, Uuid)> = if version >= 6 {
         request
             .topics
             .into_iter()
@@ -47,50 +47,51 @@ pub async fn handle(
             .map(|n| (Some(n), Uuid::nil()))
             .collect()
     };
-    let refuse = |name, id, refused: Refused| {
+    let error_result = |name, id, rejected: ApiError| {
         DeletableTopicResult::default()
             .with_name(name)
             .with_topic_id(id)
-            .with_error_code(refused.error.code())
-            .with_error_message(Some(text(refused.message)))
+            .with_error_code(rejected.error.code())
+            .with_error_message(Some(text(rejected.message)))
     };
-    let repeated = take_repeated(&mut asked, Clone::clone);
+    let repeated = take_repeated(&mut requested, Clone::clone);
     // Run concurrently, because without a controller each deletion waits for one.
-    let one = |(name, id): (Option<TopicName>, Uuid)| async move {
-        let deleted = judged_by_current(&context.broker.cluster, || {
+    let delete_one = |(name, id): (Option<TopicName>, Uuid)| async move {
+        let deleted = with_current_metadata(&context.broker.cluster, || {
             delete(context, (name.as_ref(), id), version)
         });
         match deleted.await {
             Ok(topic) => DeletableTopicResult::default()
                 .with_name(Some(TopicName(text(topic.name.clone()))))
                 .with_topic_id(topic.id),
-            Err(refused) => refuse(name.or_else(|| name_of(context, id)), id, refused),
+            Err(rejected) => error_result(name.or_else(|| name_of(context, id)), id, rejected),
         }
     };
-    let mut responses = handle_all(asked, one).await;
+    let mut responses = handle_all(requested, delete_one).await;
     responses.extend(repeated.into_iter().map(|(name, id)| {
-        let twice = Refused::new(ResponseError::InvalidRequest, "Duplicate topic.");
-        refuse(name, id, twice)
+        let duplicate = ApiError::new(ResponseError::InvalidRequest, "Duplicate topic.");
+        error_result(name, id, duplicate)
     }));
     DeleteTopicsResponse::default().with_responses(responses)
 }
 
 /// Whether the client has Delete on the cluster, which covers all topics.
-fn has_all(context: &RequestContext) -> bool {
-    context.sees(Operation::Delete, ResourceType::Cluster, CLUSTER)
+fn can_delete_all(context: &RequestContext) -> bool {
+    context.is_authorized_unaudited(Operation::Delete, ResourceType::Cluster, CLUSTER)
 }
 
 /// Whether the client may learn that this topic exists.
-fn is_seen(context: &RequestContext, name: &str) -> bool {
-    has_all(context) || context.sees(Operation::Describe, ResourceType::Topic, name)
+fn can_describe(context: &RequestContext, name: &str) -> bool {
+    can_delete_all(context)
+        || context.is_authorized_unaudited(Operation::Describe, ResourceType::Topic, name)
 }
 
 /// The name of the topic with this id, if the client may describe it.
 fn name_of(context: &RequestContext, id: Uuid) -> Option<TopicName> {
     let image = context.broker.cluster.metadata.load();
     let topic = image.topic_by_id(id);
-    let seen = topic.filter(|topic| is_seen(context, &topic.name));
-    seen.map(|topic| TopicName(text(topic.name.clone())))
+    let visible = topic.filter(|topic| can_describe(context, &topic.name));
+    visible.map(|topic| TopicName(text(topic.name.clone())))
 }
 
 /// Deletes a topic by name or, without a name, by id, as resolved in the local metadata.
@@ -98,26 +99,26 @@ async fn delete(
     context: &RequestContext,
     (name, id): (Option<&TopicName>, Uuid),
     version: i16,
-) -> Result<Arc<Topic>, Refused> {
+) -> Result<Arc<Topic>, ApiError> {
     let image = context.broker.cluster.metadata.load_full();
     let (topic, unknown) = match name {
         // The name and the id might refer to different topics by now.
         Some(_) if !id.is_nil() => {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::InvalidRequest,
                 "You may not specify both topic name and topic id.",
             ));
         }
         None if id.is_nil() => {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ResponseError::InvalidRequest,
                 "Neither topic name nor id were specified.",
             ));
         }
         Some(name) => {
-            if !is_seen(context, name) {
-                context.demand(Operation::Delete, ResourceType::Topic, name)?;
-                context.demand(Operation::Describe, ResourceType::Topic, name)?;
+            if !can_describe(context, name) {
+                context.authorize(Operation::Delete, ResourceType::Topic, name)?;
+                context.authorize(Operation::Describe, ResourceType::Topic, name)?;
             }
             (image.topic(name), ResponseError::UnknownTopicOrPartition)
         }
@@ -125,28 +126,28 @@ async fn delete(
     };
     let topic = topic
         .cloned()
-        .ok_or_else(|| Refused::new(unknown, "This server does not host this topic."))?;
-    if !has_all(context) {
+        .ok_or_else(|| ApiError::new(unknown, "This server does not host this topic."))?;
+    if !can_delete_all(context) {
         match name {
-            Some(name) => context.demand(Operation::Delete, ResourceType::Topic, name)?,
-            None => context.demand_by_id(Operation::Delete, &topic.name)?,
+            Some(name) => context.authorize(Operation::Delete, ResourceType::Topic, name)?,
+            None => context.authorize_by_id(Operation::Delete, &topic.name)?,
         }
     }
     if is_internal(&topic.name) {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ResponseError::InvalidTopicException,
             format!("'{}' is internal: it stores coordinator state.", topic.name),
         ));
     }
-    let refused = version >= FIRST_WITH_QUOTA_ERROR;
-    charge(context, topic.partitions.len(), refused)?;
+    let rejected = version >= FIRST_WITH_QUOTA_ERROR;
+    charge(context, topic.partitions.len(), rejected)?;
     match delete_topic(&context.broker.cluster, topic.id).await {
         Ok(()) => Ok(topic),
         // The local metadata may have had an earlier topic of this name. The error then says
         // nothing about the current one.
-        Err(refused) if refused.error == ResponseError::UnknownTopicOrPartition => {
-            Err(Refused::new(unknown, refused.message))
+        Err(rejected) if rejected.error == ResponseError::UnknownTopicOrPartition => {
+            Err(ApiError::new(unknown, rejected.message))
         }
-        Err(refused) => Err(refused),
+        Err(rejected) => Err(rejected),
     }
 }

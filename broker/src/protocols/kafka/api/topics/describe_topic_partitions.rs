@@ -1,6 +1,6 @@
 //! DescribeTopicPartitions (KIP-966): describes topics with pagination.
 
-use super::view::View;
+use super::view::ClusterView;
 use crate::acl::{Operation, ResourceType};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{
@@ -43,9 +43,9 @@ fn page(
 ) -> DescribeTopicPartitionsResponse {
     let cluster = &context.broker.cluster;
     let image = cluster.metadata.load_full();
-    let view = View::of(context, &image);
-    let most = cluster.config.fixed.max_request_partition_size_limit;
-    let mut left = request.response_partition_limit.clamp(1, most) as usize;
+    let view = ClusterView::of(context, &image);
+    let limit = cluster.config.fixed.max_request_partition_size_limit;
+    let mut left = request.response_partition_limit.clamp(1, limit) as usize;
     let mut names: Vec<String> = if request.topics.is_empty() {
         image.topics.keys().cloned().collect()
     } else {
@@ -53,18 +53,18 @@ fn page(
     };
     names.sort();
     names.dedup();
-    let wrong = request.cursor.as_ref().is_some_and(|c| {
+    let is_invalid_cursor = request.cursor.as_ref().is_some_and(|c| {
         let named = c.topic_name.as_str();
         let unknown = !request.topics.is_empty() && !names.iter().any(|name| name == named);
         c.partition_index < 0 || unknown
     });
-    if wrong {
-        let refused = request.topics.into_iter().map(|asked| {
+    if is_invalid_cursor {
+        let rejected = request.topics.into_iter().map(|requested| {
             DescribeTopicPartitionsResponseTopic::default()
-                .with_name(Some(asked.name))
+                .with_name(Some(requested.name))
                 .with_error_code(ResponseError::InvalidRequest.code())
         });
-        return DescribeTopicPartitionsResponse::default().with_topics(refused.collect());
+        return DescribeTopicPartitionsResponse::default().with_topics(rejected.collect());
     }
     let from = request
         .cursor
@@ -74,9 +74,10 @@ fn page(
     }
     let describe = Operation::Describe;
     if request.topics.is_empty() {
-        names.retain(|name| context.sees(describe, ResourceType::Topic, name));
+        names.retain(|name| context.is_authorized_unaudited(describe, ResourceType::Topic, name));
     } else {
-        let is_denied = |name: &mut String| !context.may(describe, ResourceType::Topic, name);
+        let is_denied =
+            |name: &mut String| !context.is_authorized(describe, ResourceType::Topic, name);
         denied.extend(names.extract_if(.., is_denied));
     }
     let alive = view.alive();
@@ -90,7 +91,8 @@ fn page(
         let mut described =
             DescribeTopicPartitionsResponseTopic::default().with_name(shown.clone());
         // This API always includes the authorized operations.
-        described.topic_authorized_operations = context.operations(ResourceType::Topic, &name);
+        described.topic_authorized_operations =
+            context.authorized_operations(ResourceType::Topic, &name);
         let Some(topic) = image.topic(&name) else {
             response
                 .topics

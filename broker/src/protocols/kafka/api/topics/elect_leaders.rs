@@ -2,14 +2,14 @@
 //! election.
 
 use crate::acl::Operation;
-use crate::api_error::Refused;
-use crate::peer_calls::{Outcome, TopicIndex};
+use crate::api_error::ApiError;
+use crate::housekeeping::preferred;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{
     INT8, INT32, INT32S, Layout, STRING, Shape, shape, structs,
 };
 use crate::protocols::kafka::wire::text::text;
-use crate::upkeep::preferred;
+use crate::rpc::{Outcome, TopicIndex};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
@@ -33,23 +33,23 @@ pub async fn handle(
     request: ElectLeadersRequest,
     version: i16,
 ) -> ElectLeadersResponse {
-    if let Err(refused) = context.demand_of_cluster(Operation::Alter) {
-        return refuse(request, refused, version);
+    if let Err(rejection) = context.authorize_cluster(Operation::Alter) {
+        return error_response(request, rejection, version);
     }
     if !matches!(request.election_type, PREFERRED | UNCLEAN) {
         return ElectLeadersResponse::default()
             .with_error_code(ResponseError::InvalidRequest.code());
     }
     let all = request.topic_partitions.is_none();
-    let asked = partitions(context, &request);
+    let requested = partitions(context, &request);
     let outcomes = if request.election_type == UNCLEAN {
-        asked.iter().map(|p| unclean(context, p)).collect()
+        requested.iter().map(|p| unclean(context, p)).collect()
     } else {
         let limit = Duration::from_millis(request.timeout_ms.clamp(0, WAIT_MAX_MS) as u64);
-        preferred::elect(&context.broker.cluster, &asked, limit).await
+        preferred::elect(&context.broker.cluster, &requested, limit).await
     };
     let mut by_topic: BTreeMap<String, Vec<PartitionResult>> = BTreeMap::new();
-    for (partition, outcome) in asked.into_iter().zip(outcomes) {
+    for (partition, outcome) in requested.into_iter().zip(outcomes) {
         // A request for all partitions reports only those that needed an election.
         if all && outcome == Err(ResponseError::ElectionNotNeeded) {
             continue;
@@ -70,9 +70,13 @@ pub async fn handle(
 }
 
 /// Returns the same error for all requested partitions.
-fn refuse(request: ElectLeadersRequest, refused: Refused, version: i16) -> ElectLeadersResponse {
-    let code = refused.error.code();
-    let message = text(refused.message);
+fn error_response(
+    request: ElectLeadersRequest,
+    rejection: ApiError,
+    version: i16,
+) -> ElectLeadersResponse {
+    let code = rejection.error.code();
+    let message = text(rejection.message);
     let topics = request.topic_partitions.into_iter().flatten().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
             PartitionResult::default()
@@ -92,20 +96,20 @@ fn refuse(request: ElectLeadersRequest, refused: Refused, version: i16) -> Elect
 
 /// The requested partitions, or all partitions.
 fn partitions(context: &RequestContext, request: &ElectLeadersRequest) -> Vec<TopicIndex> {
-    let one = |topic: &str, partition| TopicIndex {
+    let topic_index = |topic: &str, partition| TopicIndex {
         topic: topic.to_owned(),
         partition,
     };
     match &request.topic_partitions {
         Some(topics) => topics
             .iter()
-            .flat_map(|t| t.partitions.iter().map(move |p| one(&t.topic, *p)))
+            .flat_map(|t| t.partitions.iter().map(move |p| topic_index(&t.topic, *p)))
             .collect(),
         None => {
             let image = context.broker.cluster.metadata.load();
             let topics = image.topics.values();
             topics
-                .flat_map(|t| (0..t.partitions.len()).map(move |p| one(&t.name, p as i32)))
+                .flat_map(|t| (0..t.partitions.len()).map(move |p| topic_index(&t.name, p as i32)))
                 .collect()
         }
     }
@@ -113,11 +117,15 @@ fn partitions(context: &RequestContext, request: &ElectLeadersRequest) -> Vec<To
 
 /// Always fails. With a leader no election is needed, and without one any candidate might lack
 /// acknowledged records.
-fn unclean(context: &RequestContext, asked: &TopicIndex) -> Outcome {
+fn unclean(context: &RequestContext, requested: &TopicIndex) -> Outcome {
     let image = context.broker.cluster.metadata.load();
     let meta = image
-        .topic(&asked.topic)
-        .and_then(|topic| topic.partitions.get(usize::try_from(asked.partition).ok()?))
+        .topic(&requested.topic)
+        .and_then(|topic| {
+            topic
+                .partitions
+                .get(usize::try_from(requested.partition).ok()?)
+        })
         .ok_or(ResponseError::UnknownTopicOrPartition)?;
     Err(match context.broker.cluster.node.leader_of(meta.group) {
         Some(_) => ResponseError::ElectionNotNeeded,

@@ -1,7 +1,7 @@
 //! ListPartitionReassignments (version 0): lists the reassignments in progress.
 
 use crate::acl::Operation;
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::metadata::PartitionMeta;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, INT32S, Layout, STRING, Shape, shape, structs};
@@ -23,12 +23,12 @@ pub async fn handle(
     request: ListPartitionReassignmentsRequest,
     _version: i16,
 ) -> ListPartitionReassignmentsResponse {
-    if let Err(refused) = context.demand_of_cluster(Operation::Describe) {
-        return refuse(request, refused);
+    if let Err(rejection) = context.authorize_cluster(Operation::Describe) {
+        return error_response(request, rejection);
     }
     let image = context.broker.cluster.metadata.load_full();
     let mut topics = Vec::new();
-    let asked = request.topics.as_ref().map(|topics| {
+    let requested = request.topics.as_ref().map(|topics| {
         let each = topics.iter().flat_map(|topic| {
             let indexes = topic.partition_indexes.iter();
             indexes.map(|index| (topic.name.as_str(), *index))
@@ -43,9 +43,9 @@ pub async fn handle(
             .map(|(index, partition)| (index as i32, partition))
             .filter(|(index, partition)| {
                 partition.reassignment.is_some()
-                    && asked
+                    && requested
                         .as_ref()
-                        .is_none_or(|asked| asked.contains(&(&*topic.name, *index)))
+                        .is_none_or(|requested| requested.contains(&(&*topic.name, *index)))
             })
             .map(|(index, partition)| describe(index, partition))
             .collect();
@@ -62,9 +62,9 @@ pub async fn handle(
 }
 
 /// An error response. As in Kafka, it lists the requested partitions without replicas.
-fn refuse(
+fn error_response(
     request: ListPartitionReassignmentsRequest,
-    refused: Refused,
+    rejection: ApiError,
 ) -> ListPartitionReassignmentsResponse {
     let topics = request.topics.into_iter().flatten().map(|topic| {
         let partitions = topic.partition_indexes.iter();
@@ -77,8 +77,8 @@ fn refuse(
     });
     ListPartitionReassignmentsResponse::default()
         .with_topics(topics.collect())
-        .with_error_code(refused.error.code())
-        .with_error_message(Some(text(refused.message)))
+        .with_error_code(rejection.error.code())
+        .with_error_message(Some(text(rejection.message)))
 }
 
 fn describe(index: i32, partition: &PartitionMeta) -> OngoingPartitionReassignment {

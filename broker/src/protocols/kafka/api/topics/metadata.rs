@@ -1,8 +1,8 @@
 //! Metadata (versions 0 to 13): brokers, topics and leaders. Also auto-creates topics.
 
-use super::create_topics::check_right;
+use super::create_topics::authorize_create;
 use super::mutation_quota::charge_topic;
-use super::view::View;
+use super::view::ClusterView;
 use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::controller::changes::{NewTopic, create_topic};
 use crate::coordinator::topic;
@@ -51,40 +51,45 @@ pub async fn handle(
     version: i16,
 ) -> MetadataResponse {
     let cluster = &context.broker.cluster;
-    let mut asked = match request.topics {
+    let mut requested = match request.topics {
         // Version 0 has no null: an empty list means all.
         Some(topics) if !(version == 0 && topics.is_empty()) => Some(topics),
         _ => None,
     };
-    if let Some(asked) = &mut asked {
-        if version < FIRST_BY_ID && asked.iter().any(|a| name_asked(a).is_none()) {
-            return refuse(asked);
+    if let Some(requested) = &mut requested {
+        if version < FIRST_BY_ID && requested.iter().any(|a| requested_name(a).is_none()) {
+            return invalid_request_response(requested);
         }
         // Each topic is described once, however often it is requested. A name that comes with an id
         // is ignored, except that the response echoes whether there was one.
         let mut seen = HashSet::new();
-        asked.retain(|a| seen.insert((a.topic_id, name_asked(a).cloned(), a.name.is_some())));
+        requested
+            .retain(|a| seen.insert((a.topic_id, requested_name(a).cloned(), a.name.is_some())));
     }
-    let named = asked.iter().flatten().filter_map(name_asked);
-    let hidden = named.filter(|name| !context.may(Operation::Describe, ResourceType::Topic, name));
+    let named = requested.iter().flatten().filter_map(requested_name);
+    let hidden =
+        named.filter(|name| !context.is_authorized(Operation::Describe, ResourceType::Topic, name));
     let mut denied: HashSet<TopicName> = hidden.cloned().collect();
-    if let Some(asked) = &asked
+    if let Some(requested) = &requested
         && (version < 4 || request.allow_auto_topic_creation)
     {
-        create_missing(context, asked, &mut denied).await;
+        create_missing(context, requested, &mut denied).await;
     }
     let image = cluster.metadata.load_full();
-    let view = View::of(context, &image);
-    let mut topics: Vec<_> = match &asked {
+    let view = ClusterView::of(context, &image);
+    let mut topics: Vec<_> = match &requested {
         None => {
             let all = image.topics.values();
-            let seen =
-                all.filter(|t| context.sees(Operation::Describe, ResourceType::Topic, &t.name));
+            let seen = all.filter(|t| {
+                context.is_authorized_unaudited(Operation::Describe, ResourceType::Topic, &t.name)
+            });
             seen.map(|topic| describe(view, topic)).collect()
         }
-        Some(asked) => {
-            let answers = asked.iter().map(|a| answer(context, view, a, &denied));
-            answers.collect()
+        Some(requested) => {
+            let responses = requested
+                .iter()
+                .map(|a| topic_response(context, view, a, &denied));
+            responses.collect()
         }
     };
     if version < FIRST_WITHOUT_LISTENERS {
@@ -96,18 +101,18 @@ pub async fn handle(
     }
     // Unknown ids and denied topics get no authorized operations, which would reveal something
     // about them.
-    let untold = [
+    let hidden_errors = [
         ResponseError::UnknownTopicId.code(),
         ResponseError::TopicAuthorizationFailed.code(),
     ];
-    let told = topics.iter_mut();
-    for topic in told.filter(|t| !untold.contains(&t.error_code)) {
-        let asked = request.include_topic_authorized_operations;
+    let described = topics.iter_mut();
+    for topic in described.filter(|t| !hidden_errors.contains(&t.error_code)) {
+        let requested = request.include_topic_authorized_operations;
         let name = topic.name.as_ref().map_or("", |name| name.as_str());
-        let operations = operations::if_asked(context, asked, ResourceType::Topic, name);
+        let operations = operations::if_requested(context, requested, ResourceType::Topic, name);
         topic.topic_authorized_operations = operations;
     }
-    let of_cluster = operations::if_asked(
+    let cluster_operations = operations::if_requested(
         context,
         request.include_cluster_authorized_operations,
         ResourceType::Cluster,
@@ -130,12 +135,12 @@ pub async fn handle(
         .with_cluster_id(Some(text(image.cluster_id.clone())))
         .with_controller_id(view.controller())
         .with_topics(topics)
-        .with_cluster_authorized_operations(of_cluster)
+        .with_cluster_authorized_operations(cluster_operations)
 }
 
 /// The response to a request that is invalid as a whole.
-fn refuse(asked: &[MetadataRequestTopic]) -> MetadataResponse {
-    let topics = asked.iter().map(|a| {
+fn invalid_request_response(requested: &[MetadataRequestTopic]) -> MetadataResponse {
+    let topics = requested.iter().map(|a| {
         MetadataResponseTopic::default()
             .with_error_code(ResponseError::InvalidRequest.code())
             .with_name(Some(a.name.clone().unwrap_or_default()))
@@ -147,7 +152,7 @@ fn refuse(asked: &[MetadataRequestTopic]) -> MetadataResponse {
 /// Auto-creates missing topics. Adds those that the client may not create to `denied`.
 async fn create_missing(
     context: &RequestContext,
-    asked: &[MetadataRequestTopic],
+    requested: &[MetadataRequestTopic],
     denied: &mut HashSet<TopicName>,
 ) {
     let cluster = &context.broker.cluster;
@@ -155,11 +160,11 @@ async fn create_missing(
         return;
     }
     let mut creations = 0;
-    for name in asked.iter().filter_map(name_asked) {
+    for name in requested.iter().filter_map(requested_name) {
         if denied.contains(name) || cluster.metadata.load().topic(name).is_some() {
             continue;
         }
-        if check_right(context, name).is_err() {
+        if authorize_create(context, name).is_err() {
             denied.insert(name.clone());
             continue;
         }
@@ -176,26 +181,29 @@ async fn create_missing(
         } else {
             match charge_topic(context, &new, true).await {
                 Ok(()) => create_topic(cluster, &new, CREATE_WAIT).await,
-                Err(refused) => Err(refused),
+                Err(rejection) => Err(rejection),
             }
         };
         // Whatever the reason, the response reports the topic as unknown.
-        if let Err(refused) = created {
-            tracing::info!(topic = %**name, "cannot auto-create topic: {}", refused.message);
+        if let Err(rejection) = created {
+            tracing::info!(topic = %**name, "cannot auto-create topic: {}", rejection.message);
         }
     }
 }
 
 /// The name by which a topic is requested. As in Kafka, an id takes precedence: the Java client
 /// requests by id with an empty name.
-fn name_asked(asked: &MetadataRequestTopic) -> Option<&TopicName> {
-    asked.name.as_ref().filter(|_| asked.topic_id.is_nil())
+fn requested_name(requested: &MetadataRequestTopic) -> Option<&TopicName> {
+    requested
+        .name
+        .as_ref()
+        .filter(|_| requested.topic_id.is_nil())
 }
 
-fn answer(
+fn topic_response(
     context: &RequestContext,
-    view: View<'_>,
-    asked: &MetadataRequestTopic,
+    view: ClusterView<'_>,
+    requested: &MetadataRequestTopic,
     denied: &HashSet<TopicName>,
 ) -> MetadataResponseTopic {
     let unknown = |error: ResponseError| {
@@ -204,11 +212,11 @@ fn answer(
             // Kafka returns no name for an unknown id, which breaks the Java client from 4.1 on: a
             // consumer with a pattern subscription stops discovering topics once one is deleted.
             // That client sends an empty name, which is echoed.
-            .with_name(asked.name.clone())
-            .with_topic_id(asked.topic_id)
+            .with_name(requested.name.clone())
+            .with_topic_id(requested.topic_id)
     };
     let forbidden = ResponseError::TopicAuthorizationFailed;
-    match name_asked(asked) {
+    match requested_name(requested) {
         Some(name) if denied.contains(name) => unknown(forbidden),
         Some(name) => match view.image.topic(name) {
             Some(topic) => describe(view, topic),
@@ -217,8 +225,14 @@ fn answer(
             }
             None => unknown(ResponseError::UnknownTopicOrPartition),
         },
-        None => match view.image.topic_by_id(asked.topic_id) {
-            Some(topic) if !context.may(Operation::Describe, ResourceType::Topic, &topic.name) => {
+        None => match view.image.topic_by_id(requested.topic_id) {
+            Some(topic)
+                if !context.is_authorized(
+                    Operation::Describe,
+                    ResourceType::Topic,
+                    &topic.name,
+                ) =>
+            {
                 unknown(forbidden)
             }
             Some(topic) => describe(view, topic),
@@ -227,7 +241,7 @@ fn answer(
     }
 }
 
-fn describe(view: View<'_>, topic: &Topic) -> MetadataResponseTopic {
+fn describe(view: ClusterView<'_>, topic: &Topic) -> MetadataResponseTopic {
     let alive = view.alive();
     let partitions = topic
         .partitions

@@ -1,8 +1,8 @@
 //! Charges the creation and deletion of partitions to a client's quota.
 
-use crate::api_error::Refused;
-use crate::controller::changes::{NewTopic, judged_by_current, plan_topic};
-use crate::metadata::placement::Ahead;
+use crate::api_error::ApiError;
+use crate::controller::changes::{NewTopic, plan_topic, with_current_metadata};
+use crate::metadata::placement::PlannedReplicas;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::topic_name::is_internal;
 use kafka_protocol::error::ResponseError;
@@ -12,11 +12,11 @@ use kafka_protocol::error::ResponseError;
 ///
 /// # Errors
 /// THROTTLING_QUOTA_EXCEEDED if the quota is exhausted and `strict` is set.
-pub fn charge(context: &RequestContext, partitions: usize, refused: bool) -> Result<(), Refused> {
-    let bill = context.bill.as_ref();
-    match bill.is_none_or(|bill| bill.change_partitions(partitions, refused)) {
+pub fn charge(context: &RequestContext, partitions: usize, strict: bool) -> Result<(), ApiError> {
+    let usage = context.usage.as_ref();
+    match usage.is_none_or(|usage| usage.record_mutation(partitions, strict)) {
         true => Ok(()),
-        false => Err(Refused::new(
+        false => Err(ApiError::new(
             ResponseError::ThrottlingQuotaExceeded,
             "The throttling quota has been exceeded.",
         )),
@@ -30,35 +30,35 @@ pub fn charge(context: &RequestContext, partitions: usize, refused: bool) -> Res
 pub async fn charge_topic(
     context: &RequestContext,
     new: &NewTopic,
-    refused: bool,
-) -> Result<(), Refused> {
-    if context.bill.is_none() {
+    strict: bool,
+) -> Result<(), ApiError> {
+    if context.usage.is_none() {
         return Ok(());
     }
     let cluster = &context.broker.cluster;
-    let plan = judged_by_current(cluster, async || {
-        plan_topic(cluster, new, &Ahead::default())
+    let plan = with_current_metadata(cluster, async || {
+        plan_topic(cluster, new, &PlannedReplicas::default())
     });
     let plan = plan.await?;
-    charge(context, plan.partitions.len(), refused)
+    charge(context, plan.partitions.len(), strict)
 }
 
 /// Charges the partitions that growing a topic to `count` adds.
 ///
 /// # Errors
 /// As [`charge`].
-pub fn charge_new(
+pub fn charge_added_partitions(
     context: &RequestContext,
     (topic, count): (&str, i32),
-    refused: bool,
-) -> Result<(), Refused> {
+    strict: bool,
+) -> Result<(), ApiError> {
     let image = context.broker.cluster.metadata.load();
     let known = image.topic(topic).filter(|_| !is_internal(topic));
-    let present = known.map(|topic| topic.partitions.len());
+    let current = known.map(|topic| topic.partitions.len());
     let count = usize::try_from(count).unwrap_or(0);
-    match present.and_then(|present| count.checked_sub(present)) {
+    match current.and_then(|current| count.checked_sub(current)) {
         // The handler rejects such a request with its own error.
         None | Some(0) => Ok(()),
-        Some(new) => charge(context, new, refused),
+        Some(new) => charge(context, new, strict),
     }
 }

@@ -9,7 +9,7 @@ use kafka_protocol::messages::BrokerId;
 
 /// One client's view of the cluster.
 #[derive(Clone, Copy)]
-pub struct View<'a> {
+pub struct ClusterView<'a> {
     cluster: &'a Cluster,
     pub image: &'a MetadataImage,
     /// The name of the client's listener.
@@ -19,9 +19,9 @@ pub struct View<'a> {
 /// A broker with the host and port for this client.
 pub type Reachable<'a> = (&'a BrokerMeta, &'a str, u16);
 
-impl<'a> View<'a> {
-    pub fn of(context: &'a RequestContext, image: &'a MetadataImage) -> View<'a> {
-        View {
+impl<'a> ClusterView<'a> {
+    pub fn of(context: &'a RequestContext, image: &'a MetadataImage) -> ClusterView<'a> {
+        ClusterView {
             cluster: &context.broker.cluster,
             image,
             listener: &context.session.listener.name,
@@ -54,11 +54,11 @@ impl<'a> View<'a> {
     /// this broker is reported if the client cannot reach the leader.
     pub fn controller(self) -> BrokerId {
         let leader = self.cluster.node.metadata_leader();
-        let told = leader.map(|leader| match self.reaches(leader) {
+        let reported = leader.map(|leader| match self.reaches(leader) {
             true => leader,
             false => self.cluster.id,
         });
-        BrokerId(told.map_or(-1, |b| b.0))
+        BrokerId(reported.map_or(-1, |b| b.0))
     }
 
     /// Describes one partition. `alive` lists the live brokers.
@@ -72,33 +72,31 @@ impl<'a> View<'a> {
             brokers.iter().map(|b| BrokerId(b.0)).collect()
         };
         let replicas = partition.replicas.iter().copied();
-        let living = |b: &tidelog_replication::BrokerId| alive.contains(b);
+        let live = |b: &tidelog_replication::BrokerId| alive.contains(b);
         let in_sync = match node.partition(partition.group) {
             Some(local) => local.in_sync_replicas(),
             None => {
-                let living = replicas.clone().filter(living);
+                let live = replicas.clone().filter(live);
                 match node.reported_in_sync(partition.group) {
-                    Some(reported) => living.filter(|b| reported.contains(b)).collect(),
+                    Some(reported) => live.filter(|b| reported.contains(b)).collect(),
                     // The leader runs an older build, or there is none yet.
                     None => {
                         let adding = partition.adding();
-                        living.filter(|b| !adding.contains(b)).collect()
+                        live.filter(|b| !adding.contains(b)).collect()
                     }
                 }
             }
         };
-        let offline: Vec<_> = replicas
-            .filter(|b| !living(b) || !self.reaches(*b))
-            .collect();
+        let offline: Vec<_> = replicas.filter(|b| !live(b) || !self.reaches(*b)).collect();
         let leader = node.leader_of(partition.group);
-        let (error_code, told) = match leader {
+        let (error_code, reported) = match leader {
             None => (ResponseError::LeaderNotAvailable.code(), -1),
             Some(led) if !self.reaches(led.leader) => (ResponseError::ListenerNotFound.code(), -1),
             Some(led) => (0, led.leader.0),
         };
         PartitionState {
             error_code,
-            leader: BrokerId(told),
+            leader: BrokerId(reported),
             epoch: leader.map_or(-1, |l| l.epoch),
             replicas: ids(&partition.replicas),
             in_sync: ids(&in_sync),

@@ -12,7 +12,7 @@ use crate::topic_name::CONSUMER_OFFSETS;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-const KNOWS_FENCED: i16 = 2;
+const FIRST_WITH_PRODUCER_FENCED: i16 = 2;
 
 impl Layout for AddOffsetsToTxnRequest {
     const LAYOUT: Shape = shape(3, &[STRING, INT64, INT16, STRING]);
@@ -24,7 +24,7 @@ pub async fn handle(
     version: i16,
 ) -> AddOffsetsToTxnResponse {
     let error = add(context, &request).await.err();
-    let error = error.map(|e| transactional::fenced(e, version >= KNOWS_FENCED));
+    let error = error.map(|e| transactional::fenced(e, version >= FIRST_WITH_PRODUCER_FENCED));
     AddOffsetsToTxnResponse::default().with_error_code(error.map_or(0, |e| e.code()))
 }
 
@@ -34,10 +34,10 @@ async fn add(
 ) -> Result<(), ResponseError> {
     let broker = &context.broker;
     let id = &request.transactional_id;
-    if !context.may(Operation::Write, ResourceType::TransactionalId, id) {
+    if !context.is_authorized(Operation::Write, ResourceType::TransactionalId, id) {
         return Err(ResponseError::TransactionalIdAuthorizationFailed);
     }
-    if !context.may(Operation::Read, ResourceType::Group, &request.group_id) {
+    if !context.is_authorized(Operation::Read, ResourceType::Group, &request.group_id) {
         return Err(ResponseError::GroupAuthorizationFailed);
     }
     if id.is_empty() {

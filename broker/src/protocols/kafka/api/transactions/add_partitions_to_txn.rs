@@ -19,8 +19,8 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 const BATCHED: i16 = 4;
-const KNOWS_FENCED: i16 = 2;
-const KNOWS_ABORTABLE: i16 = 5;
+const FIRST_WITH_PRODUCER_FENCED: i16 = 2;
+const FIRST_WITH_ABORTABLE: i16 = 5;
 
 impl Layout for AddPartitionsToTxnRequest {
     const LAYOUT: Shape = shape(
@@ -50,20 +50,20 @@ pub async fn handle(
         let results = add(context, id, owner, topics, false, version).await;
         return AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results);
     }
-    if !context.may_to_cluster(Operation::ClusterAction) {
+    if !context.is_authorized_on_cluster(Operation::ClusterAction) {
         let denied = ResponseError::ClusterAuthorizationFailed;
         return AddPartitionsToTxnResponse::default().with_error_code(denied.code());
     }
     let mut all = Vec::with_capacity(request.transactions.len());
-    for asked in request.transactions {
-        let owner = (asked.producer_id.0, asked.producer_epoch);
-        let id = asked.transactional_id;
+    for transaction in request.transactions {
+        let owner = (transaction.producer_id.0, transaction.producer_epoch);
+        let id = transaction.transactional_id;
         let results = add(
             context,
             &id,
             owner,
-            asked.topics,
-            asked.verify_only,
+            transaction.topics,
+            transaction.verify_only,
             version,
         )
         .await;
@@ -90,12 +90,12 @@ async fn add(
     // A broker has already authorized its client.
     let is_client = version < BATCHED;
     let mut codes = if is_client
-        && !context.may(Operation::Write, ResourceType::TransactionalId, id)
+        && !context.is_authorized(Operation::Write, ResourceType::TransactionalId, id)
     {
         vec![ResponseError::TransactionalIdAuthorizationFailed.code(); count]
     } else if id.is_empty() {
         vec![ResponseError::InvalidRequest.code(); count]
-    } else if let Some(errors) = refused(context, &topics, is_client) {
+    } else if let Some(errors) = partition_errors(context, &topics, is_client) {
         // All or nothing, as in Kafka.
         let codes = errors.into_iter();
         let codes = codes.map(|e| e.unwrap_or(ResponseError::OperationNotAttempted).code());
@@ -106,7 +106,7 @@ async fn add(
         let outcomes = remote::add_local(&broker.transactions, id, owner, named, verify_only).await;
         let codes = outcomes
             .into_iter()
-            .map(|o| o.err().map_or(0, |e| told(e, version).code()));
+            .map(|o| o.err().map_or(0, |e| error_for_version(e, version).code()));
         codes.collect()
     }
     .into_iter();
@@ -125,14 +125,14 @@ async fn add(
 }
 
 /// Returns the error of each partition, in order, if any partition has one.
-fn refused(
+fn partition_errors(
     context: &RequestContext,
     topics: &[AddPartitionsToTxnTopic],
     is_client: bool,
 ) -> Option<Vec<Option<ResponseError>>> {
     let image = context.broker.cluster.metadata.load();
     let may_write = |topic: &str| {
-        !is_internal(topic) && context.may(Operation::Write, ResourceType::Topic, topic)
+        !is_internal(topic) && context.is_authorized(Operation::Write, ResourceType::Topic, topic)
     };
     let mut errors = Vec::new();
     for topic in topics {
@@ -148,11 +148,11 @@ fn refused(
     errors.iter().any(Option::is_some).then_some(errors)
 }
 
-fn told(error: ResponseError, version: i16) -> ResponseError {
+fn error_for_version(error: ResponseError, version: i16) -> ResponseError {
     match error {
-        ResponseError::TransactionAbortable if version < KNOWS_ABORTABLE => {
+        ResponseError::TransactionAbortable if version < FIRST_WITH_ABORTABLE => {
             ResponseError::InvalidTxnState
         }
-        error => transactional::fenced(error, version >= KNOWS_FENCED),
+        error => transactional::fenced(error, version >= FIRST_WITH_PRODUCER_FENCED),
     }
 }

@@ -5,7 +5,7 @@
 //! queries one broker for all its replicas.
 
 use crate::acl::{Operation, ResourceType};
-use crate::api_error::Refused;
+use crate::api_error::ApiError;
 use crate::partitions::find::{find_partition, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::ResponseSize;
@@ -31,20 +31,20 @@ pub async fn try_handle(
 ) -> anyhow::Result<DescribeProducersResponse> {
     let mut size = ResponseSize::new(context);
     let topics = request.topics.into_iter().map(|topic| {
-        let right = check_topic_name(&topic.name)
-            .and_then(|()| context.demand(Operation::Read, ResourceType::Topic, &topic.name));
+        let authorized = check_topic_name(&topic.name)
+            .and_then(|()| context.authorize(Operation::Read, ResourceType::Topic, &topic.name));
         let partitions = topic.partition_indexes.iter().map(|index| {
             let partition = PartitionResponse::default().with_partition_index(*index);
-            let found = right.clone().and_then(|()| {
+            let found = authorized.clone().and_then(|()| {
                 let found = producers(context, &topic.name, *index);
-                found.map_err(|error| Refused::new(error, error.to_string()))
+                found.map_err(|error| ApiError::new(error, error.to_string()))
             });
             let partition = match found {
                 Ok(producers) => partition
                     .with_active_producers(producers.into_iter().map(producer_state).collect()),
-                Err(refused) => partition
-                    .with_error_code(refused.error.code())
-                    .with_error_message(Some(text(refused.message))),
+                Err(rejection) => partition
+                    .with_error_code(rejection.error.code())
+                    .with_error_message(Some(text(rejection.message))),
             };
             size.add(partition.compute_size(version)?)?;
             Ok(partition)

@@ -3,7 +3,7 @@
 
 use crate::acl::{Operation, ResourceType};
 use crate::broker::Broker;
-use crate::coordinator::transaction::{Answer, Described, Request};
+use crate::coordinator::transaction::{Described, Request, Response};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::ResponseSize;
 use crate::protocols::kafka::wire::layout::{Layout, STRINGS, Shape, shape};
@@ -29,10 +29,11 @@ pub async fn try_handle(
     let mut size = ResponseSize::new(context);
     let mut states = Vec::with_capacity(request.transactional_ids.len());
     for id in request.transactional_ids {
-        let described = match context.may(Operation::Describe, ResourceType::TransactionalId, &id) {
-            true => describe(&context.broker, &id).await,
-            false => Err(ResponseError::TransactionalIdAuthorizationFailed),
-        };
+        let described =
+            match context.is_authorized(Operation::Describe, ResourceType::TransactionalId, &id) {
+                true => describe(&context.broker, &id).await,
+                false => Err(ResponseError::TransactionalIdAuthorizationFailed),
+            };
         let state = match described {
             Ok(described) => state(context, id, described),
             Err(error) => TransactionState::default()
@@ -51,7 +52,7 @@ async fn describe(broker: &Broker, id: &str) -> Result<Described, ResponseError>
     }
     let request = Request::Describe(vec![id.to_owned()]);
     match broker.transactions.call(id, request).await {
-        Ok(Answer::Described(mut all)) => all
+        Ok(Response::Described(mut all)) => all
             .pop()
             .and_then(|(_, described)| described)
             .ok_or(ResponseError::TransactionalIdNotFound),
@@ -65,7 +66,9 @@ fn state(context: &RequestContext, id: TransactionalId, described: Described) ->
     for (topic, partition) in described.partitions {
         topics.entry(topic).or_default().push(partition);
     }
-    topics.retain(|topic, _| context.sees(Operation::Describe, ResourceType::Topic, topic));
+    topics.retain(|topic, _| {
+        context.is_authorized_unaudited(Operation::Describe, ResourceType::Topic, topic)
+    });
     let topics = topics.into_iter().map(|(topic, partitions)| {
         TopicData::default()
             .with_topic(TopicName(text(topic)))

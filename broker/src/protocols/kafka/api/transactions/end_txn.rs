@@ -4,15 +4,15 @@
 use super::{init_producer_id, transactional};
 use crate::acl::{Operation, ResourceType};
 use crate::coordinator::transaction::state::{Identity, VERSION_2};
-use crate::coordinator::transaction::{Answer, Request};
+use crate::coordinator::transaction::{Request, Response};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BOOL, INT16, INT64, Layout, STRING, Shape, shape};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 
-const KNOWS_FENCED: i16 = 2;
+const FIRST_WITH_PRODUCER_FENCED: i16 = 2;
 /// The first version that uses transaction version 2.
-const BUMPS: i16 = 5;
+const FIRST_WITH_EPOCH_BUMP: i16 = 5;
 
 impl Layout for EndTxnRequest {
     const LAYOUT: Shape = shape(3, &[STRING, INT64, INT16, BOOL]);
@@ -24,12 +24,12 @@ pub async fn handle(
     version: i16,
 ) -> EndTxnResponse {
     match end(context, &request, version).await {
-        Ok((id, epoch)) if version >= BUMPS => EndTxnResponse::default()
+        Ok((id, epoch)) if version >= FIRST_WITH_EPOCH_BUMP => EndTxnResponse::default()
             .with_producer_id(ProducerId(id))
             .with_producer_epoch(epoch),
         Ok(_) => EndTxnResponse::default(),
         Err(error) => {
-            let error = transactional::fenced(error, version >= KNOWS_FENCED);
+            let error = transactional::fenced(error, version >= FIRST_WITH_PRODUCER_FENCED);
             EndTxnResponse::default()
                 .with_error_code(error.code())
                 .with_producer_id(ProducerId(-1))
@@ -45,7 +45,7 @@ async fn end(
 ) -> Result<Identity, ResponseError> {
     let broker = &context.broker;
     let id = &request.transactional_id;
-    if !context.may(Operation::Write, ResourceType::TransactionalId, id) {
+    if !context.is_authorized(Operation::Write, ResourceType::TransactionalId, id) {
         return Err(ResponseError::TransactionalIdAuthorizationFailed);
     }
     if id.is_empty() {
@@ -53,17 +53,21 @@ async fn end(
     }
     let mut fresh_producer_id = None;
     loop {
-        let asked = Request::End {
+        let shard_request = Request::End {
             id: id.to_string(),
             owner: (request.producer_id.0, request.producer_epoch),
             commit: request.committed,
-            version: if version >= BUMPS { VERSION_2 } else { 0 },
+            version: if version >= FIRST_WITH_EPOCH_BUMP {
+                VERSION_2
+            } else {
+                0
+            },
             fresh_producer_id,
         };
-        match broker.transactions.call(id, asked).await {
-            Ok(Answer::Identity(result)) => return result,
-            Ok(Answer::NeedProducerId) => {
-                fresh_producer_id = Some(init_producer_id::fresh(broker).await?);
+        match broker.transactions.call(id, shard_request).await {
+            Ok(Response::Identity(result)) => return result,
+            Ok(Response::NeedProducerId) => {
+                fresh_producer_id = Some(init_producer_id::allocate(broker).await?);
             }
             Ok(_) => return Err(ResponseError::UnknownServerError),
             Err(unavailable) => return Err(unavailable.error()),

@@ -6,14 +6,14 @@ use super::transactional;
 use crate::acl::{Operation, ResourceType};
 use crate::broker::Broker;
 use crate::coordinator::transaction::state::Identity;
-use crate::coordinator::transaction::{Answer, Request};
+use crate::coordinator::transaction::{Request, Response};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT16, INT32, INT64, Layout, STRING, Shape, shape};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
 /// First version whose clients understand PRODUCER_FENCED.
-const KNOWS_FENCED: i16 = 4;
+const FIRST_WITH_PRODUCER_FENCED: i16 = 4;
 
 impl Layout for InitProducerIdRequest {
     const LAYOUT: Shape = shape(2, &[STRING, INT32, INT64.since(3), INT16.since(3)]);
@@ -29,7 +29,7 @@ pub async fn handle(
             .with_producer_id(ProducerId(id))
             .with_producer_epoch(epoch),
         Err(error) => {
-            let error = transactional::fenced(error, version >= KNOWS_FENCED);
+            let error = transactional::fenced(error, version >= FIRST_WITH_PRODUCER_FENCED);
             InitProducerIdResponse::default()
                 .with_error_code(error.code())
                 .with_producer_id(ProducerId(-1))
@@ -46,13 +46,13 @@ async fn init(
     let Some(id) = request.transactional_id.as_deref() else {
         // Producers are idempotent by default, so any client that may write to some topic must get
         // an id.
-        let may_write = context.may_to_any(Operation::Write, ResourceType::Topic);
-        if !may_write && !context.may_to_cluster(Operation::IdempotentWrite) {
+        let may_write = context.is_authorized_on_any(Operation::Write, ResourceType::Topic);
+        if !may_write && !context.is_authorized_on_cluster(Operation::IdempotentWrite) {
             return Err(ResponseError::ClusterAuthorizationFailed);
         }
-        return Ok((fresh(broker).await?, 0));
+        return Ok((allocate(broker).await?, 0));
     };
-    if !context.may(Operation::Write, ResourceType::TransactionalId, id) {
+    if !context.is_authorized(Operation::Write, ResourceType::TransactionalId, id) {
         return Err(ResponseError::TransactionalIdAuthorizationFailed);
     }
     if id.is_empty() {
@@ -66,15 +66,15 @@ async fn init(
     };
     let mut fresh_producer_id = None;
     loop {
-        let asked = Request::Init {
+        let shard_request = Request::Init {
             id: id.to_string(),
             timeout_ms: request.transaction_timeout_ms,
             expected,
             fresh_producer_id,
         };
-        match broker.transactions.call(id, asked).await {
-            Ok(Answer::Identity(result)) => return result,
-            Ok(Answer::NeedProducerId) => fresh_producer_id = Some(fresh(broker).await?),
+        match broker.transactions.call(id, shard_request).await {
+            Ok(Response::Identity(result)) => return result,
+            Ok(Response::NeedProducerId) => fresh_producer_id = Some(allocate(broker).await?),
             Ok(_) => return Err(ResponseError::UnknownServerError),
             Err(unavailable) => return Err(unavailable.error()),
         }
@@ -82,7 +82,7 @@ async fn init(
 }
 
 /// Returns a producer id that has never been assigned.
-pub async fn fresh(broker: &Broker) -> Result<i64, ResponseError> {
+pub async fn allocate(broker: &Broker) -> Result<i64, ResponseError> {
     let next = broker.producer_ids.next(&broker.cluster).await;
     next.map_err(|_| ResponseError::CoordinatorNotAvailable)
 }

@@ -3,7 +3,7 @@
 
 use crate::acl::{Operation, ResourceType};
 use crate::coordinator::Unavailable;
-use crate::coordinator::transaction::{Answer, Filters, Request};
+use crate::coordinator::transaction::{Filters, Request, Response};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT64, INT64S, Layout, STRING, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
@@ -59,10 +59,15 @@ pub async fn handle(
     };
     match list(context, filters).await {
         Ok(mut states) => {
-            let is_seen =
-                |id: &str| context.sees(Operation::Describe, ResourceType::TransactionalId, id);
+            let can_describe = |id: &str| {
+                context.is_authorized_unaudited(
+                    Operation::Describe,
+                    ResourceType::TransactionalId,
+                    id,
+                )
+            };
             states.retain(|s| producer_ids.is_empty() || producer_ids.contains(&s.producer_id));
-            states.retain(|s| is_seen(&s.transactional_id));
+            states.retain(|s| can_describe(&s.transactional_id));
             if let Some(pattern) = pattern {
                 states.retain(|s| pattern.is_match(&s.transactional_id));
             }
@@ -73,11 +78,11 @@ pub async fn handle(
 }
 
 /// Compiles the pattern, which must match the whole id.
-fn pattern(asked: Option<&str>) -> Result<Option<regex::Regex>, ResponseError> {
-    let Some(asked) = asked.filter(|p| !p.is_empty()) else {
+fn pattern(source: Option<&str>) -> Result<Option<regex::Regex>, ResponseError> {
+    let Some(source) = source.filter(|p| !p.is_empty()) else {
         return Ok(None);
     };
-    re2::compile(asked, Names::Unicode)
+    re2::compile(source, Names::Unicode)
         .map(Some)
         .map_err(|_| ResponseError::InvalidRegularExpression)
 }
@@ -87,12 +92,15 @@ async fn list(
     filters: Filters,
 ) -> Result<Vec<TransactionState>, ResponseError> {
     let transactions = &context.broker.transactions;
-    let led = transactions.led_soon().await.map_err(Unavailable::error)?;
+    let led = transactions
+        .wait_for_active_partitions()
+        .await
+        .map_err(Unavailable::error)?;
     let mut states = Vec::new();
     for partition in led {
         let request = Request::List(filters.clone());
         match transactions.call_partition(partition, request).await {
-            Ok(Answer::Listed(listed)) => states.extend(listed.into_iter().map(|t| {
+            Ok(Response::Listed(listed)) => states.extend(listed.into_iter().map(|t| {
                 TransactionState::default()
                     .with_transactional_id(TransactionalId(text(t.id)))
                     .with_producer_id(ProducerId(t.identity.0))

@@ -5,7 +5,7 @@ use super::transactional;
 use crate::acl::{Operation, ResourceType};
 use crate::broker::Broker;
 use crate::coordinator::group::{
-    Answer, CommitOffset, CommitRequest, Confirmed, Request, TxnCommitRequest,
+    CommitOffset, CommitRequest, Confirmed, GroupResponse, Request, TxnCommitRequest,
 };
 use crate::coordinator::topic::partition_for;
 use crate::coordinator::transaction::remote::{self, Retry};
@@ -24,14 +24,14 @@ use tidelog_proto_kafka::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use tokio::time::Instant;
 
 /// How long to retry requests to the transaction coordinator.
-const ASK_LIMIT: Duration = Duration::from_secs(5);
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 /// First version that names topics by id.
 const BY_ID: i16 = 6;
 /// First version whose clients rely on the broker to add the group's partition to the transaction.
 const ADDS_IMPLICITLY: i16 = 5;
-const KNOWS_ABORTABLE: i16 = 4;
+const FIRST_WITH_ABORTABLE: i16 = 4;
 /// Older clients cannot handle COORDINATOR_LOAD_IN_PROGRESS.
-const KNOWS_LOADING: i16 = 2;
+const FIRST_WITH_LOAD_IN_PROGRESS: i16 = 2;
 
 type Outcomes = HashMap<(String, i32), Result<(), ResponseError>>;
 
@@ -46,13 +46,13 @@ pub async fn handle(
 ) -> TxnOffsetCommitResponse {
     let broker = &context.broker;
     let (id, group) = (&request.transactional_id, &request.group_id);
-    if !context.may(Operation::Write, ResourceType::TransactionalId, id) {
+    if !context.is_authorized(Operation::Write, ResourceType::TransactionalId, id) {
         let denied = ResponseError::TransactionalIdAuthorizationFailed;
-        return answer(&request, |_, _| denied.code());
+        return response(&request, |_, _| denied.code());
     }
-    if !context.may(Operation::Read, ResourceType::Group, group) {
+    if !context.is_authorized(Operation::Read, ResourceType::Group, group) {
         let denied = ResponseError::GroupAuthorizationFailed;
-        return answer(&request, |_, _| denied.code());
+        return response(&request, |_, _| denied.code());
     }
     let image = broker.cluster.metadata.load_full();
     if version >= BY_ID {
@@ -63,15 +63,16 @@ pub async fn handle(
     // An unknown topic id has no name to authorize.
     let names = request.topics.iter().map(|topic| topic.name.as_str());
     let named = names.filter(|name| version < BY_ID || !name.is_empty());
-    let denied = named.filter(|name| !context.may(Operation::Read, ResourceType::Topic, name));
+    let denied =
+        named.filter(|name| !context.is_authorized(Operation::Read, ResourceType::Topic, name));
     let denied: HashSet<&str> = denied.collect();
-    let asked = asked(&request, &image, version, &denied);
+    let requested = commit_request(&request, &image, version, &denied);
     let outcome = if request.group_id.is_empty() {
         Err(ResponseError::InvalidGroupId)
-    } else if asked.commit.topics.is_empty() {
+    } else if requested.commit.topics.is_empty() {
         Ok(HashMap::new())
     } else {
-        commit(broker, &request.transactional_id, asked).await
+        commit(broker, &request.transactional_id, requested).await
     };
     let code = |topic: &str, partition: i32| {
         if version >= BY_ID && topic.is_empty() {
@@ -85,15 +86,15 @@ pub async fn handle(
         }
         let result = match &outcome {
             Ok(outcomes) => outcomes.get(&(topic.to_owned(), partition)).copied(),
-            Err(error) => Some(Err(told(*error, version))),
+            Err(error) => Some(Err(error_for_version(*error, version))),
         };
         result.and_then(Result::err).map_or(0, |e| e.code())
     };
-    answer(&request, code)
+    response(&request, code)
 }
 
 /// Builds the response from each partition's error code.
-fn answer(
+fn response(
     request: &TxnOffsetCommitRequest,
     code: impl Fn(&str, i32) -> i16,
 ) -> TxnOffsetCommitResponse {
@@ -115,7 +116,7 @@ fn answer(
     }
 }
 
-fn asked(
+fn commit_request(
     request: &TxnOffsetCommitRequest,
     image: &MetadataImage,
     version: i16,
@@ -147,12 +148,12 @@ fn asked(
     }
 }
 
-fn commit_offset(asked: &TxnOffsetCommitRequestPartition) -> CommitOffset {
-    let metadata = asked.committed_metadata.as_deref().unwrap_or_default();
+fn commit_offset(requested: &TxnOffsetCommitRequestPartition) -> CommitOffset {
+    let metadata = requested.committed_metadata.as_deref().unwrap_or_default();
     CommitOffset {
-        partition: asked.partition_index,
-        offset: asked.committed_offset,
-        leader_epoch: asked.committed_leader_epoch,
+        partition: requested.partition_index,
+        offset: requested.committed_offset,
+        leader_epoch: requested.committed_leader_epoch,
         metadata: metadata.to_owned(),
     }
 }
@@ -160,17 +161,17 @@ fn commit_offset(asked: &TxnOffsetCommitRequestPartition) -> CommitOffset {
 async fn commit(
     broker: &Broker,
     transactional_id: &str,
-    mut asked: TxnCommitRequest,
+    mut requested: TxnCommitRequest,
 ) -> Result<Outcomes, ResponseError> {
-    if transactional_id.is_empty() || asked.commit.group.is_empty() {
+    if transactional_id.is_empty() || requested.commit.group.is_empty() {
         return Err(ResponseError::InvalidRequest);
     }
-    let group = asked.commit.group.clone();
-    let mut retry = Retry::until(Instant::now() + ASK_LIMIT);
+    let group = requested.commit.group.clone();
+    let mut retry = Retry::until(Instant::now() + VERIFY_TIMEOUT);
     loop {
-        let request = Request::CommitTransactional(asked.clone());
+        let request = Request::CommitTransactional(requested.clone());
         match broker.groups.call(&group, request).await {
-            Ok(Answer::Committed(Ok(topics))) => {
+            Ok(GroupResponse::Committed(Ok(topics))) => {
                 let each = topics.into_iter().flat_map(|(topic, partitions)| {
                     partitions
                         .into_iter()
@@ -178,16 +179,18 @@ async fn commit(
                 });
                 return Ok(each.collect());
             }
-            Ok(Answer::Committed(Err(error))) => return Err(error),
-            Ok(Answer::AskCoordinator { marks }) if asked.confirmed == Confirmed::No => {
-                match ask(broker, transactional_id, &asked).await {
-                    Ok(()) if asked.commit.version >= ADDS_IMPLICITLY => {
-                        asked.confirmed = Confirmed::ForEpoch;
+            Ok(GroupResponse::Committed(Err(error))) => return Err(error),
+            Ok(GroupResponse::VerifyTransaction { marks })
+                if requested.confirmed == Confirmed::No =>
+            {
+                match add_or_verify(broker, transactional_id, &requested).await {
+                    Ok(()) if requested.commit.version >= ADDS_IMPLICITLY => {
+                        requested.confirmed = Confirmed::ForEpoch;
                     }
-                    Ok(()) => asked.confirmed = Confirmed::At { marks },
+                    Ok(()) => requested.confirmed = Confirmed::At { marks },
                     // Start over, because the previous transaction's marker may have arrived.
                     Err(error) if retry.after(error).await => {}
-                    Err(error) => return Err(unconfirmed(error)),
+                    Err(error) => return Err(verification_error(error)),
                 }
             }
             Ok(_) => return Err(ResponseError::UnknownServerError),
@@ -198,40 +201,44 @@ async fn commit(
 
 /// Adds the group's partition to the transaction or, for older clients, verifies that it is part of
 /// it.
-async fn ask(broker: &Broker, id: &str, asked: &TxnCommitRequest) -> Result<(), ResponseError> {
+async fn add_or_verify(
+    broker: &Broker,
+    id: &str,
+    requested: &TxnCommitRequest,
+) -> Result<(), ResponseError> {
     let partitions = {
         let image = broker.cluster.metadata.load();
         let topic = image.topic(CONSUMER_OFFSETS);
         topic.map_or(0, |t| t.partitions.len())
     };
-    let index = partition_for(&asked.commit.group, partitions) as i32;
+    let index = partition_for(&requested.commit.group, partitions) as i32;
     let partition = (CONSUMER_OFFSETS.to_owned(), index);
-    let verify_only = asked.commit.version < ADDS_IMPLICITLY;
+    let verify_only = requested.commit.version < ADDS_IMPLICITLY;
     let outcomes = remote::add(
         &broker.transactions,
         id,
-        asked.producer,
+        requested.producer,
         vec![partition],
         verify_only,
     );
     outcomes.await.into_iter().collect()
 }
 
-fn unconfirmed(error: ResponseError) -> ResponseError {
+fn verification_error(error: ResponseError) -> ResponseError {
     match error {
         ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,
         // The transaction coordinator is unavailable, not the group's. The client retries.
-        error if remote::is_passing(error) => ResponseError::CoordinatorNotAvailable,
+        error if remote::is_transient(error) => ResponseError::CoordinatorNotAvailable,
         error => error,
     }
 }
 
-fn told(error: ResponseError, version: i16) -> ResponseError {
+fn error_for_version(error: ResponseError, version: i16) -> ResponseError {
     match error {
-        ResponseError::TransactionAbortable if version < KNOWS_ABORTABLE => {
+        ResponseError::TransactionAbortable if version < FIRST_WITH_ABORTABLE => {
             ResponseError::InvalidTxnState
         }
-        ResponseError::CoordinatorLoadInProgress if version < KNOWS_LOADING => {
+        ResponseError::CoordinatorLoadInProgress if version < FIRST_WITH_LOAD_IN_PROGRESS => {
             ResponseError::CoordinatorNotAvailable
         }
         error => error,

@@ -3,7 +3,7 @@
 
 use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::coordinator::transaction::markers::{self, TxnMarker};
-use crate::partitions::find::{find_led, find_topic};
+use crate::partitions::find::{find_leader, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::topic_name::is_internal;
@@ -28,8 +28,9 @@ pub async fn handle(
     _version: i16,
 ) -> WriteTxnMarkersResponse {
     // Alter on the cluster suffices, because administrators run these tools.
-    let is_allowed = context.sees(Operation::Alter, ResourceType::Cluster, CLUSTER)
-        || context.may_to_cluster(Operation::ClusterAction);
+    let is_allowed =
+        context.is_authorized_unaudited(Operation::Alter, ResourceType::Cluster, CLUSTER)
+            || context.is_authorized_on_cluster(Operation::ClusterAction);
     let mut results = Vec::with_capacity(request.markers.len());
     for marker in request.markers {
         results.push(write(context, marker, is_allowed).await);
@@ -39,18 +40,18 @@ pub async fn handle(
 
 async fn write(
     context: &RequestContext,
-    asked: WritableTxnMarker,
+    requested: WritableTxnMarker,
     is_allowed: bool,
 ) -> WritableTxnMarkerResult {
     let marker = TxnMarker {
-        producer_id: asked.producer_id,
-        producer_epoch: asked.producer_epoch,
-        coordinator_epoch: asked.coordinator_epoch,
-        commit: asked.transaction_result,
-        bumped: asked.transaction_version >= BUMPS_EPOCHS,
+        producer_id: requested.producer_id,
+        producer_epoch: requested.producer_epoch,
+        coordinator_epoch: requested.coordinator_epoch,
+        commit: requested.transaction_result,
+        bumped: requested.transaction_version >= BUMPS_EPOCHS,
     };
-    let mut topics = Vec::with_capacity(asked.topics.len());
-    for topic in asked.topics {
+    let mut topics = Vec::with_capacity(requested.topics.len());
+    for topic in requested.topics {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for index in topic.partition_indexes {
             let outcome = match is_allowed {
@@ -70,7 +71,7 @@ async fn write(
         );
     }
     WritableTxnMarkerResult::default()
-        .with_producer_id(ProducerId(asked.producer_id))
+        .with_producer_id(ProducerId(requested.producer_id))
         .with_topics(topics)
 }
 
@@ -84,7 +85,7 @@ async fn write_one(
     if !is_internal(topic) {
         let image = broker.cluster.metadata.load();
         let found = find_topic(&image, topic, None)?;
-        find_led(&broker.cluster, &found, index, -1)?;
+        find_leader(&broker.cluster, &found, index, -1)?;
     }
     let outcomes = markers::write(&broker.markers, marker, vec![(topic.to_owned(), index)]).await;
     outcomes.into_iter().collect()

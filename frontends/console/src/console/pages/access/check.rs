@@ -1,9 +1,9 @@
 //! Shows how the cluster is secured, and tests a user's permissions.
 
-use super::spoken::{Choice, Spoken, choices, right};
-use super::{Tab, closed, may_change};
+use super::acl_form::{AclForm, Choice, choices, permission};
+use super::{Tab, denied_page, may_change};
 use crate::CLUSTER;
-use crate::console::{Console, Frame, Result, Section, Visit, render};
+use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::Query;
@@ -12,9 +12,9 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tidelog_client::{NamePattern, ResourceType, Rule};
-use tidelog_ops::acl::verdict::{Asked, Known};
-use tidelog_ops::acl::words::{self, plain_sentence};
+use tidelog_client::{AclBinding, NamePattern, ResourceType};
+use tidelog_ops::acl::evaluate::{AccessRequest, AclEvaluator};
+use tidelog_ops::acl::format::{self, plain_sentence};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/access", get(show))
@@ -22,19 +22,19 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Question {
+struct TestForm {
     user: String,
     right: String,
     name: String,
     host: String,
 }
 
-struct Answer {
+struct Decision {
     is_allowed: bool,
     sentence: String,
-    because: String,
+    reason: String,
     /// A caveat about settings that the cluster does not report.
-    unknown: Option<String>,
+    caveat: Option<String>,
     /// The URL and label of the page that changes the outcome.
     remedy: Option<(String, &'static str)>,
 }
@@ -46,77 +46,81 @@ struct Page {
     tab: Tab,
     /// Whether the current user had to log in.
     needs_login: bool,
-    asks_rules: bool,
+    authorization_enabled: bool,
     choices: Vec<(String, Vec<Choice>)>,
-    asked: Question,
-    answer: Option<Result<Answer, String>>,
+    form: TestForm,
+    decision: Option<Result<Decision, String>>,
 }
 
-async fn show(visit: Visit, Query(asked): Query<Question>) -> Result<Response> {
-    if let Some(closed) = closed(&visit) {
-        return closed;
+async fn show(visit: PageRequest, Query(form): Query<TestForm>) -> Result<Response> {
+    if let Some(denied) = denied_page(&visit) {
+        return denied;
     }
-    let known = Known::ask(&*visit.admin().await?).await?;
+    let evaluator = AclEvaluator::load(&*visit.admin().await?).await?;
     let may_change = may_change(&visit);
-    let answer = (!asked.user.is_empty()).then(|| answer(&known, &asked, may_change));
+    let decision = (!form.user.is_empty()).then(|| decision(&evaluator, &form, may_change));
     let page = Page {
         frame: visit.frame(Section::Access, "Access"),
         tab: Tab::Overview,
-        needs_login: visit.console.house.needs_login(visit.person.address.ip()),
-        asks_rules: known.asks_rules(),
+        needs_login: visit.console.broker.needs_login(visit.user.address.ip()),
+        authorization_enabled: evaluator.is_enabled(),
         choices: choices(),
-        asked,
-        answer,
+        form,
+        decision,
     };
     render(&visit, &page)
 }
 
 /// # Errors
 /// Returns a message if the form is invalid.
-fn answer(known: &Known, asked: &Question, may_change: bool) -> Result<Answer, String> {
-    let (kind, operation) = right(&asked.right).ok_or("Select an operation.")?;
-    let name = match (kind, asked.name.trim()) {
+fn decision(
+    evaluator: &AclEvaluator,
+    form: &TestForm,
+    may_change: bool,
+) -> Result<Decision, String> {
+    let (kind, operation) = permission(&form.right).ok_or("Select an operation.")?;
+    let name = match (kind, form.name.trim()) {
         (ResourceType::Cluster, _) => CLUSTER,
-        (_, "") => return Err(format!("Enter the {} name.", words::word(kind))),
+        (_, "") => return Err(format!("Enter the {} name.", format::word(kind))),
         (_, name) => name,
     };
-    let host = match asked.host.trim() {
+    let host = match form.host.trim() {
         "" => None,
         host => Some(host.parse::<IpAddr>()),
     };
     let host = host.transpose();
-    let host = host.map_err(|_| format!("Host: {:?} is not an IP address.", asked.host))?;
-    let who = words::user(asked.user.trim());
-    let question = Asked {
-        principal: &format!("User:{who}"),
+    let host = host.map_err(|_| format!("Host: {:?} is not an IP address.", form.host))?;
+    let user_name = format::user(form.user.trim());
+    let request = AccessRequest {
+        principal: &format!("User:{user_name}"),
         host,
         operation,
         kind,
         name,
     };
-    let verdict = known.decide(&question);
-    let is_allowed = known.allows(&verdict);
+    let verdict = evaluator.decide(&request);
+    let is_allowed = evaluator.allows(&verdict);
     let names = NamePattern::Literal(name.to_owned());
-    let mut rule = Rule::allow(who, operation, kind, names);
+    let mut acl = AclBinding::allow(user_name, operation, kind, names);
     if let Some(host) = host {
-        rule = rule.from_host(host.to_string());
+        acl = acl.from_host(host.to_string());
     }
-    let remedy = may_change.then(|| match verdict.rule() {
-        Some(rule) => {
-            let place = format!("/ui/access/rules/remove?{}", Spoken::of(rule).query());
-            (place, "Delete that ACL")
+    let remedy = may_change.then(|| match verdict.acl() {
+        Some(acl) => {
+            let url = format!("/ui/access/rules/remove?{}", AclForm::of(acl).query());
+            (url, "Delete that ACL")
         }
         None => {
-            let place = format!("/ui/access/rules/new?{}", Spoken::of(&rule).query());
-            (place, "Add an allow ACL")
+            let url = format!("/ui/access/rules/new?{}", AclForm::of(&acl).query());
+            (url, "Add an allow ACL")
         }
     });
-    let answered = if is_allowed { rule } else { rule.denied() };
-    Ok(Answer {
+    let effective = if is_allowed { acl } else { acl.denied() };
+    Ok(Decision {
         is_allowed,
-        sentence: plain_sentence(&answered),
-        because: known.because(&verdict, &question),
-        unknown: known.unknown(),
+        sentence: plain_sentence(&effective),
+        reason: evaluator.reason(&verdict, &request),
+        caveat: evaluator.caveat(),
         remedy: remedy.filter(|_| !is_allowed),
     })
 }

@@ -1,31 +1,33 @@
 //! Users, ACLs and quotas. All requests go to the cluster on behalf of the current user, and the
 //! wording matches `tidelog acl`.
 
+mod acl_form;
+mod acls;
 mod check;
-mod limits;
-mod new_rule;
-mod removal;
-mod rules;
-mod spoken;
+mod create_acl;
+mod delete_acl;
+mod quotas;
 mod user;
 mod users;
 
 use crate::CLUSTER;
-use crate::console::{Console, Frame, Result, Section, Visit, render};
+use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::response::Response;
 use std::sync::Arc;
-use tidelog_client::{Admin, Error, ErrorCode, Operation, ResourceType, Rule, RuleFilter};
-use tidelog_ops::acl::words::command;
+use tidelog_client::{
+    AclBinding, AclBindingFilter, Admin, Error, ErrorCode, Operation, ResourceType,
+};
+use tidelog_ops::acl::format::grant_command;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
         .merge(check::routes())
-        .merge(limits::routes())
-        .merge(new_rule::routes())
-        .merge(removal::routes())
-        .merge(rules::routes())
+        .merge(quotas::routes())
+        .merge(create_acl::routes())
+        .merge(delete_acl::routes())
+        .merge(acls::routes())
         .merge(user::routes())
         .merge(users::routes())
 }
@@ -36,21 +38,21 @@ pub fn routes() -> Router<Arc<Console>> {
 enum Tab {
     Overview,
     Users,
-    Rules,
+    Acls,
 }
 
 impl Tab {
     const ALL: [(Tab, &'static str, &'static str); 3] = [
         (Tab::Overview, "/ui/access", "Overview"),
         (Tab::Users, "/ui/access/users", "Users"),
-        (Tab::Rules, "/ui/access/rules", "ACLs"),
+        (Tab::Acls, "/ui/access/rules", "ACLs"),
     ];
 }
 
 /// The page shown to users who may not view this section.
 #[derive(Template)]
 #[template(path = "access_closed.html")]
-struct Closed {
+struct DeniedPage {
     frame: Frame,
     name: String,
     /// The command that grants the permission.
@@ -58,27 +60,30 @@ struct Closed {
 }
 
 /// The access-denied page, if the user may not describe the cluster.
-fn closed(visit: &Visit) -> Option<Result<Response>> {
+fn denied_page(visit: &PageRequest) -> Option<Result<Response>> {
     if visit.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)) {
         return None;
     }
-    let name = visit.person.name.clone();
-    let page = Closed {
+    let name = visit.user.name.clone();
+    let page = DeniedPage {
         frame: visit.frame(Section::Access, "Access"),
-        remedy: command(&name, Operation::Describe, ResourceType::Cluster, CLUSTER),
+        remedy: grant_command(&name, Operation::Describe, ResourceType::Cluster, CLUSTER),
         name,
     };
     Some(render(visit, &page))
 }
 
 /// Whether the user may change users and ACLs.
-fn may_change(visit: &Visit) -> bool {
+fn may_change(visit: &PageRequest) -> bool {
     visit.may(Operation::Alter, (ResourceType::Cluster, CLUSTER))
 }
 
 /// The ACLs that match a filter; `None` if authorization is disabled.
-async fn find_rules(admin: &Admin, filter: &RuleFilter) -> Result<Option<Vec<Rule>>, Error> {
-    match admin.describe_rules(filter).await {
+async fn find_acls(
+    admin: &Admin,
+    filter: &AclBindingFilter,
+) -> Result<Option<Vec<AclBinding>>, Error> {
+    match admin.describe_acls(filter).await {
         Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Ok(None),
         found => found.map(Some),
     }

@@ -1,12 +1,12 @@
 //! One user: password, ACLs, quotas and deletion.
 
-use super::limits::{Limit, find_quotas, limits};
-use super::spoken::Line;
+use super::acl_form::AclRow;
+use super::quotas::{Limit, find_quotas, limits};
 use super::users::{mechanisms, set_password};
-use super::{Tab, closed, find_rules, may_change};
+use super::{Tab, denied_page, find_acls, may_change};
 use crate::CLUSTER;
-use crate::console::amounts::counted;
-use crate::console::{Console, Frame, Result, Section, Trouble, Visit, encoded, render};
+use crate::console::format::counted;
+use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path};
@@ -14,7 +14,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use serde::Deserialize;
 use std::sync::Arc;
-use tidelog_client::{Admin, Operation, ResourceType, RuleFilter, ScramUser};
+use tidelog_client::{AclBindingFilter, Admin, Operation, ResourceType, ScramUser};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -32,56 +32,56 @@ struct Page {
     /// The user's SCRAM mechanisms; empty without a password.
     mechanisms: Vec<&'static str>,
     /// `None` if authorization is disabled.
-    rules: Option<Vec<Line>>,
+    acls: Option<Vec<AclRow>>,
     limits: Vec<Limit>,
     may_change: bool,
     may_limit: bool,
     is_private: bool,
-    is_me: bool,
+    is_current_user: bool,
 }
 
-async fn show(visit: Visit, Path(name): Path<String>) -> Result<Response> {
-    if let Some(closed) = closed(&visit) {
-        return closed;
+async fn show(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    if let Some(denied) = denied_page(&visit) {
+        return denied;
     }
     let admin = visit.admin().await?;
     let named = [name.clone()];
-    let (own, quotas) = (rules_of(&name), find_quotas(&visit, &admin, &name));
-    let asked = tokio::join!(
+    let (own, quotas) = (acl_filter(&name), find_quotas(&visit, &admin, &name));
+    let results = tokio::join!(
         admin.describe_users(Some(&named)),
-        find_rules(&admin, &own),
+        find_acls(&admin, &own),
         quotas
     );
-    let (users, rules, quotas) = (asked.0?, asked.1?, asked.2?);
+    let (users, acls, quotas) = (results.0?, results.1?, results.2?);
     let user = users.first();
     // A certificate user has no password and appears only in ACLs and quotas.
-    let is_known = user.is_some() || rules.iter().flatten().next().is_some() || !quotas.is_empty();
+    let is_known = user.is_some() || acls.iter().flatten().next().is_some() || !quotas.is_empty();
     if !is_known {
-        return Err(Trouble::Missing(format!("user {name}")));
+        return Err(PageError::NotFound(format!("user {name}")));
     }
-    let rules = rules.map(|rules| rules.iter().map(Line::of).collect());
+    let acls = acls.map(|acls| acls.iter().map(AclRow::of).collect());
     let page = Page {
         frame: visit.frame(Section::Access, &name),
         tab: Tab::Users,
         mechanisms: user.map_or_else(Vec::new, |user| mechanisms(&user.credentials)),
-        rules,
+        acls,
         limits: limits(&quotas, &name),
         may_change: may_change(&visit),
         may_limit: visit.may(Operation::AlterConfigs, (ResourceType::Cluster, CLUSTER)),
         is_private: visit.is_private,
-        is_me: visit.person.name == name,
+        is_current_user: visit.user.name == name,
         name,
     };
     render(&visit, &page)
 }
 
-fn rules_of(name: &str) -> RuleFilter {
-    let mut filter = RuleFilter::default();
+fn acl_filter(name: &str) -> AclBindingFilter {
+    let mut filter = AclBindingFilter::default();
     filter.principal = Some(format!("User:{name}"));
     filter
 }
 
-fn place(name: &str) -> String {
+fn user_url(name: &str) -> String {
     format!("/ui/access/users/{}", encoded(name))
 }
 
@@ -90,7 +90,7 @@ fn place(name: &str) -> String {
 async fn find(admin: &Admin, name: &str) -> Result<ScramUser> {
     let found = admin.describe_users(Some(&[name.to_owned()])).await?;
     let found = found.into_iter().next();
-    found.ok_or_else(|| Trouble::Missing(format!("user {name}")))
+    found.ok_or_else(|| PageError::NotFound(format!("user {name}")))
 }
 
 #[derive(Deserialize)]
@@ -99,7 +99,7 @@ struct Password {
 }
 
 async fn change_password(
-    visit: Visit,
+    visit: PageRequest,
     Path(name): Path<String>,
     Form(new): Form<Password>,
 ) -> Result<Response> {
@@ -109,19 +109,19 @@ async fn change_password(
     let hashes: Vec<_> = user.credentials.iter().map(|own| own.hash).collect();
     set_password(&visit, &admin, (&name, &new.password), &hashes).await?;
     let text = format!("Changed the password of {name}. Existing connections stay open.");
-    Ok(visit.done(&place(&name), text))
+    Ok(visit.redirect_success(&user_url(&name), text))
 }
 
 #[derive(Deserialize)]
-struct Removal {
+struct DeleteForm {
     /// A checkbox: present only if checked.
     with_rules: Option<String>,
 }
 
 async fn remove(
-    visit: Visit,
+    visit: PageRequest,
     Path(name): Path<String>,
-    Form(removal): Form<Removal>,
+    Form(form): Form<DeleteForm>,
 ) -> Result<Response> {
     let admin = visit.admin().await?;
     let user = find(&admin, &name).await?;
@@ -129,9 +129,9 @@ async fn remove(
         admin.delete_password(&name, credential.hash).await?;
     }
     let mut text = format!("Deleted user {name}.");
-    if removal.with_rules.is_some() {
-        let removed = admin.delete_rules(&[rules_of(&name)]).await?;
+    if form.with_rules.is_some() {
+        let removed = admin.delete_acls(&[acl_filter(&name)]).await?;
         text = format!("{text} {} deleted.", counted(removed.len() as i64, "ACL"));
     }
-    Ok(visit.done("/ui/access/users", text))
+    Ok(visit.redirect_success("/ui/access/users", text))
 }

@@ -1,9 +1,9 @@
 //! Lists the users who have a password, with a form to add one.
 
-use super::{Tab, closed, find_rules, may_change};
-use crate::console::amounts;
+use super::{Tab, denied_page, find_acls, may_change};
+use crate::console::format;
 use crate::console::pages::login::NOT_PRIVATE;
-use crate::console::{Console, Frame, Result, Section, Trouble, Visit, encoded, render};
+use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Query};
@@ -12,7 +12,7 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::collections::HashMap;
 use std::sync::Arc;
-use tidelog_client::{Admin, Error, RuleFilter, ScramCredential, ScramHash};
+use tidelog_client::{AclBindingFilter, Admin, Error, ScramCredential, ScramHash};
 
 const ROWS: usize = 50;
 
@@ -21,7 +21,7 @@ pub fn routes() -> Router<Arc<Console>> {
 }
 
 #[derive(Deserialize)]
-struct Which {
+struct ListQuery {
     /// A substring of the name.
     #[serde(default)]
     find: String,
@@ -33,7 +33,7 @@ struct Row {
     name: String,
     mechanisms: Vec<&'static str>,
     /// The number of ACLs for the user.
-    rules: usize,
+    acls: usize,
 }
 
 #[derive(Template)]
@@ -48,31 +48,31 @@ struct Page {
     found: usize,
     page: usize,
     pages: usize,
-    asks_rules: bool,
+    authorization_enabled: bool,
     may_change: bool,
     is_private: bool,
 }
 
-async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
-    if let Some(closed) = closed(&visit) {
-        return closed;
+async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
+    if let Some(denied) = denied_page(&visit) {
+        return denied;
     }
     let admin = visit.admin().await?;
-    let every = RuleFilter::default();
-    let asked = tokio::try_join!(admin.describe_users(None), find_rules(&admin, &every));
-    let (mut users, rules) = asked?;
+    let all_acls = AclBindingFilter::default();
+    let results = tokio::try_join!(admin.describe_users(None), find_acls(&admin, &all_acls));
+    let (mut users, acls) = results?;
     let mut counts: HashMap<&str, usize> = HashMap::new();
-    for rule in rules.iter().flatten() {
-        *counts.entry(&rule.principal).or_default() += 1;
+    for acl in acls.iter().flatten() {
+        *counts.entry(&acl.principal).or_default() += 1;
     }
-    users.retain(|user| user.name.contains(which.find.trim()));
+    users.retain(|user| user.name.contains(query.find.trim()));
     let found = users.len();
     let pages = found.div_ceil(ROWS).max(1);
-    let page = which.page.unwrap_or(1).clamp(1, pages);
+    let page = query.page.unwrap_or(1).clamp(1, pages);
     let rows = users.into_iter().skip((page - 1) * ROWS).take(ROWS);
     let rows = rows.map(|user| Row {
         mechanisms: mechanisms(&user.credentials),
-        rules: counts
+        acls: counts
             .get(&*format!("User:{}", user.name))
             .copied()
             .unwrap_or(0),
@@ -81,13 +81,13 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
     let page = Page {
         frame: visit.frame(Section::Access, "Users"),
         tab: Tab::Users,
-        base: format!("/ui/access/users?find={}&", encoded(&which.find)),
-        find: which.find,
+        base: format!("/ui/access/users?find={}&", encoded(&query.find)),
+        find: query.find,
         rows: rows.collect(),
         found,
         page,
         pages,
-        asks_rules: rules.is_some(),
+        authorization_enabled: acls.is_some(),
         may_change: may_change(&visit),
         is_private: visit.is_private,
     };
@@ -104,26 +104,26 @@ pub fn mechanisms(credentials: &[ScramCredential]) -> Vec<&'static str> {
 }
 
 #[derive(Deserialize)]
-struct New {
+struct NewUserForm {
     name: String,
     password: String,
 }
 
-async fn add(visit: Visit, Form(new): Form<New>) -> Result<Response> {
+async fn add(visit: PageRequest, Form(new): Form<NewUserForm>) -> Result<Response> {
     let name = new.name.trim();
     if name.is_empty() {
-        return Ok(visit.not_done("/ui/access/users", "Enter a user name."));
+        return Ok(visit.redirect_failure("/ui/access/users", "Enter a user name."));
     }
     let admin = visit.admin().await?;
-    let there = admin.describe_users(Some(&[name.to_owned()])).await?;
-    if !there.is_empty() {
+    let existing = admin.describe_users(Some(&[name.to_owned()])).await?;
+    if !existing.is_empty() {
         let text = format!("User {name} already exists.");
-        return Ok(visit.not_done("/ui/access/users", text));
+        return Ok(visit.redirect_failure("/ui/access/users", text));
     }
     let hashes = [ScramHash::Sha256, ScramHash::Sha512];
     set_password(&visit, &admin, (name, &new.password), &hashes).await?;
-    let place = format!("/ui/access/users/{}", encoded(name));
-    Ok(visit.done(&place, format!("Added user {name}.")))
+    let url = format!("/ui/access/users/{}", encoded(name));
+    Ok(visit.redirect_success(&url, format!("Added user {name}.")))
 }
 
 /// Sets a user's password for these mechanisms.
@@ -131,17 +131,17 @@ async fn add(visit: Visit, Form(new): Form<New>) -> Result<Response> {
 /// # Errors
 /// Fails if the password is empty or the connection is not private.
 pub async fn set_password(
-    visit: &Visit,
+    visit: &PageRequest,
     admin: &Admin,
     (name, password): (&str, &str),
     hashes: &[ScramHash],
 ) -> Result<()> {
     if !visit.is_private {
-        return Err(Trouble::Refused(NOT_PRIVATE.to_owned()));
+        return Err(PageError::Rejected(NOT_PRIVATE.to_owned()));
     }
     if password.is_empty() {
         let reason = "Enter a password.";
-        return Err(Trouble::Refused(reason.to_owned()));
+        return Err(PageError::Rejected(reason.to_owned()));
     }
     // A request may name each user only once.
     for hash in hashes {

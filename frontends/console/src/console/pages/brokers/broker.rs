@@ -1,10 +1,10 @@
 //! One broker: its status and the last hour's metrics.
 
-use super::{About, Tab, charts, may};
-use crate::console::amounts::{count, counted, size};
+use super::{BrokerHeader, Tab, charts, may};
 use crate::console::chart::Chart;
+use crate::console::format::{count, counted, size};
 use crate::console::time::Moment;
-use crate::console::{Console, Frame, Result, Section, Visit, render};
+use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::Path;
@@ -21,24 +21,24 @@ pub fn routes() -> Router<Arc<Console>> {
 #[template(path = "broker_figures.html")]
 struct Page {
     frame: Frame,
-    about: About,
+    header: BrokerHeader,
     charts: Vec<Chart>,
     may_change: bool,
 }
 
-async fn show(visit: Visit, Path(id): Path<i32>) -> Result<Response> {
-    let about = About::of(&visit, id, Tab::Figures).await?;
-    let told = about.broker.told.as_ref();
-    let charts = told.map(|told| {
-        let mut charts = charts::main(&[told]);
-        charts.extend(charts::more(told));
+async fn show(visit: PageRequest, Path(id): Path<i32>) -> Result<Response> {
+    let header = BrokerHeader::of(&visit, id, Tab::Metrics).await?;
+    let report = header.broker.report.as_ref();
+    let charts = report.map(|report| {
+        let mut charts = charts::main(&[report]);
+        charts.extend(charts::per_broker(report));
         charts
     });
     let page = Page {
         frame: visit.frame(Section::Brokers, format!("Broker {id}")),
         charts: charts.unwrap_or_default(),
         may_change: may(&visit, Operation::AlterConfigs),
-        about,
+        header,
     };
     render(&visit, &page)
 }

@@ -1,61 +1,61 @@
 //! Charts of the last hour for one broker or the whole cluster.
 
 use crate::console::chart::{Chart, Unit};
-use crate::figures::{Figure, Series, Told};
+use crate::stats::{BrokerReport, Metric, Series};
 
 /// The main charts.
-pub fn main(told: &[&Told]) -> Vec<Chart> {
-    let sum = |figure| Series::sum(&all(told, figure));
+pub fn main(reported: &[&BrokerReport]) -> Vec<Chart> {
+    let sum = |metric| Series::sum(&all(reported, metric));
     // Show the slowest broker, because that is what users notice.
-    let slowest = |figure| Series::max(&all(told, figure));
+    let slowest = |metric| Series::max(&all(reported, metric));
     vec![
         Chart::of(
             "Traffic",
             Unit::BytesPerSecond,
             &[
-                ("written", &sum(Figure::BytesWritten)),
-                ("read", &sum(Figure::BytesRead)),
+                ("written", &sum(Metric::BytesWritten)),
+                ("read", &sum(Metric::BytesRead)),
             ],
         ),
         Chart::of(
             "Records",
             Unit::PerSecond,
             &[
-                ("written", &sum(Figure::RecordsWritten)),
-                ("read", &sum(Figure::RecordsRead)),
+                ("written", &sum(Metric::RecordsWritten)),
+                ("read", &sum(Metric::RecordsRead)),
             ],
         ),
-        Chart::new("Consumer lag", Unit::Count, &sum(Figure::Lag)),
+        Chart::new("Consumer lag", Unit::Count, &sum(Metric::Lag)),
         Chart::of(
             "Produce latency",
             Unit::Milliseconds,
             &[
-                ("median", &slowest(Figure::ProduceP50)),
-                ("p99", &slowest(Figure::ProduceP99)),
+                ("median", &slowest(Metric::ProduceP50)),
+                ("p99", &slowest(Metric::ProduceP99)),
             ],
         ),
         Chart::of(
             "Fetch latency",
             Unit::Milliseconds,
             &[
-                ("median", &slowest(Figure::FetchP50)),
-                ("p99", &slowest(Figure::FetchP99)),
+                ("median", &slowest(Metric::FetchP50)),
+                ("p99", &slowest(Metric::FetchP99)),
             ],
         ),
-        Chart::new("Disk usage", Unit::Bytes, &sum(Figure::Stored)),
+        Chart::new("Disk usage", Unit::Bytes, &sum(Metric::StoredBytes)),
     ]
 }
 
 /// Additional charts for the page of a single broker.
-pub fn more(told: &Told) -> Vec<Chart> {
-    let of = |figure| told.series.get(&figure).cloned().unwrap_or_default();
+pub fn per_broker(reported: &BrokerReport) -> Vec<Chart> {
+    let of = |metric| reported.series.get(&metric).cloned().unwrap_or_default();
     vec![
-        Chart::new("Requests", Unit::PerSecond, &of(Figure::Requests)),
-        Chart::new("Partitions led", Unit::Count, &of(Figure::Led)),
+        Chart::new("Requests", Unit::PerSecond, &of(Metric::Requests)),
+        Chart::new("Partitions led", Unit::Count, &of(Metric::LeaderCount)),
     ]
 }
 
-fn all<'a>(told: &[&'a Told], figure: Figure) -> Vec<&'a Series> {
-    let series = told.iter().map(|told| told.series.get(&figure));
+fn all<'a>(reported: &[&'a BrokerReport], metric: Metric) -> Vec<&'a Series> {
+    let series = reported.iter().map(|reported| reported.series.get(&metric));
     series.flatten().collect()
 }

@@ -1,9 +1,9 @@
 //! The list of brokers.
 
 use super::{cluster, states};
-use crate::console::amounts::{counted, size};
-use crate::console::{Console, Frame, Result, Section, Visit, render};
-use crate::figures::Cluster;
+use crate::console::format::{counted, size};
+use crate::console::{Console, Frame, PageRequest, Result, Section, render};
+use crate::stats::Cluster;
 use askama::Template;
 use axum::Router;
 use axum::response::Response;
@@ -21,7 +21,7 @@ struct Page {
     cluster: Cluster,
 }
 
-async fn show(visit: Visit) -> Result<Response> {
+async fn show(visit: PageRequest) -> Result<Response> {
     let page = Page {
         cluster: cluster(&visit).await?,
         frame: visit.frame(Section::Brokers, "Brokers"),

@@ -1,6 +1,6 @@
 //! Maintenance mode: moves leadership off a broker before a restart, and back afterwards.
 
-use crate::console::{Console, Result, Visit};
+use crate::console::{Console, PageRequest, Result};
 use axum::Router;
 use axum::extract::{Form, Path};
 use axum::response::Response;
@@ -24,16 +24,16 @@ enum Switch {
 }
 
 #[derive(Deserialize)]
-struct Asked {
+struct MaintenanceForm {
     to: Switch,
 }
 
 async fn switch(
-    visit: Visit,
+    visit: PageRequest,
     Path(id): Path<i32>,
-    Form(Asked { to }): Form<Asked>,
+    Form(MaintenanceForm { to }): Form<MaintenanceForm>,
 ) -> Result<Response> {
-    let (change, done) = match to {
+    let (change, outcome) = match to {
         Switch::On => (
             ConfigChange::Set(SETTING.to_owned(), "true".to_owned()),
             "is transferring leadership. It can be stopped once it leads no partition that \
@@ -47,9 +47,9 @@ async fn switch(
     let admin = visit.admin().await?;
     let resource = ConfigResource::Broker(id);
     let changed = admin.alter_configs(&resource, &[change], false).await;
-    let place = format!("/ui/brokers/{id}");
+    let url = format!("/ui/brokers/{id}");
     Ok(match changed {
-        Ok(()) => visit.done(&place, format!("Broker {id} {done}")),
-        Err(error) => visit.not_done(&place, error.to_string()),
+        Ok(()) => visit.redirect_success(&url, format!("Broker {id} {outcome}")),
+        Err(error) => visit.redirect_failure(&url, error.to_string()),
     })
 }

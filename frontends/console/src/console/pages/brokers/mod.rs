@@ -1,16 +1,16 @@
 //! The broker list, the pages of each broker ([`broker`], [`settings`], [`setting`],
-//! [`maintenance`]) and partition reassignments ([`moves`]).
+//! [`maintenance`]) and partition reassignments ([`reassignments`]).
 
 mod broker;
 pub mod charts;
 mod list;
 mod maintenance;
-mod moves;
+mod reassignments;
 mod setting;
 mod settings;
 
-use crate::console::{Console, Result, Trouble, Visit};
-use crate::figures::{Broker, Cluster};
+use crate::console::{Console, PageError, PageRequest, Result};
+use crate::stats::{Broker, Cluster};
 use axum::Router;
 use std::sync::Arc;
 use tidelog_client::{Operation, ResourceType};
@@ -20,7 +20,7 @@ pub fn routes() -> Router<Arc<Console>> {
         .merge(list::routes())
         .merge(broker::routes())
         .merge(maintenance::routes())
-        .merge(moves::routes())
+        .merge(reassignments::routes())
         .merge(setting::routes())
         .merge(settings::routes())
 }
@@ -28,72 +28,72 @@ pub fn routes() -> Router<Arc<Console>> {
 /// The selected tab of a broker's pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tab {
-    Figures,
+    Metrics,
     Settings,
 }
 
 impl Tab {
     /// Each tab with its URL suffix and label.
     const ALL: [(Tab, &'static str, &'static str); 2] = [
-        (Tab::Figures, "", "Metrics"),
+        (Tab::Metrics, "", "Metrics"),
         (Tab::Settings, "/settings", "Settings"),
     ];
 }
 
 /// The header of each broker page, held in its `header` field next to `frame`.
-struct About {
+struct BrokerHeader {
     broker: Broker,
     tab: Tab,
     /// Whether the broker is the controller.
     is_controller: bool,
 }
 
-impl About {
-    async fn of(visit: &Visit, id: i32, tab: Tab) -> Result<About> {
+impl BrokerHeader {
+    async fn of(visit: &PageRequest, id: i32, tab: Tab) -> Result<BrokerHeader> {
         let cluster = cluster(visit).await?;
         let is_controller = cluster.controller == Some(id);
         let mut brokers = cluster.brokers.into_iter();
         let broker = brokers.find(|broker| broker.id == id);
-        Ok(About {
-            broker: broker.ok_or_else(|| Trouble::Missing(format!("broker {id}")))?,
+        Ok(BrokerHeader {
+            broker: broker.ok_or_else(|| PageError::NotFound(format!("broker {id}")))?,
             tab,
             is_controller,
         })
     }
 
-    fn address(&self) -> String {
+    fn url(&self) -> String {
         format!("/ui/brokers/{}", self.broker.id)
     }
 }
 
 /// # Errors
 /// Fails if the user may not describe the cluster.
-async fn cluster(visit: &Visit) -> Result<Cluster> {
-    let seen = visit.console.house.cluster(&visit.person).await;
+async fn cluster(visit: &PageRequest) -> Result<Cluster> {
+    let found = visit.console.broker.cluster(&visit.user).await;
     let reason = "Viewing brokers requires the Describe permission on the cluster.";
-    seen.ok_or_else(|| Trouble::Refused(reason.to_owned()))
+    found.ok_or_else(|| PageError::Rejected(reason.to_owned()))
 }
 
-fn may(visit: &Visit, what: Operation) -> bool {
-    visit.may(what, (ResourceType::Cluster, crate::CLUSTER))
+fn may(visit: &PageRequest, operation: Operation) -> bool {
+    visit.may(operation, (ResourceType::Cluster, crate::CLUSTER))
 }
 
 /// A broker's states, each as a CSS class and a label.
 fn states(broker: &Broker) -> Vec<(&'static str, &'static str)> {
     let mut states = Vec::new();
-    let serves = broker
-        .told
+    let is_ready = broker
+        .report
         .as_ref()
-        .is_none_or(|told| told.reasons.is_empty());
-    if broker.trouble.is_some() {
+        .is_none_or(|report| report.reasons.is_empty());
+    if broker.error.is_some() {
         states.push(("bad", "unreachable"));
-    } else if !serves {
+    } else if !is_ready {
         states.push(("warn", "not ready"));
     }
     if broker.in_maintenance {
         states.push(("warn", "maintenance"));
     }
-    if broker.is_leaving {
+    if broker.is_decommissioning {
         states.push(("warn", "decommissioning"));
     }
     if states.is_empty() {
@@ -105,7 +105,7 @@ fn states(broker: &Broker) -> Vec<(&'static str, &'static str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::figures::Told;
+    use crate::stats::BrokerReport;
 
     #[test]
     fn a_broker_has_all_states_that_matter() {
@@ -115,12 +115,12 @@ mod tests {
         };
         let mut broker = Broker::default();
         assert_eq!(words(&broker), ["up"]);
-        broker.told = Some(Told {
+        broker.report = Some(BrokerReport {
             reasons: vec!["waits".to_owned()],
-            ..Told::default()
+            ..BrokerReport::default()
         });
         assert_eq!(words(&broker), ["not ready"]);
-        broker.trouble = Some("connection refused".to_owned());
+        broker.error = Some("connection refused".to_owned());
         broker.in_maintenance = true;
         assert_eq!(words(&broker), ["unreachable", "maintenance"]);
     }

@@ -1,10 +1,10 @@
 //! Changes or resets one dynamic setting of a broker.
 
 use super::settings::find;
-use super::{About, Tab, may};
-use crate::console::amounts::of_setting;
-use crate::console::pages::settings::{read_change, set_by};
-use crate::console::{Console, Frame, Result, Section, Trouble, Visit, encoded, render};
+use super::{BrokerHeader, Tab, may};
+use crate::console::format::setting_value;
+use crate::console::pages::settings::{read_change, source_label};
+use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path, Query};
@@ -12,12 +12,12 @@ use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
-use tidelog_client::{ConfigChange, ConfigExplained, ConfigResource, ConfigSource, Operation};
+use tidelog_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, Operation};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route(
         "/ui/brokers/{broker}/settings/{setting}",
-        get(ask).post(change),
+        get(show_form).post(change),
     )
 }
 
@@ -25,44 +25,44 @@ pub fn routes() -> Router<Arc<Console>> {
 #[template(path = "broker_setting.html")]
 struct Page {
     frame: Frame,
-    about: About,
-    setting: ConfigExplained,
+    header: BrokerHeader,
+    setting: ConfigDescription,
     /// The previously submitted value, or the current one.
     value: String,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Typed {
+struct ValueQuery {
     value: Option<String>,
 }
 
-async fn ask(
-    visit: Visit,
+async fn show_form(
+    visit: PageRequest,
     Path((id, name)): Path<(i32, String)>,
-    Query(typed): Query<Typed>,
+    Query(typed): Query<ValueQuery>,
 ) -> Result<Response> {
     if !may(&visit, Operation::AlterConfigs) {
         let reason = "You are not authorized to change broker settings.";
-        return Err(Trouble::Refused(reason.to_owned()));
+        return Err(PageError::Rejected(reason.to_owned()));
     }
-    let about = About::of(&visit, id, Tab::Settings).await?;
-    let settings = find(&visit, &about).await?.into_iter();
+    let header = BrokerHeader::of(&visit, id, Tab::Settings).await?;
+    let settings = find(&visit, &header).await?.into_iter();
     let mut settings = settings.filter(|s| s.entry.name == name && !s.entry.read_only);
     let setting = settings.next();
-    let setting = setting.ok_or_else(|| Trouble::Missing(format!("dynamic setting {name}")))?;
+    let setting = setting.ok_or_else(|| PageError::NotFound(format!("dynamic setting {name}")))?;
     let present = || setting.entry.value.clone().unwrap_or_default();
     let page = Page {
         frame: visit.frame(Section::Brokers, format!("{name} of broker {id}")),
         value: typed.value.unwrap_or_else(present),
-        about,
+        header,
         setting,
     };
     render(&visit, &page)
 }
 
 #[derive(Deserialize)]
-struct Asked {
+struct SettingForm {
     #[serde(default)]
     value: String,
     /// `yes` deletes the override.
@@ -74,37 +74,37 @@ struct Asked {
 }
 
 async fn change(
-    visit: Visit,
+    visit: PageRequest,
     Path((id, name)): Path<(i32, String)>,
-    Form(asked): Form<Asked>,
+    Form(form): Form<SettingForm>,
 ) -> Result<Response> {
     let settings = format!("/ui/brokers/{id}/settings");
-    let again = format!(
+    let retry_url = format!(
         "{settings}/{}?value={}",
         encoded(&name),
-        encoded(&asked.value)
+        encoded(&form.value)
     );
-    let change = match read_change(&name, &asked.value, &asked.reset) {
+    let change = match read_change(&name, &form.value, &form.reset) {
         Ok(change) => change,
-        Err(error) => return Ok(visit.not_done(&again, error)),
+        Err(error) => return Ok(visit.redirect_failure(&retry_url, error)),
     };
-    let (resource, whose) = match asked.all.as_str() {
+    let (resource, scope) = match form.all.as_str() {
         "yes" => (ConfigResource::AllBrokers, "all brokers".to_owned()),
         _ => (ConfigResource::Broker(id), format!("broker {id}")),
     };
     let admin = visit.admin().await?;
     let changed = admin.alter_configs(&resource, std::slice::from_ref(&change), false);
     if let Err(error) = changed.await {
-        return Ok(visit.not_done(&again, error.to_string()));
+        return Ok(visit.redirect_failure(&retry_url, error.to_string()));
     }
-    let done = match change {
+    let message = match change {
         ConfigChange::Set(_, value) if value.is_empty() => {
-            format!("{name} of {whose} is now empty.")
+            format!("{name} of {scope} is now empty.")
         }
-        ConfigChange::Set(_, value) => format!("{name} of {whose} is now {value}."),
+        ConfigChange::Set(_, value) => format!("{name} of {scope} is now {value}."),
         ConfigChange::Delete(_) => {
-            format!("{name} of {whose} was reset to its default.")
+            format!("{name} of {scope} was reset to its default.")
         }
     };
-    Ok(visit.done(&settings, done))
+    Ok(visit.redirect_success(&settings, message))
 }

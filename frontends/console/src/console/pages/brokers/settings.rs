@@ -1,8 +1,8 @@
 //! A broker's settings.
 
-use super::{About, Tab, may};
+use super::{BrokerHeader, Tab, may};
 use crate::console::pages::settings::SettingsTable;
-use crate::console::{Console, Frame, Result, Section, Trouble, Visit, render};
+use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, Query};
@@ -10,7 +10,7 @@ use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
-use tidelog_client::{ConfigExplained, ConfigResource, ConfigSource, Operation};
+use tidelog_client::{ConfigDescription, ConfigResource, ConfigSource, Operation};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/brokers/{broker}/settings", get(show))
@@ -18,7 +18,7 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Which {
+struct ListQuery {
     /// A substring of the name.
     find: String,
     /// `all` includes settings that have their default value.
@@ -29,45 +29,49 @@ struct Which {
 #[template(path = "broker_settings.html")]
 struct Page {
     frame: Frame,
-    about: About,
-    which: Which,
+    header: BrokerHeader,
+    query: ListQuery,
     table: SettingsTable,
 }
 
-async fn show(visit: Visit, Path(id): Path<i32>, Query(which): Query<Which>) -> Result<Response> {
-    let about = About::of(&visit, id, Tab::Settings).await?;
-    let mut rows = find(&visit, &about).await?;
-    let wanted = which.find.trim();
+async fn show(
+    visit: PageRequest,
+    Path(id): Path<i32>,
+    Query(query): Query<ListQuery>,
+) -> Result<Response> {
+    let header = BrokerHeader::of(&visit, id, Tab::Settings).await?;
+    let mut rows = find(&visit, &header).await?;
+    let search = query.find.trim();
     // A search covers all settings, including defaults.
-    let has_all = which.show == "all" || !wanted.is_empty();
+    let has_all = query.show == "all" || !search.is_empty();
     rows.retain(|row| {
         let is_set = row.entry.source != ConfigSource::Default;
-        (has_all || is_set) && row.entry.name.contains(wanted)
+        (has_all || is_set) && row.entry.name.contains(search)
     });
     let page = Page {
         frame: visit.frame(Section::Brokers, format!("Settings of broker {id}")),
         table: SettingsTable {
             rows,
-            resource_url: about.address(),
+            resource_url: header.url(),
             own_source: ConfigSource::DynamicBroker,
             may_change: may(&visit, Operation::AlterConfigs),
         },
-        about,
-        which,
+        header,
+        query,
     };
     render(&visit, &page)
 }
 
 /// All settings of a broker, ordered by name.
-pub async fn find(visit: &Visit, about: &About) -> Result<Vec<ConfigExplained>> {
-    let id = about.broker.id;
-    if about.broker.trouble.is_some() {
+pub async fn find(visit: &PageRequest, header: &BrokerHeader) -> Result<Vec<ConfigDescription>> {
+    let id = header.broker.id;
+    if header.broker.error.is_some() {
         let reason = format!("Broker {id} is unreachable, so its settings cannot be read.");
-        return Err(Trouble::Refused(reason));
+        return Err(PageError::Rejected(reason));
     }
     if !may(visit, Operation::DescribeConfigs) {
         let reason = "You are not authorized to view broker settings.";
-        return Err(Trouble::Refused(reason.to_owned()));
+        return Err(PageError::Rejected(reason.to_owned()));
     }
     let admin = visit.admin().await?;
     Ok(admin.explain_configs(&ConfigResource::Broker(id)).await?)

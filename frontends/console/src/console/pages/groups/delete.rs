@@ -1,8 +1,8 @@
 //! Deletes a group with its offsets.
 
-use super::Subject;
-use crate::console::amounts::counted;
-use crate::console::{Console, Frame, Result, Visit, render};
+use super::TargetGroup;
+use crate::console::format::counted;
+use crate::console::{Console, Frame, PageRequest, Result, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path};
@@ -12,41 +12,41 @@ use serde::Deserialize;
 use std::sync::Arc;
 
 pub fn routes() -> Router<Arc<Console>> {
-    Router::new().route("/ui/groups/{group}/delete", get(ask).post(delete))
+    Router::new().route("/ui/groups/{group}/delete", get(confirm).post(delete))
 }
 
 #[derive(Template)]
 #[template(path = "group_delete.html")]
 struct Page {
     frame: Frame,
-    group: Subject,
+    group: TargetGroup,
 }
 
 #[derive(Deserialize)]
-struct Given {
+struct ConfirmForm {
     /// The group name, typed again as confirmation.
     name: String,
 }
 
-async fn ask(visit: Visit, Path(name): Path<String>) -> Result<Response> {
-    let group = Subject::find(&visit, &name).await?;
+async fn confirm(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    let group = TargetGroup::find(&visit, &name).await?;
     let title = format!("Delete {name}");
     let frame = visit.frame(group.section(), title);
     render(&visit, &Page { frame, group })
 }
 
 async fn delete(
-    visit: Visit,
+    visit: PageRequest,
     Path(name): Path<String>,
-    Form(given): Form<Given>,
+    Form(form): Form<ConfirmForm>,
 ) -> Result<Response> {
-    let group = Subject::find(&visit, &name).await?;
-    if given.name != name {
+    let group = TargetGroup::find(&visit, &name).await?;
+    if form.name != name {
         let text = format!("Nothing was deleted: the name did not match {name}.");
-        return Ok(visit.not_done(&group.home(), text));
+        return Ok(visit.redirect_failure(&group.url(), text));
     }
     let deleted = visit.admin().await?.delete_group(&name).await;
     let list = format!("/ui/{}s", group.word());
     let text = format!("Deleted {} {name}.", group.word());
-    Ok(group.answer(&visit, deleted, (&list, text)))
+    Ok(group.respond(&visit, deleted, (&list, text)))
 }

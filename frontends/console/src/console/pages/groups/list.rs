@@ -1,8 +1,8 @@
 //! The paginated list of consumer groups.
 
 use super::{colour, lag};
-use crate::console::amounts::counted;
-use crate::console::{Console, Frame, Result, Section, Visit, encoded, render};
+use crate::console::format::counted;
+use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::Query;
@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{Admin, GroupListing};
 use tidelog_ops::SHARE;
+use tidelog_ops::lag::{Bounds, GroupStatus, Progress, reads_topics};
 use tidelog_ops::listing::{self, Gap};
-use tidelog_ops::progress::{Bounds, Known, Progress, reads_topics};
 use tokio::time::timeout;
 
 const ROWS: usize = 50;
 /// The page waits at most this long for statistics.
-const FIGURES_LIMIT: Duration = Duration::from_secs(1);
+const STATS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/groups", get(list))
@@ -28,16 +28,16 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Which {
+struct ListQuery {
     /// A substring of the name.
     find: String,
     /// The page number, from 1.
     page: Option<usize>,
 }
 
-impl Which {
+impl ListQuery {
     /// Excludes queues, which have their own list.
-    fn choose(&self, mut groups: Vec<GroupListing>) -> Vec<GroupListing> {
+    fn filter(&self, mut groups: Vec<GroupListing>) -> Vec<GroupListing> {
         let find = self.find.trim().to_lowercase();
         groups.retain(|g| g.kind != SHARE && g.group_id.to_lowercase().contains(&find));
         groups
@@ -45,7 +45,7 @@ impl Which {
 }
 
 /// Statistics that require a request to the group's coordinator.
-struct Figures {
+struct GroupStats {
     members: usize,
     lag: Option<String>,
     /// The partition with the highest lag.
@@ -54,7 +54,7 @@ struct Figures {
 
 struct Row {
     group: GroupListing,
-    figures: Option<Figures>,
+    stats: Option<GroupStats>,
 }
 
 impl Row {
@@ -66,22 +66,22 @@ impl Row {
     }
 
     fn members(&self) -> String {
-        let figures = self.figures.as_ref();
-        figures.map_or_else(String::new, |figures| figures.members.to_string())
+        let stats = self.stats.as_ref();
+        stats.map_or_else(String::new, |stats| stats.members.to_string())
     }
 
     fn lag(&self) -> Option<&str> {
-        self.figures.as_ref()?.lag.as_deref()
+        self.stats.as_ref()?.lag.as_deref()
     }
 
     /// Whether the group's lag was not reported in time.
-    fn is_late(&self) -> bool {
-        let is_told = |figures: &Figures| figures.lag.is_some() || figures.worst.is_none();
-        !self.figures.as_ref().is_some_and(is_told) && reads_topics(&self.group)
+    fn is_incomplete(&self) -> bool {
+        let is_reported = |stats: &GroupStats| stats.lag.is_some() || stats.worst.is_none();
+        !self.stats.as_ref().is_some_and(is_reported) && reads_topics(&self.group)
     }
 
     fn worst(&self) -> Option<&Progress> {
-        let worst = self.figures.as_ref()?.worst.as_ref();
+        let worst = self.stats.as_ref()?.worst.as_ref();
         worst.filter(|worst| worst.lag > Some(0))
     }
 }
@@ -101,18 +101,18 @@ struct Page {
 }
 
 impl Page {
-    fn is_late(&self) -> bool {
-        self.rows.iter().any(Row::is_late)
+    fn is_incomplete(&self) -> bool {
+        self.rows.iter().any(Row::is_incomplete)
     }
 }
 
-async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
+async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
     let admin = visit.admin().await?;
     let (groups, gap) = listing::groups(&admin).await?;
-    let groups = which.choose(groups);
+    let groups = query.filter(groups);
     let found = groups.len();
     let pages = found.div_ceil(ROWS).max(1);
-    let page = which.page.unwrap_or(1).clamp(1, pages);
+    let page = query.page.unwrap_or(1).clamp(1, pages);
     let shown: Vec<_> = groups
         .into_iter()
         .skip((page - 1) * ROWS)
@@ -120,9 +120,9 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
         .collect();
     let page = Page {
         frame: visit.frame(Section::Groups, "Groups"),
-        base: format!("/ui/groups?find={}&", encoded(&which.find)),
-        find: which.find,
-        rows: with_figures(&admin, shown).await,
+        base: format!("/ui/groups?find={}&", encoded(&query.find)),
+        find: query.find,
+        rows: with_stats(&admin, shown).await,
         gap,
         found,
         page,
@@ -132,33 +132,33 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
 }
 
 /// Adds statistics to the rows. Groups are listed even if their statistics time out.
-async fn with_figures(admin: &Admin, groups: Vec<GroupListing>) -> Vec<Row> {
+async fn with_stats(admin: &Admin, groups: Vec<GroupListing>) -> Vec<Row> {
     let reading = groups.iter().filter(|group| reads_topics(group)).cloned();
     let reading: Vec<GroupListing> = reading.collect();
-    let figures = timeout(FIGURES_LIMIT, figures(admin, &reading)).await;
-    let mut figures = figures.unwrap_or_default();
+    let stats = timeout(STATS_TIMEOUT, stats(admin, &reading)).await;
+    let mut stats = stats.unwrap_or_default();
     let rows = groups.into_iter().map(|group| Row {
-        figures: figures.remove(&group.group_id),
+        stats: stats.remove(&group.group_id),
         group,
     });
     rows.collect()
 }
 
-async fn figures(admin: &Admin, groups: &[GroupListing]) -> HashMap<String, Figures> {
-    let glances = admin.glance(groups).await.into_iter();
-    let known = glances.map(|glance| Known::of(glance.description, glance.committed));
-    let known: Vec<Known> = known.collect();
-    let bounds = Bounds::find(admin, &known).await.unwrap_or_default();
-    let figures = known.into_iter().map(|group| {
+async fn stats(admin: &Admin, groups: &[GroupListing]) -> HashMap<String, GroupStats> {
+    let summaries = admin.summarize_groups(groups).await.into_iter();
+    let states = summaries.map(|summary| GroupStatus::of(summary.description, summary.committed));
+    let states: Vec<GroupStatus> = states.collect();
+    let bounds = Bounds::find(admin, &states).await.unwrap_or_default();
+    let stats = states.into_iter().map(|group| {
         let progress = group.progress(&bounds);
-        let figures = Figures {
+        let stats = GroupStats {
             lag: lag(&progress),
             worst: progress.into_iter().max_by_key(|one| one.lag),
             members: group.description.members.len(),
         };
-        (group.description.group_id, figures)
+        (group.description.group_id, stats)
     });
-    figures.collect()
+    stats.collect()
 }
 
 #[cfg(test)]
@@ -174,24 +174,21 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_found_by_part_of_their_name_and_queues_elsewhere() {
+    fn search_matches_substrings_and_excludes_queues() {
         let groups = ["Billing", "mail", "billing-eu"].map(|name| listed(name, "classic", ""));
         let queue = listed("billing-jobs", SHARE, "");
         let groups = groups.into_iter().chain([queue]).collect();
         let find = "billing ".to_owned();
-        let which = Which { find, page: None };
-        let found = which.choose(groups).into_iter();
+        let query = ListQuery { find, page: None };
+        let found = query.filter(groups).into_iter();
         let found: Vec<_> = found.map(|group| group.group_id).collect();
         assert_eq!(found, ["Billing", "billing-eu"]);
     }
 
     #[test]
-    fn who_reads_no_topics_is_told_by_its_protocol() {
+    fn a_non_consumer_group_shows_its_protocol_type() {
         let kind = |group| {
-            let row = Row {
-                group,
-                figures: None,
-            };
+            let row = Row { group, stats: None };
             row.kind().to_owned()
         };
         assert_eq!(kind(listed("a", "classic", "consumer")), "classic");

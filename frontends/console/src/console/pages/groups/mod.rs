@@ -1,54 +1,57 @@
 //! Consumer groups: [`list`] shows all of them and [`one`] the progress of one. [`reset`],
-//! [`forget`] and [`delete`] preview and apply changes, also for queues, which are groups too.
+//! [`delete_offsets`] and [`delete`] preview and apply changes, also for queues, which are groups too.
 
 mod delete;
-mod forget;
+mod delete_offsets;
+mod detail;
 mod list;
-mod one;
 mod reset;
 mod spans;
 
 pub use spans::by_topic;
 
-use crate::console::amounts::{at_least, counted, duration};
+use crate::console::format::{at_least, counted, duration};
 use crate::console::time::Moment;
-use crate::console::{Console, Result, Section, Trouble, Visit, encoded};
+use crate::console::{Console, PageError, PageRequest, Result, Section, encoded};
 use axum::Router;
 use axum::response::Response;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_client::{Error, ErrorCode, GroupDescription, GroupMember, Operation, ResourceType};
-use tidelog_ops::progress::{Progress, total};
+use tidelog_ops::lag::{Progress, total};
 use tidelog_ops::reset::progress;
 use tidelog_ops::{DEAD, Offsets, SHARE};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
         .merge(list::routes())
-        .merge(one::routes())
+        .merge(detail::routes())
         .merge(reset::routes())
-        .merge(forget::routes())
+        .merge(delete_offsets::routes())
         .merge(delete::routes())
 }
 
 /// The group or queue that a change applies to.
-pub struct Subject {
+pub struct TargetGroup {
     pub description: GroupDescription,
     /// Its current offset in each partition that has one.
-    pub at: Offsets,
+    pub offsets: Offsets,
 }
 
-impl Subject {
+impl TargetGroup {
     /// # Errors
     /// Fails if the group does not exist or the user may not describe it.
-    pub async fn find(visit: &Visit, name: &str) -> Result<Subject> {
+    pub async fn find(visit: &PageRequest, name: &str) -> Result<TargetGroup> {
         let admin = visit.admin().await?;
         let description = describe(visit, name).await?;
-        let at = progress(&admin, name, &description.kind).await?;
-        if description.state == DEAD && at.is_empty() {
+        let offsets = progress(&admin, name, &description.kind).await?;
+        if description.state == DEAD && offsets.is_empty() {
             return Err(missing(name));
         }
-        Ok(Subject { description, at })
+        Ok(TargetGroup {
+            description,
+            offsets,
+        })
     }
 
     pub fn name(&self) -> &str {
@@ -71,7 +74,7 @@ impl Subject {
     }
 
     /// The URL of its page.
-    pub fn home(&self) -> String {
+    pub fn url(&self) -> String {
         format!("/ui/{}s/{}", self.word(), encoded(self.name()))
     }
 
@@ -94,30 +97,30 @@ impl Subject {
     /// The number of partitions with an offset, by topic.
     pub fn topics(&self) -> BTreeMap<&str, usize> {
         let mut topics = BTreeMap::new();
-        for place in self.at.keys() {
-            *topics.entry(&*place.topic).or_default() += 1;
+        for location in self.offsets.keys() {
+            *topics.entry(&*location.topic).or_default() += 1;
         }
         topics
     }
 
     /// Responds to a change of this group: on success redirects to `url` with the text, otherwise
     /// back to the group with the error.
-    pub fn answer(
+    pub fn respond(
         &self,
-        visit: &Visit,
-        done: tidelog_client::Result<()>,
-        (place, text): (&str, String),
+        visit: &PageRequest,
+        result: tidelog_client::Result<()>,
+        (location, text): (&str, String),
     ) -> Response {
-        match done {
-            Ok(()) => visit.done(place, text),
-            Err(error) => visit.not_done(&self.home(), refusal(&error, self.word())),
+        match result {
+            Ok(()) => visit.redirect_success(location, text),
+            Err(error) => visit.redirect_failure(&self.url(), failure_message(&error, self.word())),
         }
     }
 }
 
 /// The user's permissions on a group; buttons for other actions are hidden.
 #[derive(Debug, Clone, Copy)]
-pub struct May {
+pub struct GroupPermissions {
     /// Whether the user may change its offsets.
     pub read: bool,
     pub delete: bool,
@@ -125,10 +128,10 @@ pub struct May {
     pub alter: bool,
 }
 
-impl May {
-    pub fn of(visit: &Visit, group: &str) -> May {
-        let may = |what| visit.may(what, (ResourceType::Group, group));
-        May {
+impl GroupPermissions {
+    pub fn of(visit: &PageRequest, group: &str) -> GroupPermissions {
+        let may = |operation| visit.may(operation, (ResourceType::Group, group));
+        GroupPermissions {
             read: may(Operation::Read),
             delete: may(Operation::Delete),
             alter: may(Operation::AlterConfigs),
@@ -138,7 +141,7 @@ impl May {
 
 /// # Errors
 /// Fails if the user may not describe the group.
-pub async fn describe(visit: &Visit, name: &str) -> Result<GroupDescription> {
+pub async fn describe(visit: &PageRequest, name: &str) -> Result<GroupDescription> {
     let described = visit.admin().await?.describe_group(name).await;
     described.map_err(|error| match error.code() {
         Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => missing(name),
@@ -146,12 +149,12 @@ pub async fn describe(visit: &Visit, name: &str) -> Result<GroupDescription> {
     })
 }
 
-pub fn missing(name: &str) -> Trouble {
-    Trouble::Missing(format!("group {name}"))
+pub fn missing(name: &str) -> PageError {
+    PageError::NotFound(format!("group {name}"))
 }
 
 /// The message for a failed change of a group.
-fn refusal(error: &Error, word: &str) -> String {
+fn failure_message(error: &Error, word: &str) -> String {
     match error.code() {
         Some(ErrorCode::NON_EMPTY_GROUP | ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC) => {
             format!("Nothing was changed: the {word} has members. Stop them first.")
@@ -201,9 +204,9 @@ mod tests {
     use tidelog_client::TopicPartition;
 
     #[test]
-    fn what_no_broker_tells_is_not_taken_for_nothing() {
+    fn unknown_lag_is_not_shown_as_zero() {
         let one = |partition, lag| Progress {
-            place: TopicPartition::new("t", partition),
+            topic_partition: TopicPartition::new("t", partition),
             committed: Some(1),
             end: None,
             lag,
@@ -218,15 +221,18 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_says_what_to_do() {
-        let refused = |code| Error::Broker {
+    fn a_failure_message_includes_the_remedy() {
+        let broker_error = |code| Error::Broker {
             what: "delete group \"g\"".to_owned(),
             code,
             message: None,
         };
-        let told = refusal(&refused(ErrorCode::NON_EMPTY_GROUP), "queue");
-        assert!(told.ends_with("the queue has members. Stop them first."));
-        let told = refusal(&refused(ErrorCode::GROUP_AUTHORIZATION_FAILED), "group");
-        assert!(told.contains("delete group \"g\""), "{told}");
+        let message = failure_message(&broker_error(ErrorCode::NON_EMPTY_GROUP), "queue");
+        assert!(message.ends_with("the queue has members. Stop them first."));
+        let message = failure_message(
+            &broker_error(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+            "group",
+        );
+        assert!(message.contains("delete group \"g\""), "{message}");
     }
 }

@@ -1,16 +1,17 @@
 //! Resets a group's offsets: previews the change in each partition, then applies exactly that
 //! change.
 
-mod wish;
+mod form;
 
-use super::Subject;
-use crate::console::amounts::{count, counted};
-use crate::console::{Console, Frame, Notice, Result, Trouble, Visit, render};
+use super::TargetGroup;
+use crate::console::format::{count, counted};
+use crate::console::{Console, Frame, Notice, PageError, PageRequest, Result, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path, Query};
 use axum::response::Response;
 use axum::routing::get;
+use form::{ResetForm, ResetTarget};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -18,14 +19,13 @@ use std::sync::Arc;
 use tidelog_client::{Admin, TopicPartition};
 use tidelog_ops::Offsets;
 use tidelog_ops::position::Position;
-use tidelog_ops::reset::{self, Goal, Plan, Step, progress};
-use wish::{To, Wish};
+use tidelog_ops::reset::{self, OffsetChange, Plan, ResetTarget, progress};
 
 /// Partitions beyond this number are counted but not listed.
 const ROWS_MAX: usize = 500;
 
 pub fn routes() -> Router<Arc<Console>> {
-    Router::new().route("/ui/groups/{group}/reset", get(ask).post(change))
+    Router::new().route("/ui/groups/{group}/reset", get(show_form).post(change))
 }
 
 /// A planned reset.
@@ -35,16 +35,16 @@ struct Change {
 }
 
 impl Change {
-    fn rows(&self) -> impl Iterator<Item = (&TopicPartition, &Step)> {
+    fn rows(&self) -> impl Iterator<Item = (&TopicPartition, &OffsetChange)> {
         self.plan.iter().take(ROWS_MAX)
     }
 
-    fn left_out(&self) -> usize {
+    fn omitted(&self) -> usize {
         self.plan.len().saturating_sub(ROWS_MAX)
     }
 
     /// Describes the effect on the records of one partition.
-    fn effect(&self, step: &Step) -> String {
+    fn effect(&self, step: &OffsetChange) -> String {
         let again = if self.is_queue {
             "redelivered"
         } else {
@@ -64,11 +64,11 @@ impl Change {
             .plan
             .values()
             .filter_map(|step| Some(step.to - step.from?));
-        let (mut back, mut forth) = (0, 0);
+        let (mut back, mut forward) = (0, 0);
         for by in moves {
             match by {
                 ..0 => back -= by,
-                _ => forth += by,
+                _ => forward += by,
             }
         }
         let again = if self.is_queue {
@@ -76,9 +76,9 @@ impl Change {
         } else {
             "read again"
         };
-        let parts = [(back, again), (forth, "skipped")];
+        let parts = [(back, again), (forward, "skipped")];
         let parts = parts.iter().filter(|(records, _)| *records > 0);
-        let parts = parts.map(|(records, what)| format!("{} {what}", counted(records, "record")));
+        let parts = parts.map(|(records, label)| format!("{} {what}", counted(records, "record")));
         let parts: Vec<String> = parts.collect();
         let changed = self.plan.values().filter(|step| step.from != Some(step.to));
         match changed.count() {
@@ -94,7 +94,7 @@ impl Change {
         }
     }
 
-    fn is_idle(&self) -> bool {
+    fn is_noop(&self) -> bool {
         self.plan.values().all(|step| step.from == Some(step.to))
     }
 
@@ -102,8 +102,12 @@ impl Change {
     fn text(&self) -> String {
         self.plan
             .iter()
-            .fold(String::new(), |mut text, (place, step)| {
-                let _ = writeln!(text, "{} {} {}", place.topic, place.partition, step.to);
+            .fold(String::new(), |mut text, (topic_partition, step)| {
+                let _ = writeln!(
+                    text,
+                    "{} {} {}",
+                    topic_partition.topic, topic_partition.partition, step.to
+                );
                 text
             })
     }
@@ -113,13 +117,13 @@ impl Change {
 fn read(text: &str) -> Option<Offsets> {
     let lines = text.lines().map(|line| {
         let mut words = line.split_whitespace();
-        let place = TopicPartition::new(words.next()?, words.next()?.parse().ok()?);
+        let topic_partition = TopicPartition::new(words.next()?, words.next()?.parse().ok()?);
         let offset = words
             .next()?
             .parse()
             .ok()
             .filter(|&offset: &i64| offset >= 0)?;
-        words.next().is_none().then_some((place, offset))
+        words.next().is_none().then_some((topic_partition, offset))
     });
     lines.collect()
 }
@@ -128,23 +132,23 @@ fn read(text: &str) -> Option<Offsets> {
 #[template(path = "group_reset.html")]
 struct Page {
     frame: Frame,
-    group: Subject,
-    wish: Wish,
+    group: TargetGroup,
+    form: ResetForm,
     change: Option<Change>,
 }
 
-async fn ask(
-    visit: Visit,
+async fn show_form(
+    visit: PageRequest,
     Path(name): Path<String>,
-    Query(given): Query<Vec<(String, String)>>,
+    Query(submitted): Query<Vec<(String, String)>>,
 ) -> Result<Response> {
-    let group = Subject::find(&visit, &name).await?;
+    let group = TargetGroup::find(&visit, &name).await?;
     let mut frame = visit.frame(group.section(), format!("Reset {name}"));
-    let wish = Wish::read(&given);
-    let planned = plan(&visit, &group, &wish).await;
+    let form = ResetForm::read(&submitted);
+    let planned = plan(&visit, &group, &form).await;
     let change = planned.unwrap_or_else(|reason| {
         frame.notice = Some(Notice {
-            is_good: false,
+            is_success: false,
             text: reason,
         });
         None
@@ -152,7 +156,7 @@ async fn ask(
     let page = Page {
         frame,
         group,
-        wish,
+        form,
         change,
     };
     render(&visit, &page)
@@ -162,18 +166,28 @@ async fn ask(
 ///
 /// # Errors
 /// Returns a message for the user.
-async fn plan(visit: &Visit, group: &Subject, wish: &Wish) -> Result<Option<Change>, String> {
-    let Some(to) = wish.to()? else {
+async fn plan(
+    visit: &PageRequest,
+    group: &TargetGroup,
+    form: &ResetForm,
+) -> Result<Option<Change>, String> {
+    let Some(to) = form.to()? else {
         return Ok(None);
     };
     let admin = visit.admin().await.map_err(|_| "No broker is reachable.")?;
     let goal = match to {
-        To::At(position) => Goal::At(position),
-        To::Group(other) => Goal::As(other_group(&admin, &other).await?),
+        ResetTarget::At(position) => ResetTarget::At(position),
+        ResetTarget::Group(other) => ResetTarget::SameAs(other_group(&admin, &other).await?),
     };
-    let places = places(&admin, group, wish, &goal).await;
-    let planned = reset::plan(&admin, &places.map_err(told)?, &group.at, &goal).await;
-    let plan = planned.map_err(told)?;
+    let selected_partitions = selected_partitions(&admin, group, form, &goal).await;
+    let planned = reset::plan(
+        &admin,
+        &selected_partitions.map_err(error_message)?,
+        &group.offsets,
+        &goal,
+    )
+    .await;
+    let plan = planned.map_err(error_message)?;
     if plan.is_empty() {
         return Err("There are no offsets to change: select other topics.".to_owned());
     }
@@ -183,13 +197,17 @@ async fn plan(visit: &Visit, group: &Subject, wish: &Wish) -> Result<Option<Chan
     }))
 }
 
-fn told(error: tidelog_client::Error) -> String {
+fn error_message(error: tidelog_client::Error) -> String {
     format!("{error}.")
 }
 
 async fn other_group(admin: &Admin, other: &str) -> Result<Offsets, String> {
-    let kind = admin.describe_group(other).await.map_err(told)?.kind;
-    let at = progress(admin, other, &kind).await.map_err(told)?;
+    let kind = admin
+        .describe_group(other)
+        .await
+        .map_err(error_message)?
+        .kind;
+    let at = progress(admin, other, &kind).await.map_err(error_message)?;
     match at.is_empty() {
         true => Err(format!("Group {other} has no offsets.")),
         false => Ok(at),
@@ -198,49 +216,55 @@ async fn other_group(admin: &Admin, other: &str) -> Result<Offsets, String> {
 
 /// The partitions to reset: those of the selected topics, or else of all topics of the group or of
 /// the source group.
-async fn places(
+async fn selected_partitions(
     admin: &Admin,
-    group: &Subject,
-    wish: &Wish,
-    goal: &Goal,
+    group: &TargetGroup,
+    form: &ResetForm,
+    goal: &ResetTarget,
 ) -> tidelog_client::Result<BTreeSet<TopicPartition>> {
-    let is_meant = |topic: &str| wish.topics.is_empty() || wish.topics.contains(topic);
+    let is_selected = |topic: &str| form.topics.is_empty() || form.topics.contains(topic);
     let known = match goal {
-        Goal::As(offsets) => offsets,
-        Goal::At(_) => &group.at,
+        ResetTarget::SameAs(offsets) => offsets,
+        ResetTarget::At(_) => &group.offsets,
     };
-    let places = known.keys().filter(|place| is_meant(&place.topic));
-    let mut places: BTreeSet<TopicPartition> = places.cloned().collect();
-    if let Goal::At(Position::At(_) | Position::Ago(_)) = goal {
-        let topics: BTreeSet<&str> = places.iter().map(|place| &*place.topic).collect();
+    let selected_partitions = known
+        .keys()
+        .filter(|topic_partition| is_selected(&topic_partition.topic));
+    let mut selected_partitions: BTreeSet<TopicPartition> = selected_partitions.cloned().collect();
+    if let ResetTarget::At(Position::At(_) | Position::Ago(_)) = goal {
+        let topics: BTreeSet<&str> = selected_partitions
+            .iter()
+            .map(|topic_partition| &*topic_partition.topic)
+            .collect();
         let topics: Vec<String> = topics.into_iter().map(str::to_owned).collect();
         for topic in admin.existing_topics(&topics).await? {
             let partitions = topic.partitions.iter().map(|partition| partition.index);
-            places.extend(partitions.map(|index| TopicPartition::new(&*topic.name, index)));
+            selected_partitions
+                .extend(partitions.map(|index| TopicPartition::new(&*topic.name, index)));
         }
     }
-    Ok(places)
+    Ok(selected_partitions)
 }
 
 #[derive(Deserialize)]
-struct Given {
+struct PlanForm {
     plan: String,
 }
 
 async fn change(
-    visit: Visit,
+    visit: PageRequest,
     Path(name): Path<String>,
-    Form(given): Form<Given>,
+    Form(submitted): Form<PlanForm>,
 ) -> Result<Response> {
-    let offsets = read(&given.plan).filter(|offsets| !offsets.is_empty());
+    let offsets = read(&submitted.plan).filter(|offsets| !offsets.is_empty());
     let offsets =
-        offsets.ok_or_else(|| Trouble::Refused("No offsets were submitted.".to_owned()))?;
-    let group = Subject::find(&visit, &name).await?;
+        offsets.ok_or_else(|| PageError::Rejected("No offsets were submitted.".to_owned()))?;
+    let group = TargetGroup::find(&visit, &name).await?;
     let admin = visit.admin().await?;
     let done = reset::execute(&admin, &name, &group.description.kind, &offsets).await;
     let partitions = counted(offsets.len(), "partition");
     let text = format!("Reset the offsets of {name} in {partitions}.");
-    Ok(group.answer(&visit, done, (&group.home(), text)))
+    Ok(group.respond(&visit, done, (&group.url(), text)))
 }
 
 #[cfg(test)]
@@ -249,10 +273,10 @@ mod tests {
 
     fn change(steps: &[(Option<i64>, i64)]) -> Change {
         let steps = steps.iter().enumerate().map(|(partition, &(from, to))| {
-            let place = TopicPartition::new("orders", partition as i32);
+            let topic_partition = TopicPartition::new("orders", partition as i32);
             (
-                place,
-                Step {
+                topic_partition,
+                OffsetChange {
                     from,
                     to,
                     end: 9_000,
@@ -266,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_says_what_becomes_of_the_records() {
+    fn a_change_describes_its_effect_on_records() {
         let change = change(&[(Some(2_000), 500), (Some(5), 7), (Some(4), 4), (None, 0)]);
         let effects = change.rows().map(|(_, step)| change.effect(step));
         let expected = ["1,500 read again", "2 skipped", "unchanged", "starts here"];
@@ -276,12 +300,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_changed_is_what_was_shown() {
+    fn the_previewed_plan_round_trips_through_the_form() {
         let change = change(&[(Some(2_000), 500), (None, 7)]);
         let offsets = change
             .plan
             .iter()
-            .map(|(place, step)| (place.clone(), step.to));
+            .map(|(topic_partition, step)| (topic_partition.clone(), step.to));
         assert_eq!(read(&change.text()), Some(offsets.collect()));
         for wrong in [
             "orders",

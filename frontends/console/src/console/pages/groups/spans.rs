@@ -22,14 +22,14 @@ pub fn spans(numbers: impl IntoIterator<Item = i32>) -> String {
 
 /// Each topic with its partitions formatted by [`spans`].
 pub fn by_topic<'a>(
-    places: impl IntoIterator<Item = &'a TopicPartition>,
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> BTreeMap<&'a str, String> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for place in places {
+    for partition in partitions {
         topics
-            .entry(&place.topic)
+            .entry(&partition.topic)
             .or_default()
-            .push(place.partition);
+            .push(partition.partition);
     }
     let topics = topics.into_iter();
     topics
@@ -42,14 +42,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_are_told_together() {
-        for (numbers, told) in [
+    fn consecutive_numbers_form_a_range() {
+        for (numbers, expected) in [
             (&[][..], ""),
             (&[4], "4"),
             (&[1, 0], "0, 1"),
             (&[7, 2, 0, 1, 3, 9], "0–3, 7, 9"),
         ] {
-            assert_eq!(spans(numbers.iter().copied()), told);
+            assert_eq!(spans(numbers.iter().copied()), expected);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Login tests that pass through all middleware.
 
-use super::inside;
+use super::safe_redirect;
 use crate::routes;
-use crate::{Caller, House, Listed, Person};
+use crate::{BrokerHandle, Caller, TopicListing, User};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode, header};
@@ -19,24 +19,24 @@ const HOST: &str = "127.0.0.1:9292";
 
 /// A secured cluster. Each user sees one topic, named after the user.
 #[derive(Default)]
-struct Shut(Mutex<HashMap<String, String>>);
+struct SecuredBroker(Mutex<HashMap<String, String>>);
 
-impl House for Shut {
+impl BrokerHandle for SecuredBroker {
     fn needs_login(&self, _: IpAddr) -> bool {
         true
     }
 
-    fn anybody(&self) -> String {
+    fn anonymous_user(&self) -> String {
         "ANONYMOUS".to_owned()
     }
 
-    fn log_in<'a>(&'a self, person: &'a Person, password: &'a str) -> BoxFuture<'a, bool> {
-        let is_right = self
+    fn log_in<'a>(&'a self, user: &'a User, password: &'a str) -> BoxFuture<'a, bool> {
+        let is_valid = self
             .0
             .lock()
-            .get(&person.name)
+            .get(&user.name)
             .is_some_and(|own| own == password);
-        async move { is_right }.boxed()
+        async move { is_valid }.boxed()
     }
 
     fn credentials(&self, name: &str) -> Option<u64> {
@@ -47,13 +47,13 @@ impl House for Shut {
         "localhost:0".to_owned()
     }
 
-    fn connect(&self, _: &Person, _: &str) -> io::Result<tokio::io::DuplexStream> {
+    fn connect(&self, _: &User, _: &str) -> io::Result<tokio::io::DuplexStream> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    fn topics(&self, person: &Person) -> Vec<Listed> {
-        vec![Listed {
-            name: format!("of-{}", person.name),
+    fn topics(&self, user: &User) -> Vec<TopicListing> {
+        vec![TopicListing {
+            name: format!("of-{}", user.name),
             partitions: 1,
             replicas: 1,
             is_internal: false,
@@ -67,7 +67,7 @@ struct Browser {
     cookie: String,
 }
 
-struct Answer {
+struct TestResponse {
     status: StatusCode,
     location: String,
     cookie: String,
@@ -75,9 +75,9 @@ struct Answer {
 }
 
 impl Browser {
-    fn new(house: &Arc<Shut>, address: [u8; 4], has_tls: bool) -> Browser {
+    fn new(broker: &Arc<SecuredBroker>, address: [u8; 4], has_tls: bool) -> Browser {
         Browser {
-            routes: routes(house.clone()),
+            routes: routes(broker.clone()),
             caller: Caller {
                 address: (address, 1).into(),
                 has_tls,
@@ -86,7 +86,7 @@ impl Browser {
         }
     }
 
-    async fn ask(&mut self, request: Request<Body>) -> Answer {
+    async fn send(&mut self, request: Request<Body>) -> TestResponse {
         let (mut parts, body) = request.into_parts();
         parts.extensions.insert(self.caller);
         let cookie = self.cookie.parse().expect("a cookie");
@@ -94,23 +94,25 @@ impl Browser {
         parts
             .headers
             .insert(header::HOST, HOST.parse().expect("a host"));
-        let answered = self
+        let pending = self
             .routes
             .clone()
             .oneshot(Request::from_parts(parts, body));
-        let answer = answered.await.expect("a response");
+        let response = pending.await.expect("a response");
         let text = |name| {
-            let value = answer.headers().get(name).map(|value| value.to_str());
+            let value = response.headers().get(name).map(|value| value.to_str());
             value.map_or_else(String::new, |value| value.expect("text").to_owned())
         };
         let (location, cookie) = (text(header::LOCATION), text(header::SET_COOKIE));
         if let Some((kept, _)) = cookie.split_once(';') {
             kept.clone_into(&mut self.cookie);
         }
-        let status = answer.status();
-        let body = to_bytes(answer.into_body(), 1 << 20).await.expect("a page");
+        let status = response.status();
+        let body = to_bytes(response.into_body(), 1 << 20)
+            .await
+            .expect("a page");
         let text = String::from_utf8(body.to_vec()).expect("text");
-        Answer {
+        TestResponse {
             status,
             location,
             cookie,
@@ -118,43 +120,46 @@ impl Browser {
         }
     }
 
-    async fn get(&mut self, place: &str) -> Answer {
-        let request = Request::get(place).body(Body::empty());
-        self.ask(request.expect("a request")).await
+    async fn get(&mut self, url: &str) -> TestResponse {
+        let request = Request::get(url).body(Body::empty());
+        self.send(request.expect("a request")).await
     }
 
-    async fn post(&mut self, place: &str, form: &str) -> Answer {
-        let request = Request::post(place)
+    async fn post(&mut self, url: &str, form: &str) -> TestResponse {
+        let request = Request::post(url)
             .header(header::ORIGIN, format!("http://{HOST}"))
             .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(Body::from(form.to_owned()));
-        self.ask(request.expect("a request")).await
+        self.send(request.expect("a request")).await
     }
 }
 
-fn shut() -> Arc<Shut> {
-    let house = Shut::default();
-    house.0.lock().insert("ann".to_owned(), "secret".to_owned());
-    Arc::new(house)
+fn secured_broker() -> Arc<SecuredBroker> {
+    let broker = SecuredBroker::default();
+    broker
+        .0
+        .lock()
+        .insert("ann".to_owned(), "secret".to_owned());
+    Arc::new(broker)
 }
 
 #[tokio::test]
-async fn who_has_logged_in_sees_their_own_until_the_end() {
-    let house = shut();
-    let mut browser = Browser::new(&house, [127, 0, 0, 1], false);
-    let stranger = browser.get("/ui/topics?find=o").await;
-    assert_eq!(stranger.status, StatusCode::SEE_OTHER);
+async fn a_session_lasts_until_logout_or_password_change() {
+    let broker = secured_broker();
+    let mut browser = Browser::new(&broker, [127, 0, 0, 1], false);
+    let anonymous = browser.get("/ui/topics?find=o").await;
+    assert_eq!(anonymous.status, StatusCode::SEE_OTHER);
     assert_eq!(
-        stranger.location,
+        anonymous.location,
         "/ui/login?next=%2Fui%2Ftopics%3Ffind%3Do"
     );
-    assert!(!stranger.text.contains("of-"));
+    assert!(!anonymous.text.contains("of-"));
 
     let wrong = browser.post("/ui/login", "name=ann&password=Secret").await;
     assert_eq!((wrong.status, &*wrong.cookie), (StatusCode::FORBIDDEN, ""));
     assert!(wrong.text.contains("Invalid user name or password"));
-    let nobody = browser.post("/ui/login", "name=bob&password=secret").await;
-    let alike = nobody.text.replace("\"bob\"", "\"ann\"");
+    let unknown_user = browser.post("/ui/login", "name=bob&password=secret").await;
+    let alike = unknown_user.text.replace("\"bob\"", "\"ann\"");
     assert_eq!(
         alike, wrong.text,
         "the response does not reveal whether the user exists"
@@ -178,7 +183,7 @@ async fn who_has_logged_in_sees_their_own_until_the_end() {
 
     browser.post("/ui/login", RIGHT).await;
     assert_eq!(browser.get("/ui/topics").await.status, StatusCode::OK);
-    house
+    broker
         .0
         .lock()
         .insert("ann".to_owned(), "another".to_owned());
@@ -191,37 +196,37 @@ async fn who_has_logged_in_sees_their_own_until_the_end() {
 }
 
 #[tokio::test]
-async fn passwords_cross_no_network_in_plain_text() {
+async fn remote_login_requires_tls() {
     const LOGIN: &str = "name=ann&password=secret";
-    let house = shut();
-    let mut plain = Browser::new(&house, [10, 0, 0, 7], false);
-    let refused = plain.post("/ui/login", LOGIN).await;
+    let broker = secured_broker();
+    let mut plain = Browser::new(&broker, [10, 0, 0, 7], false);
+    let rejected = plain.post("/ui/login", LOGIN).await;
     assert_eq!(
-        (refused.status, &*refused.cookie),
+        (rejected.status, &*rejected.cookie),
         (StatusCode::FORBIDDEN, "")
     );
-    assert!(refused.text.contains("http.tls"));
-    let mut secret = Browser::new(&house, [10, 0, 0, 7], true);
-    let taken = secret.post("/ui/login", LOGIN).await;
-    assert_eq!(taken.status, StatusCode::SEE_OTHER);
-    assert!(taken.cookie.ends_with("; Secure"), "{}", taken.cookie);
+    assert!(rejected.text.contains("http.tls"));
+    let mut secret = Browser::new(&broker, [10, 0, 0, 7], true);
+    let accepted = secret.post("/ui/login", LOGIN).await;
+    assert_eq!(accepted.status, StatusCode::SEE_OTHER);
+    assert!(accepted.cookie.ends_with("; Secure"), "{}", accepted.cookie);
 }
 
 #[tokio::test]
-async fn other_sites_change_nothing_and_their_links_lead_on() {
-    let mut browser = Browser::new(&shut(), [127, 0, 0, 1], false);
+async fn cross_site_posts_are_rejected_and_links_still_work() {
+    let mut browser = Browser::new(&secured_broker(), [127, 0, 0, 1], false);
     let post = Request::post("/ui/login").header(header::ORIGIN, "http://evil.example");
     let post = post.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
     let post = post.body(Body::from("name=ann&password=secret"));
-    let refused = browser.ask(post.expect("a request")).await;
+    let rejected = browser.send(post.expect("a request")).await;
     assert_eq!(
-        (refused.status, &*refused.cookie),
+        (rejected.status, &*rejected.cookie),
         (StatusCode::FORBIDDEN, "")
     );
     // The browser withholds the cookie, and sends it when the console's own page reloads.
     let link = Request::get("/ui/topics?a=%22&b").header("sec-fetch-site", "cross-site");
     let link = link.body(Body::empty());
-    let again = browser.ask(link.expect("a request")).await;
+    let again = browser.send(link.expect("a request")).await;
     assert_eq!(again.status, StatusCode::OK);
     assert!(
         again
@@ -233,16 +238,16 @@ async fn other_sites_change_nothing_and_their_links_lead_on() {
 }
 
 #[tokio::test]
-async fn strangers_cannot_send_much() {
-    let mut browser = Browser::new(&shut(), [127, 0, 0, 1], false);
+async fn the_login_body_size_is_limited() {
+    let mut browser = Browser::new(&secured_broker(), [127, 0, 0, 1], false);
     let long = format!("name=ann&password={}", "x".repeat(20_000));
-    let refused = browser.post("/ui/login", &long).await;
-    assert_eq!(refused.status, StatusCode::PAYLOAD_TOO_LARGE);
+    let rejected = browser.post("/ui/login", &long).await;
+    assert_eq!(rejected.status, StatusCode::PAYLOAD_TOO_LARGE);
 }
 
 #[test]
-fn a_login_leads_to_our_own_pages_only() {
-    assert_eq!(inside("/ui/topics?find=a"), "/ui/topics?find=a");
+fn login_redirects_only_within_the_console() {
+    assert_eq!(safe_redirect("/ui/topics?find=a"), "/ui/topics?find=a");
     for elsewhere in [
         "//evil.example/ui/",
         "https://evil.example",
@@ -250,6 +255,6 @@ fn a_login_leads_to_our_own_pages_only() {
         "/ui/\\a",
         "/uix",
     ] {
-        assert_eq!(inside(elsewhere), "/ui/", "{elsewhere}");
+        assert_eq!(safe_redirect(elsewhere), "/ui/", "{elsewhere}");
     }
 }

@@ -1,11 +1,11 @@
 //! The queues that have unfinished records.
 
-use super::trouble::{Trouble, Weight};
-use crate::console::amounts::counted;
-use crate::console::{Visit, encoded};
+use super::diagnosis::{Problem, Severity};
+use crate::console::format::counted;
+use crate::console::{PageRequest, encoded};
 use std::cmp::Reverse;
 use std::time::Duration;
-use tidelog_ops::queue::{Known, known};
+use tidelog_ops::queue::{QueueDescription, load_queues};
 use tidelog_ops::{SHARE, listing};
 use tokio::time::timeout;
 
@@ -17,18 +17,18 @@ const QUEUES_MAX: usize = 200;
 #[derive(Default)]
 pub struct Backlogs {
     /// Ordered by depth, highest first.
-    pub queues: Vec<Known>,
+    pub queues: Vec<QueueDescription>,
     /// Whether every queue has reported.
     pub is_complete: bool,
 }
 
 impl Backlogs {
-    pub async fn find(visit: &Visit) -> Backlogs {
+    pub async fn find(visit: &PageRequest) -> Backlogs {
         let found = timeout(TIME_LIMIT, Backlogs::request(visit)).await;
         found.ok().flatten().unwrap_or_default()
     }
 
-    async fn request(visit: &Visit) -> Option<Backlogs> {
+    async fn request(visit: &PageRequest) -> Option<Backlogs> {
         let admin = visit.admin().await.ok()?;
         let (groups, gap) = listing::groups(&admin).await.ok()?;
         let queues = groups.into_iter().filter(|group| group.kind == SHARE);
@@ -36,8 +36,10 @@ impl Backlogs {
         let mut is_complete = gap.is_none() && names.len() <= QUEUES_MAX;
         names.truncate(QUEUES_MAX);
         let mut queues = Vec::new();
-        for (_, queue) in known(&admin, &names).await {
-            is_complete &= queue.as_ref().is_ok_and(|queue| queue.silent.is_empty());
+        for (_, queue) in load_queues(&admin, &names).await {
+            is_complete &= queue
+                .as_ref()
+                .is_ok_and(|queue| queue.partition_errors.is_empty());
             queues.extend(queue.ok().filter(|queue| queue.depth() > Some(0)));
         }
         queues.sort_by_key(|queue| Reverse(queue.depth()));
@@ -48,14 +50,14 @@ impl Backlogs {
     }
 
     /// One warning for all queues that have waiting records and no workers.
-    pub fn unattended(&self) -> Option<Trouble> {
+    pub fn unattended(&self) -> Option<Problem> {
         let queues = self.queues.iter();
         let queues = queues.filter(|q| q.description.members.is_empty() && q.waiting() > Some(0));
-        let queues: Vec<&Known> = queues.collect();
+        let queues: Vec<&QueueDescription> = queues.collect();
         let waiting: i64 = queues.iter().filter_map(|queue| queue.waiting()).sum();
         let waiting = counted(waiting, "waiting record");
         let name = &queues.first()?.description.group_id;
-        let (text, place) = match queues.len() {
+        let (text, link) = match queues.len() {
             1 => (
                 format!("Queue {name} has {waiting} and no workers"),
                 (
@@ -68,11 +70,11 @@ impl Backlogs {
                 ("/ui/queues".to_owned(), "Show queues".to_owned()),
             ),
         };
-        Some(Trouble {
-            weight: Weight::Warning,
+        Some(Problem {
+            severity: Severity::Warning,
             text,
             remedy: "",
-            place: Some(place),
+            link: Some(link),
         })
     }
 }

@@ -1,9 +1,9 @@
 //! The paginated list of queues.
 
 use super::counts::Counts;
-use super::letters::pending;
-use crate::console::amounts::counted;
-use crate::console::{Console, Frame, Result, Section, Visit, encoded, render};
+use super::dead_letters::pending;
+use crate::console::format::counted;
+use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::Query;
@@ -17,14 +17,14 @@ use std::time::Duration;
 use tidelog_client::GroupListing;
 use tidelog_ops::SHARE;
 use tidelog_ops::listing::{self, Gap};
-use tidelog_ops::queue::{Known, known};
+use tidelog_ops::queue::{QueueDescription, load_queues};
 use tokio::time::{Instant, timeout_at};
 
 const ROWS: usize = 50;
 /// The page waits at most this long for statistics.
-const FIGURES_LIMIT: Duration = Duration::from_secs(2);
+const STATS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of queues whose dead letters are counted concurrently.
-const COUNTS_AT_ONCE: usize = 8;
+const CONCURRENT_COUNTS: usize = 8;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/queues", get(list))
@@ -32,15 +32,15 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Which {
+struct ListQuery {
     /// A substring of the name.
     find: String,
     /// The page number, from 1.
     page: Option<usize>,
 }
 
-impl Which {
-    fn choose(&self, mut groups: Vec<GroupListing>) -> Vec<String> {
+impl ListQuery {
+    fn filter(&self, mut groups: Vec<GroupListing>) -> Vec<String> {
         let find = self.find.trim().to_lowercase();
         groups.retain(|g| g.kind == SHARE && g.group_id.to_lowercase().contains(&find));
         groups.into_iter().map(|group| group.group_id).collect()
@@ -50,14 +50,14 @@ impl Which {
 struct Row {
     name: String,
     /// `None` if the brokers did not respond in time.
-    known: Option<Known>,
+    state: Option<QueueDescription>,
     dead_letters: String,
 }
 
 impl Row {
     /// Whether dead letters cannot be written, which blocks all later records.
-    fn has_trouble(&self) -> bool {
-        let mut queues = self.known.iter().flat_map(Known::queues);
+    fn has_error(&self) -> bool {
+        let mut queues = self.state.iter().flat_map(QueueDescription::queues);
         queues.any(|queue| queue.trouble.is_some())
     }
 }
@@ -77,45 +77,45 @@ struct Page {
 }
 
 impl Page {
-    fn is_late(&self) -> bool {
-        self.rows.iter().any(|row| row.known.is_none())
+    fn is_incomplete(&self) -> bool {
+        self.rows.iter().any(|row| row.state.is_none())
     }
 }
 
-async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
+async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
     let admin = visit.admin().await?;
     let (groups, gap) = listing::groups(&admin).await?;
-    let names = which.choose(groups);
+    let names = query.filter(groups);
     let found = names.len();
     let pages = found.div_ceil(ROWS).max(1);
-    let page = which.page.unwrap_or(1).clamp(1, pages);
+    let page = query.page.unwrap_or(1).clamp(1, pages);
     let names: Vec<String> = names
         .into_iter()
         .skip((page - 1) * ROWS)
         .take(ROWS)
         .collect();
-    let deadline = Instant::now() + FIGURES_LIMIT;
+    let deadline = Instant::now() + STATS_TIMEOUT;
     let counts = names.iter().map(|name| pending(&visit, name, deadline));
-    let counts = stream::iter(counts.collect::<Vec<_>>()).buffered(COUNTS_AT_ONCE);
-    let (known, counts) = tokio::join!(
-        timeout_at(deadline, known(&admin, &names)),
+    let counts = stream::iter(counts.collect::<Vec<_>>()).buffered(CONCURRENT_COUNTS);
+    let (state, counts) = tokio::join!(
+        timeout_at(deadline, load_queues(&admin, &names)),
         counts.collect::<Vec<String>>()
     );
-    let known = known.unwrap_or_default().into_iter();
-    let known = known.filter_map(|(name, known)| Some((name, known.ok()?)));
-    let mut known: HashMap<String, Known> = known.collect();
+    let state = state.unwrap_or_default().into_iter();
+    let state = state.filter_map(|(name, state)| Some((name, state.ok()?)));
+    let mut state: HashMap<String, QueueDescription> = state.collect();
     let rows = names
         .into_iter()
         .zip(counts)
         .map(|(name, dead_letters)| Row {
-            known: known.remove(&name),
+            state: state.remove(&name),
             dead_letters,
             name,
         });
     let page = Page {
         frame: visit.frame(Section::Queues, "Queues"),
-        base: format!("/ui/queues?find={}&", encoded(&which.find)),
-        find: which.find,
+        base: format!("/ui/queues?find={}&", encoded(&query.find)),
+        find: query.find,
         rows: rows.collect(),
         gap,
         found,

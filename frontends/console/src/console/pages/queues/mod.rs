@@ -1,36 +1,36 @@
 //! Queues (share groups). [`list`] shows all of them. A queue's pages share the header
-//! [`QueueHeader`] and extend `queue.html`: its overview ([`one`]), next records ([`next`]), dead
-//! letters ([`letters`]) and [`settings`].
+//! [`QueueHeader`] and extend `queue.html`: its overview ([`detail`]), next records ([`peek`]), dead
+//! letters ([`dead_letters`]) and [`settings`].
 
 pub mod counts;
-mod letters;
+mod dead_letters;
+mod detail;
 mod list;
-mod next;
-mod one;
+mod peek;
 mod setting;
 mod settings;
 
-use super::groups::{May, describe, name_of};
-use crate::console::amounts::counted;
-use crate::console::{Console, Result, Trouble, Visit, encoded};
+use super::groups::{GroupPermissions, describe, name_of};
+use crate::console::format::counted;
+use crate::console::{Console, PageError, PageRequest, Result, encoded};
 use axum::Router;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{ConsumerConfig, GroupDescription, ProducerConfig};
-use tidelog_ops::reader::Reach;
+use tidelog_ops::reader::ClientSettings;
 use tidelog_ops::{DEAD, SHARE};
 
 /// Maximum size of one request or response; brokers forward at most one mebibyte.
 const BYTES_MAX: usize = 512 << 10;
 /// Maximum bytes prefetched for one page.
-const AHEAD_MAX: usize = 2 << 20;
+const PREFETCH_BYTES_MAX: usize = 2 << 20;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
         .merge(list::routes())
-        .merge(one::routes())
-        .merge(next::routes())
-        .merge(letters::routes())
+        .merge(detail::routes())
+        .merge(peek::routes())
+        .merge(dead_letters::routes())
         .merge(settings::routes())
         .merge(setting::routes())
 }
@@ -40,7 +40,7 @@ pub fn routes() -> Router<Arc<Console>> {
 pub enum Tab {
     Overview,
     Next,
-    Letters,
+    DeadLetters,
     Settings,
 }
 
@@ -49,30 +49,30 @@ impl Tab {
     pub const ALL: [(Tab, &'static str, &'static str); 4] = [
         (Tab::Overview, "", "Overview"),
         (Tab::Next, "/next", "Next records"),
-        (Tab::Letters, "/letters", "Dead letters"),
+        (Tab::DeadLetters, "/letters", "Dead letters"),
         (Tab::Settings, "/settings", "Settings"),
     ];
 }
 
 /// The header of each queue page, held in its `queue` field next to `frame`.
-pub struct About {
+pub struct QueueHeader {
     pub description: GroupDescription,
     pub tab: Tab,
-    pub may: May,
+    pub may: GroupPermissions,
 }
 
-impl About {
+impl QueueHeader {
     /// # Errors
     /// Fails if the queue does not exist or the user may not describe it.
-    pub async fn of(visit: &Visit, name: &str, tab: Tab) -> Result<About> {
+    pub async fn of(visit: &PageRequest, name: &str, tab: Tab) -> Result<QueueHeader> {
         let description = describe(visit, name).await?;
         if description.state == DEAD || description.kind != SHARE {
-            return Err(Trouble::Missing(format!("queue {name}")));
+            return Err(PageError::NotFound(format!("queue {name}")));
         }
-        Ok(About {
+        Ok(QueueHeader {
             description,
             tab,
-            may: May::of(visit, name),
+            may: GroupPermissions::of(visit, name),
         })
     }
 
@@ -80,12 +80,12 @@ impl About {
         &self.description.group_id
     }
 
-    pub fn address(&self) -> String {
+    pub fn url(&self) -> String {
         format!("/ui/queues/{}", encoded(self.name()))
     }
 
     /// The URL prefix of the actions shared with consumer groups.
-    pub fn as_group(&self) -> String {
+    pub fn group_url(&self) -> String {
         format!("/ui/groups/{}", encoded(self.name()))
     }
 
@@ -116,18 +116,18 @@ fn peek_command(name: &str) -> String {
 }
 
 /// The client configuration with which pages read and write queue records.
-fn reach(visit: &Visit) -> Reach {
+fn client_configs(visit: &PageRequest) -> ClientSettings {
     let mut reading = ConsumerConfig::default()
         .with_bytes_max(BYTES_MAX)
-        .with_prefetch_bytes_max(AHEAD_MAX)
+        .with_prefetch_bytes_max(PREFETCH_BYTES_MAX)
         .with_wait_max(Duration::from_millis(100));
     reading.partition_bytes_max = BYTES_MAX;
     let mut writing = ProducerConfig::default().with_batch_bytes(BYTES_MAX / 2);
     writing.request_bytes_max = BYTES_MAX;
-    Reach {
+    ClientSettings {
         client: visit.client(),
-        reading,
-        writing,
+        consumer_config: reading,
+        producer_config: writing,
     }
 }
 

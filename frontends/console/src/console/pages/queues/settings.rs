@@ -1,18 +1,18 @@
 //! A queue's settings.
 
-use super::{About, Tab};
+use super::{QueueHeader, Tab};
 use crate::console::pages::settings::SettingsTable;
-use crate::console::{Console, Frame, Result, Section, Trouble, Visit, render};
+use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::Path;
 use axum::response::Response;
 use axum::routing::get;
 use std::sync::Arc;
-use tidelog_client::{ConfigExplained, ConfigResource, ConfigSource, ErrorCode};
+use tidelog_client::{ConfigDescription, ConfigResource, ConfigSource, ErrorCode};
 
 /// The name prefixes of the group settings that apply to queues.
-const OF_QUEUES: [&str; 2] = ["share.", "errors.deadletterqueue."];
+const QUEUE_PREFIXES: [&str; 2] = ["share.", "errors.deadletterqueue."];
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/queues/{queue}/settings", get(show))
@@ -22,17 +22,17 @@ pub fn routes() -> Router<Arc<Console>> {
 #[template(path = "queue_settings.html")]
 struct Page {
     frame: Frame,
-    queue: About,
+    queue: QueueHeader,
     table: SettingsTable,
 }
 
-async fn show(visit: Visit, Path(name): Path<String>) -> Result<Response> {
-    let queue = About::of(&visit, &name, Tab::Settings).await?;
+async fn show(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    let queue = QueueHeader::of(&visit, &name, Tab::Settings).await?;
     let page = Page {
         frame: visit.frame(Section::Queues, &name),
         table: SettingsTable {
             rows: find(&visit, &name).await?,
-            resource_url: queue.address(),
+            resource_url: queue.url(),
             own_source: ConfigSource::Group,
             may_change: queue.may.alter,
         },
@@ -45,17 +45,17 @@ async fn show(visit: Visit, Path(name): Path<String>) -> Result<Response> {
 ///
 /// # Errors
 /// Fails if the user may not describe them.
-pub async fn find(visit: &Visit, queue: &str) -> Result<Vec<ConfigExplained>> {
+pub async fn find(visit: &PageRequest, queue: &str) -> Result<Vec<ConfigDescription>> {
     let resource = ConfigResource::Group(queue.to_owned());
     let found = visit.admin().await?.explain_configs(&resource).await;
     let mut found = found.map_err(|error| match error.code() {
-        Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => Trouble::Refused(format!(
+        Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => PageError::Rejected(format!(
             "You are not authorized to view the settings of queue {queue}."
         )),
         _ => error.into(),
     })?;
     found.retain(|one| {
-        OF_QUEUES
+        QUEUE_PREFIXES
             .iter()
             .any(|start| one.entry.name.starts_with(start))
     });

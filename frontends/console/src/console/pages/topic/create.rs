@@ -1,9 +1,9 @@
 //! Creates a topic.
 
-use super::{address, said};
+use super::{error_message, url};
 use crate::CLUSTER;
-use crate::console::amounts::counted;
-use crate::console::{Console, Frame, Notice, Result, Section, Visit, render};
+use crate::console::format::counted;
+use crate::console::{Console, Frame, Notice, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::Form;
@@ -17,11 +17,11 @@ use tidelog_values::units::{duration_ms, plain_number, size_bytes};
 
 pub fn routes() -> Router<Arc<Console>> {
     // Not under `/ui/topics/`, where every path segment is a topic name.
-    Router::new().route("/ui/new/topic", get(ask).post(create))
+    Router::new().route("/ui/new/topic", get(show_form).post(create))
 }
 
 /// Whether the user may create topics, at least with some names.
-pub fn may_create(visit: &Visit) -> bool {
+pub fn may_create(visit: &PageRequest) -> bool {
     let may = |kind, name| visit.may(Operation::Create, (kind, name));
     may(ResourceType::Cluster, CLUSTER) || may(ResourceType::Topic, "")
 }
@@ -29,7 +29,7 @@ pub fn may_create(visit: &Visit) -> bool {
 /// The submitted form. Empty fields use the cluster's defaults.
 #[derive(Debug, Default, Clone, Deserialize)]
 #[serde(default)]
-struct Typed {
+struct TopicForm {
     name: String,
     partitions: String,
     replicas: String,
@@ -56,7 +56,7 @@ const CLEANUPS: [(&str, &str); 5] = [
 #[template(path = "topic_new.html")]
 struct Page {
     frame: Frame,
-    typed: Typed,
+    typed: TopicForm,
     defaults: Defaults,
 }
 
@@ -68,7 +68,7 @@ struct Defaults {
 
 impl Defaults {
     /// The numbers are omitted if the user may not describe broker settings.
-    async fn find(visit: &Visit) -> Defaults {
+    async fn find(visit: &PageRequest) -> Defaults {
         let found = async {
             let admin = visit.admin().await.ok()?;
             let broker = admin.describe_cluster().await.ok()?.brokers.first()?.id;
@@ -95,15 +95,15 @@ impl Defaults {
     }
 }
 
-async fn ask(visit: Visit) -> Result<Response> {
-    page(&visit, Typed::default(), None).await
+async fn show_form(visit: PageRequest) -> Result<Response> {
+    page(&visit, TopicForm::default(), None).await
 }
 
-async fn page(visit: &Visit, typed: Typed, refusal: Option<String>) -> Result<Response> {
+async fn page(visit: &PageRequest, typed: TopicForm, failure: Option<String>) -> Result<Response> {
     let mut frame = visit.frame(Section::Topics, "New topic");
-    if let Some(text) = refusal {
+    if let Some(text) = failure {
         frame.notice = Some(Notice {
-            is_good: false,
+            is_success: false,
             text,
         });
     }
@@ -116,31 +116,31 @@ async fn page(visit: &Visit, typed: Typed, refusal: Option<String>) -> Result<Re
     render(visit, &page)
 }
 
-async fn create(visit: Visit, Form(typed): Form<Typed>) -> Result<Response> {
+async fn create(visit: PageRequest, Form(typed): Form<TopicForm>) -> Result<Response> {
     let topic = match typed.read() {
         Ok(topic) => topic,
-        Err(refusal) => return page(&visit, typed, Some(refusal)).await,
+        Err(failure) => return page(&visit, typed, Some(failure)).await,
     };
     let admin = visit.admin().await?;
     // Validate first, because a creation whose response is lost may be retried.
-    for only_check in [true, false] {
-        if let Err(error) = admin.create_topic(&topic, only_check).await {
-            return page(&visit, typed, Some(said(&error))).await;
+    for validate_only in [true, false] {
+        if let Err(error) = admin.create_topic(&topic, validate_only).await {
+            return page(&visit, typed, Some(error_message(&error))).await;
         }
     }
     let name = &topic.name;
-    let there = admin.describe_topic(name).await;
-    let with = there.map_or_else(
+    let created = admin.describe_topic(name).await;
+    let with = created.map_or_else(
         |_| String::new(),
-        |there| {
-            let partitions = there.partitions.len();
+        |created| {
+            let partitions = created.partitions.len();
             format!(" with {}", counted(partitions, "partition"))
         },
     );
-    Ok(visit.done(&address(name), format!("Created topic {name}{with}.")))
+    Ok(visit.redirect_success(&url(name), format!("Created topic {name}{with}.")))
 }
 
-impl Typed {
+impl TopicForm {
     /// Parses the form into a topic.
     ///
     /// # Errors
@@ -226,17 +226,17 @@ fn number<T: FromStr + PartialOrd + Default>(
 mod tests {
     use super::*;
 
-    fn typed(change: impl FnOnce(&mut Typed)) -> Result<NewTopic, String> {
-        let mut typed = Typed {
+    fn typed(change: impl FnOnce(&mut TopicForm)) -> Result<NewTopic, String> {
+        let mut typed = TopicForm {
             name: " orders ".to_owned(),
-            ..Typed::default()
+            ..TopicForm::default()
         };
         change(&mut typed);
         typed.read()
     }
 
     #[test]
-    fn what_is_left_empty_is_left_to_the_cluster() {
+    fn empty_fields_use_cluster_defaults() {
         let topic = typed(|_| {}).unwrap();
         assert_eq!(topic.name, "orders");
         assert_eq!((topic.partitions, topic.replication_factor), (None, None));
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn amounts_are_read_as_people_write_them() {
+    fn values_may_have_units() {
         let topic = typed(|typed| {
             typed.partitions = "6".to_owned();
             typed.time = "7d".to_owned();
@@ -266,15 +266,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_by_its_field() {
-        let refused = |change: fn(&mut Typed)| typed(change).unwrap_err();
-        assert!(refused(|t| t.name = " ".into()).contains("name"));
-        assert!(refused(|t| t.partitions = "0".into()).contains("Partitions"));
-        assert!(refused(|t| t.replicas = "three".into()).contains("Replicas"));
-        assert!(refused(|t| t.time = "7".into()).contains("Retention time"));
-        assert!(refused(|t| t.settings = "compact".into()).contains("“compact”"));
-        assert!(refused(|t| t.settings = "segment.ms=soon".into()).contains("segment.ms"));
-        let twice = refused(|t| {
+    fn an_error_names_the_invalid_field() {
+        let error_for = |change: fn(&mut TopicForm)| typed(change).unwrap_err();
+        assert!(error_for(|t| t.name = " ".into()).contains("name"));
+        assert!(error_for(|t| t.partitions = "0".into()).contains("Partitions"));
+        assert!(error_for(|t| t.replicas = "three".into()).contains("Replicas"));
+        assert!(error_for(|t| t.time = "7".into()).contains("Retention time"));
+        assert!(error_for(|t| t.settings = "compact".into()).contains("“compact”"));
+        assert!(error_for(|t| t.settings = "segment.ms=soon".into()).contains("segment.ms"));
+        let twice = error_for(|t| {
             t.time = "7d".into();
             t.settings = "retention.ms=1d".into();
         });

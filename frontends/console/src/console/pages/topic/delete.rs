@@ -1,8 +1,8 @@
 //! Deletes a topic, after showing what is affected and asking for its name.
 
-use super::{About, Tab, address, confirmed, said};
-use crate::console::amounts::counted;
-use crate::console::{Console, Frame, Result, Section, Visit, render};
+use super::{Tab, TopicHeader, check_confirmation, error_message, url};
+use crate::console::format::counted;
+use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path};
@@ -17,20 +17,20 @@ use tidelog_ops::listing;
 const GROUPS_SHOWN: usize = 20;
 
 pub fn routes() -> Router<Arc<Console>> {
-    Router::new().route("/ui/topics/{topic}/delete", get(ask).post(delete))
+    Router::new().route("/ui/topics/{topic}/delete", get(confirm).post(delete))
 }
 
 #[derive(Template)]
 #[template(path = "topic_delete.html")]
 struct Page {
     frame: Frame,
-    topic: About,
+    topic: TopicHeader,
     /// The groups that consume the topic; `None` if they cannot be determined.
     readers: Option<Vec<TopicReader>>,
 }
 
-async fn ask(visit: Visit, Path(name): Path<String>) -> Result<Response> {
-    let topic = About::in_danger(&visit, &name, Tab::Settings).await?;
+async fn confirm(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    let topic = TopicHeader::for_deletion(&visit, &name, Tab::Settings).await?;
     let admin = visit.admin().await?;
     let (readers, gap) = listing::checked(&admin, admin.readers(&topic.info)).await;
     let readers = readers.ok().filter(|_| gap.is_none());
@@ -44,7 +44,7 @@ async fn ask(visit: Visit, Path(name): Path<String>) -> Result<Response> {
 }
 
 #[derive(Deserialize)]
-struct Confirmed {
+struct ConfirmForm {
     #[serde(default)]
     name: String,
     /// The id of the topic that was shown, in case it has since been recreated.
@@ -52,23 +52,23 @@ struct Confirmed {
 }
 
 async fn delete(
-    visit: Visit,
+    visit: PageRequest,
     Path(name): Path<String>,
-    Form(given): Form<Confirmed>,
+    Form(form): Form<ConfirmForm>,
 ) -> Result<Response> {
-    let here = format!("{}/delete", address(&name));
-    if let Err(refusal) = confirmed(&name, &given.name) {
-        return Ok(visit.not_done(&here, refusal));
+    let confirm_url = format!("{}/delete", url(&name));
+    if let Err(reason) = check_confirmation(&name, &form.name) {
+        return Ok(visit.redirect_failure(&confirm_url, reason));
     }
     let topic = super::find(&visit, &name).await?;
-    if id(&topic.id) != given.id {
-        let refusal = "Nothing was changed: the topic was recreated after this page was loaded.";
-        return Ok(visit.not_done(&here, refusal));
+    if id(&topic.id) != form.id {
+        let reason = "Nothing was changed: the topic was recreated after this page was loaded.";
+        return Ok(visit.redirect_failure(&confirm_url, reason));
     }
     let deleted = visit.admin().await?.delete_topic_by_id(topic.id).await;
     Ok(match deleted {
-        Ok(()) => visit.done("/ui/topics", format!("Deleted topic {name}.")),
-        Err(error) => visit.not_done(&here, said(&error)),
+        Ok(()) => visit.redirect_success("/ui/topics", format!("Deleted topic {name}.")),
+        Err(error) => visit.redirect_failure(&confirm_url, error_message(&error)),
     })
 }
 

@@ -1,8 +1,8 @@
 //! Deletes all records before a position by advancing the partitions' start offsets.
 
-use super::{About, Tab, address, confirmed, said};
-use crate::console::amounts::{count, counted};
-use crate::console::{Console, Frame, Result, Section, Visit, render};
+use super::{Tab, TopicHeader, check_confirmation, error_message, url};
+use crate::console::format::{count, counted};
+use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path, Query};
@@ -13,19 +13,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_client::{Error, ErrorCode, PartitionContents, StartPosition, TopicPartition};
 use tidelog_values::clock::now_ms;
-use tidelog_values::position::{Place, place};
+use tidelog_values::position::{Position, parse_position};
 
 /// Partitions beyond this number are counted but not listed.
 const ROWS: usize = 50;
 
 pub fn routes() -> Router<Arc<Console>> {
     let path = "/ui/topics/{topic}/partitions/delete-records";
-    Router::new().route(path, get(ask).post(delete))
+    Router::new().route(path, get(preview).post(delete))
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Asked {
+struct DeleteQuery {
     /// The position of the first record to keep, in input syntax.
     before: String,
     /// All partitions when empty.
@@ -39,91 +39,98 @@ struct Loss {
     /// The current start offset.
     start: i64,
     /// The new start offset.
-    kept: i64,
+    new_start: i64,
 }
 
 #[derive(Template)]
 #[template(path = "topic_delete_records.html")]
 struct Page {
     frame: Frame,
-    topic: About,
-    asked: Asked,
+    topic: TopicHeader,
+    query: DeleteQuery,
     /// The partitions that would lose records; empty until a position is entered.
     losses: Vec<Loss>,
-    refusal: Option<String>,
+    failure: Option<String>,
 }
 
 impl Page {
     /// The number of records that would be deleted.
     fn records(&self) -> i64 {
-        self.losses.iter().map(|loss| loss.kept - loss.start).sum()
+        self.losses
+            .iter()
+            .map(|loss| loss.new_start - loss.start)
+            .sum()
     }
 
     /// The exact offsets, for the confirmation form.
     fn offsets(&self) -> String {
         let each = self.losses.iter();
-        let each = each.map(|loss| format!("{}:{}", loss.partition, loss.kept));
+        let each = each.map(|loss| format!("{}:{}", loss.partition, loss.new_start));
         each.collect::<Vec<_>>().join(" ")
     }
 }
 
-async fn ask(
-    visit: Visit,
+async fn preview(
+    visit: PageRequest,
     Path(name): Path<String>,
-    Query(asked): Query<Asked>,
+    Query(query): Query<DeleteQuery>,
 ) -> Result<Response> {
-    let topic = About::in_danger(&visit, &name, Tab::Partitions).await?;
-    let planned = match asked.before.trim() {
+    let topic = TopicHeader::for_deletion(&visit, &name, Tab::Partitions).await?;
+    let planned = match query.before.trim() {
         "" => Ok(Vec::new()),
-        _ => plan(&visit, &topic, &asked).await?,
+        _ => plan(&visit, &topic, &query).await?,
     };
-    let (losses, refusal) = match planned {
+    let (losses, failure) = match planned {
         Ok(losses) => (losses, None),
-        Err(refusal) => (Vec::new(), Some(refusal)),
+        Err(failure) => (Vec::new(), Some(failure)),
     };
     let page = Page {
         frame: visit.frame(Section::Topics, format!("Delete records of {name}")),
         topic,
-        asked,
+        query,
         losses,
-        refusal,
+        failure,
     };
     render(&visit, &page)
 }
 
 /// The records that each partition would lose, or the reason why none can be deleted.
-async fn plan(visit: &Visit, topic: &About, asked: &Asked) -> Result<Result<Vec<Loss>, String>> {
-    let before = match place(asked.before.trim()) {
+async fn plan(
+    visit: &PageRequest,
+    topic: &TopicHeader,
+    query: &DeleteQuery,
+) -> Result<Result<Vec<Loss>, String>> {
+    let before = match parse_position(query.before.trim()) {
         Ok(before) => before,
-        Err(refusal) => return Ok(Err(format!("“{}”: {refusal}.", asked.before))),
+        Err(failure) => return Ok(Err(format!("“{}”: {failure}.", query.before))),
     };
-    let mut held = topic.contents.clone();
-    if !asked.partition.is_empty() {
-        held.retain(|place, _| place.partition.to_string() == asked.partition);
+    let mut contents = topic.contents.clone();
+    if !query.partition.is_empty() {
+        contents.retain(|target, _| target.partition.to_string() == query.partition);
     }
-    let is_whole = match &*asked.partition {
-        "" => topic.untold() == 0,
-        _ => !held.is_empty(),
+    let is_complete = match &*query.partition {
+        "" => topic.unreported() == 0,
+        _ => !contents.is_empty(),
     };
-    if !is_whole {
-        let refusal = "Some partition leaders are not responding. Try again in a moment, or select \
+    if !is_complete {
+        let failure = "Some partition leaders are not responding. Try again in a moment, or select \
              another partition.";
-        return Ok(Err(refusal.to_owned()));
+        return Ok(Err(failure.to_owned()));
     }
     let time = match before {
-        Place::Time(ms) => Some(ms),
-        Place::Ago(ms) => Some((now_ms() - ms).max(0)),
+        Position::Time(ms) => Some(ms),
+        Position::Ago(ms) => Some((now_ms() - ms).max(0)),
         _ => None,
     };
     let mut at_time = BTreeMap::new();
     if let Some(ms) = time {
-        let places = held.keys();
+        let positions = contents.keys();
         let at = StartPosition::Timestamp(ms);
-        let places = places.map(|place| (place.topic.to_string(), place.partition, at));
+        let positions = positions.map(|target| (target.topic.to_string(), target.partition, at));
         let found = visit
             .admin()
             .await?
-            .offsets(places.collect::<Vec<_>>())
+            .offsets(positions.collect::<Vec<_>>())
             .await?;
         at_time.extend(
             found
@@ -131,13 +138,13 @@ async fn plan(visit: &Visit, topic: &About, asked: &Asked) -> Result<Result<Vec<
                 .map(|(_, partition, offset)| (partition, offset)),
         );
     }
-    let losses = held.iter().filter_map(|(place, held)| {
-        let partition = place.partition;
-        let kept = first_kept(before, held, at_time.get(&partition).copied())?;
+    let losses = contents.iter().filter_map(|(target, contents)| {
+        let partition = target.partition;
+        let new_start = first_kept(before, contents, at_time.get(&partition).copied())?;
         Some(Loss {
             partition,
-            start: held.start_offset,
-            kept,
+            start: contents.start_offset,
+            new_start,
         })
     });
     let losses: Vec<Loss> = losses.collect();
@@ -148,21 +155,21 @@ async fn plan(visit: &Visit, topic: &About, asked: &Asked) -> Result<Result<Vec<
 }
 
 /// The first offset that a partition keeps; `None` if it loses no records.
-fn first_kept(before: Place, held: &PartitionContents, at_time: Option<i64>) -> Option<i64> {
+fn first_kept(before: Position, contents: &PartitionContents, at_time: Option<i64>) -> Option<i64> {
     let offset = match before {
-        Place::Earliest => return None,
-        Place::Latest => held.end_offset,
-        Place::Offset(offset) | Place::Forward(offset) => offset,
-        Place::Back(number) => held.end_offset.saturating_sub(number),
-        Place::Time(_) | Place::Ago(_) => at_time?,
+        Position::Earliest => return None,
+        Position::Latest => contents.end_offset,
+        Position::Offset(offset) | Position::Forward(offset) => offset,
+        Position::Back(number) => contents.end_offset.saturating_sub(number),
+        Position::Time(_) | Position::Ago(_) => at_time?,
     };
     // Records written since the preview are kept.
-    let offset = offset.min(held.end_offset);
-    (offset > held.start_offset).then_some(offset)
+    let offset = offset.min(contents.end_offset);
+    (offset > contents.start_offset).then_some(offset)
 }
 
 #[derive(Deserialize)]
-struct Confirmed {
+struct ConfirmForm {
     /// `PARTITION:OFFSET` pairs separated by spaces.
     offsets: String,
     #[serde(default)]
@@ -170,47 +177,47 @@ struct Confirmed {
 }
 
 async fn delete(
-    visit: Visit,
+    visit: PageRequest,
     Path(name): Path<String>,
-    Form(given): Form<Confirmed>,
+    Form(form): Form<ConfirmForm>,
 ) -> Result<Response> {
-    let place = format!("{}/partitions", address(&name));
-    if let Err(refusal) = confirmed(&name, &given.name) {
-        return Ok(visit.not_done(&format!("{place}/delete-records"), refusal));
+    let target = format!("{}/partitions", url(&name));
+    if let Err(failure) = check_confirmation(&name, &form.name) {
+        return Ok(visit.redirect_failure(&format!("{target}/delete-records"), failure));
     }
-    let Some(before) = read(&name, &given.offsets) else {
-        let refusal = "Nothing was deleted: the request has no offsets.";
-        return Ok(visit.not_done(&place, refusal));
+    let Some(before) = read(&name, &form.offsets) else {
+        let failure = "Nothing was deleted: the request has no offsets.";
+        return Ok(visit.redirect_failure(&target, failure));
     };
     let deleted = visit.admin().await?.delete_records(&before).await;
     Ok(match deleted {
         Ok(starts) => {
             let partitions = counted(starts.len(), "partition");
-            visit.done(
-                &place,
+            visit.redirect_success(
+                &target,
                 format!("Deleted records from {partitions} of {name}."),
             )
         }
-        Err(error) => visit.not_done(&place, explained(&error)),
+        Err(error) => visit.redirect_failure(&target, explain(&error)),
     })
 }
 
-fn explained(error: &Error) -> String {
+fn explain(error: &Error) -> String {
     match error.code() {
         Some(ErrorCode::POLICY_VIOLATION) => {
             "Nothing was deleted: records cannot be deleted from a compacted topic \
              (cleanup.policy=compact)."
                 .to_owned()
         }
-        _ => said(error),
+        _ => error_message(error),
     }
 }
 
 fn read(topic: &str, offsets: &str) -> Option<BTreeMap<TopicPartition, Option<i64>>> {
     let each = offsets.split_whitespace().map(|one| {
         let (partition, offset) = one.split_once(':')?;
-        let place = TopicPartition::new(topic, partition.parse::<i32>().ok()?);
-        Some((place, Some(offset.parse::<i64>().ok()?)))
+        let target = TopicPartition::new(topic, partition.parse::<i32>().ok()?);
+        Some((target, Some(offset.parse::<i64>().ok()?)))
     });
     let each: BTreeMap<_, _> = each.collect::<Option<_>>()?;
     (!each.is_empty()).then_some(each)
@@ -221,29 +228,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_keeps_what_is_not_before_the_place() {
-        let held = PartitionContents {
+    fn a_partition_keeps_records_from_the_position_on() {
+        let contents = PartitionContents {
             start_offset: 10,
             end_offset: 30,
             bytes: None,
         };
-        for (before, at_time, kept) in [
-            (Place::Earliest, None, None),
-            (Place::Latest, None, Some(30)),
-            (Place::Offset(20), None, Some(20)),
-            (Place::Offset(10), None, None),
-            (Place::Offset(99), None, Some(30)),
-            (Place::Back(5), None, Some(25)),
-            (Place::Back(50), None, None),
-            (Place::Time(1), Some(12), Some(12)),
-            (Place::Ago(1), Some(10), None),
+        for (before, at_time, new_start) in [
+            (Position::Earliest, None, None),
+            (Position::Latest, None, Some(30)),
+            (Position::Offset(20), None, Some(20)),
+            (Position::Offset(10), None, None),
+            (Position::Offset(99), None, Some(30)),
+            (Position::Back(5), None, Some(25)),
+            (Position::Back(50), None, None),
+            (Position::Time(1), Some(12), Some(12)),
+            (Position::Ago(1), Some(10), None),
         ] {
-            assert_eq!(first_kept(before, &held, at_time), kept, "{before:?}");
+            assert_eq!(
+                first_kept(before, &contents, at_time),
+                new_start,
+                "{before:?}"
+            );
         }
     }
 
     #[test]
-    fn the_form_says_exactly_what_goes() {
+    fn the_form_holds_the_exact_offsets() {
         let read = |text| read("orders", text);
         let expected = [(0, 12), (7, 3)];
         let expected = expected.map(|(p, o)| (TopicPartition::new("orders", p), Some(o)));

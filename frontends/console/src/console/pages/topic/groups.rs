@@ -1,8 +1,8 @@
 //! The groups that consume a topic, and their lag.
 
-use super::{About, Tab};
-use crate::console::amounts::{count, counted};
-use crate::console::{Console, Frame, Result, Section, Visit, encoded, render};
+use super::{Tab, TopicHeader};
+use crate::console::format::{count, counted};
+use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, Query};
@@ -13,8 +13,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use tidelog_client::{Admin, PartitionContents, TopicReader};
+use tidelog_ops::lag;
 use tidelog_ops::listing::{self, Gap};
-use tidelog_ops::progress;
 
 const ROWS: usize = 50;
 
@@ -23,7 +23,7 @@ pub fn routes() -> Router<Arc<Console>> {
 }
 
 #[derive(Deserialize)]
-struct Which {
+struct PageQuery {
     /// The page number, from 1.
     page: Option<usize>,
 }
@@ -38,10 +38,10 @@ struct Row {
 #[template(path = "topic_groups.html")]
 struct Page {
     frame: Frame,
-    topic: About,
+    topic: TopicHeader,
     rows: Vec<Row>,
     found: usize,
-    refusal: Option<String>,
+    failure: Option<String>,
     gap: Option<Gap>,
     /// The URL prefix for pagination links.
     base: String,
@@ -50,21 +50,21 @@ struct Page {
 }
 
 async fn show(
-    visit: Visit,
+    visit: PageRequest,
     Path(name): Path<String>,
-    Query(which): Query<Which>,
+    Query(query): Query<PageQuery>,
 ) -> Result<Response> {
-    let topic = About::of(&visit, &name, Tab::Groups).await?;
+    let topic = TopicHeader::of(&visit, &name, Tab::Groups).await?;
     let admin = visit.admin().await?;
     let (readers, gap) = listing::checked(&admin, admin.readers(&topic.info)).await;
-    let (readers, refusal) = match readers {
+    let (readers, failure) = match readers {
         Ok(readers) => (readers, None),
         Err(error) => (Vec::new(), Some(error.to_string())),
     };
     let assigned = assignments(&admin, &readers, &name).await;
     let rows = readers.into_iter().map(|reader| Row {
         lag: match reader.group.kind == SHARE {
-            true => reader.waiting.filter(|_| topic.held.leaderless == 0),
+            true => reader.waiting.filter(|_| topic.totals.leaderless == 0),
             false => assigned
                 .get(&reader.group.group_id)
                 .and_then(|assigned| lag(&reader.next, assigned, |index| topic.contents_of(index))),
@@ -76,7 +76,7 @@ async fn show(
     rows.sort_by_key(|row| Reverse(row.lag));
     let found = rows.len();
     let pages = found.div_ceil(ROWS).max(1);
-    let page = which.page.unwrap_or(1).clamp(1, pages);
+    let page = query.page.unwrap_or(1).clamp(1, pages);
     let page = Page {
         frame: visit.frame(Section::Topics, &name),
         rows: rows
@@ -84,10 +84,10 @@ async fn show(
             .skip((page - 1) * ROWS)
             .take(ROWS)
             .collect(),
-        base: format!("{}/groups?", topic.address()),
+        base: format!("{}/groups?", topic.url()),
         topic,
         found,
-        refusal,
+        failure,
         gap,
         page,
         pages,
@@ -103,7 +103,7 @@ impl Row {
         self.reader.group.kind == SHARE
     }
 
-    fn address(&self) -> String {
+    fn url(&self) -> String {
         let part = if self.is_queue() { "queues" } else { "groups" };
         format!("/ui/{part}/{}", encoded(&self.reader.group.group_id))
     }
@@ -117,12 +117,14 @@ async fn assignments(
 ) -> HashMap<String, BTreeSet<i32>> {
     let groups = readers.iter().map(|reader| reader.group.clone());
     let groups: Vec<_> = groups.filter(|group| group.kind != SHARE).collect();
-    let glances = admin.glance(&groups).await.into_iter();
-    let each = glances.map(|glance| {
-        let group = glance.description;
-        let places = group.members.iter().flat_map(|member| &member.partitions);
-        let places = places.filter(|place| *place.topic == *topic);
-        let partitions = places.map(|place| place.partition).collect();
+    let summaries = admin.summarize_groups(&groups).await.into_iter();
+    let each = summaries.map(|summary| {
+        let group = summary.description;
+        let assigned = group.members.iter().flat_map(|member| &member.partitions);
+        let assigned = assigned.filter(|topic_partition| *topic_partition.topic == *topic);
+        let partitions = assigned
+            .map(|topic_partition| topic_partition.partition)
+            .collect();
         (group.group_id, partitions)
     });
     each.collect()
@@ -132,13 +134,17 @@ async fn assignments(
 fn lag<'a>(
     committed: &BTreeMap<i32, i64>,
     assigned: &BTreeSet<i32>,
-    held: impl Fn(i32) -> Option<&'a PartitionContents>,
+    contents: impl Fn(i32) -> Option<&'a PartitionContents>,
 ) -> Option<i64> {
     let partitions: BTreeSet<&i32> = committed.keys().chain(assigned).collect();
     let of_each = partitions.into_iter().map(|partition| {
-        let held = held(*partition)?;
+        let contents = contents(*partition)?;
         let committed = committed.get(partition).copied();
-        progress::lag(committed, Some(held.start_offset), Some(held.end_offset))
+        lag::lag(
+            committed,
+            Some(contents.start_offset),
+            Some(contents.end_offset),
+        )
     });
     of_each.sum()
 }
@@ -149,7 +155,7 @@ mod tests {
 
     #[test]
     fn lag_covers_committed_and_assigned_partitions() {
-        let held = PartitionContents {
+        let contents = PartitionContents {
             start_offset: 10,
             end_offset: 30,
             bytes: None,
@@ -157,7 +163,9 @@ mod tests {
         let lag = |committed: &[(i32, i64)], assigned: &[i32]| {
             let committed = committed.iter().copied().collect();
             let assigned = assigned.iter().copied().collect();
-            lag(&committed, &assigned, |index| (index < 2).then_some(&held))
+            lag(&committed, &assigned, |index| {
+                (index < 2).then_some(&contents)
+            })
         };
         assert_eq!(lag(&[(0, 25), (1, 30)], &[]), Some(5));
         assert_eq!(lag(&[(0, 25)], &[0, 1]), Some(25));

@@ -1,16 +1,16 @@
 //! The details of one message. Keys and values too long for the page can be downloaded.
 
-use super::messages::Rights;
-use super::{About, Tab};
-use crate::console::amounts;
-use crate::console::records::Found;
-use crate::console::records::cursor::Way;
+use super::messages::TopicPermissions;
+use super::{Tab, TopicHeader};
+use crate::console::format;
+use crate::console::records::RecordEntry;
+use crate::console::records::cursor::Direction;
+use crate::console::records::merge::{self, TopicLog};
+use crate::console::records::render::{Form, Part, Rendered, long, short};
 use crate::console::records::row::Forms;
-use crate::console::records::shown::{Form, Part, Shown, long, short};
 use crate::console::records::spans::{self, Spans};
-use crate::console::records::walk::{self, OfTopic};
 use crate::console::time::Moment;
-use crate::console::{Console, Frame, Result, Section, Trouble, Visit, encoded, render};
+use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, Query};
@@ -28,14 +28,14 @@ pub fn routes() -> Router<Arc<Console>> {
 }
 
 #[derive(Deserialize)]
-pub struct Place {
+pub struct MessagePosition {
     pub partition: i32,
     pub offset: i64,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct Look {
+struct ViewQuery {
     keys: Form,
     values: Form,
     /// `before` or `after`: show the neighbouring message on that side.
@@ -46,29 +46,33 @@ struct Look {
 #[template(path = "topic_message.html")]
 struct Page {
     frame: Frame,
-    topic: About,
-    rights: Rights,
-    place: Place,
+    topic: TopicHeader,
+    permissions: TopicPermissions,
+    position: MessagePosition,
     forms: Forms,
     time: Option<Moment>,
     time_kind: &'static str,
     time_ms: i64,
     compression: Option<&'static str>,
-    key: Option<Shown>,
-    value: Option<Shown>,
+    key: Option<Rendered>,
+    value: Option<Rendered>,
     /// A null header value is `None`.
-    headers: Vec<(String, Option<Shown>)>,
+    headers: Vec<(String, Option<Rendered>)>,
 }
 
 impl Page {
-    fn address(&self) -> String {
-        address(self.topic.name(), self.place.partition, self.place.offset)
+    fn url(&self) -> String {
+        url(
+            self.topic.name(),
+            self.position.partition,
+            self.position.offset,
+        )
     }
 }
 
 /// The URL of a message's page.
-pub fn address(topic: &str, partition: i32, offset: i64) -> String {
-    let topic = super::address(topic);
+pub fn url(topic: &str, partition: i32, offset: i64) -> String {
+    let topic = super::url(topic);
     format!("{topic}/message?partition={partition}&offset={offset}")
 }
 
@@ -76,26 +80,35 @@ pub fn address(topic: &str, partition: i32, offset: i64) -> String {
 ///
 /// # Errors
 /// Fails if it does not exist or cannot be read.
-pub async fn find(visit: &Visit, topic: &str, place: &Place) -> Result<Found> {
-    let span = place.offset..place.offset.saturating_add(1);
-    let spans = Spans::from([(place.partition, span)]);
-    let found = first(visit, topic, &spans, Way::On).await?;
+pub async fn find(
+    visit: &PageRequest,
+    topic: &str,
+    position: &MessagePosition,
+) -> Result<RecordEntry> {
+    let span = position.offset..position.offset.saturating_add(1);
+    let spans = Spans::from([(position.partition, span)]);
+    let found = first(visit, topic, &spans, Direction::Forward).await?;
     found.ok_or_else(|| {
-        let (offset, partition) = (place.offset, place.partition);
+        let (offset, partition) = (position.offset, position.partition);
         let what = format!(
             "message at offset {offset} of partition {partition}: it was deleted or compacted \
              away, belongs to an uncommitted transaction, or has not been written yet"
         );
-        Trouble::Missing(what)
+        PageError::NotFound(what)
     })
 }
 
-async fn first(visit: &Visit, topic: &str, spans: &Spans, way: Way) -> Result<Option<Found>> {
-    let log = OfTopic {
+async fn first(
+    visit: &PageRequest,
+    topic: &str,
+    spans: &Spans,
+    direction: Direction,
+) -> Result<Option<RecordEntry>> {
+    let log = TopicLog {
         admin: visit.admin().await?,
         name: topic.to_owned(),
     };
-    let mut read = walk::page(&log, spans, way, 1, Found::clone).await?;
+    let mut read = merge::page(&log, spans, direction, 1, RecordEntry::clone).await?;
     match read.failed.pop() {
         Some((_, error)) => Err(error.into()),
         None => Ok(read.rows.pop()),
@@ -103,16 +116,16 @@ async fn first(visit: &Visit, topic: &str, spans: &Spans, way: Way) -> Result<Op
 }
 
 async fn show(
-    visit: Visit,
+    visit: PageRequest,
     Path(name): Path<String>,
-    Query(place): Query<Place>,
-    Query(look): Query<Look>,
+    Query(position): Query<MessagePosition>,
+    Query(view): Query<ViewQuery>,
 ) -> Result<Response> {
-    let topic = About::of(&visit, &name, Tab::Messages).await?;
-    if !look.side.is_empty() {
-        return beside(&visit, &topic, &place, &look.side).await;
+    let topic = TopicHeader::of(&visit, &name, Tab::Messages).await?;
+    if !view.side.is_empty() {
+        return redirect_to_neighbour(&visit, &topic, &position, &view.side).await;
     }
-    let found = find(&visit, &name, &place).await?;
+    let found = find(&visit, &name, &position).await?;
     let record = &found.record;
     let headers = record.headers.iter().map(|header| {
         let value = header.value.as_ref();
@@ -126,12 +139,15 @@ async fn show(
     let key = record.key.as_ref();
     let value = record.value.as_ref();
     let page = Page {
-        frame: visit.frame(Section::Topics, format!("{name}, offset {}", place.offset)),
-        rights: Rights::of(&visit, &name),
-        place,
+        frame: visit.frame(
+            Section::Topics,
+            format!("{name}, offset {}", position.offset),
+        ),
+        permissions: TopicPermissions::of(&visit, &name),
+        position,
         forms: Forms {
-            keys: look.keys,
-            values: look.values,
+            keys: view.keys,
+            values: view.values,
         },
         time: (record.timestamp_ms >= 0).then(|| Moment::of_ms(record.timestamp_ms)),
         time_kind: match found.has_append_time {
@@ -140,8 +156,8 @@ async fn show(
         },
         time_ms: record.timestamp_ms,
         compression: found.compression.map(|codec| codec.name()),
-        key: key.map(|key| long(key, Part::Key, look.keys)),
-        value: value.map(|value| long(value, Part::Value, look.values)),
+        key: key.map(|key| long(key, Part::Key, view.keys)),
+        value: value.map(|value| long(value, Part::Value, view.values)),
         headers: headers.collect(),
         topic,
     };
@@ -149,25 +165,38 @@ async fn show(
 }
 
 /// Redirects to the partition's previous or next message; offsets may have gaps.
-async fn beside(visit: &Visit, topic: &About, place: &Place, side: &str) -> Result<Response> {
+async fn redirect_to_neighbour(
+    visit: &PageRequest,
+    topic: &TopicHeader,
+    position: &MessagePosition,
+    side: &str,
+) -> Result<Response> {
     let admin = visit.admin().await?;
-    let partition = place.partition;
+    let partition = position.partition;
     let all = spans::all(&admin, &topic.info, &topic.contents, Some(partition)).await?;
-    let way = if side == "before" { Way::Back } else { Way::On };
-    let begin = match way {
-        Way::Back => place.offset,
-        Way::On => place.offset.saturating_add(1),
+    let direction = if side == "before" {
+        Direction::Backward
+    } else {
+        Direction::Forward
     };
-    let spans = spans::beyond(&all, &[(partition, begin)].into(), way);
-    Ok(match first(visit, topic.name(), &spans, way).await? {
+    let begin = match direction {
+        Direction::Backward => position.offset,
+        Direction::Forward => position.offset.saturating_add(1),
+    };
+    let spans = spans::beyond(&all, &[(partition, begin)].into(), direction);
+    Ok(match first(visit, topic.name(), &spans, direction).await? {
         Some(found) => {
-            let next = address(topic.name(), partition, found.record.offset);
+            let next = url(topic.name(), partition, found.record.offset);
             Redirect::to(&next).into_response()
         }
         None => {
-            let here = address(topic.name(), partition, place.offset);
-            let word = if way == Way::Back { "before" } else { "after" };
-            visit.not_done(
+            let here = url(topic.name(), partition, position.offset);
+            let word = if direction == Direction::Backward {
+                "before"
+            } else {
+                "after"
+            };
+            visit.redirect_failure(
                 &here,
                 format!("Partition {partition} has no message {word} this one."),
             )
@@ -177,23 +206,23 @@ async fn beside(visit: &Visit, topic: &About, place: &Place, side: &str) -> Resu
 
 /// Downloads the raw bytes of a key or value.
 async fn download(
-    visit: Visit,
+    visit: PageRequest,
     Path((name, part)): Path<(String, String)>,
-    Query(place): Query<Place>,
+    Query(position): Query<MessagePosition>,
 ) -> Result<Response> {
-    let record = find(&visit, &name, &place).await?.record;
+    let record = find(&visit, &name, &position).await?.record;
     let bytes: Option<Bytes> = match &*part {
         "key" => record.key,
         "value" => record.value,
         _ => None,
     };
-    let bytes = bytes.ok_or_else(|| Trouble::Missing(format!("{part} of this message")))?;
+    let bytes = bytes.ok_or_else(|| PageError::NotFound(format!("{part} of this message")))?;
     // Valid topic names are safe in a file name, but the request may contain any characters.
     let file = format!(
         "{}-{}-{}.{part}",
         encoded(&name),
-        place.partition,
-        place.offset
+        position.partition,
+        position.offset
     );
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),

@@ -1,13 +1,15 @@
 //! The messages of a topic: the newest across all partitions, or those from a position on.
 
-use super::{About, Tab};
-use crate::console::records::cursor::Way;
+use super::{Tab, TopicHeader};
+use crate::console::records::cursor::Direction;
 use crate::console::records::filter::Kind;
+use crate::console::records::merge::{self, TopicLog};
+use crate::console::records::render::Form;
 use crate::console::records::row::{Forms, Row};
-use crate::console::records::shown::Form;
 use crate::console::records::spans::{self, Spans};
-use crate::console::records::walk::{self, OfTopic};
-use crate::console::{Console, Frame, Notice, Result, Section, Trouble, Visit, encoded, render};
+use crate::console::{
+    Console, Frame, Notice, PageError, PageRequest, Result, Section, encoded, render,
+};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, Query};
@@ -26,7 +28,7 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct Which {
+struct ListQuery {
     /// Empty for all partitions.
     partition: String,
     /// A start position in input syntax. If set, the oldest message is listed first.
@@ -39,18 +41,18 @@ struct Which {
 }
 
 /// The user's permissions to read and write a topic's messages.
-pub struct Rights {
+pub struct TopicPermissions {
     pub read: bool,
     pub write: bool,
 }
 
-impl Rights {
-    pub fn of(visit: &Visit, topic: &str) -> Rights {
-        let may = |what| {
-            let house = &visit.console.house;
-            house.may(&visit.person, what, (ResourceType::Topic, topic))
+impl TopicPermissions {
+    pub fn of(visit: &PageRequest, topic: &str) -> TopicPermissions {
+        let may = |operation| {
+            let broker = &visit.console.broker;
+            broker.is_authorized(&visit.user, operation, (ResourceType::Topic, topic))
         };
-        Rights {
+        TopicPermissions {
             read: may(Operation::Read),
             write: may(Operation::Write),
         }
@@ -61,9 +63,9 @@ impl Rights {
 #[template(path = "topic_messages.html")]
 struct Page {
     frame: Frame,
-    topic: About,
-    rights: Rights,
-    which: Which,
+    topic: TopicHeader,
+    permissions: TopicPermissions,
+    query: ListQuery,
     rows: Vec<Row>,
     /// The URLs of the adjacent pages.
     newer: Option<String>,
@@ -74,10 +76,10 @@ struct Page {
     is_empty: bool,
 }
 
-impl Which {
+impl ListQuery {
     /// `None` for all partitions.
     fn partition(&self) -> Result<Option<i32>> {
-        one_partition(&self.partition)
+        parse_partition(&self.partition)
     }
 
     fn forms(&self) -> Forms {
@@ -92,15 +94,15 @@ impl Which {
     }
 
     /// Whether a start position is set, so that the oldest message is listed first.
-    fn begins_at_place(&self) -> bool {
+    fn has_start_position(&self) -> bool {
         !self.from.trim().is_empty()
     }
 
     /// The URL of this listing, without pagination offsets.
-    fn address(&self, topic: &About) -> String {
+    fn url(&self, topic: &TopicHeader) -> String {
         format!(
             "{}?partition={}&from={}&keys={}&values={}",
-            topic.address(),
+            topic.url(),
             encoded(self.partition.trim()),
             encoded(self.from.trim()),
             self.keys.word(),
@@ -113,7 +115,7 @@ impl Which {
 ///
 /// # Errors
 /// Fails if the text is not a number.
-pub fn one_partition(text: &str) -> Result<Option<i32>> {
+pub fn parse_partition(text: &str) -> Result<Option<i32>> {
     match text.trim() {
         "" => Ok(None),
         number => number.parse().map(Some).map_err(|_| {
@@ -121,13 +123,13 @@ pub fn one_partition(text: &str) -> Result<Option<i32>> {
                 "“{number}” is not a partition: enter its number, or leave the field empty \
                      for all"
             );
-            Trouble::Refused(reason)
+            PageError::Rejected(reason)
         }),
     }
 }
 
 /// Describes read errors, with one line for all partitions that share an error.
-pub fn told(failed: &[(i32, Error)]) -> Vec<String> {
+pub fn describe_failures(failed: &[(i32, Error)]) -> Vec<String> {
     let mut reasons: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (partition, error) in failed {
         let reason = match error {
@@ -149,96 +151,99 @@ pub fn told(failed: &[(i32, Error)]) -> Vec<String> {
 }
 
 /// Describes the partitions whose leaders did not report their offsets.
-pub fn silent(topic: &TopicInfo, all: &Spans, partition: Option<i32>) -> Option<String> {
-    let wanted = topic.partitions.iter().map(|p| p.index);
-    let wanted = wanted.filter(|index| partition.is_none_or(|partition| partition == *index));
-    let silent = wanted.filter(|index| !all.contains_key(index));
-    let silent: Vec<String> = silent.map(|index| index.to_string()).collect();
-    let (word, verb) = match silent.len() {
+pub fn describe_missing(topic: &TopicInfo, all: &Spans, partition: Option<i32>) -> Option<String> {
+    let selected = topic.partitions.iter().map(|p| p.index);
+    let selected = selected.filter(|index| partition.is_none_or(|partition| partition == *index));
+    let missing = selected.filter(|index| !all.contains_key(index));
+    let missing: Vec<String> = missing.map(|index| index.to_string()).collect();
+    let (word, verb) = match missing.len() {
         0 => return None,
         1 => ("Partition", "is"),
         _ => ("Partitions", "are"),
     };
-    let which = silent.join(", ");
+    let query = missing.join(", ");
     Some(format!(
-        "{word} {which} {verb} not shown, because no leader responded. Try again in a moment."
+        "{word} {query} {verb} not shown, because no leader responded. Try again in a moment."
     ))
 }
 
 async fn list(
-    visit: Visit,
+    visit: PageRequest,
     Path(name): Path<String>,
-    Query(which): Query<Which>,
+    Query(query): Query<ListQuery>,
 ) -> Result<Response> {
-    let topic = About::of(&visit, &name, Tab::Messages).await?;
-    let rights = Rights::of(&visit, &name);
+    let topic = TopicHeader::of(&visit, &name, Tab::Messages).await?;
+    let permissions = TopicPermissions::of(&visit, &name);
     let mut frame = visit.frame(Section::Topics, &name);
     let admin = visit.admin().await?;
-    let partition = which.partition()?;
+    let partition = query.partition()?;
     let all = spans::all(&admin, &topic.info, &topic.contents, partition).await?;
-    let log = OfTopic {
+    let log = TopicLog {
         admin: admin.clone(),
         name: name.clone(),
     };
     let mut begin = None;
-    if !which.before.is_empty() {
-        begin = Some((spans::read_marks(&which.before), Way::Back));
-    } else if !which.after.is_empty() {
-        begin = Some((spans::read_marks(&which.after), Way::On));
-    } else if which.begins_at_place() {
-        match spans::find(&admin, &name, &all, &which.from).await? {
-            Ok(offsets) => begin = Some((offsets, Way::On)),
+    if !query.before.is_empty() {
+        begin = Some((spans::read_marks(&query.before), Direction::Backward));
+    } else if !query.after.is_empty() {
+        begin = Some((spans::read_marks(&query.after), Direction::Forward));
+    } else if query.has_start_position() {
+        match spans::find(&admin, &name, &all, &query.from).await? {
+            Ok(offsets) => begin = Some((offsets, Direction::Forward)),
             Err(text) => {
-                let is_good = false;
-                frame.notice = Some(Notice { is_good, text });
+                let is_success = false;
+                frame.notice = Some(Notice { is_success, text });
             }
         }
     }
-    let (mut wanted, mut way) = match begin {
-        _ if !rights.read => (Spans::new(), Way::Back),
-        Some((marks, way)) => (spans::beyond(&all, &marks, way), way),
-        None => (all.clone(), Way::Back),
+    let (mut selected, mut direction) = match begin {
+        _ if !permissions.read => (Spans::new(), Direction::Backward),
+        Some((marks, direction)) => (spans::beyond(&all, &marks, direction), direction),
+        None => (all.clone(), Direction::Backward),
     };
-    let forms = which.forms();
+    let forms = query.forms();
     let read = loop {
-        let mut read = walk::page(&log, &wanted, way, ROWS, |found| Row::of(found, forms)).await?;
-        if way == Way::On && !which.begins_at_place() {
+        let mut read = merge::page(&log, &selected, direction, ROWS, |found| {
+            Row::of(found, forms)
+        })
+        .await?;
+        if direction == Direction::Forward && !query.has_start_position() {
             if read.rows.len() < ROWS {
                 // This is a partial page of the newest messages, so fill it with earlier ones.
-                (wanted, way) = (all.clone(), Way::Back);
+                (selected, direction) = (all.clone(), Direction::Backward);
                 continue;
             }
             read.rows.reverse();
-        } else if way == Way::Back && which.begins_at_place() {
+        } else if direction == Direction::Backward && query.has_start_position() {
             read.rows.reverse();
         }
         break read;
     };
-    let [older, newer] = beside(&all, &read.covered);
-    let base = which.address(&topic);
+    let [older, newer] = adjacent_marks(&all, &read.covered);
+    let base = query.url(&topic);
     let page = Page {
         frame,
-        rights,
+        permissions,
         rows: read.rows,
         newer: newer.map(|marks| format!("{base}&after={marks}")),
         older: older.map(|marks| format!("{base}&before={marks}")),
-        failed: silent(&topic.info, &all, partition)
+        failed: describe_missing(&topic.info, &all, partition)
             .into_iter()
-            .chain(told(&read.failed))
+            .chain(describe_failures(&read.failed))
             .collect(),
         is_empty: all.values().all(std::ops::Range::is_empty),
         topic,
-        which,
+        query,
     };
     render(&visit, &page)
 }
 
 /// The pagination offsets for older and newer messages, where there are any.
-fn beside(all: &Spans, covered: &Spans) -> [Option<String>; 2] {
-    let lies = |is_there: fn(&std::ops::Range<i64>, &std::ops::Range<i64>) -> bool| {
+fn adjacent_marks(all: &Spans, covered: &Spans) -> [Option<String>; 2] {
+    let lies = |extends: fn(&std::ops::Range<i64>, &std::ops::Range<i64>) -> bool| {
         covered.iter().any(|(partition, covered)| {
             let span = all.get(partition);
-            span.is_some_and(|span| is_there(span, covered))
+            span.is_some_and(|span| extends(span, covered))
         })
     };
     let starts = covered.iter().map(|(p, covered)| (*p, covered.start));
@@ -254,10 +259,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_beside_this_one_are_named_where_there_are_any() {
+    fn adjacent_pages_are_linked_if_they_exist() {
         let all = Spans::from([(0, 0..100), (1, 5..5)]);
         let beside = |covered: std::ops::Range<i64>| {
-            let [older, newer] = beside(&all, &Spans::from([(0, covered), (1, 5..5)]));
+            let [older, newer] = adjacent_marks(&all, &Spans::from([(0, covered), (1, 5..5)]));
             (older.unwrap_or_default(), newer.unwrap_or_default())
         };
         let marks = |older: &str, newer: &str| (older.to_owned(), newer.to_owned());
@@ -268,13 +273,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_many_partitions_is_said_once() {
+    fn a_shared_error_is_reported_once() {
         let lost = |partition| Error::NoLeader {
             topic: "t".to_owned(),
             partition,
         };
         let failed: Vec<_> = [1, 4].map(|p| (p, lost(p))).into();
         let expected = "Partitions 1, 4 cannot be read: no leader is available";
-        assert_eq!(told(&failed), [expected]);
+        assert_eq!(describe_failures(&failed), [expected]);
     }
 }

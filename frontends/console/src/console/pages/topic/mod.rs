@@ -5,23 +5,23 @@ mod create;
 mod delete;
 mod delete_records;
 mod groups;
-mod held;
-mod keeping;
 mod message;
 mod messages;
 mod more_partitions;
 mod partitions;
 mod produce;
+mod retention;
 mod search;
 mod setting;
 mod settings;
+mod size;
 mod tail;
 
 pub use create::may_create;
-pub use held::Held;
+pub use size::TopicSize;
 
-use crate::console::amounts::counted;
-use crate::console::{Console, Result, Trouble, Visit, encoded};
+use crate::console::format::counted;
+use crate::console::{Console, PageError, PageRequest, Result, encoded};
 use axum::Router;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,9 +29,9 @@ use std::time::Duration;
 use tidelog_client::{Error, PartitionContents, TopicInfo, TopicPartition};
 
 /// Statistics that take longer than this are omitted from a page.
-const FIGURES_LIMIT: Duration = Duration::from_secs(1);
+const STATS_TIMEOUT: Duration = Duration::from_secs(1);
 /// A longer timeout for pages that preview a deletion, where the numbers matter more.
-const DANGER_LIMIT: Duration = Duration::from_secs(5);
+const DELETION_STATS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -58,7 +58,7 @@ pub enum Tab {
     Settings,
     Groups,
     /// Shown only for dead-letter topics.
-    Letters,
+    DeadLetters,
 }
 
 impl Tab {
@@ -73,19 +73,19 @@ impl Tab {
 
 /// The header of each topic page, held in its `topic` field next to `frame`.
 #[derive(Debug)]
-pub struct About {
+pub struct TopicHeader {
     pub info: Arc<TopicInfo>,
     pub tab: Tab,
     /// Offsets and sizes of the partitions whose leaders responded in time.
     pub contents: BTreeMap<TopicPartition, PartitionContents>,
-    pub held: Held,
+    pub totals: TopicSize,
 }
 
-impl About {
+impl TopicHeader {
     /// # Errors
     /// Fails if the topic does not exist or the user may not describe it.
-    pub async fn of(visit: &Visit, name: &str, tab: Tab) -> Result<About> {
-        About::within(FIGURES_LIMIT, visit, name, tab).await
+    pub async fn of(visit: &PageRequest, name: &str, tab: Tab) -> Result<TopicHeader> {
+        TopicHeader::with_timeout(STATS_TIMEOUT, visit, name, tab).await
     }
 
     /// Like [`TopicHeader::of`], but waits longer for statistics, for a page that previews a
@@ -93,16 +93,21 @@ impl About {
     ///
     /// # Errors
     /// See [`TopicHeader::of`].
-    async fn in_danger(visit: &Visit, name: &str, tab: Tab) -> Result<About> {
-        About::within(DANGER_LIMIT, visit, name, tab).await
+    async fn for_deletion(visit: &PageRequest, name: &str, tab: Tab) -> Result<TopicHeader> {
+        TopicHeader::with_timeout(DELETION_STATS_TIMEOUT, visit, name, tab).await
     }
 
-    async fn within(limit: Duration, visit: &Visit, name: &str, tab: Tab) -> Result<About> {
+    async fn with_timeout(
+        limit: Duration,
+        visit: &PageRequest,
+        name: &str,
+        tab: Tab,
+    ) -> Result<TopicHeader> {
         let info = find(visit, name).await?;
         let topics = std::slice::from_ref(&info);
         let contents = visit.admin().await?.contents(topics, limit).await;
-        Ok(About {
-            held: Held::of(&info, &contents),
+        Ok(TopicHeader {
+            totals: TopicSize::of(&info, &contents),
             contents,
             info,
             tab,
@@ -114,27 +119,27 @@ impl About {
     }
 
     /// The base URL of the topic's pages.
-    pub fn address(&self) -> String {
-        address(&self.info.name)
+    pub fn url(&self) -> String {
+        url(&self.info.name)
     }
 
     /// Whether its name marks it as a dead-letter topic.
-    pub fn keeps_letters(&self) -> bool {
+    pub fn is_dead_letter_topic(&self) -> bool {
         self.name().starts_with("dlq.") || self.name().ends_with(".dlq")
     }
 
     /// A one-line summary: partitions, replicas, records and size.
-    pub fn figures(&self) -> String {
+    pub fn summary(&self) -> String {
         let replicas = self.info.partitions.first().map_or(0, |p| p.replicas.len());
         let partitions = counted(self.info.partitions.len(), "partition");
-        let mut figures = vec![partitions, counted(replicas, "replica")];
-        figures.extend(self.held.records.map(|number| counted(number, "record")));
-        figures.extend(self.held.size_text());
-        figures.join(" · ")
+        let mut summary = vec![partitions, counted(replicas, "replica")];
+        summary.extend(self.totals.records.map(|number| counted(number, "record")));
+        summary.extend(self.totals.size_text());
+        summary.join(" · ")
     }
 
     /// The number of partitions whose leaders have not reported their contents.
-    fn untold(&self) -> usize {
+    fn unreported(&self) -> usize {
         self.info
             .partitions
             .len()
@@ -143,28 +148,28 @@ impl About {
 
     /// The offsets and size of a partition, if its leader reported them.
     pub fn contents_of(&self, partition: i32) -> Option<&PartitionContents> {
-        let place = TopicPartition::new(self.name(), partition);
-        self.contents.get(&place)
+        let topic_partition = TopicPartition::new(self.name(), partition);
+        self.contents.get(&topic_partition)
     }
 }
 
 /// The base URL of a topic's pages.
-pub fn address(topic: &str) -> String {
+pub fn url(topic: &str) -> String {
     format!("/ui/topics/{}", encoded(topic))
 }
 
 /// # Errors
 /// Fails if the topic does not exist or the user may not describe it.
-pub async fn find(visit: &Visit, name: &str) -> Result<Arc<TopicInfo>> {
+pub async fn find(visit: &PageRequest, name: &str) -> Result<Arc<TopicInfo>> {
     let found = visit.admin().await?.describe_topic(name).await;
     found.map_err(|error| match error {
-        Error::UnknownTopic { .. } => Trouble::Missing(format!("topic {name}")),
+        Error::UnknownTopic { .. } => PageError::NotFound(format!("topic {name}")),
         error => error.into(),
     })
 }
 
 /// The message for an error, preferring the broker's own text.
-fn said(error: &Error) -> String {
+fn error_message(error: &Error) -> String {
     match error {
         Error::Broker {
             message: Some(message),
@@ -178,7 +183,7 @@ fn said(error: &Error) -> String {
 ///
 /// # Errors
 /// Returns the message to show if the name does not match.
-fn confirmed(topic: &str, typed: &str) -> Result<(), String> {
+fn check_confirmation(topic: &str, typed: &str) -> Result<(), String> {
     match typed.trim() == topic {
         true => Ok(()),
         false => Err(format!(

@@ -1,8 +1,8 @@
 //! Adds partitions to a topic.
 
-use super::{About, Tab, address, said};
-use crate::console::amounts::counted;
-use crate::console::{Console, Frame, Result, Section, Visit, render};
+use super::{Tab, TopicHeader, error_message, url};
+use crate::console::format::counted;
+use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path, Query};
@@ -12,12 +12,12 @@ use serde::Deserialize;
 use std::sync::Arc;
 
 pub fn routes() -> Router<Arc<Console>> {
-    Router::new().route("/ui/topics/{topic}/partitions/more", get(ask).post(add))
+    Router::new().route("/ui/topics/{topic}/partitions/more", get(preview).post(add))
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Asked {
+struct PartitionsForm {
     /// The new total number of partitions.
     total: String,
 }
@@ -26,33 +26,33 @@ struct Asked {
 #[template(path = "topic_more_partitions.html")]
 struct Page {
     frame: Frame,
-    topic: About,
+    topic: TopicHeader,
     total: String,
     /// The requested total, once it is valid.
     planned: Option<i32>,
-    refusal: Option<String>,
+    failure: Option<String>,
 }
 
-async fn ask(
-    visit: Visit,
+async fn preview(
+    visit: PageRequest,
     Path(name): Path<String>,
-    Query(asked): Query<Asked>,
+    Query(form): Query<PartitionsForm>,
 ) -> Result<Response> {
-    let topic = About::of(&visit, &name, Tab::Partitions).await?;
-    let planned = match asked.total.as_str() {
+    let topic = TopicHeader::of(&visit, &name, Tab::Partitions).await?;
+    let planned = match form.total.as_str() {
         "" => None,
         total => Some(read(total, topic.info.partitions.len())),
     };
-    let (planned, refusal) = match planned.transpose() {
+    let (planned, failure) = match planned.transpose() {
         Ok(planned) => (planned, None),
-        Err(refusal) => (None, Some(refusal)),
+        Err(failure) => (None, Some(failure)),
     };
     let page = Page {
         frame: visit.frame(Section::Topics, &name),
         topic,
-        total: asked.total,
+        total: form.total,
         planned,
-        refusal,
+        failure,
     };
     render(&visit, &page)
 }
@@ -70,20 +70,24 @@ fn read(total: &str, present: usize) -> Result<i32, String> {
     }
 }
 
-async fn add(visit: Visit, Path(name): Path<String>, Form(asked): Form<Asked>) -> Result<Response> {
-    let place = format!("{}/partitions", address(&name));
+async fn add(
+    visit: PageRequest,
+    Path(name): Path<String>,
+    Form(form): Form<PartitionsForm>,
+) -> Result<Response> {
+    let url = format!("{}/partitions", url(&name));
     let present = super::find(&visit, &name).await?.partitions.len();
-    let total = match read(&asked.total, present) {
+    let total = match read(&form.total, present) {
         Ok(total) => total,
-        Err(refusal) => return Ok(visit.not_done(&place, refusal)),
+        Err(failure) => return Ok(visit.redirect_failure(&url, failure)),
     };
     let added = visit.admin().await?.add_partitions(&name, total).await;
     Ok(match added {
         Ok(()) => {
             let partitions = counted(i64::from(total), "partition");
-            visit.done(&place, format!("{name} now has {partitions}."))
+            visit.redirect_success(&url, format!("{name} now has {partitions}."))
         }
-        Err(error) => visit.not_done(&place, said(&error)),
+        Err(error) => visit.redirect_failure(&url, error_message(&error)),
     })
 }
 
@@ -92,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partitions_only_become_more() {
+    fn the_partition_count_can_only_grow() {
         assert_eq!(read(" 4 ", 3), Ok(4));
         for wrong in ["3", "-1", "0"] {
             assert!(

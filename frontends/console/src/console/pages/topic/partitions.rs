@@ -1,11 +1,11 @@
 //! A topic's partitions: their replicas, offsets, sizes and reassignments.
 
-use super::held::records;
-use super::{About, Tab};
+use super::size::records;
+use super::{Tab, TopicHeader};
 use crate::CLUSTER;
-use crate::console::amounts::{count, counted, size};
 use crate::console::chart::{Chart, Unit};
-use crate::console::{Console, Frame, Result, Section, Visit, render};
+use crate::console::format::{count, counted, size};
+use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, Query};
@@ -27,8 +27,8 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Which {
-    /// `ill` lists only unhealthy partitions.
+struct ListQuery {
+    /// `unhealthy` lists only unhealthy partitions.
     only: String,
     /// The page number, from 1.
     page: Option<usize>,
@@ -40,27 +40,27 @@ struct Row<'a> {
     offsets: Option<(String, String, String)>,
     size: Option<String>,
     /// The source and target brokers of a reassignment.
-    moves: Option<(String, String)>,
+    reassignments: Option<(String, String)>,
 }
 
 /// Counts of unhealthy partitions.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Ill {
+struct Unhealthy {
     leaderless: usize,
     /// Partitions that have a leader but replicas out of sync.
-    behind: usize,
+    under_replicated: usize,
 }
 
 #[derive(Template)]
 #[template(path = "topic_partitions.html")]
 struct Page<'a> {
     frame: Frame,
-    topic: &'a About,
+    topic: &'a TopicHeader,
     /// Write traffic over the last hour; only available for the busiest topics.
     written: Vec<Chart>,
     rows: Vec<Row<'a>>,
-    ill: Ill,
-    shows_ill: bool,
+    unhealthy: Unhealthy,
+    only_unhealthy: bool,
     has_sizes: bool,
     may_add: bool,
     may_delete_records: bool,
@@ -71,38 +71,47 @@ struct Page<'a> {
 }
 
 async fn show(
-    visit: Visit,
+    visit: PageRequest,
     Path(name): Path<String>,
-    Query(which): Query<Which>,
+    Query(query): Query<ListQuery>,
 ) -> Result<Response> {
-    let topic = About::of(&visit, &name, Tab::Partitions).await?;
-    let shows_ill = which.only == "ill";
+    let topic = TopicHeader::of(&visit, &name, Tab::Partitions).await?;
+    let only_unhealthy = query.only == "ill";
     let chosen = topic.info.partitions.iter();
-    let chosen: Vec<_> = chosen.filter(|p| !shows_ill || is_ill(p)).collect();
+    let chosen: Vec<_> = chosen
+        .filter(|p| !only_unhealthy || is_unhealthy(p))
+        .collect();
     let pages = chosen.len().div_ceil(ROWS).max(1);
-    let page = which.page.unwrap_or(1).clamp(1, pages);
+    let page = query.page.unwrap_or(1).clamp(1, pages);
     let shown = chosen.into_iter().skip((page - 1) * ROWS).take(ROWS);
     let shown: Vec<_> = shown.collect();
-    let traffic = visit.console.house.topic_traffic(&visit.person, &name);
-    let (moves, traffic) = join(moves(&visit, &name, &shown), traffic).await;
+    let traffic = visit.console.broker.topic_traffic(&visit.user, &name);
+    let (reassignments, traffic) = join(reassignments(&visit, &name, &shown), traffic).await;
     let written = traffic.map_or_else(Vec::new, |traffic| {
         vec![
             Chart::new("Records written", Unit::PerSecond, &traffic.records),
             Chart::new("Bytes written", Unit::BytesPerSecond, &traffic.bytes),
         ]
     });
-    let only = if shows_ill { "only=ill&" } else { "" };
-    let may = |what| !topic.info.internal && visit.may(what, (ResourceType::Topic, &name));
+    let only = if only_unhealthy { "only=ill&" } else { "" };
+    let may =
+        |operation| !topic.info.internal && visit.may(operation, (ResourceType::Topic, &name));
     let page = Page {
         frame: visit.frame(Section::Topics, &name),
         written,
-        rows: shown.into_iter().map(|p| row(&topic, p, &moves)).collect(),
-        ill: Ill::of(&topic.info),
-        shows_ill,
-        has_sizes: topic.contents.values().any(|held| held.bytes.is_some()),
+        rows: shown
+            .into_iter()
+            .map(|p| row(&topic, p, &reassignments))
+            .collect(),
+        unhealthy: Unhealthy::of(&topic.info),
+        only_unhealthy,
+        has_sizes: topic
+            .contents
+            .values()
+            .any(|contents| contents.bytes.is_some()),
         may_add: may(Operation::Alter),
         may_delete_records: may(Operation::Delete),
-        base: format!("{}/partitions?{only}", topic.address()),
+        base: format!("{}/partitions?{only}", topic.url()),
         topic: &topic,
         page,
         pages,
@@ -110,51 +119,59 @@ async fn show(
     render(&visit, &page)
 }
 
-fn is_ill(partition: &PartitionInfo) -> bool {
+fn is_unhealthy(partition: &PartitionInfo) -> bool {
     partition.leader.is_none() || partition.in_sync.len() < partition.replicas.len()
 }
 
-impl Ill {
-    fn of(topic: &TopicInfo) -> Ill {
-        let ill = topic.partitions.iter().filter(|p| is_ill(p));
-        let (led, leaderless): (Vec<_>, Vec<_>) = ill.partition(|p| p.leader.is_some());
-        Ill {
+impl Unhealthy {
+    fn of(topic: &TopicInfo) -> Unhealthy {
+        let unhealthy = topic.partitions.iter().filter(|p| is_unhealthy(p));
+        let (led, leaderless): (Vec<_>, Vec<_>) = unhealthy.partition(|p| p.leader.is_some());
+        Unhealthy {
             leaderless: leaderless.len(),
-            behind: led.len(),
+            under_replicated: led.len(),
         }
     }
 }
 
-type Moves = BTreeMap<i32, Reassignment>;
+type Reassignments = BTreeMap<i32, Reassignment>;
 
 /// Empty if the user may not list reassignments.
-async fn moves(visit: &Visit, topic: &str, partitions: &[&PartitionInfo]) -> Moves {
+async fn reassignments(
+    visit: &PageRequest,
+    topic: &str,
+    partitions: &[&PartitionInfo],
+) -> Reassignments {
     if !visit.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)) {
-        return Moves::new();
+        return Reassignments::new();
     }
-    let places = partitions.iter();
-    let places: Vec<_> = places
+    let topic_partitions = partitions.iter();
+    let topic_partitions: Vec<_> = topic_partitions
         .map(|p| TopicPartition::new(topic, p.index))
         .collect();
     let Ok(admin) = visit.admin().await else {
-        return Moves::new();
+        return Reassignments::new();
     };
-    let found = admin.list_reassignments(Some(&places)).await;
+    let found = admin.list_reassignments(Some(&topic_partitions)).await;
     let found = found.unwrap_or_default().into_iter();
     found.map(|one| (one.partition.partition, one)).collect()
 }
 
-fn row<'a>(topic: &About, partition: &'a PartitionInfo, moves: &Moves) -> Row<'a> {
-    let held = topic.contents_of(partition.index);
-    let moving = moves.get(&partition.index);
+fn row<'a>(
+    topic: &TopicHeader,
+    partition: &'a PartitionInfo,
+    reassignments: &Reassignments,
+) -> Row<'a> {
+    let contents = topic.contents_of(partition.index);
+    let moving = reassignments.get(&partition.index);
     Row {
         partition,
-        offsets: held.map(|held| {
-            let [first, next] = [held.start_offset, held.end_offset].map(count);
-            (first, next, count(records(held)))
+        offsets: contents.map(|contents| {
+            let [first, next] = [contents.start_offset, contents.end_offset].map(count);
+            (first, next, count(records(contents)))
         }),
-        size: held.and_then(|held| held.bytes).map(size),
-        moves: moving.map(|one| (ids(&one.from()), ids(&one.to()))),
+        size: contents.and_then(|contents| contents.bytes).map(size),
+        reassignments: moving.map(|one| (ids(&one.from()), ids(&one.to()))),
     }
 }
 
@@ -168,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partitions_are_ill_without_a_leader_or_with_replicas_behind() {
+    fn leaderless_and_under_replicated_partitions_are_unhealthy() {
         let partition = |leader, in_sync: &[i32]| PartitionInfo {
             index: 0,
             leader,
@@ -188,10 +205,10 @@ mod tests {
                 partition(None, &[1, 2, 3]),
             ],
         };
-        let ill = Ill {
+        let unhealthy = Unhealthy {
             leaderless: 2,
-            behind: 1,
+            under_replicated: 1,
         };
-        assert_eq!(Ill::of(&topic), ill);
+        assert_eq!(Unhealthy::of(&topic), unhealthy);
     }
 }

@@ -1,20 +1,20 @@
 //! Produces a new message, or resends an existing one.
 
-mod written;
+mod form;
 
-use super::message::{self, Place};
-use super::messages::{Rights, one_partition};
-use super::{About, Tab};
-use crate::console::{Console, Frame, Notice, Result, Section, Trouble, Visit, render};
+use super::message::{self, MessagePosition};
+use super::messages::{TopicPermissions, parse_partition};
+use super::{Tab, TopicHeader};
+use crate::console::{Console, Frame, Notice, PageError, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::extract::{DefaultBodyLimit, Path, Query};
 use axum::response::Response;
 use axum::routing::get;
 use axum::{Form, Router};
+use form::{Kind, ProduceForm};
 use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{Producer, ProducerConfig, Record};
-use written::{Kind, Written};
 
 /// Maximum size of key, value and headers; brokers forward requests of at most one mebibyte.
 const BYTES_MAX: usize = 1_000_000;
@@ -23,7 +23,7 @@ const FORM_BYTES_MAX: usize = 8 << 20;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route("/ui/topics/{topic}/produce", get(ask).post(produce))
+        .route("/ui/topics/{topic}/produce", get(show_form).post(produce))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
 }
 
@@ -31,58 +31,54 @@ pub fn routes() -> Router<Arc<Console>> {
 #[template(path = "topic_produce.html")]
 struct Page {
     frame: Frame,
-    topic: About,
-    written: Written,
+    topic: TopicHeader,
+    form: ProduceForm,
 }
 
 /// The position of a message to resend.
 #[derive(Deserialize)]
-struct Again {
+struct ResendQuery {
     partition: Option<i32>,
     offset: Option<i64>,
 }
 
-async fn ask(
-    visit: Visit,
+async fn show_form(
+    visit: PageRequest,
     Path(name): Path<String>,
-    Query(again): Query<Again>,
+    Query(resend): Query<ResendQuery>,
 ) -> Result<Response> {
-    let topic = About::of(&visit, &name, Tab::Messages).await?;
+    let topic = TopicHeader::of(&visit, &name, Tab::Messages).await?;
     check(&visit, &name)?;
     let mut frame = visit.frame(Section::Topics, format!("Write to {name}"));
-    let mut written = Written::default();
-    if let (Some(partition), Some(offset)) = (again.partition, again.offset) {
-        let found = message::find(&visit, &name, &Place { partition, offset }).await?;
+    let mut form = ProduceForm::default();
+    if let (Some(partition), Some(offset)) = (resend.partition, resend.offset) {
+        let found = message::find(&visit, &name, &MessagePosition { partition, offset }).await?;
         match bytes(&found.record.key, &found.record.value) > BYTES_MAX {
-            false => written = Written::of(&found.record),
+            false => form = ProduceForm::of(&found.record),
             true => {
-                frame.notice = Some(bad(format!(
+                frame.notice = Some(error_notice(format!(
                     "That message is too large for this form: download it and send it with \
                      tidelog produce {name}."
                 )));
             }
         }
     }
-    let page = Page {
-        frame,
-        topic,
-        written,
-    };
+    let page = Page { frame, topic, form };
     render(&visit, &page)
 }
 
-fn check(visit: &Visit, topic: &str) -> Result<()> {
-    match Rights::of(visit, topic).write {
+fn check(visit: &PageRequest, topic: &str) -> Result<()> {
+    match TopicPermissions::of(visit, topic).write {
         true => Ok(()),
-        false => Err(Trouble::Refused(
+        false => Err(PageError::Rejected(
             "You are not authorized to write to this topic.".to_owned(),
         )),
     }
 }
 
-fn bad(text: String) -> Notice {
+fn error_notice(text: String) -> Notice {
     Notice {
-        is_good: false,
+        is_success: false,
         text,
     }
 }
@@ -92,48 +88,44 @@ fn bytes(key: &Option<bytes::Bytes>, value: &Option<bytes::Bytes>) -> usize {
 }
 
 async fn produce(
-    visit: Visit,
+    visit: PageRequest,
     Path(name): Path<String>,
-    Form(written): Form<Written>,
+    Form(form): Form<ProduceForm>,
 ) -> Result<Response> {
     check(&visit, &name)?;
-    let reason = match record(&name, &written) {
+    let reason = match record(&name, &form) {
         Ok(record) => match send(&visit, record).await {
             Ok((partition, Some(offset))) => {
                 let text = format!("Written to partition {partition} at offset {offset}.");
-                let place = message::address(&name, partition, offset);
-                return Ok(visit.done(&place, text));
+                let url = message::url(&name, partition, offset);
+                return Ok(visit.redirect_success(&url, text));
             }
             Ok((partition, None)) => {
                 let text = format!("Written to partition {partition}.");
-                return Ok(visit.done(&super::address(&name), text));
+                return Ok(visit.redirect_success(&super::url(&name), text));
             }
             Err(error) => error.to_string(),
         },
         Err(reason) => reason,
     };
     // Show the form again with its input preserved.
-    let topic = About::of(&visit, &name, Tab::Messages).await?;
+    let topic = TopicHeader::of(&visit, &name, Tab::Messages).await?;
     let mut frame = visit.frame(Section::Topics, format!("Write to {name}"));
-    frame.notice = Some(bad(format!("Nothing was written: {reason}")));
-    let page = Page {
-        frame,
-        topic,
-        written,
-    };
+    frame.notice = Some(error_notice(format!("Nothing was written: {reason}")));
+    let page = Page { frame, topic, form };
     render(&visit, &page)
 }
 
 /// Builds the record from the form, or describes the invalid field.
-fn record(topic: &str, written: &Written) -> Result<Record, String> {
-    let partition = one_partition(&written.partition).map_err(|_| {
-        let partition = written.partition.trim();
+fn record(topic: &str, form: &ProduceForm) -> Result<Record, String> {
+    let partition = parse_partition(&form.partition).map_err(|_| {
+        let partition = form.partition.trim();
         format!(
             "“{partition}” is not a partition: enter its number, or leave the field empty to \
              partition by key"
         )
     })?;
-    let (key, value) = (written.key()?, written.value()?);
+    let (key, value) = (form.key()?, form.value()?);
     let bytes = bytes(&key, &value);
     if bytes > BYTES_MAX {
         return Err(format!(
@@ -146,12 +138,12 @@ fn record(topic: &str, written: &Written) -> Result<Record, String> {
         partition,
         key,
         value,
-        headers: written.headers()?,
+        headers: form.headers()?,
         timestamp_ms: None,
     })
 }
 
-async fn send(visit: &Visit, record: Record) -> tidelog_client::Result<(i32, Option<i64>)> {
+async fn send(visit: &PageRequest, record: Record) -> tidelog_client::Result<(i32, Option<i64>)> {
     let config = ProducerConfig::default().with_create_topics(false);
     let producer = Producer::new(visit.client(), config).await?;
     let position = producer.send(record).await?.await?;

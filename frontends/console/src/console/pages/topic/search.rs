@@ -1,17 +1,19 @@
 //! Searches the messages of a topic. Hits and progress are streamed into the page; closing the page
 //! cancels the search.
 
-use super::messages::{Rights, one_partition, silent, told};
-use super::{About, Tab};
-use crate::console::amounts::{counted, size};
-use crate::console::records::cursor::Way;
+use super::messages::{TopicPermissions, describe_failures, describe_missing, parse_partition};
+use super::{Tab, TopicHeader};
+use crate::console::format::{counted, size};
+use crate::console::records::cursor::Direction;
 use crate::console::records::filter::{Filter, Kind};
+use crate::console::records::merge::TopicLog;
 use crate::console::records::row::Row;
-use crate::console::records::search::{Budget, End, Search};
+use crate::console::records::search::{Budget, Search, StopReason};
 use crate::console::records::spans::{self, marks};
-use crate::console::records::walk::OfTopic;
 use crate::console::time::Moment;
-use crate::console::{Console, Frame, Notice, Result, Section, Trouble, Visit, encoded, render};
+use crate::console::{
+    Console, Frame, Notice, PageError, PageRequest, Result, Section, encoded, render,
+};
 use askama::Template;
 use axum::body::Body;
 use axum::extract::{Path, Query};
@@ -34,21 +36,21 @@ const BUDGET: Budget = Budget {
     hits: 100,
 };
 /// Minimum interval between progress updates.
-const TELL_EVERY: Duration = Duration::from_millis(400);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(400);
 /// The marker where hits are inserted into the page. User text cannot contain it, because that is
 /// escaped.
 const HITS: &str = "<!--hits-->";
 
 pub fn routes() -> Router<Arc<Console>> {
-    let turns = Arc::new(Semaphore::new(SEARCHES_MAX));
+    let permits = Arc::new(Semaphore::new(SEARCHES_MAX));
     Router::new()
         .route("/ui/topics/{topic}/search", get(search))
-        .layer(Extension(turns))
+        .layer(Extension(permits))
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct Asked {
+struct SearchQuery {
     find: String,
     kind: Kind,
     /// Checkboxes for the parts to search; if none is checked, all are searched.
@@ -64,37 +66,37 @@ struct Asked {
     marks: String,
 }
 
-impl Asked {
-    fn way(&self) -> Way {
+impl SearchQuery {
+    fn direction(&self) -> Direction {
         if self.order == "oldest" {
-            Way::On
+            Direction::Forward
         } else {
-            Way::Back
+            Direction::Backward
         }
     }
 
-    fn is_ticked(&self, tick: &str) -> bool {
+    fn is_checked(&self, checkbox: &str) -> bool {
         let none = [&self.keys, &self.values, &self.headers];
-        !tick.is_empty() || none.iter().all(|tick| tick.is_empty())
+        !checkbox.is_empty() || none.iter().all(|checkbox| checkbox.is_empty())
     }
 
     /// Whether the options leave out part of the topic.
     fn is_narrowed(&self) -> bool {
         let bounds = [&self.partition, &self.from, &self.until];
         let parts = [&self.keys, &self.values, &self.headers];
-        bounds.iter().any(|bound| !bound.is_empty()) || !parts.iter().all(|t| self.is_ticked(t))
+        bounds.iter().any(|bound| !bound.is_empty()) || !parts.iter().all(|t| self.is_checked(t))
     }
 
     fn filter(&self) -> Result<Filter, String> {
         let mut filter = Filter::new(self.kind, &self.find)?;
-        filter.in_keys = self.is_ticked(&self.keys);
-        filter.in_values = self.is_ticked(&self.values);
-        filter.in_headers = self.is_ticked(&self.headers);
+        filter.in_keys = self.is_checked(&self.keys);
+        filter.in_values = self.is_checked(&self.values);
+        filter.in_headers = self.is_checked(&self.headers);
         Ok(filter)
     }
 
     /// The URL of this search, without resume offsets.
-    fn address(&self, topic: &About) -> String {
+    fn url(&self, topic: &TopicHeader) -> String {
         let text = [
             ("find", &self.find),
             ("keys", &self.keys),
@@ -108,7 +110,7 @@ impl Asked {
         let text = text.iter().filter(|(_, value)| !value.is_empty());
         let text = text.map(|(name, value)| format!("&{name}={}", encoded(value)));
         let text: String = text.collect();
-        format!("{}/search?kind={}{text}", topic.address(), self.kind.word())
+        format!("{}/search?kind={}{text}", topic.url(), self.kind.word())
     }
 }
 
@@ -116,8 +118,8 @@ impl Asked {
 #[template(path = "topic_search.html")]
 struct Page {
     frame: Frame,
-    topic: About,
-    asked: Asked,
+    topic: TopicHeader,
+    query: SearchQuery,
     /// Whether results are streamed in at [`HITS`].
     is_running: bool,
 }
@@ -125,7 +127,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "topic_search_hits.html")]
 struct Hits<'a> {
-    address: &'a str,
+    url: &'a str,
     rows: Vec<Row>,
 }
 
@@ -140,67 +142,69 @@ struct State {
 }
 
 async fn search(
-    visit: Visit,
-    Extension(turns): Extension<Arc<Semaphore>>,
+    visit: PageRequest,
+    Extension(permits): Extension<Arc<Semaphore>>,
     Path(name): Path<String>,
-    Query(asked): Query<Asked>,
+    Query(query): Query<SearchQuery>,
 ) -> Result<Response> {
-    let topic = About::of(&visit, &name, Tab::Messages).await?;
-    if !Rights::of(&visit, &name).read {
+    let topic = TopicHeader::of(&visit, &name, Tab::Messages).await?;
+    if !TopicPermissions::of(&visit, &name).read {
         let reason = "You are not authorized to read the messages of this topic.";
-        return Err(Trouble::Refused(reason.to_owned()));
+        return Err(PageError::Rejected(reason.to_owned()));
     }
     let mut frame = visit.frame(Section::Topics, format!("Search in {name}"));
     let mut begun = None;
-    if !asked.find.is_empty() {
-        match begin(&visit, &topic, &asked).await? {
+    if !query.find.is_empty() {
+        match begin(&visit, &topic, &query).await? {
             Ok(search) => begun = Some(search),
-            Err(text) => frame.notice = Some(bad(text)),
+            Err(text) => frame.notice = Some(error_notice(text)),
         }
     }
     let mut status = StatusCode::OK;
-    let turn = turns.try_acquire_owned().ok();
-    if begun.is_some() && turn.is_none() {
+    let permit = permits.try_acquire_owned().ok();
+    if begun.is_some() && permit.is_none() {
         let text = format!(
             "This broker is already running the maximum of {SEARCHES_MAX} searches. Try again \
              in a moment."
         );
-        frame.notice = Some(bad(text));
+        frame.notice = Some(error_notice(text));
         status = StatusCode::SERVICE_UNAVAILABLE;
     }
-    let (base, address) = (asked.address(&topic), topic.address());
-    let running = begun.zip(turn);
+    let (base, url) = (query.url(&topic), topic.url());
+    let running = begun.zip(permit);
     let page = Page {
         frame,
         topic,
-        asked,
+        query,
         is_running: running.is_some(),
     };
-    let Some(((search, silent), turn)) = running else {
+    let Some(((search, omitted), permit)) = running else {
         return Ok((status, render(&visit, &page)?).into_response());
     };
-    let text = page.render().map_err(|e| Trouble::Failed(e.to_string()))?;
+    let text = page
+        .render()
+        .map_err(|e| PageError::Failed(e.to_string()))?;
     let (head, foot) = text.split_once(HITS).unwrap_or((&text, ""));
     let running = Running {
         search,
-        silent,
-        _turn: turn,
-        address,
+        omitted,
+        _permit: permit,
+        url,
         base,
         head: Some(head.to_owned()),
         foot: Some(foot.to_owned()),
-        told: Instant::now(),
+        last_report: Instant::now(),
     };
-    let pieces = stream::unfold(running, |mut running| async {
-        let piece = running.next().await?;
-        Some((Ok::<_, Infallible>(piece), running))
+    let chunks = stream::unfold(running, |mut running| async {
+        let chunk = running.next().await?;
+        Some((Ok::<_, Infallible>(chunk), running))
     });
-    Ok(Html(Body::from_stream(pieces)).into_response())
+    Ok(Html(Body::from_stream(chunks)).into_response())
 }
 
-fn bad(text: String) -> Notice {
+fn error_notice(text: String) -> Notice {
     Notice {
-        is_good: false,
+        is_success: false,
         text,
     }
 }
@@ -208,53 +212,56 @@ fn bad(text: String) -> Notice {
 /// Starts the search and describes the partitions that it omits, or returns a message if the query
 /// is invalid.
 async fn begin(
-    visit: &Visit,
-    topic: &About,
-    asked: &Asked,
+    visit: &PageRequest,
+    topic: &TopicHeader,
+    query: &SearchQuery,
 ) -> Result<Result<(Search, Option<String>), String>> {
-    let filter = match asked.filter() {
+    let filter = match query.filter() {
         Ok(filter) => filter,
         Err(reason) => return Ok(Err(reason)),
     };
     let admin = visit.admin().await?;
-    let partition = one_partition(&asked.partition)?;
+    let partition = parse_partition(&query.partition)?;
     let mut spans = spans::all(&admin, &topic.info, &topic.contents, partition).await?;
-    let silent = silent(&topic.info, &spans, partition);
+    let omitted = describe_missing(&topic.info, &spans, partition);
     let all = spans.clone();
-    for (text, way) in [(&asked.from, Way::On), (&asked.until, Way::Back)] {
+    for (text, direction) in [
+        (&query.from, Direction::Forward),
+        (&query.until, Direction::Backward),
+    ] {
         if text.trim().is_empty() {
             continue;
         }
         match spans::find(&admin, topic.name(), &all, text).await? {
-            Ok(offsets) => spans = spans::beyond(&spans, &offsets, way),
+            Ok(offsets) => spans = spans::beyond(&spans, &offsets, direction),
             Err(reason) => return Ok(Err(reason)),
         }
     }
-    if !asked.marks.is_empty() {
-        spans = spans::beyond(&spans, &spans::read_marks(&asked.marks), asked.way());
+    if !query.marks.is_empty() {
+        spans = spans::beyond(&spans, &spans::read_marks(&query.marks), query.direction());
     }
-    let log = OfTopic {
+    let log = TopicLog {
         admin,
         name: topic.name().to_owned(),
     };
-    let search = Search::new(Arc::new(log), filter, asked.way(), &spans, BUDGET);
-    Ok(Ok((search, silent)))
+    let search = Search::new(Arc::new(log), filter, query.direction(), &spans, BUDGET);
+    Ok(Ok((search, omitted)))
 }
 
 /// A page that is being streamed.
 struct Running {
     search: Search,
     /// A description of the omitted partitions.
-    silent: Option<String>,
-    _turn: OwnedSemaphorePermit,
+    omitted: Option<String>,
+    _permit: OwnedSemaphorePermit,
     /// The URL of the topic.
-    address: String,
+    url: String,
     /// The URL of this search.
     base: String,
     head: Option<String>,
     foot: Option<String>,
     /// When progress was last reported.
-    told: Instant,
+    last_report: Instant,
 }
 
 impl Running {
@@ -276,15 +283,15 @@ impl Running {
                     return Some(summary + &self.foot.take()?);
                 }
             };
-            if found.is_empty() && self.told.elapsed() < TELL_EVERY {
+            if found.is_empty() && self.last_report.elapsed() < PROGRESS_INTERVAL {
                 continue;
             }
-            self.told = Instant::now();
+            self.last_report = Instant::now();
             let rows = found
                 .into_iter()
                 .map(|(found, hit)| Row::of_hit(&found, hit));
             let hits = Hits {
-                address: &self.address,
+                url: &self.url,
                 rows: rows.collect(),
             };
             return Some(hits.render().unwrap_or_default() + &self.state(None));
@@ -292,7 +299,7 @@ impl Running {
     }
 
     /// Renders the progress, or the outcome once the search has ended.
-    fn state(&self, end: Option<tidelog_client::Result<End>>) -> String {
+    fn state(&self, end: Option<tidelog_client::Result<StopReason>>) -> String {
         let progress = self.search.progress();
         let read = format!(
             "{} in {} ({})",
@@ -305,26 +312,34 @@ impl Running {
             format!(", at {}", Moment::of_ms(ms).text())
         });
         let percent = progress.percent;
-        let goes_on = matches!(end, Some(Ok(End::Time | End::Bytes | End::Hits)));
+        let can_continue = matches!(
+            end,
+            Some(Ok(StopReason::Time | StopReason::Bytes | StopReason::Hits))
+        );
         let text = match end {
             None => format!("Searching: {read}, {percent} %{until}"),
-            Some(Ok(End::All)) if self.silent.is_none() && self.search.failed.is_empty() => {
+            Some(Ok(StopReason::All))
+                if self.omitted.is_none() && self.search.failed.is_empty() =>
+            {
                 format!("Done: {read}. All committed messages in the range were searched.")
             }
-            Some(Ok(End::All)) => format!("Incomplete: {read}."),
-            Some(Ok(End::Hits)) => format!("{read}, {percent} %{until}. There may be more."),
-            Some(Ok(End::Time | End::Bytes)) => {
+            Some(Ok(StopReason::All)) => format!("Incomplete: {read}."),
+            Some(Ok(StopReason::Hits)) => format!("{read}, {percent} %{until}. There may be more."),
+            Some(Ok(StopReason::Time | StopReason::Bytes)) => {
                 format!(
                     "{read}, {percent} %{until}. The search reached its limit; more messages remain."
                 )
             }
             Some(Err(error)) => format!("{read}. The search failed: {error}"),
         };
-        let silent = self.silent.clone().into_iter();
+        let omitted = self.omitted.clone().into_iter();
         let state = State {
             text,
-            failed: silent.chain(told(&self.search.failed)).collect(),
-            rest: goes_on.then(|| format!("{}&marks={}", self.base, marks(self.search.marks()))),
+            failed: omitted
+                .chain(describe_failures(&self.search.failed))
+                .collect(),
+            rest: can_continue
+                .then(|| format!("{}&marks={}", self.base, marks(self.search.marks()))),
         };
         state.render().unwrap_or_default()
     }

@@ -1,11 +1,11 @@
 //! Changes or resets one setting of a topic, after previewing the effect.
 
-use super::keeping::Keeping;
-use super::settings::{find, keeping};
-use super::{About, Tab, address, confirmed, said};
-use crate::console::amounts::of_setting;
-use crate::console::pages::settings::{display_value, read_change, set_by};
-use crate::console::{Console, Frame, Result, Section, Trouble, Visit, encoded, render};
+use super::retention::Retention;
+use super::settings::{find, retention};
+use super::{Tab, TopicHeader, check_confirmation, error_message, url};
+use crate::console::format::setting_value;
+use crate::console::pages::settings::{display_value, read_change, source_label};
+use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path, Query};
@@ -13,18 +13,18 @@ use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
-use tidelog_client::{ConfigChange, ConfigExplained, ConfigResource, ConfigSource};
+use tidelog_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route(
         "/ui/topics/{topic}/settings/{setting}",
-        get(ask).post(change),
+        get(preview).post(change),
     )
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Asked {
+struct SettingForm {
     value: Option<String>,
     /// `yes` deletes the override and ignores `value`.
     reset: String,
@@ -38,7 +38,7 @@ struct Plan {
     /// The resulting value.
     value: String,
     /// A description of the new retention, if the setting affects it.
-    keeping: Option<String>,
+    retention: Option<String>,
     /// A description of the records that will be deleted.
     losses: Option<String>,
 }
@@ -47,87 +47,90 @@ struct Plan {
 #[template(path = "topic_setting.html")]
 struct Page {
     frame: Frame,
-    topic: About,
-    setting: ConfigExplained,
+    topic: TopicHeader,
+    setting: ConfigDescription,
     /// The submitted value, or the current one.
     value: String,
     plan: Option<Plan>,
-    refusal: Option<String>,
+    failure: Option<String>,
 }
 
-async fn ask(
-    visit: Visit,
+async fn preview(
+    visit: PageRequest,
     Path((name, setting)): Path<(String, String)>,
-    Query(asked): Query<Asked>,
+    Query(form): Query<SettingForm>,
 ) -> Result<Response> {
-    let topic = About::in_danger(&visit, &name, Tab::Settings).await?;
+    let topic = TopicHeader::for_deletion(&visit, &name, Tab::Settings).await?;
     let settings = find(&visit, &name).await?;
-    let setting = one(&settings, &setting)?;
-    let planned = match asked.value.is_some() || asked.reset == "yes" {
-        true => Some(plan(&visit, &topic, &settings, (setting, &asked)).await?),
+    let setting = find_setting(&settings, &setting)?;
+    let planned = match form.value.is_some() || form.reset == "yes" {
+        true => Some(plan(&visit, &topic, &settings, (setting, &form)).await?),
         false => None,
     };
-    let (plan, refusal) = match planned.transpose() {
+    let (plan, failure) = match planned.transpose() {
         Ok(plan) => (plan, None),
-        Err(refusal) => (None, Some(refusal)),
+        Err(failure) => (None, Some(failure)),
     };
     let present = || setting.entry.value.clone().unwrap_or_default();
     let page = Page {
         frame: visit.frame(Section::Topics, format!("{} of {name}", setting.entry.name)),
-        value: asked.value.unwrap_or_else(present),
+        value: form.value.unwrap_or_else(present),
         setting: setting.clone(),
         topic,
         plan,
-        refusal,
+        failure,
     };
     render(&visit, &page)
 }
 
-fn one<'a>(settings: &'a [ConfigExplained], name: &str) -> Result<&'a ConfigExplained> {
+fn find_setting<'a>(
+    settings: &'a [ConfigDescription],
+    name: &str,
+) -> Result<&'a ConfigDescription> {
     let setting = settings.iter().find(|setting| setting.entry.name == name);
-    setting.ok_or_else(|| Trouble::Missing(format!("setting {name}")))
+    setting.ok_or_else(|| PageError::NotFound(format!("setting {name}")))
 }
 
 /// Validates the change with the broker and returns the plan, or the reason for rejecting it.
 async fn plan(
-    visit: &Visit,
-    topic: &About,
-    settings: &[ConfigExplained],
-    (setting, asked): (&ConfigExplained, &Asked),
+    visit: &PageRequest,
+    topic: &TopicHeader,
+    settings: &[ConfigDescription],
+    (setting, form): (&ConfigDescription, &SettingForm),
 ) -> Result<Result<Plan, String>> {
     let name = &setting.entry.name;
-    let (change, value) = match read(setting, asked) {
+    let (change, value) = match read(setting, form) {
         Ok(read) => read,
-        Err(refusal) => return Ok(Err(refusal)),
+        Err(failure) => return Ok(Err(failure)),
     };
     let resource = ConfigResource::Topic(topic.name().to_owned());
     let admin = visit.admin().await?;
     let checked = admin.alter_configs(&resource, std::slice::from_ref(&change), true);
     if let Err(error) = checked.await {
-        return Ok(Err(said(&error)));
+        return Ok(Err(error_message(&error)));
     }
     let mut plan = Plan {
         change,
         value,
-        keeping: None,
+        retention: None,
         losses: None,
     };
-    if Keeping::is_about(name) {
-        let before = keeping(settings);
+    if Retention::is_retention_setting(name) {
+        let before = retention(settings);
         let mut changed = settings.to_vec();
         let changing = changed.iter_mut().filter(|other| other.entry.name == *name);
         changing.for_each(|other| other.entry.value = Some(plan.value.clone()));
-        let after = keeping(&changed);
+        let after = retention(&changed);
         plan.losses = after.losses(&before, visit, topic).await?;
-        plan.keeping = Some(after.in_words());
+        plan.retention = Some(after.describe());
     }
     Ok(Ok(plan))
 }
 
 /// The change and the resulting value.
-fn read(setting: &ConfigExplained, asked: &Asked) -> Result<(ConfigChange, String), String> {
-    let value = asked.value.as_deref().unwrap_or_default();
-    let change = read_change(&setting.entry.name, value, &asked.reset)?;
+fn read(setting: &ConfigDescription, form: &SettingForm) -> Result<(ConfigChange, String), String> {
+    let value = form.value.as_deref().unwrap_or_default();
+    let change = read_change(&setting.entry.name, value, &form.reset)?;
     let value = match (&change, &setting.inherited) {
         (ConfigChange::Set(_, value), _) | (_, Some((value, _))) => value.clone(),
         _ => String::new(),
@@ -136,31 +139,27 @@ fn read(setting: &ConfigExplained, asked: &Asked) -> Result<(ConfigChange, Strin
 }
 
 async fn change(
-    visit: Visit,
+    visit: PageRequest,
     Path((name, setting)): Path<(String, String)>,
-    Form(asked): Form<Asked>,
+    Form(form): Form<SettingForm>,
 ) -> Result<Response> {
-    let topic = About::in_danger(&visit, &name, Tab::Settings).await?;
+    let topic = TopicHeader::for_deletion(&visit, &name, Tab::Settings).await?;
     let settings = find(&visit, &name).await?;
-    let setting = one(&settings, &setting)?;
-    let here = format!(
-        "{}/settings/{}",
-        address(&name),
-        encoded(&setting.entry.name)
-    );
-    let plan = match plan(&visit, &topic, &settings, (setting, &asked)).await? {
+    let setting = find_setting(&settings, &setting)?;
+    let setting_url = format!("{}/settings/{}", url(&name), encoded(&setting.entry.name));
+    let plan = match plan(&visit, &topic, &settings, (setting, &form)).await? {
         Ok(plan) => plan,
-        Err(refusal) => return Ok(visit.not_done(&here, refusal)),
+        Err(failure) => return Ok(visit.redirect_failure(&setting_url, failure)),
     };
     // Check again, because the change may now delete records that the preview did not show.
     if plan.losses.is_some()
-        && let Err(refusal) = confirmed(&name, &asked.name)
+        && let Err(failure) = check_confirmation(&name, &form.name)
     {
-        let asked = match (&*asked.reset, &asked.value) {
+        let form = match (&*form.reset, &form.value) {
             ("yes", _) => "reset=yes".to_owned(),
             (_, value) => format!("value={}", encoded(value.as_deref().unwrap_or_default())),
         };
-        return Ok(visit.not_done(&format!("{here}?{asked}"), refusal));
+        return Ok(visit.redirect_failure(&format!("{setting_url}?{form}"), failure));
     }
     let resource = ConfigResource::Topic(name.clone());
     let admin = visit.admin().await?;
@@ -169,9 +168,9 @@ async fn change(
         Ok(()) => {
             let name = &setting.entry.name;
             let value = display_value(name, &plan.value);
-            let place = format!("{}/settings", topic.address());
-            visit.done(&place, format!("{name} is now {value}."))
+            let url = format!("{}/settings", topic.url());
+            visit.redirect_success(&url, format!("{name} is now {value}."))
         }
-        Err(error) => visit.not_done(&here, said(&error)),
+        Err(error) => visit.redirect_failure(&setting_url, error_message(&error)),
     })
 }

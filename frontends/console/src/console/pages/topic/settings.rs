@@ -1,9 +1,9 @@
 //! A topic's settings and their effect on retention.
 
-use super::keeping::Keeping;
-use super::{About, Tab};
+use super::retention::Retention;
+use super::{Tab, TopicHeader};
 use crate::console::pages::settings::SettingsTable;
-use crate::console::{Console, Frame, Result, Section, Trouble, Visit, render};
+use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, Query};
@@ -12,7 +12,7 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{
-    ConfigExplained, ConfigResource, ConfigSource, ErrorCode, Operation, ResourceType,
+    ConfigDescription, ConfigResource, ConfigSource, ErrorCode, Operation, ResourceType,
 };
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -21,7 +21,7 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Which {
+struct ListQuery {
     /// `changed` lists only settings that differ from their defaults.
     only: String,
 }
@@ -30,9 +30,9 @@ struct Which {
 #[template(path = "topic_settings.html")]
 struct Page {
     frame: Frame,
-    topic: About,
+    topic: TopicHeader,
     table: SettingsTable,
-    keeping: String,
+    retention: String,
     only_changed: bool,
     /// The number of changed settings, and of all settings.
     changed: usize,
@@ -41,17 +41,17 @@ struct Page {
 }
 
 async fn show(
-    visit: Visit,
+    visit: PageRequest,
     Path(name): Path<String>,
-    Query(which): Query<Which>,
+    Query(query): Query<ListQuery>,
 ) -> Result<Response> {
-    let topic = About::of(&visit, &name, Tab::Settings).await?;
+    let topic = TopicHeader::of(&visit, &name, Tab::Settings).await?;
     let rows = find(&visit, &name).await?;
-    let is_changed = |row: &ConfigExplained| row.entry.source != ConfigSource::Default;
-    let only_changed = which.only == "changed";
+    let is_changed = |row: &ConfigDescription| row.entry.source != ConfigSource::Default;
+    let only_changed = query.only == "changed";
     let page = Page {
         frame: visit.frame(Section::Topics, &name),
-        keeping: keeping(&rows).in_words(),
+        retention: retention(&rows).describe(),
         changed: rows.iter().filter(|row| is_changed(row)).count(),
         all: rows.len(),
         may_delete: !topic.info.internal
@@ -61,7 +61,7 @@ async fn show(
                 .into_iter()
                 .filter(|row| !only_changed || is_changed(row))
                 .collect(),
-            resource_url: topic.address(),
+            resource_url: topic.url(),
             own_source: ConfigSource::Topic,
             may_change: visit.may(Operation::AlterConfigs, (ResourceType::Topic, &name)),
         },
@@ -75,19 +75,19 @@ async fn show(
 ///
 /// # Errors
 /// Fails if the user may not describe them.
-pub async fn find(visit: &Visit, topic: &str) -> Result<Vec<ConfigExplained>> {
+pub async fn find(visit: &PageRequest, topic: &str) -> Result<Vec<ConfigDescription>> {
     let resource = ConfigResource::Topic(topic.to_owned());
     let found = visit.admin().await?.explain_configs(&resource).await;
     found.map_err(|error| match error.code() {
-        Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => Trouble::Refused(format!(
+        Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => PageError::Rejected(format!(
             "You are not authorized to view the settings of topic {topic}."
         )),
         _ => error.into(),
     })
 }
 
-pub fn keeping(settings: &[ConfigExplained]) -> Keeping {
-    Keeping::of(|name| {
+pub fn retention(settings: &[ConfigDescription]) -> Retention {
+    Retention::of(|name| {
         let setting = settings.iter().find(|setting| setting.entry.name == name)?;
         setting.entry.value.as_deref()
     })

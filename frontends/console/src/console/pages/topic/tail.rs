@@ -1,15 +1,15 @@
 //! A live view of a topic. The page shows the newest messages; a script appends new ones and drops
 //! those that arrive too fast to display.
 
-use super::messages::{Rights, silent, told};
-use super::{About, Tab};
-use crate::console::records::Found;
-use crate::console::records::cursor::Way;
+use super::messages::{TopicPermissions, describe_failures, describe_missing};
+use super::{Tab, TopicHeader};
+use crate::console::records::RecordEntry;
+use crate::console::records::cursor::Direction;
+use crate::console::records::merge::{self, TopicLog};
+use crate::console::records::render::Rendered;
 use crate::console::records::row::{Forms, Row};
-use crate::console::records::shown::Shown;
 use crate::console::records::spans;
-use crate::console::records::walk::{self, OfTopic};
-use crate::console::{Console, Frame, Result, Section, Trouble, Visit, render};
+use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::body::Body;
 use axum::extract::{Path, Query};
@@ -32,7 +32,7 @@ const TAILS_MAX: usize = 32;
 /// The number of messages in the initial page.
 const ROWS: usize = 20;
 /// Minimum interval between events, which gives the browser time to render.
-const EVERY: Duration = Duration::from_millis(250);
+const EVENT_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum number of messages per event; more would be unreadable.
 const SHOWN_MAX: usize = 20;
 /// Maximum bytes per fetch.
@@ -40,24 +40,24 @@ const FETCH_BYTES: usize = 4 << 20;
 /// Maximum number of missed messages per partition to replay after a reconnect.
 const MISSED_MAX: i64 = 1_000;
 /// The keep-alive interval without messages, which detects a disconnected browser.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// The header that a browser sends when it reconnects.
 const LAST_EVENT: &str = "last-event-id";
 
 pub fn routes() -> Router<Arc<Console>> {
-    let turns = Arc::new(Semaphore::new(TAILS_MAX));
+    let permits = Arc::new(Semaphore::new(TAILS_MAX));
     Router::new()
         .route("/ui/topics/{topic}/tail", get(show))
         .route("/ui/topics/{topic}/tail/events", get(events))
-        .layer(Extension(turns))
+        .layer(Extension(permits))
 }
 
 #[derive(Template)]
 #[template(path = "topic_tail.html")]
 struct Page {
     frame: Frame,
-    topic: About,
+    topic: TopicHeader,
     rows: Vec<Row>,
     /// The end offsets of the listed messages.
     after: String,
@@ -71,33 +71,36 @@ struct Since {
     after: String,
 }
 
-fn check(visit: &Visit, topic: &str) -> Result<()> {
-    match Rights::of(visit, topic).read {
+fn check(visit: &PageRequest, topic: &str) -> Result<()> {
+    match TopicPermissions::of(visit, topic).read {
         true => Ok(()),
-        false => Err(Trouble::Refused(
+        false => Err(PageError::Rejected(
             "You are not authorized to read the messages of this topic.".to_owned(),
         )),
     }
 }
 
-async fn show(visit: Visit, Path(name): Path<String>) -> Result<Response> {
-    let topic = About::of(&visit, &name, Tab::Messages).await?;
+async fn show(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    let topic = TopicHeader::of(&visit, &name, Tab::Messages).await?;
     check(&visit, &name)?;
     let admin = visit.admin().await?;
     let all = spans::all(&admin, &topic.info, &topic.contents, None).await?;
-    let log = OfTopic {
+    let log = TopicLog {
         admin,
         name: name.clone(),
     };
-    let show = |found: &Found| Row::of(found, Forms::default());
-    let read = walk::page(&log, &all, Way::Back, ROWS, show).await?;
-    let missing = silent(&topic.info, &all, None);
+    let show = |found: &RecordEntry| Row::of(found, Forms::default());
+    let read = merge::page(&log, &all, Direction::Backward, ROWS, show).await?;
+    let missing = describe_missing(&topic.info, &all, None);
     let page = Page {
         frame: visit.frame(Section::Topics, format!("{name}, live")),
         topic,
         rows: read.rows,
         after: spans::marks(all.iter().map(|(&partition, span)| (partition, span.end))),
-        failed: missing.into_iter().chain(told(&read.failed)).collect(),
+        failed: missing
+            .into_iter()
+            .chain(describe_failures(&read.failed))
+            .collect(),
     };
     render(&visit, &page)
 }
@@ -124,13 +127,13 @@ struct Line {
 
 impl Line {
     fn of(record: ConsumerRecord) -> Line {
-        let found = Found {
+        let found = RecordEntry {
             record,
             compression: None,
             has_append_time: false,
         };
         let row = Row::of(&found, Forms::default());
-        let text = |shown: Shown| match shown.is_cut {
+        let text = |shown: Rendered| match shown.is_cut {
             true => shown.text + "…",
             false => shown.text,
         };
@@ -150,24 +153,26 @@ struct Tail {
     /// The next offset in each partition. It is the event id, which a reconnecting browser sends
     /// back.
     next: BTreeMap<i32, i64>,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 async fn events(
-    visit: Visit,
-    Extension(turns): Extension<Arc<Semaphore>>,
+    visit: PageRequest,
+    Extension(permits): Extension<Arc<Semaphore>>,
     Path(name): Path<String>,
     Query(since): Query<Since>,
-    asked: HeaderMap,
+    request_headers: HeaderMap,
 ) -> Result<Response> {
     let info = super::find(&visit, &name).await?;
     check(&visit, &name)?;
-    let turn = turns.try_acquire_owned().map_err(|_| {
+    let permit = permits.try_acquire_owned().map_err(|_| {
         let reason =
             format!("this broker is already serving the maximum of {TAILS_MAX} live views");
-        Trouble::Refused(reason)
+        PageError::Rejected(reason)
     })?;
-    let last = asked.get(LAST_EVENT).and_then(|last| last.to_str().ok());
+    let last = request_headers
+        .get(LAST_EVENT)
+        .and_then(|last| last.to_str().ok());
     let marks = spans::read_marks(last.unwrap_or(&since.after));
     let admin = visit.admin().await?;
     let all = spans::all(&admin, &info, &spans::Contents::new(), None).await?;
@@ -182,16 +187,16 @@ async fn events(
         .with_bytes_max(FETCH_BYTES)
         .with_prefetch_bytes_max(FETCH_BYTES);
     let mut consumer = Consumer::new(visit.client(), config).await?;
-    let places = info.partitions.iter().map(|p| {
+    let positions = info.partitions.iter().map(|p| {
         let next = next.get(&p.index).copied();
         let start = next.map_or(StartPosition::Latest, StartPosition::Offset);
         (name.as_str(), p.index, start)
     });
-    consumer.assign(places).await?;
+    consumer.assign(positions).await?;
     let tail = Tail {
         consumer,
         next,
-        _turn: turn,
+        _permit: permit,
     };
     let events = stream::unfold(Some(tail), |tail| async {
         let mut tail = tail?;
@@ -213,13 +218,13 @@ impl Tail {
     async fn next(&mut self) -> tidelog_client::Result<String> {
         let mut last: VecDeque<ConsumerRecord> = VecDeque::new();
         let mut skipped = 0;
-        let mut until = Instant::now() + SIGN_OF_LIFE;
+        let mut until = Instant::now() + KEEP_ALIVE;
         while let Ok(fetched) = timeout_at(until, self.consumer.next()).await {
             let fetched = fetched?;
             self.next.insert(fetched.partition, fetched.next_offset);
             let records = fetched.records;
             if last.is_empty() && !records.is_empty() {
-                until = Instant::now() + EVERY;
+                until = Instant::now() + EVENT_INTERVAL;
             }
             last.extend(records);
             let more = last.len().saturating_sub(SHOWN_MAX);

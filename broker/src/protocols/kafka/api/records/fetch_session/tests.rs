@@ -39,8 +39,8 @@ fn forgetting(mut request: FetchRequest, topic: &str, partitions: &[i32]) -> Fet
 }
 
 /// A partition result with a high watermark and, optionally, records.
-fn at(index: i32, high_watermark: i64, records: bool) -> PartitionAnswer {
-    PartitionAnswer {
+fn at(index: i32, high_watermark: i64, records: bool) -> PartitionResult {
+    PartitionResult {
         index,
         high_watermark,
         log_start_offset: 0,
@@ -49,7 +49,7 @@ fn at(index: i32, high_watermark: i64, records: bool) -> PartitionAnswer {
         } else {
             Vec::new()
         },
-        ..PartitionAnswer::default()
+        ..PartitionResult::default()
     }
 }
 
@@ -69,23 +69,25 @@ impl Client {
     fn fetch(
         &self,
         request: &FetchRequest,
-        answer: impl Fn(&Asked) -> PartitionAnswer,
-    ) -> Result<FetchAnswer, ResponseError> {
+        response: impl Fn(&RequestedPartition) -> PartitionResult,
+    ) -> Result<FetchResult, ResponseError> {
         let fetch = self.sessions.begin(request, BY_NAME, self.now)?;
-        let answers = fetch.asked.iter().map(answer).collect();
-        Ok(self.sessions.finish(fetch, answers, self.now))
+        let results = fetch.requested.iter().map(response).collect();
+        Ok(self.sessions.finish(fetch, results, self.now))
     }
 
     /// Creates a session with this many empty partitions of topic `t`.
     fn create(&self, partitions: i32) -> i32 {
-        let wanted: Vec<_> = (0..partitions).map(|p| ("t", p, 0)).collect();
-        let answer = self.fetch(&request(0, 0, &wanted), |a| at(a.partition, 0, false));
-        answer.expect("a full fetch").session_id
+        let partition_list: Vec<_> = (0..partitions).map(|p| ("t", p, 0)).collect();
+        let response = self.fetch(&request(0, 0, &partition_list), |a| {
+            at(a.partition, 0, false)
+        });
+        response.expect("a full fetch").session_id
     }
 }
 
-fn told(answer: &FetchAnswer) -> Vec<(String, i32)> {
-    let topics = answer.topics.iter();
+fn included(response: &FetchResult) -> Vec<(String, i32)> {
+    let topics = response.topics.iter();
     topics
         .flat_map(|t| t.partitions.iter().map(|p| (t.name.to_string(), p.index)))
         .collect()
@@ -96,20 +98,24 @@ fn of_t(partitions: &[i32]) -> Vec<(String, i32)> {
 }
 
 #[test]
-fn only_what_changed_is_told() {
+fn only_changed_partitions_are_included() {
     let client = Client::new(10);
     let full = request(0, 0, &[("t", 0, 5), ("t", 1, 7), ("u", 0, 9)]);
-    let answer = client
+    let response = client
         .fetch(&full, |a| at(a.partition, 10, false))
         .expect("full");
-    assert_eq!(told(&answer).len(), 3, "a new session gets all partitions");
-    let id = answer.session_id;
+    assert_eq!(
+        included(&response).len(),
+        3,
+        "a new session gets all partitions"
+    );
+    let id = response.session_id;
     assert!(id > 0);
 
     let same = client
         .fetch(&request(id, 1, &[]), |a| at(a.partition, 10, false))
         .expect("second");
-    assert_eq!(told(&same), []);
+    assert_eq!(included(&same), []);
     assert_eq!(same.session_id, id);
 
     let moved = client
@@ -117,55 +123,59 @@ fn only_what_changed_is_told() {
             at(a.partition, 10 + i64::from(a.partition), false)
         })
         .expect("third");
-    assert_eq!(told(&moved), of_t(&[1]), "its high watermark moved");
+    assert_eq!(included(&moved), of_t(&[1]), "its high watermark moved");
 
-    let start = |a: &Asked| PartitionAnswer {
+    let start = |a: &RequestedPartition| PartitionResult {
         log_start_offset: i64::from(a.topic.as_str() == "u"),
         ..at(a.partition, 10 + i64::from(a.partition), false)
     };
     let started = client.fetch(&request(id, 3, &[]), start).expect("fourth");
-    assert_eq!(told(&started), [("u".to_owned(), 0)], "its log start moved");
+    assert_eq!(
+        included(&started),
+        [("u".to_owned(), 0)],
+        "its log start moved"
+    );
 
-    let redirect = |a: &Asked| PartitionAnswer {
+    let redirect = |a: &RequestedPartition| PartitionResult {
         preferred_read_replica: if a.topic.as_str() == "u" { 2 } else { -1 },
         ..start(a)
     };
     let redirected = client.fetch(&request(id, 4, &[]), redirect).expect("fifth");
-    assert_eq!(told(&redirected), [("u".to_owned(), 0)]);
+    assert_eq!(included(&redirected), [("u".to_owned(), 0)]);
 }
 
 #[test]
-fn an_error_is_told_each_time_and_its_end_too() {
+fn an_error_and_the_recovery_from_it_are_included() {
     let client = Client::new(10);
     let id = client.create(2);
-    let fail = |a: &Asked| PartitionAnswer {
+    let fail = |a: &RequestedPartition| PartitionResult {
         error_code: if a.partition == 0 { 6 } else { 0 },
         ..at(a.partition, 0, false)
     };
     for epoch in 1..4 {
-        let answer = client.fetch(&request(id, epoch, &[]), fail).expect("fetch");
-        assert_eq!(told(&answer), of_t(&[0]));
+        let response = client.fetch(&request(id, epoch, &[]), fail).expect("fetch");
+        assert_eq!(included(&response), of_t(&[0]));
     }
     for (epoch, expected) in [(4, of_t(&[0])), (5, of_t(&[]))] {
-        let answer = client
+        let response = client
             .fetch(&request(id, epoch, &[]), |a| at(a.partition, 0, false))
             .expect("fetch");
-        assert_eq!(told(&answer), expected);
+        assert_eq!(included(&response), expected);
     }
-    let parted = |a: &Asked| PartitionAnswer {
+    let diverged = |a: &RequestedPartition| PartitionResult {
         diverging: (a.partition == 1).then_some((3, 4)),
         ..at(a.partition, 0, false)
     };
     for epoch in 6..8 {
-        let answer = client
-            .fetch(&request(id, epoch, &[]), parted)
+        let response = client
+            .fetch(&request(id, epoch, &[]), diverged)
             .expect("fetch");
-        assert_eq!(told(&answer), of_t(&[1]));
+        assert_eq!(included(&response), of_t(&[1]));
     }
 }
 
 #[test]
-fn partitions_that_gave_records_go_to_the_end() {
+fn partitions_that_returned_records_move_to_the_end() {
     let client = Client::new(10);
     let id = client.create(4);
     let order = |epoch: i32, with_records: &[i32]| {
@@ -173,12 +183,12 @@ fn partitions_that_gave_records_go_to_the_end() {
             .sessions
             .begin(&request(id, epoch, &[]), BY_NAME, client.now)
             .expect("begins");
-        let order: Vec<i32> = fetch.asked.iter().map(|a| a.partition).collect();
-        let answers = order
+        let order: Vec<i32> = fetch.requested.iter().map(|a| a.partition).collect();
+        let results = order
             .iter()
             .map(|p| at(*p, 0, with_records.contains(p)))
             .collect();
-        client.sessions.finish(fetch, answers, client.now);
+        client.sessions.finish(fetch, results, client.now);
         order
     };
     assert_eq!(order(1, &[0, 2]), [0, 1, 2, 3]);
@@ -196,26 +206,30 @@ fn partitions_are_added_changed_and_forgotten() {
         .sessions
         .begin(&change, BY_NAME, client.now)
         .expect("begins");
-    let asked: Vec<_> = fetch
-        .asked
+    let requested: Vec<_> = fetch
+        .requested
         .iter()
         .map(|a| (a.partition, a.fetch_offset))
         .collect();
-    assert_eq!(asked, [(1, 44), (2, 3)]);
-    let answers = vec![at(1, 0, false), at(2, 0, false)];
-    let answer = client.sessions.finish(fetch, answers, client.now);
-    assert_eq!(told(&answer), of_t(&[2]), "the new partition is included");
+    assert_eq!(requested, [(1, 44), (2, 3)]);
+    let results = vec![at(1, 0, false), at(2, 0, false)];
+    let response = client.sessions.finish(fetch, results, client.now);
+    assert_eq!(
+        included(&response),
+        of_t(&[2]),
+        "the new partition is included"
+    );
 
     let all_gone = forgetting(request(id, 2, &[]), "t", &[1, 2]);
-    let answer = client
+    let response = client
         .fetch(&all_gone, |_| unreachable!("nothing is left"))
         .expect("an empty answer");
-    assert_eq!((answer.session_id, told(&answer)), (0, Vec::new()));
+    assert_eq!((response.session_id, included(&response)), (0, Vec::new()));
     assert!(client.sessions.is_empty());
 }
 
 #[test]
-fn a_request_out_of_turn_is_refused() {
+fn a_request_with_the_wrong_session_or_epoch_is_rejected() {
     let client = Client::new(10);
     let id = client.create(1);
     let begin = |request: &FetchRequest, version| {
@@ -254,7 +268,7 @@ fn a_request_out_of_turn_is_refused() {
 }
 
 #[test]
-fn sessions_end_and_begin_anew() {
+fn sessions_are_closed_and_recreated() {
     let client = Client::new(10);
     let id = client.create(1);
     let last = client
@@ -262,7 +276,7 @@ fn sessions_end_and_begin_anew() {
             at(a.partition, 0, false)
         })
         .expect("a last fetch");
-    assert_eq!((last.session_id, told(&last)), (0, of_t(&[0])));
+    assert_eq!((last.session_id, included(&last)), (0, of_t(&[0])));
     assert!(client.sessions.is_empty());
 
     let id = client.create(1);
@@ -277,12 +291,12 @@ fn sessions_end_and_begin_anew() {
 
 #[test]
 fn epochs_wrap_to_one() {
-    assert_eq!(following(0), 1);
-    assert_eq!(following(i32::MAX), 1);
+    assert_eq!(next_epoch(0), 1);
+    assert_eq!(next_epoch(i32::MAX), 1);
 }
 
 #[test]
-fn a_full_cache_gives_way_by_age_and_size() {
+fn a_full_cache_evicts_by_age_and_size() {
     let mut client = Client::new(2);
     let small = client.create(1);
     let large = client.create(5);
@@ -312,9 +326,9 @@ fn a_full_cache_gives_way_by_age_and_size() {
 }
 
 #[test]
-fn who_may_read_all_of_a_session_may_until_it_grows() {
+fn cached_authorization_holds_until_a_partition_is_added() {
     let client = Client::new(1);
-    let clearance = Clearance::new(7, Principal::named("ann"), [127, 0, 0, 1].into());
+    let clearance = CachedAuthorization::new(7, Principal::named("ann"), [127, 0, 0, 1].into());
     let fetch = |request: &FetchRequest, clears: bool| {
         let begun = client.sessions.begin(request, BY_NAME, client.now);
         let mut fetch = begun.expect("the session continues");
@@ -322,10 +336,10 @@ fn who_may_read_all_of_a_session_may_until_it_grows() {
         if clears {
             fetch.clearance = Some(clearance.clone());
         }
-        let answers = fetch.asked.iter().map(|a| at(a.partition, 0, false));
-        let answers = answers.collect();
-        let answer = client.sessions.finish(fetch, answers, client.now);
-        (answer.session_id, known)
+        let results = fetch.requested.iter().map(|a| at(a.partition, 0, false));
+        let results = results.collect();
+        let response = client.sessions.finish(fetch, results, client.now);
+        (response.session_id, known)
     };
     let (id, known) = fetch(&request(0, 0, &[("t", 0, 0)]), true);
     assert_eq!(known, None);
@@ -343,9 +357,9 @@ fn a_session_does_not_keep_the_frame_of_a_request_in_memory() {
     let mut session = Session::new(false);
     for _ in 0..2 {
         let topic = TopicName(frame.slice(..5).try_into().expect("text"));
-        let asked = Asked::new(&topic, Uuid::nil(), &FetchPartition::default());
-        session.put(asked.clone());
-        session.answered(asked.key(), &at(0, 1, true));
+        let requested = RequestedPartition::new(&topic, Uuid::nil(), &FetchPartition::default());
+        session.put(requested.clone());
+        session.record_result(requested.key(), &at(0, 1, true));
     }
     assert!(frame.is_unique());
 }
@@ -355,6 +369,6 @@ fn long_names_count_against_the_limit_of_all_sessions() {
     let (sessions, long) = (FetchSessions::new(10), "x".repeat(32_000));
     let partitions: Vec<_> = (0..5_000).map(|index| (&*long, index, 0)).collect();
     let mut session = Session::new(false);
-    asked(&request(0, 0, &partitions)).for_each(|asked| session.put(asked));
+    requested_partitions(&request(0, 0, &partitions)).for_each(|requested| session.put(requested));
     assert_eq!(sessions.cache.lock().add(session, 10, Instant::now()), 0);
 }

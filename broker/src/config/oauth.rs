@@ -1,0 +1,189 @@
+//! OAuth token validation for a listener, from Kafka's `sasl.oauthbearer.…` settings. Per-listener
+//! values override the broker's.
+
+use super::per_listener::Effective;
+use super::table::broker_name;
+use super::{BrokerConfig, ConfigError};
+use std::path::PathBuf;
+use std::time::Duration;
+use tidelog_http_client::TrustRoots;
+
+const CA_LOCATION: &str = broker_name("https.ca.location");
+const SKEW: &str = broker_name("sasl.oauthbearer.clock.skew.seconds");
+const AUDIENCE: &str = broker_name("sasl.oauthbearer.expected.audience");
+const ISSUER: &str = broker_name("sasl.oauthbearer.expected.issuer");
+const REFRESH: &str = broker_name("sasl.oauthbearer.jwks.endpoint.refresh.ms");
+const RETRY_MAX: &str = broker_name("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms");
+const RETRY: &str = broker_name("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms");
+const KEYS: &str = broker_name("sasl.oauthbearer.jwks.endpoint.url");
+const SUBJECT: &str = broker_name("sasl.oauthbearer.sub.claim.name");
+
+/// The OAuth settings of one listener.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OAuthSettings {
+    pub keys: KeySettings,
+    pub claims: ClaimSettings,
+}
+
+/// Where and how often the token signing keys (JWKS) are loaded.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeySettings {
+    /// The name of the setting that has the location, for error messages.
+    pub setting: String,
+    pub source: KeySource,
+    /// How often the keys are reloaded.
+    pub refresh: Duration,
+    /// The initial and the maximum backoff after a failure.
+    pub retry: (Duration, Duration),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KeySource {
+    File(PathBuf),
+    Server {
+        url: String,
+        trust_roots: TrustRoots,
+    },
+}
+
+/// The claims that a token must have.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClaimSettings {
+    /// The claim that holds the user name.
+    pub subject: String,
+    /// The token must name one of these audiences; if the list is empty, it must name none.
+    pub audiences: Vec<String>,
+    /// The expected issuer; `None` accepts any.
+    pub issuer: Option<String>,
+    pub clock_skew_ms: i64,
+}
+
+impl BrokerConfig {
+    /// The OAuth settings of a listener, or `None` if no JWKS endpoint is configured.
+    ///
+    /// # Errors
+    /// Fails on the first invalid setting. The keys are not loaded.
+    pub fn oauth_settings(&self, listener: &str) -> Result<Option<OAuthSettings>, ConfigError> {
+        let of = |setting| self.effective_for(listener, setting);
+        let keys = of(KEYS);
+        if keys.value.is_empty() {
+            return Ok(None);
+        }
+        let trust_roots = match of(CA_LOCATION).value {
+            "" => TrustRoots::System,
+            path => TrustRoots::File(path.into()),
+        };
+        let source = parse_key_source(keys.value, trust_roots)
+            .map_err(|reason| self.invalid_setting(&keys, reason))?;
+        let subject = of(SUBJECT);
+        if subject.value.trim().is_empty() {
+            return Err(self.invalid_setting(&subject, "must name a claim, usually sub".to_owned()));
+        }
+        let audiences = of(AUDIENCE).value.split(',').map(str::trim);
+        let audiences = audiences.filter(|audience| !audience.is_empty());
+        let issuer = of(ISSUER).value.trim();
+        let time = |setting| Duration::from_millis(number(&of(setting)));
+        Ok(Some(OAuthSettings {
+            keys: KeySettings {
+                setting: keys.name,
+                source,
+                refresh: time(REFRESH),
+                retry: (time(RETRY), time(RETRY_MAX)),
+            },
+            claims: ClaimSettings {
+                subject: subject.value.trim().to_owned(),
+                audiences: audiences.map(str::to_owned).collect(),
+                issuer: (!issuer.is_empty()).then(|| issuer.to_owned()),
+                clock_skew_ms: number(&of(SKEW)).saturating_mul(1000).cast_signed(),
+            },
+        }))
+    }
+
+    /// The error for signing keys that cannot be used.
+    pub fn unusable_keys(&self, listener: &str, reason: String) -> ConfigError {
+        self.invalid_setting(&self.effective_for(listener, KEYS), reason)
+    }
+}
+
+/// The value is a number because it was validated against the setting's kind.
+fn number(setting: &Effective<'_>) -> u64 {
+    setting.value.parse().unwrap_or_default()
+}
+
+fn parse_key_source(url: &str, trust_roots: TrustRoots) -> Result<KeySource, String> {
+    if let Some(path) = url.strip_prefix("file:") {
+        let path = path.strip_prefix("//localhost").unwrap_or(path);
+        let path = path.strip_prefix("//").unwrap_or(path);
+        return match path.strip_prefix('/') {
+            Some(_) => Ok(KeySource::File(path.into())),
+            None => Err("a file URL must have an absolute path: file:///PATH".to_owned()),
+        };
+    }
+    tidelog_http_client::check(url).map_err(|error| format!("{error}, or file:///PATH"))?;
+    let url = url.to_owned();
+    Ok(KeySource::Server { url, trust_roots })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn load(set: &[&str]) -> Result<Option<OAuthSettings>, String> {
+        let listeners = ["listeners=IN://:1,OUT://:2"];
+        let map = ["listener.security.protocol.map=IN:PLAINTEXT,OUT:PLAINTEXT"];
+        let set = listeners.iter().chain(&map).chain(set);
+        let set: Vec<String> = set.map(|s| (*s).to_owned()).collect();
+        let config = BrokerConfig::load(None, std::iter::empty(), &set).expect("valid");
+        config
+            .oauth_settings("IN")
+            .map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn listener_settings_override_broker_settings() {
+        assert_eq!(load(&["sasl.oauthbearer.expected.issuer=x"]), Ok(None));
+        let other = "listener.name.out.sasl.oauthbearer.jwks.endpoint.url=file:///b";
+        assert_eq!(load(&[other]), Ok(None));
+        let settings = load(&[
+            "sasl.oauthbearer.jwks.endpoint.url=https://id.example/keys",
+            "listener.name.in.oauthbearer.sasl.oauthbearer.expected.audience=kafka, tidelog",
+            "listener.name.in.https.ca.location=/ca.pem",
+        ]);
+        let settings = settings.expect("valid").expect("some");
+        assert_eq!(settings.claims.audiences, ["kafka", "tidelog"]);
+        assert_eq!(settings.claims.clock_skew_ms, 30_000);
+        assert_eq!(settings.keys.refresh, Duration::from_secs(3600));
+        let expected = KeySource::Server {
+            url: "https://id.example/keys".to_owned(),
+            trust_roots: TrustRoots::File("/ca.pem".into()),
+        };
+        assert_eq!(settings.keys.source, expected);
+    }
+
+    #[test]
+    fn file_urls_are_parsed_as_in_java() {
+        for url in ["file:/a/b", "file:///a/b", "file://localhost/a/b"] {
+            let source = parse_key_source(url, TrustRoots::System);
+            assert_eq!(source, Ok(KeySource::File("/a/b".into())));
+        }
+    }
+
+    #[test]
+    fn invalid_settings_are_rejected_with_a_remedy() {
+        const KEYS: &str = "sasl.oauthbearer.jwks.endpoint.url=file:///a";
+        for (set, expected) in [
+            (
+                &["sasl.oauthbearer.jwks.endpoint.url=file:keys.json"][..],
+                "file:///PATH",
+            ),
+            (
+                &["sasl.oauthbearer.jwks.endpoint.url=/keys.json"],
+                "http://",
+            ),
+            (&[KEYS, "sasl.oauthbearer.sub.claim.name="], "usually sub"),
+        ] {
+            let error = load(set).expect_err("rejected");
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! Broker-wide metrics without labels, read at scrape time.
+
+use crate::audit;
+use crate::broker::Broker;
+use crate::cluster::Cluster;
+use crate::health::Health;
+use crate::metadata::image::PartitionMeta;
+use crate::telemetry;
+use crate::traces::Traces;
+use std::fmt::Write as _;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tidelog_replication::NodeMetrics;
+
+/// The state that the metrics are read from.
+pub struct Sources<'a> {
+    broker: &'a Broker,
+    node: &'a NodeMetrics,
+    telemetry: telemetry::Counts,
+    audit: audit::Counts,
+    /// Total and free bytes.
+    disk: (u64, u64),
+}
+
+/// Name, help text, value.
+type Metric = (&'static str, &'static str, fn(&Sources<'_>) -> u64);
+
+pub const GAUGES: [Metric; 18] = [
+    (
+        "ready",
+        "Whether this broker is ready, as reported by /readyz",
+        |sources| Health::of(&sources.broker.cluster).is_ready().into(),
+    ),
+    ("connections", "Client connections", |sources| {
+        sources.broker.limits.connections() as u64
+    }),
+    (
+        "leaderless_partitions",
+        "Partitions of the cluster without a leader, as far as this broker knows",
+        |sources| leaderless(&sources.broker.cluster),
+    ),
+    (
+        "raft_groups",
+        "Raft groups with a replica on this broker",
+        |sources| sources.node.groups,
+    ),
+    (
+        "raft_groups_led",
+        "Raft groups led by this broker",
+        |sources| sources.node.groups_led,
+    ),
+    (
+        "raft_groups_idle",
+        "Idle replicas on this broker, which use little memory",
+        |sources| sources.node.groups_idle,
+    ),
+    (
+        "under_replicated_partitions",
+        "Partitions led by this broker with a replica that is not in sync",
+        |sources| sources.node.under_replicated,
+    ),
+    (
+        "rebuilding_replicas",
+        "Replicas being rebuilt from their peers",
+        |sources| sources.node.rebuilding,
+    ),
+    (
+        "raft_log_bytes",
+        "Raft log entries held in memory",
+        |sources| sources.node.log_bytes,
+    ),
+    ("disk_total_bytes", "Size of the data disk", |sources| {
+        sources.disk.0
+    }),
+    (
+        "disk_free_bytes",
+        "Free space on the data disk",
+        |sources| sources.disk.1,
+    ),
+    (
+        "disk_reserve_bytes",
+        "Free space below which produce requests are rejected (disk.reserve.bytes)",
+        |sources| sources.broker.cluster.config.fixed.disk_reserve_bytes,
+    ),
+    (
+        "cleaner_dirty_permille_max",
+        "Largest dirty ratio of a compacted replica, in thousandths",
+        |sources| load(&sources.broker.cleaner.max_dirty_permille),
+    ),
+    (
+        "cleaner_last_run_timestamp_ms",
+        "When a compaction last ended, in milliseconds since the Unix epoch",
+        |sources| {
+            let last_run_ms = &sources.broker.cleaner.last_run_ms;
+            last_run_ms.load(Ordering::Relaxed).unsigned_abs()
+        },
+    ),
+    ("journal_files", "Journal files in use", |sources| {
+        sources.node.journal.files
+    }),
+    (
+        "journal_queued_bytes",
+        "Bytes waiting for a journal sync",
+        |sources| sources.node.journal.queued_bytes,
+    ),
+    (
+        "telemetry_clients",
+        "Clients that have requested their telemetry subscriptions",
+        |sources| sources.telemetry.clients,
+    ),
+    (
+        "telemetry_series",
+        "Series of client metrics (telemetry.max.series)",
+        |sources| sources.telemetry.series,
+    ),
+];
+
+/// Their series names end with `_total`.
+pub const COUNTERS: [Metric; 16] = [
+    (
+        "audit_events",
+        "Lines written to the audit log",
+        |sources| sources.audit.written,
+    ),
+    (
+        "audit_events_lost",
+        "Events that could not be written to the audit log",
+        |sources| sources.audit.lost,
+    ),
+    ("cleaner_runs", "Compactions of a replica", |sources| {
+        load(&sources.broker.cleaner.runs)
+    }),
+    (
+        "cleaner_bytes_read",
+        "Bytes read by compaction",
+        |sources| load(&sources.broker.cleaner.bytes_read),
+    ),
+    (
+        "cleaner_bytes_written",
+        "Bytes written by compaction",
+        |sources| load(&sources.broker.cleaner.bytes_written),
+    ),
+    (
+        "cleaner_records_removed",
+        "Records that compaction has removed",
+        |sources| load(&sources.broker.cleaner.records_removed),
+    ),
+    ("leader_changes", "Leaderships gained", |sources| {
+        sources.node.leader_changes
+    }),
+    (
+        "elections",
+        "Elections in which a replica on this broker was a candidate",
+        |sources| sources.node.elections,
+    ),
+    ("peer_bytes_in", "Bytes from other brokers", |sources| {
+        sources.node.peer_bytes_in
+    }),
+    ("peer_bytes_out", "Bytes to other brokers", |sources| {
+        sources.node.peer_bytes_out
+    }),
+    ("journal_bytes", "Bytes written to the journal", |sources| {
+        sources.node.journal.bytes
+    }),
+    (
+        "journal_referenced_bytes",
+        "Bytes of records written only to segments, which the journal refers to",
+        |sources| sources.node.journal.referenced_bytes,
+    ),
+    (
+        "journal_records",
+        "Records written to the journal",
+        |sources| sources.node.journal.records,
+    ),
+    (
+        "telemetry_dropped",
+        "Client metric series dropped because they are too many or too long",
+        |sources| sources.telemetry.dropped,
+    ),
+    (
+        "trace_spans",
+        "Trace spans accepted by the collector",
+        |sources| trace_count(sources, |traces| &traces.counts.sent),
+    ),
+    (
+        "trace_spans_lost",
+        "Trace spans dropped because the collector was slow or unreachable",
+        |sources| trace_count(sources, |traces| &traces.counts.lost),
+    ),
+];
+
+pub fn render(text: &mut String, broker: &Broker, node: &NodeMetrics) {
+    let sources = Sources {
+        broker,
+        node,
+        telemetry: broker.telemetry.counts(),
+        audit: broker.audit.counts(),
+        disk: broker.cluster.disk_space(),
+    };
+    for (metrics, kind, suffix) in [(&GAUGES[..], "gauge", ""), (&COUNTERS, "counter", "_total")] {
+        for (name, help, read) in metrics {
+            let value = read(&sources);
+            let _ = writeln!(
+                text,
+                "# HELP tidelog_{name} {help}.\n# TYPE tidelog_{name} {kind}\n\
+                 tidelog_{name}{suffix} {value}"
+            );
+        }
+    }
+}
+
+fn load(count: &AtomicU64) -> u64 {
+    count.load(Ordering::Relaxed)
+}
+
+/// Returns 0 if tracing is disabled.
+fn trace_count(sources: &Sources<'_>, count: fn(&Traces) -> &AtomicU64) -> u64 {
+    let traces = sources.broker.traces.as_ref();
+    traces.map_or(0, |traces| load(count(traces)))
+}
+
+fn leaderless(cluster: &Cluster) -> u64 {
+    let image = cluster.metadata.load();
+    let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
+    let is_led = |partition: &&PartitionMeta| cluster.node.leader_of(partition.group).is_some();
+    partitions.filter(|partition| !is_led(partition)).count() as u64
+}

@@ -1,0 +1,303 @@
+//! The broker's interface for front ends that do not speak the Kafka protocol, such as the web
+//! console. A front end authenticates its user and sends requests on that user's behalf, so the
+//! same ACLs apply as for Kafka clients.
+
+mod login_throttle;
+mod loopback;
+mod stats;
+#[cfg(test)]
+mod tests;
+
+use crate::acl::{Operation, Principal, ResourceType};
+use crate::blocking::blocking;
+use crate::broker::Broker;
+use crate::config::BrokerConfig;
+use crate::config::Mechanism;
+use crate::listeners::listener::Listener;
+use crate::listeners::session::Session;
+use crate::metadata::Topic;
+use crate::protocols::kafka::connection::{self, Clients};
+use crate::protocols::kafka::forwarding::ForwardedClient;
+use crate::security::sasl::{AuthContext, AuthFailure, Exchange, Step};
+use crate::topic_name::is_internal;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use login_throttle::LoginThrottle;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_broker_api::stats::{Cluster, Replica, Series, TopicTraffic};
+use tidelog_broker_api::{BrokerHandle, TopicListing, User};
+use tidelog_proto_kafka::TopicPartition;
+use tidelog_replication::BrokerId;
+use tokio::io::{DuplexStream, duplex};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+/// The buffer size of an in-process connection, per direction.
+const CONNECTION_BUFFER_BYTES: usize = 256 << 10;
+
+/// A front end's handle to the broker.
+#[derive(Clone)]
+pub struct FrontEnd {
+    clients: Clients,
+    stop: watch::Receiver<bool>,
+    login_throttle: Arc<LoginThrottle>,
+    /// `console.hosts`
+    hosts: Vec<String>,
+}
+
+impl FrontEnd {
+    pub fn new(clients: Clients, stop: watch::Receiver<bool>) -> FrontEnd {
+        let hosts = clients.broker.cluster.config.fixed.console_hosts.split(',');
+        let hosts = hosts.map(str::trim).filter(|host| !host.is_empty());
+        FrontEnd {
+            hosts: hosts.map(str::to_owned).collect(),
+            clients,
+            stop,
+            login_throttle: Arc::default(),
+        }
+    }
+
+    /// The settings of this broker.
+    pub fn config(&self) -> &BrokerConfig {
+        &self.broker().cluster.config
+    }
+
+    fn broker(&self) -> &Arc<Broker> {
+        &self.clients.broker
+    }
+
+    async fn check(&self, user: &User, password: &str) -> bool {
+        const MECHANISM: &str = "PASSWORD";
+        let broker = self.broker();
+        let auth_context = AuthContext {
+            image: &broker.cluster.metadata.load_full(),
+            passwords: &broker.passwords,
+            token_secret: "",
+            oauth_validator: None,
+        };
+        let message = format!("\0{}\0{password}", user.name);
+        let mut exchange = Exchange::new(Mechanism::Plain);
+        let outcome = match exchange.next(&auth_context, message.as_bytes()).await {
+            Step::Authenticated(proof) if !proof.by_token => Ok(()),
+            Step::Failed(AuthFailure { reason, .. }) => Err(reason),
+            Step::Authenticated(_) | Step::Challenge(_) => {
+                Err("the credential is not a password".to_owned())
+            }
+        };
+        let listener = self.listener();
+        let caller = Principal::named(&user.name);
+        let result = outcome.as_ref().copied().map_err(|reason| &**reason);
+        broker
+            .audit
+            .record_authentication(&caller, (user.address, &listener), MECHANISM, result);
+        outcome.is_ok()
+    }
+
+    /// The listener whose addresses front ends use to reach brokers.
+    fn listener(&self) -> Listener {
+        let cluster = &self.broker().cluster;
+        let image = cluster.metadata.load();
+        let local_broker = image.brokers.get(&cluster.id);
+        let endpoint = local_broker.and_then(|broker| broker.endpoints.first());
+        let name = endpoint.map_or("", |endpoint| &endpoint.listener);
+        Listener::of(&cluster.config, name)
+    }
+}
+
+impl BrokerHandle for FrontEnd {
+    fn anonymous_user(&self) -> String {
+        Principal::anonymous().name().to_owned()
+    }
+
+    fn needs_login(&self, from: IpAddr) -> bool {
+        !self.config().allows_anonymous_http(from)
+    }
+
+    fn has_users(&self) -> bool {
+        let image = self.broker().cluster.metadata.load();
+        !image.access.users.is_empty()
+    }
+
+    fn credentials(&self, name: &str) -> Option<u64> {
+        let image = self.broker().cluster.metadata.load();
+        let mut hasher = DefaultHasher::new();
+        let own = image.access.users.get(name)?.values();
+        own.for_each(|credential| credential.stored_key.hash(&mut hasher));
+        Some(hasher.finish())
+    }
+
+    fn can_authenticate(&self) -> bool {
+        self.broker().has_caught_up()
+    }
+
+    /// Records the attempt in the audit log. A failure is delayed as on a listener, and delays other
+    /// attempts from the same address. An unknown user and a wrong password look the same.
+    fn log_in<'a>(&'a self, user: &'a User, password: &'a str) -> BoxFuture<'a, bool> {
+        async move {
+            if !self.can_authenticate() {
+                return false;
+            }
+            let _permit = self.login_throttle.acquire(user.address.ip()).await;
+            let is_valid = self.check(user, password).await;
+            if !is_valid {
+                let config = &self.config().fixed;
+                let delay_ms = config.connection_failed_authentication_delay_ms;
+                sleep(Duration::from_millis(delay_ms)).await;
+            }
+            is_valid
+        }
+        .boxed()
+    }
+
+    fn hosts(&self) -> &[String] {
+        &self.hosts
+    }
+
+    fn address(&self) -> String {
+        let cluster = &self.broker().cluster;
+        let image = cluster.metadata.load();
+        let local_broker = image.brokers.get(&cluster.id);
+        let address = local_broker.and_then(|broker| broker.address_for(&self.listener().name));
+        // A broker that has not registered yet has no advertised address.
+        address.map_or_else(
+            || LOCAL_ADDRESS.to_owned(),
+            |(host, port)| format_address(host, port),
+        )
+    }
+
+    fn connect(&self, user: &User, address: &str) -> io::Result<DuplexStream> {
+        let cluster = &self.broker().cluster;
+        let listener = self.listener();
+        let image = cluster.metadata.load();
+        let has_address = |id: &&BrokerId| {
+            let result = image.brokers[*id].address_for(&listener.name);
+            result.is_some_and(|(host, port)| format_address(host, port) == address)
+        };
+        let to = match address {
+            LOCAL_ADDRESS => Some(cluster.id),
+            _ => image.brokers.keys().find(has_address).copied(),
+        };
+        let to = to.ok_or_else(|| {
+            let reason = format!("no broker has the address {address}");
+            io::Error::new(io::ErrorKind::NotFound, reason)
+        })?;
+        let (client_end, broker_end) = duplex(CONNECTION_BUFFER_BYTES);
+        if to == cluster.id {
+            let principal = Principal::named(&user.name);
+            let session = Session::new(principal, user.address, Arc::new(listener));
+            let halves = loopback::stream(broker_end).into_split();
+            let (clients, stop) = (self.clients.clone(), self.stop.clone());
+            // The front end checks its own logins, so the connection has no credentials.
+            let connection = Arc::default();
+            tokio::spawn(connection::serve_authenticated(
+                halves, session, connection, clients, stop,
+            ));
+        } else {
+            let client = ForwardedClient {
+                principal: Principal::named(&user.name),
+                peer: user.address,
+                listener: listener.name,
+                client_id: String::new(),
+            };
+            tokio::spawn(loopback::forward(
+                self.broker().clone(),
+                client,
+                to,
+                broker_end,
+            ));
+        }
+        Ok(client_end)
+    }
+
+    fn is_authorized(
+        &self,
+        user: &User,
+        operation: Operation,
+        resource: (ResourceType, &str),
+    ) -> bool {
+        let principal = Principal::named(&user.name);
+        let caller = (&principal, user.address.ip());
+        let access = &self.broker().access;
+        let decision = match resource {
+            (kind, "") => access.authorize_any(caller, operation, kind),
+            resource => access.authorize(caller, operation, resource),
+        };
+        decision.is_allowed
+    }
+
+    fn topics(&self, user: &User) -> Vec<TopicListing> {
+        let broker = self.broker();
+        let principal = Principal::named(&user.name);
+        let caller = (&principal, user.address.ip());
+        let image = broker.cluster.metadata.load();
+        let is_visible = |topic: &&Arc<Topic>| {
+            let resource = (ResourceType::Topic, &*topic.name);
+            let decision = broker
+                .access
+                .authorize(caller, Operation::Describe, resource);
+            decision.is_allowed
+        };
+        // Authorizing thousands of topics can be slow.
+        blocking(|| {
+            image
+                .topics
+                .values()
+                .filter(is_visible)
+                .map(listed)
+                .collect()
+        })
+    }
+
+    fn cluster<'a>(&'a self, user: &'a User) -> BoxFuture<'a, Option<Cluster>> {
+        self.cluster_state(user).boxed()
+    }
+
+    fn topic_traffic<'a>(
+        &'a self,
+        user: &'a User,
+        topic: &'a str,
+    ) -> BoxFuture<'a, Option<TopicTraffic>> {
+        let traffic = |series: Vec<Series>| {
+            let mut series = series.into_iter();
+            let (records, bytes) = (series.next()?, series.next()?);
+            Some(TopicTraffic { records, bytes })
+        };
+        self.topic_series(user, topic).map(traffic).boxed()
+    }
+
+    fn group_lag<'a>(&'a self, user: &'a User, group: &'a str) -> BoxFuture<'a, Option<Series>> {
+        let first = |series: Vec<Series>| series.into_iter().next();
+        self.group_series(user, group).map(first).boxed()
+    }
+
+    fn replicas<'a>(
+        &'a self,
+        user: &'a User,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Vec<Replica>> {
+        self.replica_sizes(user, partitions).boxed()
+    }
+}
+
+fn listed(topic: &Arc<Topic>) -> TopicListing {
+    TopicListing {
+        name: topic.name.clone(),
+        partitions: topic.partitions.len(),
+        replicas: topic.partitions.first().map_or(0, |p| p.replicas.len()),
+        is_internal: is_internal(&topic.name),
+    }
+}
+
+/// A placeholder address that always reaches the front end's own broker.
+const LOCAL_ADDRESS: &str = "localhost:0";
+
+fn format_address(host: &str, port: u16) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    }
+}

@@ -1,0 +1,95 @@
+//! ACLs as they are replicated.
+
+use super::Access;
+use crate::acl::{AclBinding, Operation, Pattern, ResourceType};
+use crate::metadata::command::{Outcome, Rejection, Reply};
+use prost::Message;
+use std::sync::Arc;
+
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AclRecord {
+    /// Kafka's code of the resource type.
+    #[prost(int32, tag = "1")]
+    pub resource: i32,
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// Whether `name` is a prefix.
+    #[prost(bool, tag = "3")]
+    pub prefixed: bool,
+    #[prost(string, tag = "4")]
+    pub principal: String,
+    #[prost(string, tag = "5")]
+    pub host: String,
+    /// Kafka's code of the operation.
+    #[prost(int32, tag = "6")]
+    pub operation: i32,
+    #[prost(bool, tag = "7")]
+    pub denies: bool,
+}
+
+/// Adds and removes ACLs.
+#[derive(Clone, PartialEq, Message)]
+pub struct AlterAcls {
+    #[prost(message, repeated, tag = "1")]
+    pub add: Vec<AclRecord>,
+    /// Each has its own outcome, because it may already have been removed.
+    #[prost(message, repeated, tag = "2")]
+    pub remove: Vec<AclRecord>,
+}
+
+impl AclRecord {
+    pub fn of(acl: &AclBinding) -> AclRecord {
+        let (name, prefixed) = match &acl.pattern {
+            Pattern::Literal(name) => (name, false),
+            Pattern::Prefixed(name) => (name, true),
+        };
+        AclRecord {
+            resource: i32::from(acl.resource.number()),
+            name: name.clone(),
+            prefixed,
+            principal: acl.principal.clone(),
+            host: acl.host.clone(),
+            operation: i32::from(acl.operation.number()),
+            denies: acl.denies,
+        }
+    }
+
+    /// Returns `None` for a resource type or operation that this build does not know, which the
+    /// `metadata.version` prevents.
+    pub fn acl(&self) -> Option<Arc<AclBinding>> {
+        let name = self.name.clone();
+        Some(Arc::new(AclBinding {
+            resource: ResourceType::known(i8::try_from(self.resource).ok()?)?,
+            pattern: match self.prefixed {
+                true => Pattern::Prefixed(name),
+                false => Pattern::Literal(name),
+            },
+            principal: self.principal.clone(),
+            host: self.host.clone(),
+            operation: Operation::known(i8::try_from(self.operation).ok()?)?,
+            denies: self.denies,
+        }))
+    }
+}
+
+/// Applies the command.
+pub fn alter(access: &mut Access, command: &AlterAcls) -> Reply {
+    let acls = Arc::make_mut(&mut access.acls);
+    let remove = command.remove.iter().map(|record| {
+        let removed = record.acl().is_some_and(|acl| acls.remove(&acl));
+        let refusal = match removed {
+            true => Rejection::None,
+            false => Rejection::UnknownResource,
+        };
+        Outcome {
+            refusal: refusal as i32,
+            message: String::new(),
+        }
+    });
+    let outcomes = remove.collect();
+    acls.extend(command.add.iter().filter_map(AclRecord::acl));
+    Reply {
+        outcomes,
+        ..Reply::default()
+    }
+}

@@ -1,0 +1,412 @@
+//! Applies metadata commands, deterministically on every broker: `image + command → image + reply`.
+
+use super::access::{acls, quotas, tokens, users};
+use super::command::{
+    AllocateProducerIds, AlterConfigs, AlterGroupConfigs, Command, CreatePartitions, DeleteTopic,
+    Envelope, FinishSpread, RegisterBroker, Rejection, Reply, Snapshot, TopicRecord,
+    UnregisterBroker,
+};
+use super::deleted::Deleted;
+use super::features;
+use super::image::{MetadataImage, Topic};
+use super::reassign;
+use super::version::{self, Decoded};
+use crate::config::DECOMMISSION;
+use crate::config::table::broker_name;
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use prost::Message as _;
+use std::sync::Arc;
+use tidelog_replication::{BrokerId, GroupId, MetadataMachine};
+use tokio::sync::watch;
+use uuid::Uuid;
+
+/// Lower group ids are reserved. 0 is the metadata group.
+const FIRST_GROUP: u64 = 1000;
+/// Lower producer ids are never assigned, so that tools do not mistake 0 for "none".
+const FIRST_PRODUCER_ID: i64 = 1000;
+/// The setting that enables balancing. Setting it also requests a spread.
+const BALANCE: &str = broker_name("balance.enable");
+
+/// The state machine of the metadata group; changes are published as a new image.
+pub struct StateMachine {
+    image: MetadataImage,
+    published: Arc<ArcSwap<MetadataImage>>,
+    changed: watch::Sender<u64>,
+    hooks: Hooks,
+}
+
+/// Callbacks from the state machine to the broker.
+pub struct Hooks {
+    /// Durably records a new `metadata.version`, before any data of that version is written.
+    pub persist_version: Box<dyn Fn(u32) -> Result<(), String> + Send>,
+    /// Called with each image before it is published.
+    pub on_image: Box<dyn Fn(&MetadataImage) + Send>,
+    /// Receives the reason for a fatal error.
+    pub failed: watch::Sender<Option<String>>,
+}
+
+impl StateMachine {
+    pub fn new(
+        published: Arc<ArcSwap<MetadataImage>>,
+        changed: watch::Sender<u64>,
+        hooks: Hooks,
+    ) -> StateMachine {
+        StateMachine {
+            image: MetadataImage::default(),
+            published,
+            changed,
+            hooks,
+        }
+    }
+
+    fn stop<T>(&self, reason: String) -> Result<T, String> {
+        self.hooks.failed.send_replace(Some(reason.clone()));
+        Err(reason)
+    }
+}
+
+impl MetadataMachine for StateMachine {
+    fn apply(&mut self, index: u64, command: &[u8], versioned: bool) -> Result<Bytes, String> {
+        let version = self.image.metadata_version();
+        let reply = match version::decode(command, versioned) {
+            Decoded::Command(envelope) => apply(&mut self.image, envelope),
+            Decoded::Rejected(reply) => reply,
+            Decoded::Unsupported(reason) => return self.stop(reason),
+        };
+        if self.image.metadata_version() > version
+            && let Err(reason) = (self.hooks.persist_version)(self.image.metadata_version())
+        {
+            return self.stop(reason);
+        }
+        self.image.applied_index = index;
+        Ok(Bytes::from(reply.encode_to_vec()))
+    }
+
+    fn publish(&mut self) {
+        (self.hooks.on_image)(&self.image);
+        self.published.store(Arc::new(self.image.clone()));
+        self.changed.send_replace(self.image.applied_index);
+    }
+
+    fn snapshot(&self) -> Bytes {
+        Bytes::from(Snapshot::of(&self.image).encode_to_vec())
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), String> {
+        let snapshot = Snapshot::decode(snapshot).map_err(|e| e.to_string())?;
+        if snapshot.version > version::NEWEST {
+            return self.stop(version::too_new(snapshot.version));
+        }
+        let image = snapshot.image();
+        if let Err(reason) = (self.hooks.persist_version)(image.metadata_version()) {
+            return self.stop(reason);
+        }
+        self.image = image;
+        self.publish();
+        Ok(())
+    }
+}
+
+pub(super) fn rejected(rejection: Rejection, message: impl Into<String>) -> Reply {
+    Reply {
+        refusal: rejection as i32,
+        message: message.into(),
+        ..Reply::default()
+    }
+}
+
+/// Applies one command.
+pub fn apply(image: &mut MetadataImage, envelope: Envelope) -> Reply {
+    if let Some(command) = &envelope.command
+        && let Err(missing) = version::check(image, command)
+    {
+        return rejected(Rejection::UnsupportedVersion, missing);
+    }
+    match envelope.command {
+        Some(Command::RegisterBroker(c)) => register_broker(image, &c, envelope.version),
+        Some(Command::CreateTopic(c)) => create_topic(image, &c),
+        Some(Command::DeleteTopic(c)) => delete_topic(image, &c),
+        Some(Command::CreatePartitions(c)) => create_partitions(image, &c),
+        Some(Command::AlterConfigs(c)) => alter_configs(image, c),
+        Some(Command::AlterGroupConfigs(c)) => alter_group_configs(image, c),
+        Some(Command::AlterReassignments(c)) => reassign::alter(image, &c),
+        Some(Command::FinishReassignment(c)) => reassign::finish(image, &c),
+        Some(Command::ReplicaRemoved(c)) => reassign::removed(image, &c),
+        Some(Command::UnregisterBroker(c)) => unregister_broker(image, &c),
+        Some(Command::FinishSpread(c)) => finish_spread(image, &c),
+        Some(Command::UpdateFeatures(c)) => match features::update(image, &c) {
+            Ok(()) => Reply::default(),
+            Err((rejection, message)) => rejected(rejection, message),
+        },
+        Some(Command::AllocateProducerIds(c)) => allocate_producer_ids(image, &c),
+        Some(Command::AlterUsers(c)) => users::alter(&mut image.access, c),
+        Some(Command::AlterAcls(c)) => acls::alter(&mut image.access, &c),
+        Some(Command::AlterQuotas(c)) => quotas::alter(&mut image.access, &c),
+        Some(Command::AlterTokens(c)) => tokens::alter(&mut image.access, c),
+        None => rejected(Rejection::UnsupportedVersion, "unknown metadata command"),
+    }
+}
+
+/// The first registration sets the `metadata.version` of a new cluster.
+fn register_broker(image: &mut MetadataImage, command: &RegisterBroker, version: u32) -> Reply {
+    let mut meta = command.meta();
+    if image.retired.contains(&meta.id) {
+        // The broker's votes are lost, so reusing its id could let it vote twice in a term.
+        return rejected(
+            Rejection::DuplicateBroker,
+            format!(
+                "broker {} was unregistered; start it with an empty data.dir under a new broker.id",
+                meta.id
+            ),
+        );
+    }
+    if let Some(known) = image.brokers.get(&meta.id)
+        && known.incarnation != meta.incarnation
+    {
+        return rejected(
+            Rejection::DuplicateBroker,
+            format!(
+                "broker {} is registered with another data directory; if its disk was lost, \
+                 start it under a new broker.id",
+                meta.id
+            ),
+        );
+    }
+    let known = features::supported_levels(&command.features);
+    if image.cluster_id.is_empty() {
+        version::init_features(image, version, &known);
+        image.cluster_id.clone_from(&command.cluster_id);
+    }
+    if let Err((rejection, reason)) = features::register(image, meta.id, known) {
+        return rejected(rejection, reason);
+    }
+    if image.metadata_version() < version::FIRST_WITH_ENDPOINTS {
+        // Older builds do not store endpoints.
+        meta.endpoints.clear();
+    }
+    let id = meta.id;
+    image.brokers.insert(id, meta);
+    // A broker without replicas has just joined, or was offline so long that all of them were
+    // reassigned.
+    let has_replica =
+        |topic: &Arc<Topic>| topic.partitions.iter().any(|p| p.replicas.contains(&id));
+    if !image.topics.is_empty() && !image.topics.values().any(has_replica) {
+        image.request_spread();
+    }
+    Reply {
+        cluster_id: image.cluster_id.clone(),
+        ..Reply::default()
+    }
+}
+
+fn unregister_broker(image: &mut MetadataImage, command: &UnregisterBroker) -> Reply {
+    let id = BrokerId(command.id);
+    if !image.brokers.contains_key(&id) {
+        return rejected(
+            Rejection::UnknownBroker,
+            format!("Broker ID {id} is not currently registered."),
+        );
+    }
+    if image.brokers.len() == 1 {
+        return rejected(
+            Rejection::BrokerInUse,
+            format!("broker {id} is the only broker"),
+        );
+    }
+    let partitions = image.topics.values().flat_map(|t| &t.partitions);
+    let replica_count = partitions.filter(|p| p.replicas.contains(&id)).count();
+    if replica_count > 0 {
+        return rejected(
+            Rejection::BrokerInUse,
+            format!(
+                "broker {id} still has replicas of {replica_count} partitions; move them first with \
+                 `tidelog broker decommission {id}`, which also works while the broker is down"
+            ),
+        );
+    }
+    image.brokers.remove(&id);
+    image.broker_configs.remove(&Some(id));
+    image.broker_features.remove(&id);
+    image.dropped.retain(|(broker, _), _| *broker != id);
+    image.retired.insert(id);
+    Reply::default()
+}
+
+fn next_group(image: &mut MetadataImage) -> GroupId {
+    let group = image.next_group.max(FIRST_GROUP);
+    image.next_group = group + 1;
+    GroupId(group)
+}
+
+fn create_topic(image: &mut MetadataImage, command: &TopicRecord) -> Reply {
+    if let Some(known) = image.topics.get(&command.name) {
+        if known.id.as_bytes()[..] == command.id {
+            // The proposer retried after a lost response.
+            return Reply::default();
+        }
+        return rejected(
+            Rejection::TopicAlreadyExists,
+            format!("Topic '{}' already exists.", command.name),
+        );
+    }
+    if let Some(collision) = collision(image, &command.name) {
+        return rejected(
+            Rejection::InvalidTopic,
+            format!(
+                "Topic '{}' collides with existing topic: {collision}",
+                command.name
+            ),
+        );
+    }
+    let mut topic = command.topic();
+    topic.first_sequences = image.metadata_version() >= version::FIRST_WITH_FIRST_SEQUENCES
+        && !had_topic(image, &topic.name);
+    for partition in &mut topic.partitions {
+        partition.group = next_group(image);
+    }
+    image.topic_names.insert(topic.id, topic.name.clone());
+    image.topics.insert(topic.name.clone(), Arc::new(topic));
+    Reply::default()
+}
+
+/// Finds a topic whose name differs only in '.' and '_'. Metric names cannot distinguish the two,
+/// so they must not both exist.
+fn collision<'a>(image: &'a MetadataImage, name: &str) -> Option<&'a String> {
+    let folded = |byte| if byte == b'.' { b'_' } else { byte };
+    let is_same = |other: &&String| {
+        let (own, others) = (name.bytes().map(folded), other.bytes().map(folded));
+        other.len() == name.len() && own.eq(others)
+    };
+    let may_collide = name.contains(['.', '_']);
+    may_collide.then(|| image.topics.keys().find(is_same))?
+}
+
+/// Whether a topic of this name is known to have been deleted.
+fn had_topic(image: &MetadataImage, name: &str) -> bool {
+    let dir_name = MetadataImage::partition_dir_name(name, 0);
+    image.deleted.had_dir(&dir_name)
+}
+
+pub(super) fn find(image: &MetadataImage, id: &[u8]) -> Option<Arc<Topic>> {
+    let id = Uuid::from_slice(id).ok()?;
+    image.topic_by_id(id).cloned()
+}
+
+fn delete_topic(image: &mut MetadataImage, command: &DeleteTopic) -> Reply {
+    let Some(topic) = find(image, &command.id) else {
+        return rejected(Rejection::UnknownTopic, "The topic does not exist.");
+    };
+    image.topics.remove(&topic.name);
+    image.topic_names.remove(&topic.id);
+    for (index, partition) in topic.partitions.iter().enumerate() {
+        let dir_name = MetadataImage::partition_dir_name(&topic.name, index);
+        image
+            .dropped
+            .retain(|(_, group), _| *group != partition.group);
+        image.deleted.insert(partition.group, &dir_name);
+    }
+    while image.deleted.len() > Deleted::MAX {
+        image.deleted.evict_first();
+    }
+    Reply::default()
+}
+
+fn create_partitions(image: &mut MetadataImage, command: &CreatePartitions) -> Reply {
+    let Some(topic) = find(image, &command.topic_id) else {
+        return rejected(Rejection::UnknownTopic, "The topic does not exist.");
+    };
+    if topic.partitions.len() != command.from_count as usize {
+        return rejected(
+            Rejection::InvalidPartitions,
+            format!("Topic currently has {} partitions.", topic.partitions.len()),
+        );
+    }
+    let mut grown = (*topic).clone();
+    for replicas in &command.partitions {
+        let mut partition = replicas.partition();
+        partition.group = next_group(image);
+        grown.partitions.push(partition);
+    }
+    image.topics.insert(grown.name.clone(), Arc::new(grown));
+    Reply::default()
+}
+
+fn alter_configs(image: &mut MetadataImage, command: AlterConfigs) -> Reply {
+    match &command.topic {
+        Some(name) => {
+            let Some(topic) = image.topics.get(name) else {
+                return rejected(Rejection::UnknownTopic, "The topic does not exist.");
+            };
+            let mut changed = (**topic).clone();
+            change(&mut changed.configs, command.changes);
+            image.topics.insert(name.clone(), Arc::new(changed));
+        }
+        None => {
+            let broker = command.broker.map(BrokerId);
+            if requests_spread(&command.changes) {
+                image.request_spread();
+            }
+            change(
+                image.broker_configs.entry(broker).or_default(),
+                command.changes,
+            );
+            image
+                .broker_configs
+                .retain(|_, configs| !configs.is_empty());
+        }
+    }
+    Reply::default()
+}
+
+/// Whether the changes request a spread. Setting an unchanged value counts, which is how operators
+/// request one. Cancelling a decommission returns the broker's share of replicas.
+fn requests_spread(changes: &[super::command::ConfigChange]) -> bool {
+    changes.iter().any(|change| {
+        let on = change.value.as_deref() == Some("true");
+        change.name == BALANCE && on || change.name == DECOMMISSION && !on
+    })
+}
+
+fn finish_spread(image: &mut MetadataImage, command: &FinishSpread) -> Reply {
+    // A newer request may have arrived meanwhile.
+    if image.spread == Some(command.id) {
+        image.spread = None;
+    }
+    Reply::default()
+}
+
+fn alter_group_configs(image: &mut MetadataImage, command: AlterGroupConfigs) -> Reply {
+    let configs = image.group_configs.entry(command.group).or_default();
+    change(configs, command.changes);
+    image.group_configs.retain(|_, configs| !configs.is_empty());
+    Reply::default()
+}
+
+fn change(
+    configs: &mut std::collections::BTreeMap<String, String>,
+    changes: Vec<super::command::ConfigChange>,
+) {
+    for change in changes {
+        match change.value {
+            Some(value) => {
+                configs.insert(change.name, value);
+            }
+            None => {
+                configs.remove(&change.name);
+            }
+        }
+    }
+}
+
+fn allocate_producer_ids(image: &mut MetadataImage, command: &AllocateProducerIds) -> Reply {
+    let first = image.next_producer_id.max(FIRST_PRODUCER_ID);
+    image.next_producer_id = first + i64::from(command.count.max(1));
+    Reply {
+        first_producer_id: first,
+        ..Reply::default()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,227 @@
+//! RPC requests and replies as protocol buffers. Brokers of different versions exchange them, so
+//! field numbers never change.
+
+use super::queues::{SharePartitionResponse, SharePartitionsRequest, UseTopic, UseTopicResponse};
+use super::stats::{StatsRequest, StatsResponse};
+use bytes::Bytes;
+
+/// A request to another broker.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct PeerRequest {
+    #[prost(oneof = "PeerCall", tags = "1, 2, 3, 16, 17, 18, 19, 20, 21, 30, 31")]
+    pub call: Option<PeerCall>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub enum PeerCall {
+    #[prost(message, tag = "1")]
+    AddPartitions(AddPartitions),
+    #[prost(message, tag = "2")]
+    WriteMarkers(WriteMarkers),
+    #[prost(message, tag = "3")]
+    ElectPreferred(ElectPreferred),
+    #[prost(message, tag = "16")]
+    DescribeQuorum(DescribeQuorum),
+    #[prost(message, tag = "17")]
+    ReplicaSizes(ReplicaSizes),
+    #[prost(message, tag = "18")]
+    Forward(ForwardRequest),
+    #[prost(message, tag = "19")]
+    SharePartitions(SharePartitionsRequest),
+    #[prost(message, tag = "20")]
+    UseTopic(UseTopic),
+    #[prost(message, tag = "21")]
+    NextPart(NextPartRequest),
+    #[prost(message, tag = "30")]
+    AppendDeadLetters(AppendDeadLetters),
+    #[prost(message, tag = "31")]
+    Stats(StatsRequest),
+}
+
+/// To the transaction coordinator: adds partitions to a transaction, or verifies that they are part
+/// of it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct AddPartitions {
+    #[prost(string, tag = "1")]
+    pub transactional_id: String,
+    #[prost(int64, tag = "2")]
+    pub producer_id: i64,
+    #[prost(int32, tag = "3")]
+    pub producer_epoch: i32,
+    #[prost(message, repeated, tag = "4")]
+    pub partitions: Vec<TopicIndex>,
+    #[prost(bool, tag = "5")]
+    pub verify_only: bool,
+}
+
+/// To the leader of all `partitions`: writes the markers that end a transaction.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct WriteMarkers {
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    #[prost(int32, tag = "2")]
+    pub producer_epoch: i32,
+    #[prost(int32, tag = "3")]
+    pub coordinator_epoch: i32,
+    #[prost(bool, tag = "4")]
+    pub commit: bool,
+    #[prost(bool, tag = "5")]
+    pub bumped: bool,
+    #[prost(message, repeated, tag = "6")]
+    pub partitions: Vec<TopicIndex>,
+}
+
+/// To the leader of all `partitions`: transfers leadership to their preferred replicas.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ElectPreferred {
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: Vec<TopicIndex>,
+    /// How long the replicas may take to catch up.
+    #[prost(uint32, tag = "2")]
+    pub timeout_ms: u32,
+}
+
+/// To the metadata leader: requests the progress of the metadata replicas.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct DescribeQuorum {}
+
+/// To any broker: requests the sizes of its replicas.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ReplicaSizes {}
+
+/// To any broker: a Kafka request on behalf of a client that authenticated at another broker.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ForwardRequest {
+    /// The user name without the `User:` prefix.
+    #[prost(string, tag = "1")]
+    pub user: String,
+    /// `ADDRESS:PORT`.
+    #[prost(string, tag = "2")]
+    pub peer: String,
+    #[prost(string, tag = "3")]
+    pub listener: String,
+    /// The request as a client sends it, without the length prefix.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub frame: Bytes,
+    /// How long the caller waits for the response.
+    #[prost(uint32, tag = "5")]
+    pub timeout_ms: u32,
+    /// Whether the response may exceed one message. The caller then sends [`NextPartRequest`].
+    #[prost(bool, tag = "6")]
+    pub accepts_parts: bool,
+}
+
+/// Requests the next part of the response to a [`ForwardRequest`].
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct NextPartRequest {
+    /// From [`ForwardResponse`].
+    #[prost(uint64, tag = "1")]
+    pub response_id: u64,
+    /// The number of response bytes received so far.
+    #[prost(uint64, tag = "2")]
+    pub from: u64,
+}
+
+/// To the leader of a partition: appends dead letters of a share group.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct AppendDeadLetters {
+    #[prost(string, tag = "1")]
+    pub topic: String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// One batch.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub records: Bytes,
+}
+
+/// The response to a forwarded request.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ForwardResponse {
+    /// The response without its length prefix. Empty if the request has no response.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub body: Bytes,
+    /// A Kafka error code if the request could not be handled.
+    #[prost(int32, tag = "2")]
+    pub code: i32,
+    #[prost(string, tag = "3")]
+    pub reason: String,
+    /// The number of response bytes that remain.
+    #[prost(uint64, tag = "4")]
+    pub remaining_bytes: u64,
+    /// The id with which to request the remaining bytes.
+    #[prost(uint64, tag = "5")]
+    pub response_id: u64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct TopicIndex {
+    #[prost(string, tag = "1")]
+    pub topic: String,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+}
+
+/// Kafka's error code for each partition, in the order of the request; 0 is success.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct PeerReply {
+    #[prost(int32, repeated, tag = "1")]
+    pub codes: Vec<i32>,
+    /// For [`DescribeQuorum`], if this broker is the leader.
+    #[prost(message, optional, tag = "16")]
+    pub quorum: Option<QuorumRecord>,
+    /// For [`ReplicaSizes`].
+    #[prost(message, repeated, tag = "17")]
+    pub sizes: Vec<GroupSize>,
+    /// For [`ForwardRequest`] and [`NextPartRequest`], and without a body for
+    /// [`AppendDeadLetters`].
+    #[prost(message, optional, tag = "18")]
+    pub forwarded: Option<ForwardResponse>,
+    /// For [`AskQueues`].
+    #[prost(message, repeated, tag = "19")]
+    pub queues: Vec<SharePartitionResponse>,
+    /// For [`UseTopic`].
+    #[prost(message, optional, tag = "20")]
+    pub topic: Option<UseTopicResponse>,
+    /// For [`AskFigures`].
+    #[prost(message, optional, tag = "31")]
+    pub stats: Option<StatsResponse>,
+}
+
+/// The wire form of [`Quorum`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct QuorumRecord {
+    #[prost(int32, tag = "1")]
+    pub leader: i32,
+    #[prost(int32, tag = "2")]
+    pub epoch: i32,
+    /// One past the last committed index.
+    #[prost(uint64, tag = "3")]
+    pub high_watermark: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub voters: Vec<ReplicaRecord>,
+    #[prost(message, repeated, tag = "5")]
+    pub observers: Vec<ReplicaRecord>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ReplicaRecord {
+    #[prost(int32, tag = "1")]
+    pub broker: i32,
+    /// One past the replica's last index.
+    #[prost(uint64, optional, tag = "2")]
+    pub log_end: Option<u64>,
+    /// Milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "3")]
+    pub heard_ms: Option<i64>,
+    #[prost(int64, optional, tag = "4")]
+    pub caught_up_ms: Option<i64>,
+}
+
+/// The size of one replica on disk, in bytes.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct GroupSize {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+}

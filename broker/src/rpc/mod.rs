@@ -1,0 +1,83 @@
+//! RPCs between brokers other than replication, sent over the replication stream to each peer
+//! ([`tidelog_replication::RpcHandler`]).
+//!
+//! They do not use the Kafka protocol, because that stream already exists, reconnects by itself,
+//! identifies its peer, and needs no permissions that clients could also hold.
+
+mod messages;
+mod queues;
+mod stats;
+
+pub use messages::{
+    AddPartitions, AppendDeadLetters, DescribeQuorum, ElectPreferred, ForwardRequest,
+    ForwardResponse, GroupSize, NextPartRequest, PeerCall, PeerReply, PeerRequest, QuorumRecord,
+    ReplicaRecord, ReplicaSizes, TopicIndex, WriteMarkers,
+};
+pub use queues::{
+    Offsets, QueueOperation, SharePartitionRequest, SharePartitionResponse, SharePartitionsRequest,
+    UseTopic, UseTopicResponse,
+};
+pub use stats::{
+    GroupLagStats, ReplicaStats, ReplicasQuery, StatSeries, StatsQuery, StatsRequest,
+    StatsResponse, StuckDeadLetters, TopicTraffic,
+};
+
+use crate::cluster::Cluster;
+use kafka_protocol::error::ResponseError;
+use prost::Message as _;
+use std::time::Duration;
+use tidelog_replication::BrokerId;
+
+pub type Outcome = Result<(), ResponseError>;
+
+/// Calls broker `to` and returns one outcome per item.
+///
+/// # Errors
+/// `NETWORK_EXCEPTION` if there is no valid reply.
+pub async fn call(
+    cluster: &Cluster,
+    to: BrokerId,
+    call: PeerCall,
+    count: usize,
+    timeout: Duration,
+) -> Result<Vec<Outcome>, ResponseError> {
+    let reply = send(cluster, to, call, timeout).await?;
+    if reply.codes.len() != count {
+        return Err(ResponseError::NetworkException);
+    }
+    Ok(reply.codes.into_iter().map(outcome).collect())
+}
+
+/// Calls broker `to` and returns the whole reply.
+///
+/// # Errors
+/// `NETWORK_EXCEPTION` if there is no valid reply.
+pub async fn send(
+    cluster: &Cluster,
+    to: BrokerId,
+    call: PeerCall,
+    timeout: Duration,
+) -> Result<PeerReply, ResponseError> {
+    let request = PeerRequest { call: Some(call) };
+    let reply = cluster
+        .node
+        .call(to, request.encode_to_vec().into(), timeout)
+        .await
+        .map_err(|error| {
+            tracing::debug!("RPC to another broker failed: {error}");
+            ResponseError::NetworkException
+        })?;
+    PeerReply::decode(reply).map_err(|_| ResponseError::NetworkException)
+}
+
+/// Converts a Kafka error code. 0 is success.
+///
+/// # Errors
+/// Returns the error that the code stands for.
+pub fn outcome(code: i32) -> Outcome {
+    match i16::try_from(code).ok().map(ResponseError::try_from_code) {
+        Some(None) if code == 0 => Ok(()),
+        Some(Some(error)) => Err(error),
+        _ => Err(ResponseError::UnknownServerError),
+    }
+}

@@ -1,0 +1,97 @@
+//! The status report of a share partition.
+
+use super::{OffsetRun, SharePartition, SharePartitionStatus};
+use crate::partitions::read::read_batches;
+use tidelog_storage::batch::BatchHeader;
+use tidelog_storage::log::{PartitionLog, ShareState};
+
+/// Maximum number of runs in a status.
+const MAX_RUNS: usize = 100;
+
+impl SharePartition {
+    /// The complete status. Reads the start of the backlog from the log.
+    pub fn status(&self) -> SharePartitionStatus {
+        let log = self.context.partition.log();
+        let (log_start, log_end) = (log.log_start_offset(), log.log_end_offset());
+        let mut status = self.memory_status_at(log_end);
+        let backlog = self.backlog(status.next.max(log_start), log_end);
+        status.lag = (status.lag - backlog.undeliverable).max(0);
+        let oldest = status.start.max(log_start);
+        status.oldest_ms = if oldest < status.next.min(log_end) {
+            written_ms(log, oldest)
+        } else {
+            backlog.first_timestamp_ms.filter(|ms| *ms >= 0)
+        };
+        status
+    }
+
+    /// The part of the status that is known without reading the log.
+    #[cfg(test)]
+    pub fn memory_status(&self) -> SharePartitionStatus {
+        self.memory_status_at(self.context.partition.log().log_end_offset())
+    }
+
+    fn memory_status_at(&self, log_end: i64) -> SharePartitionStatus {
+        let state = self.state.lock();
+        let (now, progress) = (self.now(), state.progress());
+        let wall_ms = |end: u64| now.wall_ms + end.saturating_sub(now.run_ms) as i64;
+        let runs = progress.runs().filter_map(|run| {
+            let (deliveries, member, until_ms) = match run.state {
+                ShareState::Acquired {
+                    delivery_count: deliveries,
+                    member,
+                } => {
+                    let end = state.lock_end(run.first);
+                    (deliveries, Some(member), end.map(wall_ms))
+                }
+                ShareState::Available {
+                    delivery_count: deliveries,
+                    ..
+                } => {
+                    let end = state.backoff_end(run.first);
+                    let end = end.filter(|end| *end > now.run_ms);
+                    (deliveries, None, end.map(wall_ms))
+                }
+                _ => return None,
+            };
+            Some(OffsetRun {
+                first: run.first,
+                last: run.last,
+                deliveries,
+                member,
+                until_ms,
+            })
+        });
+        let counts = progress.counts();
+        SharePartitionStatus {
+            start: progress.start,
+            leader_epoch: self.context.epoch,
+            lag: (log_end - progress.start - counts.done as i64).max(0),
+            in_flight: counts.acquired as usize,
+            released: counts.available as usize,
+            dead: counts.dead as usize,
+            oldest_ms: None,
+            lock_end_ms: state.first_lock_end().map(wall_ms),
+            next: progress.first_undelivered(),
+            tally: progress.tally,
+            runs: runs.take(MAX_RUNS).collect(),
+        }
+    }
+
+    /// Whether any released records exist, and the first offset that has never been acquired.
+    pub fn fetch_position(&self) -> (bool, i64) {
+        let state = self.state.lock();
+        let progress = state.progress();
+        (
+            progress.counts().available > 0,
+            progress.first_undelivered(),
+        )
+    }
+}
+
+/// The maximum timestamp of the batch that contains `offset`.
+fn written_ms(log: &PartitionLog, offset: i64) -> Option<i64> {
+    let read = read_batches(log, offset, offset + 1, 0, true).0.ok()?;
+    let header = BatchHeader::parse(read.slices.first()?).ok()?;
+    (header.max_timestamp >= 0).then_some(header.max_timestamp)
+}

@@ -1,0 +1,181 @@
+//! Diagnoses why a cluster is unavailable, as far as the Kafka protocol reveals it.
+
+use futures_util::{StreamExt as _, stream};
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_client::{
+    Admin, ClusterInfo, ConfigEntry, ConfigResource, Error, PartitionInfo, Reassignment, TopicInfo,
+    TopicPartition,
+};
+use tokio::time::timeout;
+
+/// Timeout for one request.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of concurrent requests for topic settings.
+const MAX_CONCURRENT_REQUESTS: usize = 16;
+/// A setting that every Tidelog broker has and no Apache Kafka broker has.
+const ONLY_IN_TIDELOG: &str = "peer.listener";
+
+/// Problems other than partitions without a leader.
+#[derive(Debug, Default)]
+pub struct Diagnosis {
+    /// Why the metadata quorum has no leader, if it has none.
+    pub quorum_error: Option<String>,
+    /// Partitions that have a leader but too few in-sync replicas to accept writes.
+    pub unwritable: Vec<String>,
+}
+
+/// Why the metadata quorum has no leader. `None` if it has one, or if the cluster is too old for
+/// DescribeQuorum or does not authorize it. `no_retry` must not retry, because only the error of a
+/// single attempt carries the broker's own message.
+pub async fn quorum_error(no_retry: &Admin) -> Option<String> {
+    match timeout(REQUEST_TIMEOUT, no_retry.describe_quorum()).await {
+        Ok(Err(error)) if error.is_transient() => Some(quorum_error_text(error)),
+        Ok(_) => None,
+        Err(_) => Some("the metadata leader does not respond".to_owned()),
+    }
+}
+
+fn quorum_error_text(error: Error) -> String {
+    match error {
+        Error::Broker {
+            message: Some(message),
+            ..
+        } if !message.is_empty() => message,
+        error => format!("the metadata quorum has no leader ({error})"),
+    }
+}
+
+/// Names of the partitions that have a leader but reject writes with `acks=all`. Settings are
+/// fetched only for under-replicated topics.
+pub async fn unwritable(
+    admin: &Admin,
+    cluster: &ClusterInfo,
+    topics: &[Arc<TopicInfo>],
+    reassignments: &[Reassignment],
+) -> Vec<String> {
+    let under_replicated = |topic: &TopicInfo| -> Vec<UnderReplicated> {
+        let under_replicated = topic.partitions.iter().filter_map(|partition| {
+            let topic_partition = TopicPartition::new(&*topic.name, partition.index);
+            let reassignment = reassignments
+                .iter()
+                .find(|m| m.partition == topic_partition);
+            UnderReplicated::of(topic_partition.to_string(), partition, reassignment)
+        });
+        under_replicated.collect()
+    };
+    let topics: Vec<_> = topics
+        .iter()
+        .map(|t| (&t.name, under_replicated(t)))
+        .collect();
+    let topics: Vec<_> = topics.into_iter().filter(|(_, l)| !l.is_empty()).collect();
+    if topics.is_empty() {
+        return Vec::new();
+    }
+    let needs_majority = match cluster.brokers.first() {
+        Some(broker) => {
+            let settings = settings(admin, ConfigResource::Broker(broker.id)).await;
+            settings.iter().any(|entry| entry.name == ONLY_IN_TIDELOG)
+        }
+        None => false,
+    };
+    let requests = stream::iter(topics).map(|(topic, under_replicated)| async move {
+        let settings = settings(admin, ConfigResource::Topic(topic.clone())).await;
+        let minimum = settings.iter().find(|e| e.name == "min.insync.replicas");
+        let minimum = minimum.and_then(|entry| entry.value.as_ref()?.parse().ok());
+        let rejects_writes =
+            |l: &UnderReplicated| l.rejects_writes(minimum.unwrap_or(1), needs_majority);
+        let unwritable = under_replicated
+            .into_iter()
+            .filter(rejects_writes)
+            .map(|l| l.name);
+        unwritable.collect::<Vec<String>>()
+    });
+    let unwritable: Vec<_> = requests.buffered(MAX_CONCURRENT_REQUESTS).collect().await;
+    unwritable.concat()
+}
+
+/// Empty if the settings cannot be read, so that the rest of the status is still reported.
+async fn settings(admin: &Admin, of: ConfigResource) -> Vec<ConfigEntry> {
+    let requests = timeout(REQUEST_TIMEOUT, admin.describe_configs(&of)).await;
+    requests.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+/// A partition that has a leader and is under-replicated.
+#[derive(Debug, PartialEq, Eq)]
+struct UnderReplicated {
+    name: String,
+    in_sync: usize,
+    replicas: usize,
+}
+
+impl UnderReplicated {
+    fn of(
+        name: String,
+        partition: &PartitionInfo,
+        reassignment: Option<&Reassignment>,
+    ) -> Option<Self> {
+        partition.leader?;
+        // Replicas that a reassignment is adding or removing do not count.
+        let replicas = match reassignment {
+            Some(reassignment) => reassignment.from().len().min(reassignment.to().len()),
+            None => partition.replicas.len(),
+        };
+        let in_sync = partition.in_sync.len();
+        (in_sync < replicas).then_some(UnderReplicated {
+            name,
+            in_sync,
+            replicas,
+        })
+    }
+
+    /// Tidelog needs a majority regardless of `min.insync.replicas`, and caps that setting at the
+    /// replica count.
+    fn rejects_writes(&self, minimum: usize, needs_majority: bool) -> bool {
+        let majority = if needs_majority {
+            self.replicas / 2 + 1
+        } else {
+            1
+        };
+        self.in_sync < minimum.min(self.replicas).max(majority)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn under_replicated(in_sync: usize, replicas: usize) -> UnderReplicated {
+        UnderReplicated {
+            name: "orders-0".to_owned(),
+            in_sync,
+            replicas,
+        }
+    }
+
+    #[test]
+    fn a_partition_rejects_writes_below_min_isr_or_a_majority() {
+        assert!(!under_replicated(2, 3).rejects_writes(1, true));
+        assert!(!under_replicated(2, 3).rejects_writes(2, true));
+        assert!(under_replicated(2, 3).rejects_writes(3, true));
+        assert!(under_replicated(2, 3).rejects_writes(5, true));
+        assert!(under_replicated(1, 3).rejects_writes(1, true));
+        assert!(under_replicated(1, 2).rejects_writes(1, true));
+        // Apache Kafka accepts writes on the last replica if `min.insync.replicas` allows it.
+        assert!(!under_replicated(1, 3).rejects_writes(1, false));
+        assert!(under_replicated(1, 3).rejects_writes(2, false));
+    }
+
+    #[test]
+    fn the_broker_message_is_preferred_for_quorum_errors() {
+        let text = |message: &str| {
+            quorum_error_text(Error::Broker {
+                what: "ask".to_owned(),
+                code: tidelog_client::ErrorCode::NOT_LEADER_OR_FOLLOWER,
+                message: Some(message.to_owned()),
+            })
+        };
+        assert_eq!(text("waits for broker 2"), "waits for broker 2");
+        assert!(text("").starts_with("the metadata quorum has no leader"));
+    }
+}

@@ -1,0 +1,244 @@
+//! `tidelog topic move`: reassigns partitions to other brokers, like `kafka-reassign-partitions`.
+
+use crate::output::{Table, ids};
+use crate::partitions::{self, PartitionSelector, parse_selector};
+use crate::progress::ProgressLine;
+use crate::units;
+use anyhow::{Result, bail};
+use clap::Args;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::time::{Duration, Instant};
+use tidelog_client::{Admin, Error, Reassignment, TopicPartition};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+#[derive(Debug, Args)]
+pub struct Move {
+    /// TOPIC or TOPIC:PARTITION,...
+    #[arg(required = true, value_parser = parse_selector, value_name = "TOPIC")]
+    of: Vec<PartitionSelector>,
+    /// Target brokers for each partition, the preferred leader first
+    #[arg(
+        long,
+        value_name = "BROKER,...",
+        value_delimiter = ',',
+        required_unless_present = "cancel"
+    )]
+    to: Vec<i32>,
+    /// Give each partition N of the brokers in --to, assigned round-robin; required to change the
+    /// replication factor
+    #[arg(long = "replication-factor", short = 'r', alias = "replicas", value_name = "N", requires = "to", value_parser = clap::value_parser!(u16).range(1..))]
+    replicas: Option<u16>,
+    /// Cancel reassignments in progress; the partitions keep their original replicas
+    #[arg(long, conflicts_with = "to")]
+    cancel: bool,
+    /// Wait up to this many seconds for the reassignments to complete
+    #[arg(long, value_name = "SECONDS", value_parser = units::seconds)]
+    wait: Option<u64>,
+}
+
+/// The reassignments in progress for some or all partitions; empty if the cluster does not support
+/// listing them.
+pub async fn ongoing_reassignments(
+    admin: &Admin,
+    of: Option<&[TopicPartition]>,
+) -> Result<Vec<Reassignment>, Error> {
+    match admin.list_reassignments(of).await {
+        Err(Error::Unsupported { .. }) => Ok(Vec::new()),
+        ongoing => ongoing,
+    }
+}
+
+/// The source and target replicas of each partition.
+type Plan = BTreeMap<TopicPartition, (Vec<i32>, Vec<i32>)>;
+
+impl Move {
+    pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
+        let partitions = partitions::find(admin, &self.of).await?;
+        let requested: Vec<_> = partitions.iter().cloned().collect();
+        let in_progress = admin.list_reassignments(Some(&requested)).await?;
+        let plan = if self.cancel {
+            if in_progress.is_empty() {
+                bail!(
+                    "these partitions are not being reassigned; `tidelog cluster status` shows \
+                     the reassignments in progress"
+                );
+            }
+            let revert = |one: &Reassignment| (one.partition.clone(), (one.to(), one.from()));
+            in_progress.iter().map(revert).collect()
+        } else {
+            let before = replicas(admin, &partitions, &in_progress).await?;
+            plan(before, &self.to, self.replicas.map(usize::from))?
+        };
+        let targets = plan.iter().map(|(topic_partition, (_, to))| {
+            let to = (!self.cancel).then(|| to.clone());
+            (topic_partition.clone(), to)
+        });
+        let outcomes = admin.alter_reassignments(&targets.collect()).await?;
+        let mut errors = Vec::new();
+        let mut started = Plan::new();
+        for (topic_partition, change) in plan {
+            match outcomes.get(&topic_partition) {
+                Some(Err(error)) => errors.push(error.to_string()),
+                _ => drop(started.insert(topic_partition, change)),
+            }
+        }
+        let mut remaining = BTreeSet::new();
+        if !started.is_empty() {
+            let limit = Duration::from_secs(self.wait.unwrap_or(0));
+            remaining = wait(admin, started.keys().cloned().collect(), limit).await?;
+        }
+        self.print(&started, &remaining, json)?;
+        if !errors.is_empty() {
+            bail!("{}", errors.join("; "));
+        }
+        if let Some(limit) = self.wait
+            && !remaining.is_empty()
+        {
+            bail!(
+                "{} partitions are still being reassigned after {limit} s; `tidelog cluster \
+                 status` shows them, and `tidelog topic move ... --cancel` cancels them",
+                remaining.len()
+            );
+        }
+        Ok(())
+    }
+
+    fn print(&self, plan: &Plan, remaining: &BTreeSet<TopicPartition>, json: bool) -> Result<()> {
+        let mut out = std::io::stdout().lock();
+        let mut table = Table::new(["TOPIC", "PARTITION", "FROM", "TO", "STATE"]);
+        for (topic_partition, (from, to)) in plan {
+            let done = !remaining.contains(topic_partition);
+            if json {
+                let line = json!({
+                    "topic": &*topic_partition.topic, "partition": topic_partition.partition, "from": from, "to": to,
+                    "cancelled": self.cancel, "done": done,
+                });
+                writeln!(out, "{line}")?;
+                continue;
+            }
+            table.row([
+                topic_partition.topic.to_string(),
+                topic_partition.partition.to_string(),
+                ids(from),
+                ids(to),
+                if done { "done" } else { "moving" }.to_owned(),
+            ]);
+        }
+        if !json && !plan.is_empty() {
+            table.print(&mut out)?;
+        }
+        Ok(())
+    }
+}
+
+/// The replicas of each partition, excluding those that a reassignment is still adding.
+async fn replicas(
+    admin: &Admin,
+    partitions: &BTreeSet<TopicPartition>,
+    in_progress: &[Reassignment],
+) -> Result<BTreeMap<TopicPartition, Vec<i32>>> {
+    let topics = admin.list_topics().await?;
+    let of = |topic_partition: &TopicPartition| {
+        if let Some(ongoing) = in_progress.iter().find(|m| m.partition == *topic_partition) {
+            return ongoing.from();
+        }
+        let topic = topics
+            .iter()
+            .find(|topic| *topic.name == *topic_partition.topic);
+        let partition = topic.and_then(|topic| topic.partition(topic_partition.partition));
+        partition.map(|p| p.replicas.clone()).unwrap_or_default()
+    };
+    Ok(partitions.iter().map(|p| (p.clone(), of(p))).collect())
+}
+
+/// # Errors
+/// Fails if a partition's replication factor would change without `--replicas`.
+fn plan(
+    before: BTreeMap<TopicPartition, Vec<i32>>,
+    brokers: &[i32],
+    replicas: Option<usize>,
+) -> Result<Plan> {
+    if let Some(replicas) = replicas
+        && replicas > brokers.len()
+    {
+        bail!(
+            "--replicas {replicas} exceeds the {} brokers in --to",
+            brokers.len()
+        );
+    }
+    let mut plan = Plan::new();
+    for (turn, (topic_partition, from)) in before.into_iter().enumerate() {
+        let to = match replicas {
+            Some(replicas) => {
+                let from_turn = brokers.iter().cycle().skip(turn % brokers.len());
+                from_turn.take(replicas).copied().collect()
+            }
+            None if from.len() != brokers.len() => bail!(
+                "{topic_partition} has {} replicas, but --to names {} brokers; add --replicas {} to \
+                 change the replication factor",
+                from.len(),
+                brokers.len(),
+                brokers.len()
+            ),
+            None => brokers.to_vec(),
+        };
+        plan.insert(topic_partition, (from, to));
+    }
+    Ok(plan)
+}
+
+/// Waits until these partitions are reassigned, and returns those still in progress at the timeout.
+async fn wait(
+    admin: &Admin,
+    partitions: Vec<TopicPartition>,
+    limit: Duration,
+) -> Result<BTreeSet<TopicPartition>> {
+    let deadline = Instant::now() + limit;
+    let progress = ProgressLine::new();
+    loop {
+        let ongoing = admin.list_reassignments(Some(&partitions)).await?;
+        if ongoing.is_empty() || Instant::now() >= deadline {
+            return Ok(ongoing.into_iter().map(|m| m.partition).collect());
+        }
+        let done = partitions.len() - ongoing.len();
+        progress.show(&format!("moved: {done} of {} partitions", partitions.len()));
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn before(replicas: &[&[i32]]) -> BTreeMap<TopicPartition, Vec<i32>> {
+        let partitions = replicas.iter().enumerate();
+        partitions
+            .map(|(p, ids)| (TopicPartition::new("t", p as i32), ids.to_vec()))
+            .collect()
+    }
+
+    fn targets(plan: Plan) -> Vec<Vec<i32>> {
+        plan.into_values().map(|(_, to)| to).collect()
+    }
+
+    #[test]
+    fn replicas_are_assigned_round_robin() {
+        let of = before(&[&[1], &[1], &[1], &[1]]);
+        let spread = plan(of, &[5, 6, 7], Some(2)).unwrap();
+        let expected = [[5, 6], [6, 7], [7, 5], [5, 6]];
+        assert_eq!(targets(spread), expected);
+    }
+
+    #[test]
+    fn the_replication_factor_changes_only_on_request() {
+        let of = before(&[&[1, 2, 3]]);
+        let same = plan(of.clone(), &[4, 2, 3], None).unwrap();
+        assert_eq!(targets(same), [[4, 2, 3]]);
+        plan(of.clone(), &[4], None).unwrap_err();
+        plan(of.clone(), &[4], Some(2)).unwrap_err();
+        assert_eq!(targets(plan(of, &[4], Some(1)).unwrap()), [[4]]);
+    }
+}

@@ -1,0 +1,70 @@
+//! Parses durations and sizes in options. A plain number is in the option's own unit; a suffix
+//! selects another unit.
+
+use tidelog_values::units::plain_number;
+
+/// Parses a duration in seconds.
+///
+/// # Errors
+/// Fails if the text is not a whole number of seconds.
+pub fn seconds(text: &str) -> Result<u64, String> {
+    number(".seconds", text).map_err(|error| format!("{error}, such as 90 or 5m"))
+}
+
+/// Parses a duration of at least one second.
+///
+/// # Errors
+/// Fails if the text is not a positive whole number of seconds.
+pub fn positive_seconds(text: &str) -> Result<u64, String> {
+    match seconds(text)? {
+        0 => Err("must be at least 1".to_owned()),
+        seconds => Ok(seconds),
+    }
+}
+
+/// Parses a duration in milliseconds.
+///
+/// # Errors
+/// Fails if the text is not a whole number of milliseconds.
+pub fn milliseconds(text: &str) -> Result<u64, String> {
+    number(".ms", text).map_err(|error| format!("{error}, such as 500 or 5s"))
+}
+
+/// Parses the size of a generated record value.
+///
+/// # Errors
+/// Fails if the text is not a size from 1 to 999999 bytes.
+pub fn record_bytes(text: &str) -> Result<u32, String> {
+    let bytes = number(".bytes", text).map_err(|error| format!("{error}, such as 1024 or 1KiB"))?;
+    let bytes = u32::try_from(bytes)
+        .ok()
+        .filter(|bytes| (1..1_000_000).contains(bytes));
+    bytes.ok_or_else(|| "must be from 1 to 999999 bytes".to_owned())
+}
+
+/// `unit` is the suffix of setting names with the same unit, such as `.ms`.
+fn number(unit: &str, text: &str) -> Result<u64, String> {
+    let with_unit = plain_number(unit, text).ok().flatten();
+    let number = with_unit.or_else(|| text.parse().ok());
+    let number = number.and_then(|number| u64::try_from(number).ok());
+    number.ok_or_else(|| "must be a whole number or a number with a unit".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_may_have_a_unit() {
+        assert_eq!(seconds("90"), Ok(90));
+        assert_eq!(seconds("1h30m"), Ok(5_400));
+        assert_eq!(milliseconds("60000"), Ok(60_000));
+        assert_eq!(milliseconds("1.5s"), Ok(1_500));
+        assert_eq!(record_bytes("10kB"), Ok(10_000));
+        for wrong in ["", "soon", "-1", "1.5", "500ms"] {
+            assert!(seconds(wrong).unwrap_err().contains("5m"), "{wrong}");
+        }
+        record_bytes("1MB").unwrap_err();
+        positive_seconds("0s").unwrap_err();
+    }
+}

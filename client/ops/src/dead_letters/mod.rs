@@ -1,0 +1,218 @@
+//! Finds and redrives dead letters.
+//!
+//! [`scan`] reads them, [`record`] parses one, and [`plan`] decides how to redrive it. [`redrive`]
+//! performs the redrive, [`checkpoint`] records the progress, and [`report`] counts the results.
+
+mod checkpoint;
+mod plan;
+mod record;
+mod redrive;
+mod report;
+mod scan;
+
+pub use plan::Risk;
+pub use record::DeadLetter;
+pub use report::{Counts, Report, Row};
+pub use scan::{Chunk, DeadLetterFilter, OffsetRanges, Scan};
+
+use crate::boxed;
+use crate::reader::{ClientSettings, Reader};
+use checkpoint::Checkpoint;
+use plan::Planner;
+use redrive::Redriver;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tidelog_client::{Admin, TopicPartition};
+
+/// The consumer group whose committed offsets record which dead letters have been redriven.
+pub const CHECKPOINT_GROUP: &str = "tidelog-redrive";
+/// The retention of that group's offsets, which must outlive every dead letter regardless of how
+/// the group is used.
+const CHECKPOINT_RETENTION: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+/// The number of dead letters per checkpoint. After an interrupted run, the next run may redrive up
+/// to this many again.
+const LETTERS_PER_CHECKPOINT: usize = 500;
+
+/// A redrive failure.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Cluster(#[from] tidelog_client::Error),
+    /// The selection is interleaved with too many other dead letters to be checkpointed.
+    #[error(
+        "the selected dead letters are too scattered among others for group {CHECKPOINT_GROUP:?} to record \
+         the redrive progress"
+    )]
+    Scattered,
+    #[error(
+        "the redrive progress of {0} does not fit into the offset metadata of group {CHECKPOINT_GROUP:?}"
+    )]
+    CheckpointTooLarge(TopicPartition),
+}
+
+/// The selected dead letters of one topic that have not been redriven yet.
+pub struct DeadLetterSet {
+    admin: Admin,
+    clients: ClientSettings,
+    filter: DeadLetterFilter,
+    checkpoints: BTreeMap<TopicPartition, Checkpoint>,
+    ranges: OffsetRanges,
+    planner: Planner,
+}
+
+impl DeadLetterSet {
+    /// Determines the offset ranges to scan.
+    ///
+    /// # Errors
+    /// Fails if the topic does not exist or a request to the cluster fails.
+    #[boxed]
+    pub async fn find(
+        admin: &Admin,
+        clients: ClientSettings,
+        topic: &str,
+        filter: DeadLetterFilter,
+    ) -> Result<DeadLetterSet, Error> {
+        let mut checkpoints = load_checkpoints(admin, topic).await?;
+        Ok(DeadLetterSet {
+            ranges: filter.offset_ranges(admin, &mut checkpoints).await?,
+            admin: admin.clone(),
+            clients,
+            filter,
+            checkpoints,
+            planner: Planner::default(),
+        })
+    }
+
+    /// Also redrives the dead letters that would be skipped because of a [`Risk`].
+    pub fn force(&mut self, force: bool) {
+        self.planner.force = force;
+    }
+
+    /// Starts reading the dead letters.
+    ///
+    /// # Errors
+    /// Fails if no broker responds.
+    pub async fn scan(&self) -> Result<Scan<'_>, Error> {
+        let scan = Scan::begin(&self.clients, &self.filter, &self.ranges, &self.checkpoints);
+        Ok(scan.await?)
+    }
+
+    /// Counts the dead letters by redrive action, without changing anything. `on_progress` receives
+    /// the count so far.
+    ///
+    /// # Errors
+    /// [`Error::Scattered`], or a client error if the dead letters cannot be read.
+    #[boxed]
+    pub async fn plan(
+        &mut self,
+        on_progress: &mut (dyn FnMut(u64) + Send),
+    ) -> Result<Report, Error> {
+        let mut report = Report::default();
+        let mut checkpoints = self.checkpoints.clone();
+        let mut reader = Reader::new(&self.clients).await?;
+        let mut planner = std::mem::take(&mut self.planner);
+        let mut scan = self.scan().await?;
+        while let Some(chunk) = scan.next().await? {
+            let letters = chunk.letters.iter().map(|(_, letter)| letter);
+            let letters = letters.collect();
+            planner.load(&self.admin, &mut reader, letters).await?;
+            let checkpoints = record_ignored(&mut checkpoints, &chunk);
+            for (offset, letter) in &chunk.letters {
+                let action = planner.action(letter);
+                report.count(letter, action, planner.topic_for(letter));
+                if action.is_final() {
+                    checkpoints.insert(*offset..offset + 1);
+                }
+            }
+            on_progress(report.total());
+        }
+        drop(scan);
+        self.planner = planner;
+        if checkpoints
+            .values()
+            .any(|checkpoints| checkpoints.to_commit().is_none())
+        {
+            return Err(Error::Scattered);
+        }
+        Ok(report)
+    }
+
+    /// Redrives the records as determined by [`DeadLetterSet::plan`]. `on_progress` receives the count so
+    /// far. If a run is interrupted, the next one resumes from its checkpoint.
+    ///
+    /// # Errors
+    /// Fails if a record cannot be redriven; others may have been redriven.
+    #[boxed]
+    pub async fn redrive(
+        &self,
+        on_progress: &mut (dyn FnMut(u64) + Send),
+    ) -> Result<Report, Error> {
+        let mut report = Report::default();
+        let mut checkpoints = self.checkpoints.clone();
+        let mut redriver = Redriver::new(&self.admin, &self.clients, &self.planner).await?;
+        let mut scan = self.scan().await?;
+        while let Some(chunk) = scan.next().await? {
+            for batch in chunk.letters.chunks(LETTERS_PER_CHECKPOINT) {
+                let letters: Vec<&DeadLetter> = batch.iter().map(|(_, letter)| letter).collect();
+                let actions = redriver.redrive(&letters).await?;
+                let of_partition = record_ignored(&mut checkpoints, &chunk);
+                for ((offset, letter), action) in batch.iter().zip(actions) {
+                    report.count(letter, action, self.planner.topic_for(letter));
+                    if action.is_final() {
+                        of_partition.insert(*offset..offset + 1);
+                    }
+                }
+                commit(&self.admin, &chunk.topic_partition, &checkpoints).await?;
+                on_progress(report.total());
+            }
+        }
+        Ok(report)
+    }
+}
+
+/// Adds the chunk's ignorable offsets to its partition's checkpoint, and returns that checkpoint.
+fn record_ignored<'a>(
+    checkpoints: &'a mut BTreeMap<TopicPartition, Checkpoint>,
+    chunk: &Chunk,
+) -> &'a mut Checkpoint {
+    let checkpoints = checkpoints
+        .entry(chunk.topic_partition.clone())
+        .or_default();
+    for ignored in &chunk.ignored {
+        checkpoints.insert(ignored.clone());
+    }
+    checkpoints
+}
+
+/// Loads the checkpoint of each partition of the topic.
+async fn load_checkpoints(
+    admin: &Admin,
+    topic: &str,
+) -> Result<BTreeMap<TopicPartition, Checkpoint>, Error> {
+    let info = admin.describe_topic(topic).await?;
+    let committed = admin.group_offsets(CHECKPOINT_GROUP).await?;
+    let partitions = info.partitions.iter().map(|partition| {
+        let topic_partition = TopicPartition::new(topic, partition.index);
+        let checkpoints = committed
+            .get(&topic_partition)
+            .map(Checkpoint::read)
+            .unwrap_or_default();
+        (topic_partition, checkpoints)
+    });
+    Ok(partitions.collect())
+}
+
+async fn commit(
+    admin: &Admin,
+    topic_partition: &TopicPartition,
+    checkpoints: &BTreeMap<TopicPartition, Checkpoint>,
+) -> Result<(), Error> {
+    let committed = checkpoints
+        .get(topic_partition)
+        .and_then(Checkpoint::to_commit);
+    let committed = committed.ok_or_else(|| Error::CheckpointTooLarge(topic_partition.clone()))?;
+    let offsets = BTreeMap::from([(topic_partition.clone(), committed)]);
+    Ok(admin
+        .keep_group_offsets(CHECKPOINT_GROUP, &offsets, CHECKPOINT_RETENTION)
+        .await?)
+}

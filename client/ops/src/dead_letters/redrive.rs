@@ -1,0 +1,214 @@
+//! Redrives dead letters in batches.
+
+use super::plan::{Planner, RedriveAction};
+use super::record::{self, DeadLetter};
+use crate::reader::{ClientSettings, Reader};
+use std::collections::{BTreeMap, HashSet};
+use tidelog_client::{Admin, Producer, Record, Result, TopicPartition};
+
+/// The maximum record bytes per written batch, below the default size limit of topics.
+const BATCH_BYTES_MAX: usize = 256 << 10;
+
+pub struct Redriver<'a> {
+    admin: &'a Admin,
+    pub planner: &'a Planner,
+    reader: Reader,
+    producer: Producer,
+}
+
+impl<'a> Redriver<'a> {
+    /// # Errors
+    /// Fails if no broker responds.
+    pub async fn new(
+        admin: &'a Admin,
+        clients: &ClientSettings,
+        planner: &'a Planner,
+    ) -> Result<Redriver<'a>> {
+        Ok(Redriver {
+            reader: Reader::new(clients).await?,
+            producer: Producer::new(clients.client.clone(), clients.producer_config.clone())
+                .await?,
+            admin,
+            planner,
+        })
+    }
+
+    /// Redrives the dead letters and returns the action taken for each, in order. It differs from
+    /// the plan if the original was deleted in the meantime.
+    ///
+    /// # Errors
+    /// Fails if a record cannot be redriven; others may have been redriven.
+    pub async fn redrive(&mut self, letters: &[&DeadLetter]) -> Result<Vec<RedriveAction>> {
+        let lost = redeliver(self.admin, self.planner, letters).await?;
+        let actions = letters.iter().enumerate().map(|(index, letter)| {
+            if lost.contains(&index) {
+                self.planner.action_without_original(letter)
+            } else {
+                self.planner.action(letter)
+            }
+        });
+        let actions: Vec<RedriveAction> = actions.collect();
+        let with = |action| -> Vec<&DeadLetter> {
+            let actions = letters.iter().zip(&actions);
+            let actions = actions.filter(|(_, of)| **of == action);
+            actions.map(|(letter, _)| *letter).collect()
+        };
+        let (for_queues, for_all) = (
+            with(RedriveAction::CopyForQueue),
+            with(RedriveAction::CopyForAll),
+        );
+        copy_for_queues(self.admin, self.planner, &for_queues).await?;
+        let gone = self.copy_for_all(&for_all).await?;
+        let taken = letters
+            .iter()
+            .zip(actions)
+            .map(|(letter, action)| match action {
+                RedriveAction::CopyForAll if gone.contains(letter) => RedriveAction::Gone,
+                action => action,
+            });
+        Ok(taken.collect())
+    }
+
+    /// Produces each record again, from the original if its topic still has it, and otherwise from
+    /// the dead letter's copy. Returns the dead letters for which neither exists.
+    async fn copy_for_all<'l>(
+        &mut self,
+        letters: &[&'l DeadLetter],
+    ) -> Result<Vec<&'l DeadLetter>> {
+        let mut originals: BTreeMap<&TopicPartition, Vec<i64>> = BTreeMap::new();
+        for letter in letters
+            .iter()
+            .filter(|letter| self.planner.original_exists(letter))
+        {
+            originals
+                .entry(&letter.topic_partition)
+                .or_default()
+                .push(letter.offset);
+        }
+        let mut found = BTreeMap::new();
+        for (topic_partition, mut offsets) in originals {
+            offsets.sort_unstable();
+            for record in self.reader.at(topic_partition, offsets).await? {
+                found.insert(
+                    (topic_partition, record.offset),
+                    record::duplicate(&record, topic_partition),
+                );
+            }
+        }
+        let (mut gone, mut deliveries) = (Vec::new(), Vec::new());
+        for letter in letters {
+            let original = found.get(&(&letter.topic_partition, letter.offset));
+            let original = original
+                .filter(|_| self.planner.original_exists(letter))
+                .cloned();
+            let Some(mut record) = original.or_else(|| letter.copy.clone()) else {
+                gone.push(*letter);
+                continue;
+            };
+            let topic = self.planner.topic_for(letter);
+            // A retry topic or a recreated topic may have fewer partitions.
+            let keeps_partition = *topic == *letter.topic_partition.topic
+                && self.planner.has_partition(&letter.topic_partition);
+            record.partition = record.partition.filter(|_| keeps_partition);
+            record.topic = topic.into();
+            deliveries.push(self.producer.send(record).await?);
+        }
+        for delivery in deliveries {
+            delivery.await?;
+        }
+        Ok(gone)
+    }
+}
+
+/// Requests redelivery of the records that are still in their topics. Returns the indexes of those
+/// that turned out to be deleted.
+async fn redeliver(
+    admin: &Admin,
+    planner: &Planner,
+    letters: &[&DeadLetter],
+) -> Result<HashSet<usize>> {
+    let mut by_group: BTreeMap<&str, BTreeMap<TopicPartition, Vec<i64>>> = BTreeMap::new();
+    for letter in letters {
+        if let (RedriveAction::Redeliver, Some(group)) = (planner.action(letter), &letter.group) {
+            let by_partition = by_group.entry(group).or_default();
+            by_partition
+                .entry(letter.topic_partition.clone())
+                .or_default()
+                .push(letter.offset);
+        }
+    }
+    let mut lost = HashSet::new();
+    for (group, mut records) in by_group {
+        records
+            .values_mut()
+            .for_each(|offsets| offsets.sort_unstable());
+        let gone = admin.redeliver(group, &records).await?;
+        let is_gone = |letter: &DeadLetter| {
+            let gone = gone.get(&letter.topic_partition);
+            letter.group.as_deref() == Some(group)
+                && planner.action(letter) == RedriveAction::Redeliver
+                && gone.is_some_and(|gone| gone.contains(&letter.offset))
+        };
+        let each = letters.iter().enumerate();
+        lost.extend(
+            each.filter(|(_, letter)| is_gone(letter))
+                .map(|(index, _)| index),
+        );
+    }
+    Ok(lost)
+}
+
+async fn copy_for_queues(admin: &Admin, planner: &Planner, letters: &[&DeadLetter]) -> Result<()> {
+    let mut groups: BTreeMap<(&str, TopicPartition), Vec<Record>> = BTreeMap::new();
+    for letter in letters {
+        if let (Some(group), Some(copy)) = (&letter.group, &letter.copy)
+            && let Some(topic_partition) = planner.partition_for(letter)
+        {
+            let records = groups.entry((group.as_str(), topic_partition)).or_default();
+            records.push(copy.clone());
+        }
+    }
+    for ((group, topic_partition), records) in groups {
+        let split_into_batches: Vec<&[Record]> = split_into_batches(&records).collect();
+        for batch in split_into_batches {
+            admin
+                .write_for_share_group(group, &topic_partition, batch)
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+/// Splits records into runs that fit into a batch. An oversized record forms its own run.
+fn split_into_batches(records: &[Record]) -> impl Iterator<Item = &[Record]> {
+    let size = |record: &Record| {
+        let length = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
+        let headers = record.headers.iter();
+        let headers = headers.map(|header| header.key.len() + length(&header.value));
+        length(&record.key) + length(&record.value) + headers.sum::<usize>()
+    };
+    let mut bytes = 0;
+    records.chunk_by(move |before, after| {
+        bytes += size(before);
+        let fits = bytes + size(after) <= BATCH_BYTES_MAX;
+        if !fits {
+            bytes = 0;
+        }
+        fits
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_stay_within_the_size_limit() {
+        let records = [100, 200, 100, 300, 10].map(|kib| Record::new("t", vec![0; kib << 10]));
+        let lengths = split_into_batches(&records).map(<[Record]>::len);
+        assert_eq!(lengths.collect::<Vec<_>>(), [1, 1, 1, 1, 1]);
+        let records = [100, 100, 50, 100, 10].map(|kib| Record::new("t", vec![0; kib << 10]));
+        let lengths = split_into_batches(&records).map(<[Record]>::len);
+        assert_eq!(lengths.collect::<Vec<_>>(), [3, 2]);
+    }
+}

@@ -1,0 +1,97 @@
+//! Console errors, rendered as a page that explains the problem.
+
+use super::{Frame, encoded};
+use askama::Template;
+use axum::http::StatusCode;
+use axum::response::{Html, IntoResponse, Redirect, Response};
+use tidelog_client::{Error, ErrorCode};
+
+pub type Result<T, E = PageError> = std::result::Result<T, E>;
+
+/// Why a page cannot be shown.
+#[derive(Debug)]
+pub enum PageError {
+    /// The user must log in first. Holds the URL to return to.
+    NeedsLogin(String),
+    /// The browser must repeat the request for this URL, because it withholds the session cookie on
+    /// navigation from another site.
+    Again(String),
+    /// A resource that does not exist, such as `topic orders`.
+    NotFound(String),
+    /// The request is invalid or not allowed, with the reason.
+    Rejected(String),
+    /// The cluster returned an error or did not respond.
+    Cluster(Error),
+    Failed(String),
+}
+
+impl From<Error> for PageError {
+    fn from(error: Error) -> PageError {
+        PageError::Cluster(error)
+    }
+}
+
+#[derive(Template)]
+#[template(path = "trouble.html")]
+struct Page {
+    frame: Frame,
+    text: String,
+}
+
+/// A page that reloads a console URL from the console's own origin.
+#[derive(Template)]
+#[template(path = "again.html")]
+struct Again {
+    place: String,
+}
+
+impl PageError {
+    fn describe(self) -> (StatusCode, &'static str, String) {
+        match self {
+            PageError::NotFound(what) => {
+                let text = format!("There is no {what}, or you are not authorized to see it.");
+                (StatusCode::NOT_FOUND, "Not found", text)
+            }
+            PageError::Rejected(reason) => (StatusCode::FORBIDDEN, "Request rejected", reason),
+            PageError::Cluster(error) if error.code().is_some_and(is_authorization_error) => {
+                (StatusCode::FORBIDDEN, "Not authorized", error.to_string())
+            }
+            PageError::Cluster(error) => {
+                let text = error.to_string();
+                (StatusCode::BAD_GATEWAY, "Cluster request failed", text)
+            }
+            PageError::NeedsLogin(text) | PageError::Again(text) | PageError::Failed(text) => {
+                let status = StatusCode::INTERNAL_SERVER_ERROR;
+                (status, "Internal error", text)
+            }
+        }
+    }
+}
+
+fn is_authorization_error(code: ErrorCode) -> bool {
+    [
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+        ErrorCode::GROUP_AUTHORIZATION_FAILED,
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+    ]
+    .contains(&code)
+}
+
+impl IntoResponse for PageError {
+    fn into_response(self) -> Response {
+        if let PageError::NeedsLogin(place) = &self {
+            let login = format!("/ui/login?next={}", encoded(place));
+            return Redirect::to(&login).into_response();
+        }
+        if let PageError::Again(place) = self {
+            let page = Again { place };
+            return Html(page.render().unwrap_or_default()).into_response();
+        }
+        let (status, title, text) = self.describe();
+        let frame = Frame::anonymous(title);
+        let page = Page { frame, text };
+        let text = page.render().unwrap_or(page.text);
+        (status, Html(text)).into_response()
+    }
+}

@@ -1,0 +1,97 @@
+//! Lists ACLs: all, those of a user, or those that match a resource.
+
+use super::acl_form::AclRow;
+use super::{Tab, denied_page, find_acls, may_change};
+use crate::console::format;
+use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
+use askama::Template;
+use axum::Router;
+use axum::extract::Query;
+use axum::response::Response;
+use axum::routing::get;
+use serde::Deserialize;
+use std::sync::Arc;
+use tidelog_client::{AclBindingFilter, NameFilter};
+use tidelog_ops::acl::format::{RESOURCE_TYPES, user};
+
+const ROWS: usize = 50;
+
+pub fn routes() -> Router<Arc<Console>> {
+    Router::new().route("/ui/access/rules", get(list))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ListQuery {
+    user: String,
+    /// The resource type as a `tidelog acl` option name, such as `topic`.
+    kind: String,
+    /// Only ACLs that match this resource name.
+    name: String,
+    /// The page number, from 1.
+    page: Option<usize>,
+}
+
+impl ListQuery {
+    fn filter(&self) -> AclBindingFilter {
+        let mut filter = AclBindingFilter::default();
+        let user = user(self.user.trim());
+        filter.principal = (!user.is_empty()).then(|| format!("User:{user}"));
+        let kind = RESOURCE_TYPES
+            .iter()
+            .find(|(_, option, ..)| *option == self.kind);
+        filter.kind = kind.map(|(kind, ..)| *kind);
+        let name = self.name.trim();
+        if !name.is_empty() {
+            filter.names = NameFilter::Covers(name.to_owned());
+        }
+        filter
+    }
+}
+
+#[derive(Template)]
+#[template(path = "access_rules.html")]
+struct Page {
+    frame: Frame,
+    tab: Tab,
+    query: ListQuery,
+    is_filtered: bool,
+    /// The URL prefix for pagination links.
+    base: String,
+    rows: Vec<AclRow>,
+    authorization_enabled: bool,
+    found: usize,
+    page: usize,
+    pages: usize,
+    may_change: bool,
+}
+
+async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
+    if let Some(denied) = denied_page(&visit) {
+        return denied;
+    }
+    let filter = query.filter();
+    let found = find_acls(&*visit.admin().await?, &filter).await?;
+    let authorization_enabled = found.is_some();
+    let mut acls = found.unwrap_or_default();
+    acls.sort_by(|a, b| (&a.principal, a).cmp(&(&b.principal, b)));
+    let found = acls.len();
+    let pages = found.div_ceil(ROWS).max(1);
+    let page = query.page.unwrap_or(1).clamp(1, pages);
+    let rows = acls.iter().skip((page - 1) * ROWS).take(ROWS);
+    let [user, kind, name] = [&query.user, &query.kind, &query.name].map(|text| encoded(text));
+    let page = Page {
+        frame: visit.frame(Section::Access, "ACLs"),
+        tab: Tab::Acls,
+        is_filtered: filter != AclBindingFilter::default(),
+        base: format!("/ui/access/rules?user={user}&kind={kind}&name={name}&"),
+        query,
+        rows: rows.map(AclRow::of).collect(),
+        authorization_enabled,
+        found,
+        page,
+        pages,
+        may_change: may_change(&visit),
+    };
+    render(&visit, &page)
+}

@@ -1,0 +1,116 @@
+//! Creates an ACL after previewing its effect.
+
+use super::acl_form::{AclForm, Choice, choices};
+use super::{Tab, denied_page};
+use crate::console::{
+    Console, Frame, Notice, PageError, PageRequest, Result, Section, encoded, render,
+};
+use askama::Template;
+use axum::Router;
+use axum::extract::{Form, Query};
+use axum::response::Response;
+use axum::routing::get;
+use std::sync::Arc;
+use tidelog_client::{AclBinding, ResourceType};
+use tidelog_ops::acl::format::{plain_sentence, user};
+use tidelog_ops::acl::warnings;
+
+/// The number of matching topics shown as examples.
+const EXAMPLES: usize = 5;
+
+pub fn routes() -> Router<Arc<Console>> {
+    Router::new().route("/ui/access/rules/new", get(show_form).post(add))
+}
+
+/// The effect that an ACL would have.
+struct Preview {
+    sentence: String,
+    /// The number of existing topics that it matches.
+    topics: Option<usize>,
+    examples: Vec<String>,
+    warnings: Vec<String>,
+}
+
+#[derive(Template)]
+#[template(path = "access_new_rule.html")]
+struct Page {
+    frame: Frame,
+    tab: Tab,
+    choices: Vec<(String, Vec<Choice>)>,
+    form: AclForm,
+    preview: Option<Preview>,
+}
+
+async fn show_form(visit: PageRequest, Query(mut form): Query<AclForm>) -> Result<Response> {
+    if let Some(denied) = denied_page(&visit) {
+        return denied;
+    }
+    let mut frame = visit.frame(Section::Access, "New ACL");
+    let mut preview = None;
+    // Without an operation, the form has not been submitted yet.
+    if !form.permission.is_empty() {
+        match form.to_acl() {
+            Ok(acl) => {
+                preview = Some(build_preview(&visit, &acl).await?);
+                // Show the ACL in input syntax where possible.
+                form = input_form(&acl);
+            }
+            Err(text) => {
+                frame.notice = Some(Notice {
+                    is_success: false,
+                    text,
+                });
+            }
+        }
+    }
+    let page = Page {
+        frame,
+        tab: Tab::Acls,
+        choices: choices(),
+        form,
+        preview,
+    };
+    render(&visit, &page)
+}
+
+/// A rule as one types it, unless that would be another.
+fn input_form(acl: &AclBinding) -> AclForm {
+    let exact = AclForm::of(acl);
+    let input_form = AclForm {
+        names: tidelog_ops::acl::format::names(&acl.names),
+        kind: String::new(),
+        host: exact.host.replace('*', ""),
+        ..exact.clone()
+    };
+    if input_form.to_acl().as_ref() == Ok(acl) {
+        input_form
+    } else {
+        exact
+    }
+}
+
+async fn build_preview(visit: &PageRequest, acl: &AclBinding) -> Result<Preview> {
+    let mut preview = Preview {
+        sentence: plain_sentence(acl),
+        topics: None,
+        examples: Vec::new(),
+        warnings: warnings::for_addition(&*visit.admin().await?, std::slice::from_ref(acl)).await,
+    };
+    if acl.kind == ResourceType::Topic {
+        let topics = visit.console.broker.topics(&visit.user).into_iter();
+        let covered = topics.filter(|topic| acl.names.covers(&topic.name));
+        let covered: Vec<_> = covered.map(|topic| topic.name).collect();
+        preview.topics = Some(covered.len());
+        preview.examples = covered.into_iter().take(EXAMPLES).collect();
+    }
+    Ok(preview)
+}
+
+async fn add(visit: PageRequest, Form(form): Form<AclForm>) -> Result<Response> {
+    let acl = form.to_acl().map_err(PageError::Rejected)?;
+    let admin = visit.admin().await?;
+    admin.create_acls(std::slice::from_ref(&acl)).await?;
+    let url = format!("/ui/access/rules?user={}", encoded(user(&acl.principal)));
+    let text = format!("Added: {}.", plain_sentence(&acl));
+    Ok(visit.redirect_success(&url, text))
+}

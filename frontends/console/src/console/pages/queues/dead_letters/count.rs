@@ -1,0 +1,49 @@
+//! Counts the dead letters that a queue's tab lists: those that were not redriven.
+
+use super::filter::matcher;
+use crate::console::PageRequest;
+use crate::console::format::at_least;
+use crate::console::pages::queues::client_configs;
+use crate::console::pages::queues::counts::UNKNOWN;
+use tidelog_ops::dead_letters::{DeadLetterFilter, DeadLetterSet, Error};
+use tidelog_ops::queue::dead_letter_topic;
+use tokio::time::{Instant, timeout_at};
+
+/// Counting reads the dead letters, so it stops here.
+const COUNT_MAX: u64 = 1_000;
+
+/// The count as text: a lower bound if there are too many, or time runs out.
+pub async fn pending(visit: &PageRequest, queue: &str, deadline: Instant) -> String {
+    let mut count = 0;
+    match timeout_at(deadline, scan(visit, queue, &mut count)).await {
+        Ok(Some(is_complete)) => at_least(count, !is_complete),
+        _ if count > 0 => at_least(count, true),
+        _ => UNKNOWN.to_owned(),
+    }
+}
+
+/// Returns whether all dead letters were read; `None` after an error.
+async fn scan(visit: &PageRequest, queue: &str, count: &mut usize) -> Option<bool> {
+    let admin = visit.admin().await.ok()?;
+    let Some(topic) = dead_letter_topic(&admin, queue).await.ok()? else {
+        return Some(true);
+    };
+    let is_of_queue = matcher(Some(queue.to_owned()), "");
+    let filter = DeadLetterFilter {
+        predicate: Box::new(move |_, _, dead_letter| is_of_queue(dead_letter)),
+        since: None,
+        until: None,
+        within: None,
+        max: Some(COUNT_MAX),
+    };
+    let dead_letters =
+        match DeadLetterSet::find(&admin, client_configs(visit), &topic, filter).await {
+            Err(Error::Cluster(tidelog_client::Error::UnknownTopic { .. })) => return Some(true),
+            found => found.ok()?,
+        };
+    let mut scan = dead_letters.scan().await.ok()?;
+    while let Some(portion) = scan.next().await.ok()? {
+        *count += portion.letters.len();
+    }
+    Some(scan.resume_position().is_none())
+}

@@ -1,0 +1,185 @@
+//! Redrives dead letters after previewing their number and outcome.
+
+use super::filter::{REDRIVE_MAX, Selection};
+use super::{Source, error_message};
+use crate::console::format::{count, counted};
+use crate::console::pages::queues::{QueueHeader, Tab, client_configs};
+use crate::console::{Console, Frame, PageError, PageRequest, Result, render};
+use askama::Template;
+use axum::Router;
+use axum::extract::{Form, Path, Query};
+use axum::response::Response;
+use axum::routing::get;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tidelog_client::Admin;
+use tidelog_ops::dead_letters::{DeadLetterSet, Error, Report};
+
+pub fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .route(
+            "/ui/queues/{queue}/letters/back",
+            get(preview_queue).post(redrive_queue),
+        )
+        .route(
+            "/ui/topics/{topic}/letters/back",
+            get(preview_topic).post(redrive_topic),
+        )
+}
+
+/// The fields of a form; some may repeat.
+type FormFields = Vec<(String, String)>;
+
+#[derive(Template)]
+#[template(path = "letters_back.html")]
+struct Page {
+    frame: Frame,
+    source: Source,
+    /// Resubmitted with the confirmation.
+    fields: FormFields,
+    report: Report,
+}
+
+impl Page {
+    fn is_forced(&self) -> bool {
+        Selection::read(&self.fields).force
+    }
+
+    fn names(&self, topics: &BTreeSet<String>) -> String {
+        let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
+        topics.join(", ")
+    }
+}
+
+async fn queue_source(visit: &PageRequest, name: &str) -> Result<Source> {
+    let queue = QueueHeader::of(visit, name, Tab::DeadLetters).await?;
+    Source::of_queue(visit, &queue).await
+}
+
+async fn preview_queue(
+    visit: PageRequest,
+    Path(name): Path<String>,
+    Query(fields): Query<FormFields>,
+) -> Result<Response> {
+    let source = queue_source(&visit, &name).await?;
+    preview(visit, source, fields).await
+}
+
+async fn preview_topic(
+    visit: PageRequest,
+    Path(name): Path<String>,
+    Query(fields): Query<FormFields>,
+) -> Result<Response> {
+    preview(visit, Source::of_topic(&name), fields).await
+}
+
+async fn redrive_queue(
+    visit: PageRequest,
+    Path(name): Path<String>,
+    Form(fields): Form<FormFields>,
+) -> Result<Response> {
+    let source = queue_source(&visit, &name).await?;
+    redrive(visit, source, &fields).await
+}
+
+async fn redrive_topic(
+    visit: PageRequest,
+    Path(name): Path<String>,
+    Form(fields): Form<FormFields>,
+) -> Result<Response> {
+    redrive(visit, Source::of_topic(&name), &fields).await
+}
+
+async fn preview(visit: PageRequest, source: Source, fields: FormFields) -> Result<Response> {
+    let selection = Selection::read(&fields);
+    if selection.is_empty() {
+        return Ok(visit.redirect_failure(&source.url, "Select at least one dead letter."));
+    }
+    let admin = visit.admin().await?;
+    let planned = match find(&visit, &admin, (&source, &selection)).await {
+        Ok(mut dead_letters) => dead_letters.plan(&mut |_| ()).await,
+        Err(error) => Err(error),
+    };
+    let report = match planned {
+        Ok(report) => report,
+        Err(error) => return Ok(visit.redirect_failure(&source.url, error_message(&error))),
+    };
+    let page = Page {
+        frame: visit.frame(source.section(), "Redrive dead letters"),
+        source,
+        fields,
+        report,
+    };
+    render(&visit, &page)
+}
+
+async fn redrive(visit: PageRequest, source: Source, fields: &FormFields) -> Result<Response> {
+    let selection = Selection::read(fields);
+    if selection.is_empty() {
+        return Ok(visit.redirect_failure(&source.url, "Select at least one dead letter."));
+    }
+    let admin = visit.admin().await?;
+    let found = find(&visit, &admin, (&source, &selection)).await;
+    // Run in a separate task, so that a disconnecting browser does not cancel the redrive halfway.
+    let task = tokio::spawn(async move {
+        let mut dead_letters = found?;
+        dead_letters.plan(&mut |_| ()).await?;
+        dead_letters.redrive(&mut |_| ()).await
+    });
+    let result = task
+        .await
+        .map_err(|error| PageError::Failed(error.to_string()))?;
+    Ok(match result {
+        Ok(report) => visit.redirect_success(&source.url, summary(&report)),
+        Err(error) => {
+            let text = format!(
+                "Not all dead letters were redriven: {}",
+                error_message(&error)
+            );
+            visit.redirect_failure(&source.url, text)
+        }
+    })
+}
+
+async fn find(
+    visit: &PageRequest,
+    admin: &Admin,
+    (source, selection): (&Source, &Selection),
+) -> Result<DeadLetterSet, Error> {
+    let topic = source.topic.as_deref().unwrap_or_default();
+    let choice = selection.to_filter(source.queue.clone(), topic);
+    let mut dead_letters = DeadLetterSet::find(admin, client_configs(visit), topic, choice).await?;
+    dead_letters.force(selection.force);
+    Ok(dead_letters)
+}
+
+/// Whether the redrive stops at its limit.
+fn is_capped(report: &Report) -> bool {
+    let left: u64 = report
+        .skipped
+        .values()
+        .chain(report.deferred.values())
+        .sum();
+    report.total() + left >= REDRIVE_MAX
+}
+
+fn summary(report: &Report) -> String {
+    let redriven = report.redriven();
+    let gone = report.total() - redriven;
+    let mut text = format!("Redrove {}.", counted(redriven, "record"));
+    if gone > 0 {
+        text += &format!(" {} had no copy left.", count(gone));
+    }
+    let left: u64 = report
+        .skipped
+        .values()
+        .chain(report.deferred.values())
+        .sum();
+    if is_capped(report) {
+        text += " More may remain.";
+    }
+    if left > 0 {
+        text += &format!(" Skipped {}.", counted(left, "dead letter"));
+    }
+    text
+}

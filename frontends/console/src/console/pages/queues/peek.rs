@@ -1,0 +1,77 @@
+//! The records that a queue will deliver next. Viewing them does not consume them.
+
+use super::{QueueHeader, Tab, client_configs};
+use crate::console::format::counted;
+use crate::console::records::render::{Form, Part, Rendered, short};
+use crate::console::time::Moment;
+use crate::console::{Console, Frame, PageRequest, Result, Section, render};
+use askama::Template;
+use axum::Router;
+use axum::extract::Path;
+use axum::response::Response;
+use axum::routing::get;
+use std::sync::Arc;
+use tidelog_client::{ConsumerRecord, Error};
+use tidelog_ops::peek;
+use tidelog_ops::queue::QueueDescription;
+use tidelog_ops::reader::Reader;
+
+const ROWS: usize = 50;
+
+pub fn routes() -> Router<Arc<Console>> {
+    Router::new().route("/ui/queues/{queue}/next", get(show))
+}
+
+struct Row {
+    record: ConsumerRecord,
+    written: Moment,
+    key: Option<Rendered>,
+    value: Option<Rendered>,
+}
+
+impl From<ConsumerRecord> for Row {
+    fn from(record: ConsumerRecord) -> Row {
+        let key = record.key.as_ref();
+        let value = record.value.as_ref();
+        Row {
+            written: Moment::of_ms(record.timestamp_ms),
+            key: key.map(|key| short(key, Part::Key, Form::Auto)),
+            value: value.map(|value| short(value, Part::Value, Form::Auto)),
+            record,
+        }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "queue_next.html")]
+struct Page {
+    frame: Frame,
+    queue: QueueHeader,
+    rows: Vec<Row>,
+    /// Whether the brokers report which records are in flight.
+    is_exact: bool,
+    /// Partitions whose leaders did not respond.
+    unreachable: usize,
+}
+
+async fn show(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    let queue = QueueHeader::of(&visit, &name, Tab::Next).await?;
+    let admin = visit.admin().await?;
+    let state = QueueDescription::of(&admin, queue.description.clone()).await?;
+    let mut reader = Reader::new(&client_configs(&visit)).await?;
+    let mut rows: Vec<Row> = Vec::new();
+    let keep = |records: Vec<ConsumerRecord>| {
+        rows.extend(records.into_iter().map(Row::from));
+        Ok::<(), Error>(())
+    };
+    peek::for_each_partition(&admin, &mut reader, &state, ROWS, keep).await?;
+    let mut started = state.partitions.values().filter(|one| one.start.is_some());
+    let page = Page {
+        frame: visit.frame(Section::Queues, &name),
+        queue,
+        is_exact: started.all(|one| one.queue.is_some()),
+        unreachable: state.partition_errors.len(),
+        rows,
+    };
+    render(&visit, &page)
+}

@@ -1,0 +1,218 @@
+//! A message as entered in the produce form, where every field is text.
+
+use bytes::Bytes;
+use serde::Deserialize;
+use std::fmt::Write as _;
+use tidelog_client::{ConsumerRecord, Header};
+
+/// The encoding of a field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    #[default]
+    Text,
+    /// Bytes as two hexadecimal digits each.
+    Hex,
+    /// Null, as opposed to empty text.
+    None,
+}
+
+/// The suffix of a header name whose value is in hex.
+const HEX_SUFFIX: &str = " (hex)";
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
+#[serde(default)]
+pub struct ProduceForm {
+    pub partition: String,
+    pub key_kind: Kind,
+    pub key: String,
+    pub value_kind: Kind,
+    pub value: String,
+    /// One per line: `NAME: VALUE`, `NAME (hex): 00ff`, or just `NAME` for a null value.
+    pub headers: String,
+}
+
+impl ProduceForm {
+    /// The form that resends a record. A record with a key is partitioned by that key.
+    pub fn of(record: &ConsumerRecord) -> ProduceForm {
+        let (key_kind, key) = encode_field(record.key.as_ref());
+        let (value_kind, value) = encode_field(record.value.as_ref());
+        let headers = record.headers.iter().map(|header| {
+            let value = header.value.as_ref();
+            match encode_field(value) {
+                (Kind::None, _) => header.key.clone(),
+                (Kind::Text, text) if !text.contains('\n') && text.trim() == text => {
+                    format!("{}: {text}", header.key)
+                }
+                _ => {
+                    let value = value.map_or_else(String::new, |value| hex(value));
+                    format!("{}{HEX_SUFFIX}: {value}", header.key)
+                }
+            }
+        });
+        let headers: Vec<String> = headers.collect();
+        ProduceForm {
+            partition: match record.key {
+                Some(_) => String::new(),
+                None => record.partition.to_string(),
+            },
+            key_kind,
+            key,
+            value_kind,
+            value,
+            headers: headers.join("\n"),
+        }
+    }
+
+    /// # Errors
+    /// Fails if the key is marked as hex but is not valid hex.
+    pub fn key(&self) -> Result<Option<Bytes>, String> {
+        match (self.key_kind, self.key.is_empty()) {
+            // An empty field means a null key, not an empty one.
+            (Kind::Text, true) => Ok(None),
+            (kind, _) => read(kind, &self.key, "the key"),
+        }
+    }
+
+    /// # Errors
+    /// Fails if the value is marked as hex but is not valid hex.
+    pub fn value(&self) -> Result<Option<Bytes>, String> {
+        read(self.value_kind, &self.value, "the value")
+    }
+
+    /// # Errors
+    /// Fails if a line has no name, or a value marked as hex is not valid hex.
+    pub fn headers(&self) -> Result<Vec<Header>, String> {
+        let lines = self.headers.lines().filter(|line| !line.trim().is_empty());
+        let headers = lines.map(|line| {
+            let (name, value) = match line.split_once(':') {
+                Some((name, value)) => (name.trim(), Some(value.trim())),
+                None => (line.trim(), None),
+            };
+            let (name, kind) = match (name.strip_suffix(HEX_SUFFIX), value) {
+                (_, None) => (name, Kind::None),
+                (Some(name), _) => (name, Kind::Hex),
+                (None, _) => (name, Kind::Text),
+            };
+            if name.is_empty() {
+                return Err(format!("the header “{line}” has no name: use NAME: VALUE"));
+            }
+            let value = read(
+                kind,
+                value.unwrap_or_default(),
+                &format!("the header {name}"),
+            )?;
+            Ok(Header {
+                key: name.to_owned(),
+                value,
+            })
+        });
+        headers.collect()
+    }
+}
+
+/// Encodes bytes for a form field. Hex is used where browsers would alter line endings or drop
+/// non-text bytes.
+fn encode_field(bytes: Option<&Bytes>) -> (Kind, String) {
+    let Some(bytes) = bytes else {
+        return (Kind::None, String::new());
+    };
+    let is_safe = |text: &&str| !text.contains(|c: char| c.is_control() && c != '\t' && c != '\n');
+    match std::str::from_utf8(bytes).ok().filter(is_safe) {
+        Some(text) => (Kind::Text, text.to_owned()),
+        None => (Kind::Hex, hex(bytes)),
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}
+
+fn read(kind: Kind, text: &str, field: &str) -> Result<Option<Bytes>, String> {
+    match kind {
+        Kind::None => Ok(None),
+        // Browsers send each line break as CRLF.
+        Kind::Text => Ok(Some(text.replace("\r\n", "\n").into())),
+        Kind::Hex => {
+            let wrong = || format!("{field} is not valid hex: use two digits (0-9, a-f) per byte");
+            let digits = text.chars().filter(|c| !c.is_whitespace());
+            let digits = digits.map(|digit| digit.to_digit(16).ok_or_else(wrong));
+            let digits: Vec<u32> = digits.collect::<Result<_, _>>()?;
+            let pairs = digits.chunks(2).map(|pair| match *pair {
+                [high, low] => Ok((high << 4 | low) as u8),
+                _ => Err(wrong()),
+            });
+            let bytes: Vec<u8> = pairs.collect::<Result<_, _>>()?;
+            Ok(Some(bytes.into()))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn header(key: &str, value: Option<&'static [u8]>) -> Header {
+        Header {
+            key: key.to_owned(),
+            value: value.map(Bytes::from_static),
+        }
+    }
+
+    #[test]
+    fn a_message_round_trips_through_the_form() {
+        let record = |key: Option<&'static [u8]>, value: Option<&'static [u8]>| ConsumerRecord {
+            topic: "t".into(),
+            partition: 3,
+            offset: 0,
+            timestamp_ms: 0,
+            key: key.map(Bytes::from_static),
+            value: value.map(Bytes::from_static),
+            headers: vec![
+                header("source", Some(b"shop: 17")),
+                header("trace", Some(b"\x00\xff")),
+                header("lines", Some(b"a\nb")),
+                header("blank", Some(b" ")),
+                header("empty", Some(b"")),
+                header("null", None),
+            ],
+        };
+        for record in [
+            record(Some(b"k"), Some(b"{\n\t\"a\": 1\n}")),
+            record(Some(b"\0\0\0\x07"), Some(b"a\r\nb")),
+            record(None, None),
+            record(None, Some(b"")),
+        ] {
+            let mut form = ProduceForm::of(&record);
+            // As a browser sends it.
+            form.value = form.value.replace('\n', "\r\n");
+            form.headers = form.headers.replace('\n', "\r\n");
+            assert_eq!(form.key(), Ok(record.key.clone()));
+            assert_eq!(form.value(), Ok(record.value.clone()));
+            assert_eq!(form.headers(), Ok(record.headers.clone()));
+            assert_eq!(form.partition.is_empty(), record.key.is_some());
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_invalid_field() {
+        let form = ProduceForm {
+            value_kind: Kind::Hex,
+            value: "0 1 2".to_owned(),
+            headers: ": x".to_owned(),
+            ..ProduceForm::default()
+        };
+        assert!(
+            form.value()
+                .is_err_and(|text| text.starts_with("the value"))
+        );
+        assert!(
+            form.headers()
+                .is_err_and(|text| text.contains("NAME: VALUE"))
+        );
+        assert_eq!(form.key(), Ok(None));
+    }
+}

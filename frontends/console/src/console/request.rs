@@ -1,0 +1,181 @@
+//! A page request: the user, and access to the cluster on that user's behalf.
+
+use super::csrf::is_cross_site;
+use super::{Console, Frame, PageError, Section, assets, cookie};
+use crate::{BrokerHandle, Caller, User};
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::fmt;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tidelog_client::{Admin, ByteStream, ClientConfig, Connector, Operation, ResourceType};
+
+/// A topic that no broker knows after this time is treated as nonexistent.
+const UNKNOWN_TOPIC_TIMEOUT: Duration = Duration::from_millis(300);
+/// The longest that a user should wait for a page.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A page request. If login is required, extracting one fails until the user has logged in.
+pub struct PageRequest {
+    pub console: Arc<Console>,
+    pub user: User,
+    /// The session secret, if the user is logged in.
+    pub secret: Option<String>,
+    pub accepts_gzip: bool,
+    /// Whether the connection is confidential enough to send a password.
+    pub is_private: bool,
+    /// Path and query of the page.
+    pub url: String,
+}
+
+impl PageRequest {
+    /// An admin client with this user's permissions.
+    ///
+    /// # Errors
+    /// Fails if no broker responds.
+    pub async fn admin(&self) -> super::Result<Arc<Admin>> {
+        self.console.admins.of(self).await
+    }
+
+    /// The configuration for producers and consumers that act on behalf of this user.
+    #[must_use]
+    pub fn client(&self) -> ClientConfig {
+        let broker = self.console.broker.clone();
+        let connector = LoopbackConnector {
+            broker,
+            user: self.user.clone(),
+        };
+        ClientConfig::new(&self.console.broker.address())
+            .with_client_id("tidelog-console")
+            .with_call_timeout(CALL_TIMEOUT)
+            .with_unknown_topic_timeout(UNKNOWN_TOPIC_TIMEOUT)
+            .with_connector(Arc::new(connector))
+    }
+
+    /// Whether this user is authorized for an operation, to decide whether to show its button.
+    #[must_use]
+    pub fn may(&self, operation: Operation, resource: (ResourceType, &str)) -> bool {
+        self.console
+            .broker
+            .is_authorized(&self.user, operation, resource)
+    }
+
+    /// The layout data that all pages share.
+    #[must_use]
+    pub fn frame(&self, section: Section, title: impl Into<String>) -> Frame {
+        Frame {
+            title: title.into(),
+            section,
+            user: self.secret.is_some().then(|| self.user.name.clone()),
+            may_log_in: self.secret.is_none() && self.console.broker.has_users(),
+            notice: self.console.flash.take(&self.url),
+            version: &assets::VERSION,
+        }
+    }
+}
+
+impl FromRequestParts<Arc<Console>> for PageRequest {
+    type Rejection = PageError;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        console: &Arc<Console>,
+    ) -> Result<PageRequest, PageError> {
+        let caller = parts.extensions.get::<Caller>();
+        let address = caller.map_or(([127, 0, 0, 1], 0).into(), |caller| caller.address);
+        let url = parts.uri.path_and_query();
+        let url = url.map_or("/ui/", |url| url.as_str());
+        let (secret, name) = logged_in(console, &parts.headers).unzip();
+        let name = match name {
+            Some(name) => name,
+            None if console.broker.needs_login(address.ip()) => {
+                return Err(match parts.method {
+                    Method::GET if is_cross_site(&parts.headers) => {
+                        PageError::Again(url.to_owned())
+                    }
+                    Method::GET => PageError::NeedsLogin(url.to_owned()),
+                    // A form submission is not replayed after login.
+                    _ => PageError::NeedsLogin(String::new()),
+                });
+            }
+            None => console.broker.anonymous_user(),
+        };
+        Ok(PageRequest {
+            console: console.clone(),
+            user: User { name, address },
+            secret,
+            is_private: caller.is_none_or(Caller::is_private),
+            accepts_gzip: assets::accepts_gzip(&parts.headers),
+            url: url.to_owned(),
+        })
+    }
+}
+
+/// The secret and user name of the session named by the request's cookies.
+pub fn logged_in(console: &Console, headers: &HeaderMap) -> Option<(String, String)> {
+    let credentials = |name: &str| console.broker.credentials(name);
+    let mut secrets = cookie::secrets(headers).into_iter();
+    secrets.find_map(|secret| {
+        let name = console.sessions.find(secret, credentials)?;
+        Some((secret.to_owned(), name))
+    })
+}
+
+/// Connects to brokers through the cluster's internal channels, on behalf of a user.
+struct LoopbackConnector {
+    broker: Arc<dyn BrokerHandle>,
+    user: User,
+}
+
+impl fmt::Debug for LoopbackConnector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "loopback for {}", self.user.name)
+    }
+}
+
+impl Connector for LoopbackConnector {
+    fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn ByteStream>>> {
+        let stream = self.broker.connect(&self.user, address);
+        async { Ok(Box::new(stream?) as Box<dyn ByteStream>) }.boxed()
+    }
+}
+
+/// A cache of admin clients for recent users, whose metadata is already loaded.
+#[derive(Default)]
+pub struct AdminCache(Mutex<HashMap<CacheKey, CacheEntry>>);
+
+/// The user name and address.
+type CacheKey = (String, SocketAddr);
+/// The client and the time of its last use.
+type CacheEntry = (Arc<Admin>, Instant);
+
+impl AdminCache {
+    const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+    const MAX_CLIENTS: usize = 100;
+
+    async fn of(&self, request: &PageRequest) -> super::Result<Arc<Admin>> {
+        // ACLs match on the host, not the port.
+        let key = (
+            request.user.name.clone(),
+            SocketAddr::new(request.user.address.ip(), 0),
+        );
+        if let Some((admin, used)) = self.0.lock().get_mut(&key) {
+            *used = Instant::now();
+            return Ok(admin.clone());
+        }
+        let admin = Arc::new(Admin::new(request.client()).await?);
+        let mut admins = self.0.lock();
+        admins.retain(|_, (_, used)| used.elapsed() < AdminCache::IDLE_TIMEOUT);
+        if admins.len() < AdminCache::MAX_CLIENTS {
+            admins.insert(key, (admin.clone(), Instant::now()));
+        }
+        Ok(admin)
+    }
+}

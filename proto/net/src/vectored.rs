@@ -1,0 +1,182 @@
+//! Vectored writes of responses whose slices may be in files.
+
+use crate::WriteHalf;
+use std::io::{self, IoSlice};
+use std::ops::Deref;
+use std::os::fd::BorrowedFd;
+use tokio::io::{AsyncWriteExt, Interest};
+use tokio::net::TcpStream;
+
+/// Maximum number of slices in one vectored write.
+const SLICES_MAX: usize = 1024;
+/// Maximum number of bytes that TLS encrypts in one write.
+const TLS_BYTES_MAX: usize = 64 * 1024;
+/// Smaller file slices are copied together with their neighbours, which is cheaper than a separate
+/// system call.
+const SEND_FILE_BYTES_MIN: usize = 16 * 1024;
+
+/// Bytes to send. They may be mapped from a file, which then allows `sendfile`.
+pub trait SendBuffer: Deref<Target = [u8]> {
+    /// The file that holds the bytes, and their position in it.
+    fn file_position(&self) -> Option<(BorrowedFd<'_>, u64)>;
+
+    /// Drops the first `count` bytes.
+    fn advance(&mut self, count: usize);
+}
+
+impl WriteHalf {
+    /// Writes all slices with as few system calls as possible. On plain TCP, slices that are in a
+    /// file are sent with `sendfile`. TLS encrypts each slice from memory.
+    ///
+    /// # Errors
+    /// Returns the connection's error. Part of the data may have been sent.
+    pub async fn write_slices(&mut self, mut pieces: Vec<impl SendBuffer>) -> io::Result<()> {
+        let mut first = 0;
+        while first < pieces.len() {
+            let mut written = match (&pieces[first], &mut *self) {
+                (piece, WriteHalf::Tcp(write)) if is_sent_from_file(piece) => {
+                    send_file(write.as_ref(), piece).await?
+                }
+                (_, WriteHalf::Tcp(write)) => {
+                    let in_memory = pieces[first..]
+                        .iter()
+                        .take_while(|&p| !is_sent_from_file(p));
+                    let slices: Vec<IoSlice<'_>> = in_memory
+                        .take(SLICES_MAX)
+                        .map(|p| IoSlice::new(p))
+                        .collect();
+                    write.write_vectored(&slices).await?
+                }
+                (_, WriteHalf::Tls(write)) => {
+                    let mut bytes = 0;
+                    let fit = pieces[first..].iter().take(SLICES_MAX).take_while(|piece| {
+                        let fits = bytes < TLS_BYTES_MAX;
+                        bytes += piece.len();
+                        fits
+                    });
+                    let slices: Vec<IoSlice<'_>> = fit.map(|p| IoSlice::new(p)).collect();
+                    write.write_vectored(&slices).await?
+                }
+                (piece, WriteHalf::Simulated(write)) => write.write(piece).await?,
+            };
+            if written == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            while first < pieces.len() && written >= pieces[first].len() {
+                written -= pieces[first].len();
+                first += 1;
+            }
+            if written > 0 {
+                pieces[first].advance(written);
+            }
+        }
+        match self {
+            // TLS may buffer encrypted data until it is flushed.
+            WriteHalf::Tls(write) => write.flush().await,
+            _ => Ok(()),
+        }
+    }
+}
+
+fn is_sent_from_file(piece: &impl SendBuffer) -> bool {
+    piece.len() >= SEND_FILE_BYTES_MIN && piece.file_position().is_some()
+}
+
+/// Sends as much as the socket accepts, without copying it through this process. Returns the number
+/// of bytes sent.
+async fn send_file(socket: &TcpStream, piece: &impl SendBuffer) -> io::Result<usize> {
+    let Some((file, position)) = piece.file_position() else {
+        return Ok(0);
+    };
+    let send = || {
+        let mut at = position;
+        let sent = rustix::fs::sendfile(socket, file, Some(&mut at), piece.len())?;
+        Ok(sent)
+    };
+    socket.async_io(Interest::WRITABLE, send).await
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use std::fs::File;
+    use std::io::Write as _;
+    use std::os::fd::AsFd;
+    use std::sync::Arc;
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpSocket;
+
+    #[derive(Clone)]
+    pub struct TestBuffer(Bytes, Option<(Arc<File>, u64)>);
+
+    impl TestBuffer {
+        pub fn repeat(byte: u8, count: usize) -> TestBuffer {
+            TestBuffer(Bytes::from(vec![byte; count]), None)
+        }
+
+        pub fn concat(buffers: &[TestBuffer]) -> Vec<u8> {
+            buffers.iter().flat_map(|buffer| buffer.to_vec()).collect()
+        }
+    }
+
+    impl Deref for TestBuffer {
+        type Target = [u8];
+
+        fn deref(&self) -> &[u8] {
+            &self.0
+        }
+    }
+
+    impl SendBuffer for TestBuffer {
+        fn file_position(&self) -> Option<(BorrowedFd<'_>, u64)> {
+            let (file, position) = self.1.as_ref()?;
+            Some((file.as_fd(), *position))
+        }
+
+        fn advance(&mut self, count: usize) {
+            self.0 = self.0.slice(count..);
+            if let Some((_, position)) = &mut self.1 {
+                *position += count as u64;
+            }
+        }
+    }
+
+    /// Includes partial writes.
+    #[tokio::test]
+    async fn file_and_memory_slices_arrive_in_order() {
+        let mut file = tempfile::tempfile().expect("a file");
+        let content: Vec<u8> = (0..300_000_u32).flat_map(u32::to_le_bytes).collect();
+        file.write_all(&content).expect("written");
+        let bytes = Bytes::from(content).slice(1_000..);
+        let from_file = TestBuffer(bytes, Some((Arc::new(file), 1_000)));
+        let mut part = from_file.clone();
+        part.advance(from_file.len() - 100);
+        let memory = TestBuffer::repeat;
+        let pieces = vec![
+            memory(1, 10),
+            from_file.clone(),
+            memory(2, 3),
+            memory(3, 3 << 20),
+            from_file,
+            part,
+        ];
+        let expected = TestBuffer::concat(&pieces);
+        // The send buffer is much smaller than the data.
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.set_send_buffer_size(32 * 1024).expect("set");
+        socket.bind(([127, 0, 0, 1], 0).into()).expect("bound");
+        let listener = socket.listen(1).expect("listens");
+        let address = listener.local_addr().expect("an address");
+        let sender = tokio::spawn(async move {
+            let (socket, _) = listener.accept().await.expect("accepted");
+            let (_read, write) = socket.into_split();
+            WriteHalf::Tcp(write).write_slices(pieces).await
+        });
+        let mut socket = TcpStream::connect(address).await.expect("connected");
+        let mut got = Vec::new();
+        socket.read_to_end(&mut got).await.expect("read");
+        sender.await.expect("ended").expect("written");
+        assert!(got == expected, "{} of {} bytes", got.len(), expected.len());
+    }
+}

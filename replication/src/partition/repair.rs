@@ -1,0 +1,75 @@
+//! Repairs corrupt records with data from another replica.
+
+use crate::boxed;
+use crate::catch_up::{RangeCopy, blocking, read_range};
+use crate::group::checkpoint::checkpoint_durably;
+use crate::partition::Partition;
+use std::io;
+use std::sync::Arc;
+use tidelog_storage::error::StorageError;
+use tidelog_storage::log::{ByteRange, RemoteBatches};
+
+/// Replaces the corrupt range at `offset` of a partition with another replica's copy.
+#[boxed]
+pub async fn repair(partition: &Arc<Partition>, offset: i64) {
+    let (group, log) = (partition.spec.group, partition.log.clone());
+    let Some(range) = log.byte_range_of(offset) else {
+        return;
+    };
+    let transport = Arc::downgrade(&partition.transport);
+    let me = partition.transport.identity.broker;
+    let replicas = partition.group.replicas();
+    let others = replicas.iter().filter(|r| **r != me);
+    let name = format!("{}-{}", partition.spec.topic, partition.spec.partition);
+    for other in others.clone() {
+        let repaired = async {
+            let bounds = (range.from.max(log.log_start_offset()), range.until);
+            let copy = read_range(&transport, *other, group, bounds, range.bytes).await?;
+            replace(partition, offset, range.clone(), copy).await
+        };
+        match repaired.await {
+            Ok(()) => {
+                tracing::warn!(
+                    "{name}: corrupt records at offset {offset} repaired from broker {other}"
+                );
+                return;
+            }
+            Err(error) => {
+                tracing::warn!("{name}: cannot repair corrupt records from broker {other}: {error}")
+            }
+        }
+    }
+    tracing::error!(
+        "{name}: the records at offset {offset} are corrupt on this disk and no other replica \
+         could provide them; the repair is retried on the next read"
+    );
+}
+
+/// Repairs in place if both replicas store identical bytes; otherwise rewrites the segment.
+async fn replace(
+    partition: &Arc<Partition>,
+    offset: i64,
+    range: ByteRange,
+    mut copy: RangeCopy,
+) -> io::Result<()> {
+    let log = partition.log.clone();
+    let host = partition.transport.host.clone();
+    if !copy.sparse && !range.sparse {
+        // The last response may extend beyond the corrupt range, up to the range's last offset.
+        copy.batches.truncate(range.bytes);
+        return blocking(&host, move || log.repair(&range, &copy.batches)).await;
+    }
+    let partition = partition.clone();
+    blocking(&host, move || {
+        log.close_segment_of(offset);
+        let closed_before = log.active_base_offset();
+        checkpoint_durably(&partition.group.log, &partition.group.machine)
+            .map_err(|e| StorageError::from_io(log.dir(), e))?;
+        let batches = RemoteBatches {
+            bytes: &copy.batches,
+            gone_below: copy.gone_below,
+        };
+        log.splice(&range, closed_before, batches)
+    })
+    .await
+}

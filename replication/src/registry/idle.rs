@@ -1,0 +1,72 @@
+//! Releases the memory and files of idle replicas. When file descriptors are scarce, recently used
+//! replicas close their files too.
+
+use super::NodeShared;
+use crate::group::checkpoint::abort_after_failed_sync;
+use crate::ids::METADATA_GROUP;
+use crate::open_files;
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_storage::error::StorageError;
+use tidelog_storage::log::with_batched_writeback;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// Interval between scans of all replicas.
+const SCAN_INTERVAL: Duration = Duration::from_secs(15);
+/// Interval between checks of the number of open files.
+const FILES_INTERVAL: Duration = Duration::from_secs(1);
+const FILES_INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// When file descriptors are scarce, replicas unused for this long close their files.
+const IDLE_WHEN_SCARCE: Duration = Duration::from_millis(500);
+
+/// Releases the resources of replicas that have been unused for `after`, until `stop`.
+pub async fn release_idle_replicas(
+    shared: Arc<NodeShared>,
+    after: Duration,
+    mut stop: watch::Receiver<bool>,
+) {
+    let pause = after.clamp(FILES_INTERVAL_MIN, FILES_INTERVAL);
+    let mut last_scan = Instant::now();
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep_until(shared.transport.next_tick(pause)) => {}
+            _ = stop.wait_for(|s| *s) => return,
+        }
+        if open_files::are_scarce() {
+            let work = {
+                let shared = shared.clone();
+                move || close_files(&shared)
+            };
+            let _ = shared.transport.host.spawn_blocking(work).await;
+        }
+        if last_scan.elapsed() < after.min(SCAN_INTERVAL) {
+            continue;
+        }
+        last_scan = Instant::now();
+        // The whole cluster depends on the metadata group, so it never goes idle.
+        for group in shared.filter_groups(|group| group.id != METADATA_GROUP) {
+            group.release_if_idle(after);
+            tokio::task::consume_budget().await;
+        }
+    }
+}
+
+/// Closes the files of replicas that are not being written to. Blocks on the disk.
+fn close_files(shared: &NodeShared) {
+    let idle = shared.filter_groups(|group| group.is_unused_for(IDLE_WHEN_SCARCE));
+    let mut closed = 0;
+    let staged = with_batched_writeback(&idle, |group| group.machine.log());
+    for log in staged.filter_map(|group| group.machine.log()) {
+        match log.sync_and_close_files() {
+            Ok(was_open) => closed += usize::from(was_open),
+            Err(StorageError::DiskFull { .. }) => {}
+            Err(error) => abort_after_failed_sync(&error),
+        }
+    }
+    if closed > 0 {
+        tracing::info!(
+            "file descriptors are running low: closed the files of {closed} idle partitions"
+        );
+    }
+}

@@ -1,0 +1,143 @@
+//! Bounds memory use: purges applied Raft log entries and unmaps segments that are not being read.
+
+use super::NodeShared;
+use crate::group::RaftGroup;
+use crate::group::checkpoint::checkpoint_durably;
+use crate::group::log_bytes::TARGET_BYTES;
+use crate::group::state_machine::Machine;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_storage::ids::GroupId;
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, consume_budget};
+use tokio::time::Instant;
+
+/// Budget per group that holds entries, if the sum exceeds the minimum.
+const TARGET_GROUP_BYTES: u64 = 64 * 1024;
+/// Maximum broker-wide budget. A purge costs as much as a few batches, however little it frees, so
+/// thousands of groups sharing too small a budget would do nothing but purge.
+const TARGET_BYTES_MAX: u64 = 96 * 1024 * 1024;
+/// A group keeps up to this many bytes for a live but lagging follower. Beyond that, the follower
+/// catches up from the partition log.
+const LAGGING_FOLLOWER_BYTES: usize = 16 * 1024 * 1024;
+/// Interval between scans while groups hold more than [`TARGET_BYTES`].
+const SCAN_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval between scans otherwise, so that an idle broker rarely wakes up.
+const IDLE_SCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// A group that has been unchanged for this long keeps no entries.
+const IDLE: Duration = Duration::from_secs(5);
+
+/// A mapped segment window is unmapped after one to two of these intervals without a read.
+const UNMAP_INTERVAL: Duration = Duration::from_secs(5);
+/// The unmap interval is extended once per this many replicas, since most of them have no mapping.
+const REPLICAS_PER_UNMAP_INTERVAL: usize = 2_000;
+
+/// Purges and unmaps until `stop`.
+pub async fn run_purger(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>) {
+    let mut seen: HashMap<GroupId, (u64, Instant)> = HashMap::new();
+    // As of the last scan.
+    let mut target = TARGET_BYTES;
+    let mut last_idle_scan = Instant::now();
+    let mut unmapped = Instant::now();
+    // Runs as a separate task because it waits for the disk, and purging must not.
+    let mut cleanup: Option<JoinHandle<()>> = None;
+    loop {
+        let pause = if shared.log_bytes.get() > TARGET_BYTES {
+            SCAN_INTERVAL
+        } else {
+            IDLE_SCAN_INTERVAL
+        };
+        tokio::select! {
+            () = tokio::time::sleep_until(shared.transport.next_tick(pause)) => {}
+            () = shared.log_bytes.over_target.notified() => {}
+            _ = stop.wait_for(|s| *s) => return,
+        }
+        let factor = 1 + (shared.replica_count() / REPLICAS_PER_UNMAP_INTERVAL) as u32;
+        if unmapped.elapsed() >= UNMAP_INTERVAL * factor {
+            unmapped = Instant::now();
+            for partition in shared.partitions() {
+                partition.log().release_idle();
+                consume_budget().await;
+            }
+            if cleanup.as_ref().is_none_or(JoinHandle::is_finished) {
+                cleanup = Some(tokio::spawn(remove_obsolete_segments(shared.clone())));
+            }
+        }
+        let total = shared.log_bytes.get();
+        let idle_due = total > 0 && last_idle_scan.elapsed() >= IDLE;
+        if total <= target && !idle_due {
+            continue;
+        }
+        if idle_due {
+            last_idle_scan = Instant::now();
+        }
+        let groups: Vec<Arc<RaftGroup>> = shared
+            .groups()
+            .into_iter()
+            .filter(|g| g.log.bytes() > 0)
+            .collect();
+        target = target_bytes(groups.len());
+        let over = total > target;
+        let share = target as usize / 2 / groups.len().max(1);
+        for group in &groups {
+            let applied = group.machine.applied_index();
+            let idle = match seen.get(&group.id) {
+                Some((index, since)) if *index == applied => since.elapsed() >= IDLE,
+                _ => {
+                    seen.insert(group.id, (applied, Instant::now()));
+                    false
+                }
+            };
+            let keep = if idle { 0 } else { share };
+            if idle || over {
+                purge(group, applied, keep);
+            }
+            consume_budget().await;
+        }
+        let kept: HashSet<GroupId> = groups.iter().map(|group| group.id).collect();
+        seen.retain(|id, _| kept.contains(id));
+    }
+}
+
+/// Removes the files that partitions have deleted but that the journal references until the next
+/// checkpoint.
+async fn remove_obsolete_segments(shared: Arc<NodeShared>) {
+    for partition in shared.partitions() {
+        let group = partition.group.clone();
+        let applied = group.machine.applied_index();
+        if partition.log().has_removable_segments(applied) {
+            remove_obsolete_segments_of(&shared, group).await;
+        }
+        consume_budget().await;
+    }
+}
+
+async fn remove_obsolete_segments_of(shared: &NodeShared, group: Arc<RaftGroup>) {
+    let work = move || {
+        let Ok(()) = checkpoint_durably(&group.log, &group.machine) else {
+            return;
+        };
+        if let Machine::Partition(log) = &group.machine.machine
+            && let Err(error) = log.remove_unreferenced()
+        {
+            tracing::warn!("cannot remove obsolete segments: {error}");
+        }
+    };
+    let _ = shared.transport.host.spawn_blocking(work).await;
+}
+
+/// The total budget when `groups` groups hold entries in memory.
+fn target_bytes(groups: usize) -> u64 {
+    let shared = TARGET_GROUP_BYTES.saturating_mul(groups as u64);
+    shared.clamp(TARGET_BYTES, TARGET_BYTES_MAX)
+}
+
+/// Purges the group's applied entries if it holds more than `keep_bytes`.
+fn purge(group: &RaftGroup, applied: u64, keep_bytes: usize) {
+    if group.log.holds_applied(keep_bytes, applied) {
+        // Serve a lagging follower from memory, up to a limit.
+        let keep_unsent = !group.log.holds_applied(LAGGING_FOLLOWER_BYTES, applied);
+        group.purge(keep_unsent);
+    }
+}

@@ -1,0 +1,165 @@
+//! Detects that the cluster permanently rejects this broker.
+//!
+//! A broker whose data directory was wiped, or belongs to another cluster, is rejected by all peers
+//! forever. Instead of appearing to wait for them, it exits and reports why.
+
+use super::Identity;
+use crate::ids::BrokerId;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use tidelog_proto_peer::peer::refused::Kind;
+use tokio::sync::watch;
+
+pub struct Rejections {
+    /// The peers that permanently reject this broker, with their reasons.
+    rejected_by: Mutex<BTreeMap<BrokerId, (Kind, String)>>,
+    /// The last reason logged for each peer that this broker rejected.
+    logged: Mutex<HashMap<i32, String>>,
+    fatal_error: watch::Sender<Option<String>>,
+    /// Number of seed brokers, including this one.
+    brokers: usize,
+}
+
+impl Rejections {
+    pub fn new(identity: &Identity) -> Rejections {
+        Rejections {
+            rejected_by: Mutex::default(),
+            logged: Mutex::default(),
+            fatal_error: watch::Sender::new(None),
+            brokers: identity.seeds.split(',').count(),
+        }
+    }
+
+    pub fn fatal_error(&self) -> watch::Receiver<Option<String>> {
+        self.fatal_error.subscribe()
+    }
+
+    /// Records that both sides accepted a connection with `peer`.
+    pub fn record_accepted(&self, peer: BrokerId) {
+        self.rejected_by.lock().remove(&peer);
+    }
+
+    /// Records that this broker rejects `peer`. That counts against this broker only if the two
+    /// belong to different clusters.
+    pub fn record_rejecting(&self, peer: BrokerId, kind: Kind, reason: &str) {
+        if kind == Kind::OtherCluster {
+            self.record_rejected_by(peer, kind, reason);
+        }
+    }
+
+    /// Records that `peer` rejects this broker or belongs to another cluster. A single peer may
+    /// itself be at fault, so a majority must agree. In a cluster of two, the broker that holds the
+    /// other's registration decides, but a cluster id mismatch cannot be decided.
+    pub fn record_rejected_by(&self, peer: BrokerId, kind: Kind, reason: &str) {
+        let majority = self.brokers / 2 + 1;
+        let needed = match kind {
+            Kind::Other => return,
+            Kind::LostData | Kind::Unregistered | Kind::TooOld => {
+                majority.min(self.brokers - 1).max(1)
+            }
+            Kind::OtherCluster => majority,
+        };
+        let mut rejected_by = self.rejected_by.lock();
+        rejected_by.insert(peer, (kind, reason.to_owned()));
+        let same: Vec<String> = rejected_by
+            .iter()
+            .filter(|(_, (k, _))| *k == kind)
+            .map(|(id, _)| id.to_string())
+            .collect();
+        if same.len() < needed {
+            return;
+        }
+        let remedy = match kind {
+            Kind::LostData => {
+                "start it with its original data.dir; if that is lost, see \"When a disk is \
+                 replaced\" in docs/operations.md"
+            }
+            Kind::Unregistered => {
+                "the cluster continues without it; to add the machine again, start it with an \
+                 empty data.dir and a new broker.id"
+            }
+            Kind::TooOld => "see \"Upgrades\" in docs/operations.md for how to change builds",
+            _ => "check data.dir and seed.brokers of this broker",
+        };
+        let fatal_error = format!(
+            "{reason} (handshake rejected with broker {}): {remedy}",
+            same.join(", ")
+        );
+        self.fatal_error.send_replace(Some(fatal_error));
+    }
+
+    /// Whether rejecting `peer` for this reason should be logged. The peer retries several times
+    /// per second.
+    pub fn should_log(&self, peer: i32, reason: &str) -> bool {
+        let mut logged = self.logged.lock();
+        if logged.get(&peer).is_some_and(|t| t == reason) {
+            return false;
+        }
+        logged.insert(peer, reason.to_owned());
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rejections_with_seeds(seeds: &str) -> Rejections {
+        Rejections::new(&Identity {
+            broker: BrokerId(2),
+            incarnation: 0,
+            seeds: seeds.to_owned(),
+            address: String::new(),
+            metadata_version: 1,
+        })
+    }
+
+    #[test]
+    fn one_broker_alone_does_not_decide() {
+        for kind in [
+            Kind::LostData,
+            Kind::Unregistered,
+            Kind::TooOld,
+            Kind::OtherCluster,
+        ] {
+            let rejections = rejections_with_seeds("1@a:1,2@b:1,3@c:1");
+            rejections.record_rejected_by(BrokerId(1), kind, "so");
+            rejections.record_rejected_by(BrokerId(1), kind, "so");
+            assert!(rejections.fatal_error().borrow().is_none());
+            rejections.record_accepted(BrokerId(1));
+            rejections.record_rejected_by(BrokerId(3), kind, "so");
+            assert!(rejections.fatal_error().borrow().is_none());
+            rejections.record_rejected_by(BrokerId(1), kind, "so");
+            assert!(
+                rejections
+                    .fatal_error()
+                    .borrow()
+                    .as_ref()
+                    .is_some_and(|v| v.contains("1, 3"))
+            );
+        }
+    }
+
+    #[test]
+    fn rejecting_faulty_peers_is_not_fatal() {
+        let rejections = rejections_with_seeds("1@a:1,2@b:1,3@c:1");
+        for kind in [Kind::LostData, Kind::Unregistered, Kind::TooOld] {
+            rejections.record_rejecting(BrokerId(1), kind, "so");
+            rejections.record_rejecting(BrokerId(3), kind, "so");
+            assert!(rejections.fatal_error().borrow().is_none(), "{kind:?}");
+        }
+        rejections.record_rejecting(BrokerId(1), Kind::OtherCluster, "so");
+        rejections.record_rejecting(BrokerId(3), Kind::OtherCluster, "so");
+        assert!(rejections.fatal_error().borrow().is_some());
+    }
+
+    #[test]
+    fn in_a_cluster_of_two_the_broker_that_lost_its_data_stops() {
+        let rejections = rejections_with_seeds("1@a:1,2@b:1");
+        rejections.record_rejected_by(BrokerId(1), Kind::OtherCluster, "so");
+        rejections.record_rejected_by(BrokerId(1), Kind::Other, "so");
+        assert!(rejections.fatal_error().borrow().is_none());
+        rejections.record_rejected_by(BrokerId(1), Kind::LostData, "so");
+        assert!(rejections.fatal_error().borrow().is_some());
+    }
+}

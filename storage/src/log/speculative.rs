@@ -1,0 +1,467 @@
+//! Speculative writes: batches of uncommitted entries are written at their predicted position in
+//! the segment, so that the journal does not have to store them too.
+//!
+//! The predicted position follows the end of the log and all batches that will be applied first. If
+//! the prediction holds when the batch is applied, nothing remains to be written. It fails if an
+//! earlier batch was a duplicate or was truncated. The segment is then rolled and the batch goes to
+//! the new segment, because the journal may reference data beyond the published end, which must
+//! never be overwritten. Once a checkpoint covers those entries
+//! ([`PartitionLog::mark_checkpointed`]), the excess data is truncated
+//! ([`PartitionLog::remove_unreferenced`]).
+
+use super::append::{Accepted, assign_offset, fits_offsets};
+use super::dir_guard::DirGuard;
+use super::files::DirSync;
+use super::segment::Segment;
+use super::write::Caching;
+use super::{PartitionLog, Writer};
+use crate::batch::BatchHeader;
+use crate::deferred_delete::SharedFile;
+use crate::error::StorageError;
+use crate::ids::{LeaderEpoch, Offset};
+use crate::journal::ReferencedFile;
+use bytes::Bytes;
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::IoSlice;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Number of batches that skip the speculative write after a misprediction, whose cause may soon
+/// recur.
+const BACKOFF_BATCHES: u32 = 1000;
+/// Retry interval while the process is out of file descriptors.
+const FILES_RETRY: Duration = Duration::from_millis(100);
+
+/// The bytes and offsets that an unapplied batch will add to the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PendingBatch {
+    /// Index of the batch's Raft entry.
+    pub index: u64,
+    pub bytes: u64,
+    pub offsets: i64,
+}
+
+impl PendingBatch {
+    /// Returns `None` if the batch header cannot be parsed.
+    pub fn of(index: u64, batch: &[u8]) -> Option<PendingBatch> {
+        let header = BatchHeader::parse(batch).ok()?;
+        Some(PendingBatch {
+            index,
+            bytes: header.size_in_bytes() as u64,
+            offsets: i64::from(header.last_offset_delta) + 1,
+        })
+    }
+}
+
+/// The batch of a new Raft entry.
+#[derive(Debug, Clone)]
+pub struct SpeculativeBatch {
+    pub index: u64,
+    pub leader_epoch: LeaderEpoch,
+    pub bytes: Bytes,
+    /// Whether to write the batch. If false, its space is only reserved.
+    pub write: bool,
+}
+
+/// The result of a speculative write, which is not durable yet.
+pub struct SpeculativeWrite {
+    pub file: Arc<dyn ReferencedFile>,
+    segment: Arc<Segment>,
+    /// The segment position of each new batch, or `None` if the batch was not written.
+    pub positions: Vec<Option<u64>>,
+}
+
+impl SpeculativeWrite {
+    pub fn path(&self) -> &Path {
+        self.segment.path()
+    }
+}
+
+/// A batch that has been written but not applied.
+struct WrittenBatch {
+    index: u64,
+    leader_epoch: LeaderEpoch,
+    segment: Arc<Segment>,
+    position: u64,
+    base_offset: Offset,
+}
+
+/// A batch that is about to be written, and its position.
+struct PlannedBatch<'a> {
+    position: u64,
+    batch: Accepted<'a>,
+}
+
+/// Tracks the speculative writes of a log.
+#[derive(Default)]
+pub struct SpeculativeState {
+    /// In entry order.
+    placed: VecDeque<WrittenBatch>,
+    /// Index of the last entry whose batch was applied to the log.
+    applied: u64,
+    /// Number of upcoming batches that skip the speculative write.
+    backoff_batches: u32,
+    /// Segments that were removed from the log but that the journal may still reference.
+    pub retired: Vec<Arc<Segment>>,
+}
+
+impl SpeculativeState {
+    pub fn note_applied(&mut self, index: u64) {
+        self.applied = self.applied.max(index);
+    }
+
+    /// Records a misprediction.
+    fn record_misprediction(&mut self, placed: &WrittenBatch) {
+        placed.segment.freeze_tail();
+        self.backoff_batches = BACKOFF_BATCHES;
+    }
+
+    /// Counts the batches of `next` that are already in place at the end of `segment`.
+    pub fn count_in_place(&mut self, segment: &Arc<Segment>, next: &[Accepted<'_>]) -> usize {
+        let mut position = segment.bytes();
+        let mut count = 0;
+        for batch in next {
+            // Skip batches whose entries appended nothing.
+            while let Some(skipped) = self.placed.pop_front_if(|p| p.index < batch.index) {
+                self.record_misprediction(&skipped);
+            }
+            let Some(placed) = self.placed.pop_front_if(|p| p.index == batch.index) else {
+                break;
+            };
+            let in_place = Arc::ptr_eq(&placed.segment, segment)
+                && placed.position == position
+                && placed.base_offset == batch.header.base_offset
+                && placed.leader_epoch == batch.header.leader_epoch;
+            if !in_place {
+                self.record_misprediction(&placed);
+                break;
+            }
+            position += batch.header.size_in_bytes() as u64;
+            count += 1;
+        }
+        count
+    }
+
+    /// Counts the batches of `next` that precede the first speculatively written batch.
+    pub fn count_before(&self, next: &[Accepted<'_>]) -> usize {
+        let first = self.placed.front().map_or(u64::MAX, |p| p.index);
+        next.iter().take_while(|b| b.index < first).count()
+    }
+
+    /// Whether `bytes` can be appended to `segment` without overwriting data that the journal may
+    /// reference.
+    pub fn can_append(&self, segment: &Arc<Segment>, bytes: u64) -> bool {
+        let from = segment.bytes();
+        if segment.written_end() <= from {
+            return true;
+        }
+        let next = self.placed.front();
+        let next = next.filter(|p| Arc::ptr_eq(&p.segment, segment) && !segment.is_tail_frozen());
+        next.is_some_and(|p| from + bytes <= p.position)
+    }
+
+    /// Discards the batches of entries after `after`, which were truncated or replaced by a
+    /// snapshot.
+    pub fn truncate(&mut self, after: Option<u64>) {
+        let is_truncated = |p: &mut WrittenBatch| after.is_none_or(|after| p.index > after);
+        while let Some(truncated) = self.placed.pop_back_if(is_truncated) {
+            truncated.segment.freeze_tail();
+        }
+    }
+}
+
+impl PartitionLog {
+    /// Writes the `new` batches beyond the end of the log, at the positions they will have once the
+    /// `pending` entries and they themselves are applied. They are not readable until then. Returns
+    /// `None` if a speculative write is not possible now; the batches are then written when they
+    /// are applied.
+    pub fn write_speculative(
+        &self,
+        pending: &[PendingBatch],
+        new: &[SpeculativeBatch],
+    ) -> Option<SpeculativeWrite> {
+        let _guard = self.dir_guard.hold().ok()?;
+        let (segment, planned) = self.plan_speculative(pending, new)?;
+        let written = segment.file().and_then(|file| {
+            // Issue one write per contiguous run of batches.
+            let mut rest = &planned[..];
+            while let Some(first) = rest.first() {
+                let mut end = first.position;
+                let follows = |next: &&PlannedBatch<'_>| {
+                    let follows = next.position == end;
+                    end += next.batch.header.size_in_bytes() as u64;
+                    follows
+                };
+                let count = rest.iter().take_while(follows).count();
+                let (run, others) = rest.split_at(count);
+                let slices: Vec<IoSlice<'_>> = run.iter().flat_map(|p| p.batch.slices()).collect();
+                segment.write_at(&slices, first.position)?;
+                rest = others;
+            }
+            Ok(file)
+        });
+        let file = match written {
+            Ok(file) => file,
+            Err(error) => {
+                tracing::debug!("speculative write failed: {error}");
+                let before = planned.first().map(|first| first.batch.index - 1);
+                self.writer.lock().speculative.truncate(before);
+                return None;
+            }
+        };
+        let mut positions = planned
+            .iter()
+            .map(|p| (p.position, p.batch.index))
+            .peekable();
+        let position_of = |batch: &SpeculativeBatch| {
+            let found = positions.next_if(|(_, index)| *index == batch.index);
+            found.map(|(position, _)| position)
+        };
+        Some(SpeculativeWrite {
+            positions: new.iter().map(position_of).collect(),
+            file: Arc::new(SegmentFile {
+                file,
+                segment: segment.clone(),
+                dir_guard: self.dir_guard.clone(),
+                dir_sync: self.dir_sync.clone(),
+                caching: self.caching(),
+            }),
+            segment,
+        })
+    }
+
+    /// Predicts the positions of the batches and reserves them.
+    fn plan_speculative<'a>(
+        &self,
+        pending: &[PendingBatch],
+        new: &'a [SpeculativeBatch],
+    ) -> Option<(Arc<Segment>, Vec<PlannedBatch<'a>>)> {
+        let segment_bytes = {
+            let config = self.config.read();
+            // Compaction replaces segments.
+            (!config.compact).then_some(config.segment_bytes)?
+        };
+        let mut writer = self.writer.lock();
+        if writer.speculative.backoff_batches > 0 {
+            let batches = u32::try_from(new.len()).unwrap_or(u32::MAX);
+            writer.speculative.backoff_batches =
+                writer.speculative.backoff_batches.saturating_sub(batches);
+            return None;
+        }
+        let segment = self.segments.read().last().cloned()?;
+        // A segment without a file may be replaced by another of the same name.
+        if writer.before_catch_up.is_some() || !segment.is_on_disk() || segment.is_tail_frozen() {
+            return None;
+        }
+        let applied = writer.speculative.applied;
+        let pending = pending.iter().filter(|p| p.index > applied);
+        let (mut position, mut offset) = (segment.bytes(), self.log_end_offset());
+        for batch in pending {
+            position += batch.bytes;
+            offset += batch.offsets;
+        }
+        if position < segment.written_end() {
+            // An earlier batch was a duplicate.
+            segment.freeze_tail();
+            return None;
+        }
+        let end_max = segment.capacity().min(segment_bytes);
+        let mut planned = Vec::with_capacity(new.len());
+        for batch in new {
+            let header = BatchHeader::parse(&batch.bytes).ok()?;
+            let accepted = assign_offset(
+                &header,
+                &batch.bytes,
+                batch.index,
+                offset,
+                batch.leader_epoch,
+            );
+            let at = position;
+            position += header.size_in_bytes() as u64;
+            offset = accepted.header.last_offset() + 1;
+            if position > end_max || !fits_offsets(&segment, at, &accepted.header) {
+                break;
+            }
+            if batch.write {
+                planned.push(PlannedBatch {
+                    position: at,
+                    batch: accepted,
+                });
+            }
+        }
+        let last = planned.last()?;
+        let end = last.position + last.batch.header.size_in_bytes() as u64;
+        segment.reserve_speculative(end, last.batch.index);
+        let placed = planned
+            .iter()
+            .map(|PlannedBatch { position, batch }| WrittenBatch {
+                index: batch.index,
+                leader_epoch: batch.header.leader_epoch,
+                segment: segment.clone(),
+                position: *position,
+                base_offset: batch.header.base_offset,
+            });
+        writer.speculative.placed.extend(placed);
+        Some((segment, planned))
+    }
+
+    /// The page cache policy for written data.
+    pub(super) fn caching(&self) -> Caching {
+        // Every replica reads its own log to compact it.
+        if self.has_readers() || self.config.read().compact {
+            Caching::Keep
+        } else {
+            Caching::Drop
+        }
+    }
+
+    /// The page cache policy for a sync of all published data. Also records the dropped range for
+    /// readers.
+    pub(super) fn caching_for_full_sync(&self) -> Caching {
+        let caching = self.caching();
+        if caching == Caching::Drop {
+            self.dropped_below
+                .fetch_max(self.log_end_offset(), Ordering::Relaxed);
+        }
+        caching
+    }
+
+    /// Discards the speculative writes of entries after `after`, which Raft has truncated.
+    pub fn truncate_speculative(&self, after: Option<u64>) {
+        self.writer.lock().speculative.truncate(after);
+    }
+
+    /// Records that a durable checkpoint covers the entries up to `applied`, so the journal no
+    /// longer references them.
+    pub fn mark_checkpointed(&self, applied: u64) {
+        self.settled.fetch_max(applied + 1, Ordering::AcqRel);
+    }
+
+    /// Whether the journal no longer references `segment`.
+    pub(super) fn is_unreferenced(&self, segment: &Segment) -> bool {
+        segment.referenced_until() <= self.settled.load(Ordering::Acquire)
+    }
+
+    /// Whether the file of a closed segment may be replaced: neither the journal nor a checkpoint
+    /// references a position in it.
+    pub(super) fn may_be_replaced(&self, segment: &Segment) -> bool {
+        self.is_unreferenced(segment) && !segment.is_tail_frozen()
+    }
+
+    /// Whether the journal may reference any segment of this log.
+    pub fn is_referenced(&self) -> bool {
+        let writer = self.writer.lock();
+        let segments = self.segments.read();
+        let mut all = segments.iter().chain(&writer.speculative.retired);
+        all.any(|segment| !self.is_unreferenced(segment))
+    }
+
+    /// Whether a checkpoint covering the entries up to `applied` would allow retired segments to be
+    /// removed.
+    pub fn has_removable_segments(&self, applied: u64) -> bool {
+        let writer = self.writer.lock();
+        let mut retired = writer.speculative.retired.iter();
+        retired.any(|segment| segment.referenced_until() <= applied.saturating_add(1))
+    }
+
+    /// Removes retired segments that the journal no longer references, and truncates closed
+    /// segments to their published length.
+    ///
+    /// # Errors
+    /// Returns an I/O error. The next call retries.
+    pub fn remove_unreferenced(&self) -> Result<(), StorageError> {
+        if self.settled.load(Ordering::Acquire) == 0 {
+            return Ok(());
+        }
+        let _guard = self.dir_guard.hold()?;
+        let (to_truncate, retired) = {
+            let mut writer = self.writer.lock();
+            let segments = self.segments.read();
+            let closed = segments.iter().rev().skip(1);
+            let to_truncate =
+                closed.filter(|s| s.written_end() > s.bytes() && self.is_unreferenced(s));
+            let retired = &mut writer.speculative.retired;
+            let retired = retired.extract_if(.., |segment| self.is_unreferenced(segment));
+            (
+                to_truncate.cloned().collect::<Vec<_>>(),
+                retired.collect::<Vec<_>>(),
+            )
+        };
+        for segment in to_truncate {
+            segment.truncate_to_published()?;
+            segment.close_file();
+        }
+        retired.into_iter().try_for_each(remove)
+    }
+
+    /// Removes the files of a segment that has left the log, immediately or once the journal no
+    /// longer references it.
+    pub(super) fn retire_segment(
+        &self,
+        writer: &mut Writer,
+        segment: Arc<Segment>,
+    ) -> Result<(), StorageError> {
+        if self.is_unreferenced(&segment) {
+            return remove(segment);
+        }
+        writer.speculative.retired.push(segment);
+        Ok(())
+    }
+}
+
+/// Removes a segment's files. Their blocks are freed when the last handle is closed, which can take
+/// a second on file systems mounted with `discard`. A large segment is therefore closed on a
+/// separate thread.
+fn remove(segment: Arc<Segment>) -> Result<(), StorageError> {
+    const LARGE_BYTES: u64 = 16 << 20;
+    let is_large = segment.bytes() >= LARGE_BYTES;
+    let indexes = ["index", "timeindex", "txnindex"].iter();
+    let indexes = indexes.filter(|_| is_large);
+    let indexes = indexes.map(|suffix| File::open(segment.path().with_extension(suffix)));
+    let indexes: Vec<File> = indexes.filter_map(Result::ok).collect();
+    let removed = segment.remove();
+    removed.map_err(|e| StorageError::io(segment.path(), e))?;
+    if is_large {
+        let thread = std::thread::Builder::new().name("segment-end".to_owned());
+        // If the thread cannot be spawned, the files are closed here.
+        let _ = thread.spawn(move || drop((segment, indexes)));
+    }
+    Ok(())
+}
+
+/// A segment file that the journal references.
+struct SegmentFile {
+    file: Arc<SharedFile>,
+    segment: Arc<Segment>,
+    dir_guard: Arc<DirGuard>,
+    dir_sync: Arc<DirSync>,
+    caching: Caching,
+}
+
+impl ReferencedFile for SegmentFile {
+    fn id(&self) -> usize {
+        Arc::as_ptr(&self.segment) as usize
+    }
+
+    fn sync(&self, range: Range<u64>) -> Result<(), StorageError> {
+        self.segment
+            .sync_speculative(&self.file, range, self.caching)?;
+        loop {
+            match self
+                .dir_guard
+                .hold()
+                .and_then(|_guard| self.dir_sync.sync())
+            {
+                // The log was deleted, so its directory entries need not be durable.
+                Err(StorageError::Closed { .. }) => return Ok(()),
+                // Opening the directory needs a free file descriptor.
+                Err(StorageError::DiskFull { .. }) => std::thread::sleep(FILES_RETRY),
+                synced => return synced,
+            }
+        }
+    }
+}
