@@ -21,6 +21,7 @@ mod consumer;
 mod dead_letters;
 mod error;
 mod error_code;
+mod former_names;
 mod frames;
 mod group;
 mod metadata;
@@ -45,8 +46,6 @@ mod wrong_port;
 /// instead of in every crate that awaits it.
 pub(crate) use async_recursion::async_recursion as boxed;
 
-#[doc(hidden)]
-pub use admin::ResourceType as ResourceKind;
 pub use admin::{
     AclBinding, AclBindingFilter, Admin, ApiRange, ClusterInfo, ConfigChange, ConfigDescription,
     ConfigEntry, ConfigResource, ConfigSource, DelegationToken, Election, ExportedCredential,
@@ -65,6 +64,8 @@ pub use consumer::{
 };
 pub use dead_letters::{DeadLetters, Handled};
 pub use error::{Error, ErrorCode, Result};
+#[doc(hidden)]
+pub use former_names::*;
 pub use group::{Assignor, CommittedOffset};
 pub use metadata::{BrokerInfo, PartitionInfo, TopicInfo};
 pub use offsets::StartPosition;

@@ -74,11 +74,11 @@ proptest! {
 
     #[test]
     fn any_bytes_can_be_read_as_a_journal(bytes in any_input("journal_reader")) {
-        journal_reader::look(&bytes);
+        journal_reader::run(&bytes);
     }
 
     #[test]
     fn any_bytes_can_be_checked_as_a_batch(bytes in any_input("record_batch")) {
-        record_batch::look(&bytes);
+        record_batch::run(&bytes);
     }
 }

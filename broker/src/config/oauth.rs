@@ -30,7 +30,7 @@ pub struct OAuthSettings {
 pub struct KeySettings {
     /// The name of the setting that has the location, for error messages.
     pub setting: String,
-    pub source: KeySource,
+    pub source: KeyLocation,
     /// How often the keys are reloaded.
     pub refresh: Duration,
     /// The initial and the maximum backoff after a failure.
@@ -38,7 +38,7 @@ pub struct KeySettings {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum KeySource {
+pub enum KeyLocation {
     File(PathBuf),
     Server {
         url: String,
@@ -110,18 +110,18 @@ fn number(setting: &Effective<'_>) -> u64 {
     setting.value.parse().unwrap_or_default()
 }
 
-fn parse_key_source(url: &str, trust_roots: TrustRoots) -> Result<KeySource, String> {
+fn parse_key_source(url: &str, trust_roots: TrustRoots) -> Result<KeyLocation, String> {
     if let Some(path) = url.strip_prefix("file:") {
         let path = path.strip_prefix("//localhost").unwrap_or(path);
         let path = path.strip_prefix("//").unwrap_or(path);
         return match path.strip_prefix('/') {
-            Some(_) => Ok(KeySource::File(path.into())),
+            Some(_) => Ok(KeyLocation::File(path.into())),
             None => Err("a file URL must have an absolute path: file:///PATH".to_owned()),
         };
     }
     tidelog_http_client::check(url).map_err(|error| format!("{error}, or file:///PATH"))?;
     let url = url.to_owned();
-    Ok(KeySource::Server { url, trust_roots })
+    Ok(KeyLocation::Server { url, trust_roots })
 }
 
 #[cfg(test)]
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(settings.claims.audiences, ["kafka", "tidelog"]);
         assert_eq!(settings.claims.clock_skew_ms, 30_000);
         assert_eq!(settings.keys.refresh, Duration::from_secs(3600));
-        let expected = KeySource::Server {
+        let expected = KeyLocation::Server {
             url: "https://id.example/keys".to_owned(),
             trust_roots: TrustRoots::File("/ca.pem".into()),
         };
@@ -164,7 +164,7 @@ mod tests {
     fn file_urls_are_parsed_as_in_java() {
         for url in ["file:/a/b", "file:///a/b", "file://localhost/a/b"] {
             let source = parse_key_source(url, TrustRoots::System);
-            assert_eq!(source, Ok(KeySource::File("/a/b".into())));
+            assert_eq!(source, Ok(KeyLocation::File("/a/b".into())));
         }
     }
 

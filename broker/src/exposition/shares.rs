@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 /// The totals of one group over all partitions of one topic.
 #[derive(Debug, Default, PartialEq)]
-pub struct ShareTotals {
+pub struct QueueTotals {
     lag: i64,
     in_flight: usize,
     awaiting_redelivery: usize,
@@ -26,7 +26,7 @@ pub struct ShareTotals {
     pending_dead_letters: usize,
 }
 
-impl ShareTotals {
+impl QueueTotals {
     fn add(&mut self, status: &SharePartitionStatus, (now_ms, lock_ms): (i64, i64)) {
         self.lag += status.lag;
         self.in_flight += status.in_flight;
@@ -43,7 +43,7 @@ impl ShareTotals {
     }
 }
 
-type Read = fn(&ShareTotals) -> Vec<(&'static str, String)>;
+type Read = fn(&QueueTotals) -> Vec<(&'static str, String)>;
 
 /// Name, type, help text, and the values with their labels in addition to group and topic.
 pub const METRICS: [(&str, &str, &str, Read); 8] = [
@@ -108,7 +108,7 @@ pub const METRICS: [(&str, &str, &str, Read); 8] = [
 pub fn render(text: &mut String, broker: &Broker) {
     let (shares, cluster) = (&broker.shares, &broker.cluster);
     let (image, settings, now_ms) = (cluster.metadata.load(), cluster.settings(), now_ms());
-    let mut all: BTreeMap<(String, Uuid), ShareTotals> = BTreeMap::new();
+    let mut all: BTreeMap<(String, Uuid), QueueTotals> = BTreeMap::new();
     for (source, status) in shares.statuses() {
         let lock_ms = settings.group(&source.group).share_record_lock_duration_ms;
         let totals = all.entry((source.group, source.topic)).or_default();
@@ -126,7 +126,7 @@ pub fn render(text: &mut String, broker: &Broker) {
     write(text, &named.collect::<Vec<_>>());
 }
 
-fn write(text: &mut String, all: &[(String, ShareTotals)]) {
+fn write(text: &mut String, all: &[(String, QueueTotals)]) {
     if all.is_empty() {
         return;
     }
@@ -161,7 +161,7 @@ mod tests {
             },
             ..SharePartitionStatus::default()
         };
-        let mut totals = ShareTotals::default();
+        let mut totals = QueueTotals::default();
         let now = (100_000, 30_000);
         totals.add(&status(5, Some(110_000), 1), now);
         totals.add(&status(7, Some(129_000), 2), now);

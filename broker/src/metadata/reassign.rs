@@ -11,7 +11,7 @@ use super::state_machine::{find, rejected};
 use std::sync::Arc;
 use tidelog_replication::{BrokerId, GroupId};
 
-type Rejection = (Rejection, String);
+type Failure = (Rejection, String);
 
 /// Starts, changes and cancels reassignments.
 pub fn alter(image: &mut MetadataImage, command: &AlterReassignments) -> Reply {
@@ -34,7 +34,7 @@ fn alter_one(
     image: &mut MetadataImage,
     change: &ReassignmentChange,
     allow_factor_change: bool,
-) -> Result<(), Rejection> {
+) -> Result<(), Failure> {
     let (topic, index) = partition(image, &change.topic_id, change.partition).ok_or_else(|| {
         (
             Rejection::UnknownTopic,
@@ -69,7 +69,7 @@ fn check(
     meta: &PartitionMeta,
     target: &[BrokerId],
     allow_factor_change: bool,
-) -> Result<(), Rejection> {
+) -> Result<(), Failure> {
     for (at, broker) in target.iter().enumerate() {
         if target[..at].contains(broker) {
             let twice = format!(

@@ -4,7 +4,7 @@ use crate::Offsets;
 use tidelog_client::{Admin, Consumer, Result, StartPosition, TopicPartition};
 use tidelog_values::clock::now_ms;
 use tidelog_values::date_time;
-use tidelog_values::position::{Position, parse_position};
+use tidelog_values::position::{Position as Parsed, parse_position};
 
 /// Values in this range, read as milliseconds, fall in the years 2001 to 2286.
 const MS_LIKE: std::ops::Range<i64> = 1_000_000_000_000..10_000_000_000_000;
@@ -29,13 +29,13 @@ pub enum Position {
 /// Fails with a message that lists the accepted forms.
 pub fn position(text: &str) -> Result<Position, String> {
     Ok(match parse_position(text)? {
-        Position::Earliest => Position::At(StartPosition::Earliest),
-        Position::Latest => Position::At(StartPosition::Latest),
-        Position::Offset(offset) => Position::At(StartPosition::Offset(offset)),
-        Position::Time(ms) => Position::At(StartPosition::Timestamp(ms)),
-        Position::Forward(count) => Position::Forward(count),
-        Position::Back(count) => Position::Back(count),
-        Position::Ago(ms) => Position::Ago(ms),
+        Parsed::Earliest => Position::At(StartPosition::Earliest),
+        Parsed::Latest => Position::At(StartPosition::Latest),
+        Parsed::Offset(offset) => Position::At(StartPosition::Offset(offset)),
+        Parsed::Time(ms) => Position::At(StartPosition::Timestamp(ms)),
+        Parsed::Forward(count) => Position::Forward(count),
+        Parsed::Back(count) => Position::Back(count),
+        Parsed::Ago(ms) => Position::Ago(ms),
     })
 }
 

@@ -300,7 +300,7 @@ impl Admin {
         };
         let check = |response: &DeleteShareGroupOffsetsResponse| {
             let operation =
-                |suffix: &str| format!("delete the offsets of share group {group_id:?}{of}");
+                |suffix: &str| format!("delete the offsets of share group {group_id:?}{suffix}");
             let message = response.error_message.as_deref();
             Error::check(operation(""), response.error_code, message)?;
             response.responses.iter().try_for_each(|topic| {

@@ -501,5 +501,5 @@ impl InFlightRecords {
 }
 
 #[cfg(test)]
-#[path = "ledger_tests.rs"]
+#[path = "in_flight_tests.rs"]
 mod tests;

@@ -1,5 +1,5 @@
 //! Checks that `src/peer.rs` matches `proto/peer.proto`. The file is generated here and committed,
-//! so that builds do not need the generator. `UPDATE_PROTO=1 cargo test -p tidelog-proto`
+//! so that builds do not need the generator. `UPDATE_PROTO=1 cargo test -p tidelog-proto-peer`
 //! regenerates it.
 
 use std::path::Path;
@@ -22,7 +22,7 @@ fn generated_code_matches_the_proto_file() -> Result<(), Box<dyn std::error::Err
     }
     assert!(
         generated == std::fs::read_to_string(committed)?,
-        "proto/src/peer.rs does not match peer.proto: run UPDATE_PROTO=1 cargo test -p \
+        "src/peer.rs does not match peer.proto: run UPDATE_PROTO=1 cargo test -p \
          tidelog-proto"
     );
     Ok(())

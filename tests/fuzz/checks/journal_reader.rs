@@ -8,7 +8,7 @@ const BLOCK: usize = 4096;
 const KEY: u64 = 5;
 static CHECKED: Once = Once::new();
 
-pub fn look(data: &[u8]) {
+pub fn run(data: &[u8]) {
     CHECKED.call_once(check_wrapping);
     check(&read_journal_bytes(data));
     // Checksums stop random bytes from reaching the record parser, so also wrap the bytes in a
@@ -17,7 +17,7 @@ pub fn look(data: &[u8]) {
 }
 
 fn check(recovered: &Recovered) {
-    if recovered.damage.is_some() {
+    if recovered.corruption.is_some() {
         return;
     }
     for (id, group) in &recovered.groups {
@@ -56,7 +56,7 @@ fn check_wrapping() {
     vote.extend_from_slice(&2_u32.to_le_bytes());
     vote.extend_from_slice(b"me");
     let recovered = read_journal_bytes(&file_with(&vote));
-    assert_eq!(recovered.damage, None);
+    assert_eq!(recovered.corruption, None);
     assert!(
         recovered
             .groups

@@ -7,8 +7,8 @@ use tidelog_storage::batch::{
 
 const MAX_BYTES: usize = 1 << 20;
 
-pub fn look(data: &[u8]) {
-    judge(data);
+pub fn run(data: &[u8]) {
+    check_batch(data);
     if data.len() >= HEADER_BYTES {
         // Fix up the length, magic and checksum, so that the later checks are reached.
         let mut batch = data.to_vec();
@@ -17,11 +17,11 @@ pub fn look(data: &[u8]) {
         batch[16] = 2;
         let crc = batch_crc(&batch);
         batch[17..21].copy_from_slice(&crc.to_be_bytes());
-        judge(&batch);
+        check_batch(&batch);
     }
 }
 
-fn judge(bytes: &[u8]) {
+fn check_batch(bytes: &[u8]) {
     let header = validate_produced(bytes, MAX_BYTES);
     let mut count = 0;
     let walked = for_each_record(bytes, |_| {

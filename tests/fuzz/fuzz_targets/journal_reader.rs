@@ -3,4 +3,4 @@
 #[path = "../checks/journal_reader.rs"]
 mod journal_reader;
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| journal_reader::look(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| journal_reader::run(data));

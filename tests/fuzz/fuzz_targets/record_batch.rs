@@ -3,4 +3,4 @@
 #[path = "../checks/record_batch.rs"]
 mod record_batch;
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| record_batch::look(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| record_batch::run(data));

@@ -3,7 +3,7 @@
 
 use super::keys::{KeySet, NO_KEYS, VerifyError};
 use super::token::Token;
-use crate::config::oauth::{KeySettings, KeySource};
+use crate::config::oauth::{KeyLocation, KeySettings};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +64,7 @@ impl KeySource {
         refresh_interval_min: Duration,
     ) -> Result<KeySource, String> {
         let keys = match &settings.source {
-            KeySource::File(path) => {
+            KeyLocation::File(path) => {
                 let text = std::fs::read(path).map_err(|error| error.to_string())?;
                 let keys = KeySet::read(&text)?;
                 if keys.is_empty() {
@@ -72,7 +72,7 @@ impl KeySource {
                 }
                 Some(Arc::new(keys))
             }
-            KeySource::Server { url, .. } => {
+            KeyLocation::Server { url, .. } => {
                 check(url).map_err(|error| error.to_string())?;
                 None
             }
@@ -200,10 +200,10 @@ impl Refresher {
     }
 }
 
-async fn read(location: &KeySource) -> Result<KeySet, String> {
+async fn read(location: &KeyLocation) -> Result<KeySet, String> {
     match location {
-        KeySource::File(path) => KeySet::read(&read_file(path).await?),
-        KeySource::Server {
+        KeyLocation::File(path) => KeySet::read(&read_file(path).await?),
+        KeyLocation::Server {
             url,
             trust_roots: trusted,
         } => {

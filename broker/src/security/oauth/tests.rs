@@ -3,7 +3,7 @@ use super::source::KeySource;
 use super::token::Token;
 use super::*;
 use crate::config::Source as From;
-use crate::config::oauth::{KeySettings, KeySource};
+use crate::config::oauth::{KeyLocation, KeySettings};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD as BASE64URL};
 use proptest::prelude::*;
@@ -287,7 +287,7 @@ impl Server {
     fn source(&self, refresh_ms: u64) -> KeySource {
         let settings = KeySettings {
             setting: KEYS.to_owned(),
-            source: KeySource::Server {
+            source: KeyLocation::Server {
                 url: self.url.clone(),
                 trust_roots: TrustRoots::System,
             },

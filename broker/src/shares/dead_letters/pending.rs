@@ -139,10 +139,10 @@ mod tests {
         tokio::pin!(next_pending);
         tokio::select! {
             biased;
-            _ = &mut woken => panic!("spurious wake-up"),
+            _ = &mut next_pending => panic!("spurious wake-up"),
             () = std::future::ready(()) => {}
         }
         dead_letters.wake(Uuid::nil(), 2, "g");
-        assert_eq!(woken.await, BTreeSet::from([source(2, "g")]));
+        assert_eq!(next_pending.await, BTreeSet::from([source(2, "g")]));
     }
 }

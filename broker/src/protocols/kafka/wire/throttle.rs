@@ -151,19 +151,19 @@ mod tests {
     macro_rules! check {
         ($checked:ident: $($request:ident $response:expr;)*) => {$(
             $checked.insert(<$request as Request>::KEY);
-            if let Some(api) = served::find(<$request as Request>::KEY) {
+            if let Some(api) = supported::find(<$request as Request>::KEY) {
                 let (lowest, newest) = api.versions;
                 for version in lowest..=newest {
                     let head = Head { version, correlation_id: 7 };
                     let encode = |throttle_ms: i32| {
                         let mut responses = [$response];
-                        responses[0].throttle_time_ms = pause_ms;
+                        responses[0].throttle_time_ms = throttle_ms;
                         head.encode(&responses[0]).expect("a response")
                     };
-                    let mut told = encode(0);
-                    tell(&mut told, api, version, 16_909_060);
+                    let mut patched = encode(0);
+                    set_throttle_time(&mut patched, api, version, 16_909_060);
                     let expected = encode(16_909_060);
-                    assert_eq!(told.slices, expected.slices, "{} v{version}", api.name());
+                    assert_eq!(patched.slices, expected.slices, "{} v{version}", api.name());
                 }
             }
         )*};

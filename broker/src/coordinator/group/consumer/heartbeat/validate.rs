@@ -20,7 +20,7 @@ pub fn validate(heartbeat: &Heartbeat, settings: &ConsumerGroupSettings) -> Resu
     let is_blank = |s: &StrBytes| s.trim().is_empty();
     let not_blank = |value: &Option<StrBytes>, field: &str| {
         if value.as_ref().is_some_and(is_blank) {
-            return Err(invalid(format!("{what} can't be empty.")));
+            return Err(invalid(format!("{field} can't be empty.")));
         }
         Ok(())
     };

@@ -111,7 +111,7 @@ fn describe(
         DescribeUserScramCredentialsResult::default()
             .with_user(text(name))
             .with_error_code(error.code())
-            .with_error_message(Some(text(format!("{why}: {name}"))))
+            .with_error_message(Some(text(format!("{reason}: {name}"))))
     };
     let repeated = take_repeated(&mut requested, String::clone);
     let repeated = repeated.iter().map(|name| {
