@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the commands of README.md as printed, in its order, from an empty folder.
+"""Runs the commands of README.md and docs/getting-started.md in an empty directory.
 
     tests/readme.py                    clones this checkout's last commit and builds it
     tests/readme.py --binary PATH      takes a `tidelog` that is built already
@@ -28,6 +28,7 @@ from pathlib import Path
 from types import FrameType
 
 CHECKOUT = Path(__file__).resolve().parent.parent
+PAGES = ["README.md", "docs/getting-started.md"]
 
 # Blocks that begin with these are not run, for the reason given.
 NOT_RUN = {
@@ -248,7 +249,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, stop)
 
     steps: list[Step] = []
-    for block in blocks((CHECKOUT / "README.md").read_text()):
+    for block in blocks("".join((CHECKOUT / page).read_text() for page in PAGES)):
         reason = NOT_RUN.get(block[0].command) if block else None
         if reason:
             print(f"not run: {block[0].command} ({reason})")

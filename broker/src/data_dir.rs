@@ -42,7 +42,7 @@ pub enum DataDirError {
         "{} contains Apache Kafka data, which Tidelog cannot read. Use a new directory for \
          this broker (data.dir, or log.dirs in a Kafka properties file), and copy the topics \
          from the running Kafka cluster with MirrorMaker 2 or `tidelog cluster backup`: see \
-         \"Coming from Kafka\", docs/from-kafka.md",
+         docs/guides/migration.md",
         .0.display()
     )]
     KafkaLogDir(PathBuf),

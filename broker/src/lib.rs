@@ -1,30 +1,18 @@
-//! The broker: client protocols, metadata and coordination on top of `tidelog-replication`.
+//! The broker: client protocols, metadata, coordinators and queues, on top of `tidelog-replication`.
 //!
-//! A request arrives through [`listeners`], is decoded by one of the [`protocols`], and is served
-//! by [`partitions`], a [`coordinator`] or [`metadata`]. The modules:
+//! It may depend on `proto`, `storage`, `replication` and `broker/api`, but not on the client or a
+//! front end. Each module imports only from the layers before it; `tests/layers` has the exact order.
 //!
-//! - [`start`] starts and stops the broker. [`cluster`] holds what most modules need: id, settings,
-//!   replicas and metadata. [`broker`] adds the services that request handlers use.
-//! - [`listeners`] accept connections and track the principal of each; [`security`] authenticates
-//!   and authorizes them.
-//! - [`protocols`] decode requests and encode responses; [`protocols::kafka`] has one file per API.
-//! - [`quotas`] limit how much of a broker each client may use.
-//! - [`partitions`] append and read records.
-//! - [`metadata`] is the replicated cluster state (brokers, topics, settings), and reconciles this
-//!   broker's replicas with it.
-//! - [`coordinator`] runs state machines on internal topics: groups and transactions.
-//! - [`shares`] implements queues, which deliver records to the members of share groups.
-//! - [`housekeeping`] runs the periodic tasks: retention, compaction and balancing.
-//! - [`config`] holds the settings and their sources; [`data_dir`] manages the data directory and
-//!   its identity.
-//! - `background` runs low-priority work that must yield to requests.
-//! - [`sorted`] has the collections for data that is copied on every metadata change.
-//! - [`rpc`] are the inter-broker requests other than replication.
-//! - [`frontend`] supports the web console: it authenticates users and gives each an authorized
-//!   view of the cluster.
-//! - [`stats`] keeps the last hour of statistics for the console.
-//! - Observability: [`http`] serves [`health`] and [`metrics`], [`telemetry`] receives client
-//!   metrics, [`traces`] exports record traces to a collector, and [`log_levels`] controls logging.
+//! | Layer | Modules |
+//! |---|---|
+//! | Plain data | [`acl`], [`config`], and [`metadata`] with its image and state machine |
+//! | This broker | [`security`] authenticates and authorizes; [`data_dir`]; [`cluster`] holds the id, settings, replicas and metadata; [`rpc`] calls other brokers; [`controller`] changes the metadata and acts on it |
+//! | Clients | [`quotas`], [`listeners`], `audit`, and [`connections`] with their memory limits |
+//! | Features | [`partitions`] finds and reads replicas; [`coordinator`] runs groups and transactions; [`shares`] delivers queued records; [`housekeeping`] runs retention, compaction and balancing |
+//! | Observability | [`health`], [`stats`] of the last hour, [`metrics`], client [`telemetry`], [`traces`] |
+//! | Writes | [`produce`] validates and proposes batches; [`dead_letters`] uses it |
+//! | Requests | [`broker`] bundles all of the above for [`exposition`], [`protocols`], [`rpc_handlers`], [`frontend`] and [`http`] |
+//! | Lifecycle | [`start`] starts and stops everything |
 
 pub mod acl;
 pub mod api_error;

@@ -1,6 +1,8 @@
 //! Log levels of this process, adjustable at runtime. Loggers are `tracing` targets: module paths,
 //! each including its submodules.
 
+mod moved;
+
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -17,6 +19,7 @@ const LOGGERS: &[&str] = &[
     "tidelog",
     "tidelog_broker",
     "tidelog_broker::balance",
+    "tidelog_broker::controller",
     "tidelog_broker::coordinator",
     "tidelog_broker::kafka",
     "tidelog_broker::metadata",
@@ -30,11 +33,11 @@ const LOGGERS: &[&str] = &[
 const MODULES: &[(&str, &[&str])] = &[
     (
         "tidelog_broker::balance",
-        &["tidelog_broker::upkeep::balance"],
+        &["tidelog_broker::housekeeping::balance"],
     ),
     (
         "tidelog_broker::cleaner",
-        &["tidelog_broker::upkeep::cleaner"],
+        &["tidelog_broker::housekeeping::cleaner"],
     ),
     (
         "tidelog_broker::kafka",
@@ -51,15 +54,15 @@ const MODULES: &[(&str, &[&str])] = &[
     ),
     (
         "tidelog_broker::preferred",
-        &["tidelog_broker::upkeep::preferred"],
+        &["tidelog_broker::housekeeping::preferred"],
     ),
     (
         "tidelog_broker::registration",
-        &["tidelog_broker::metadata::registration"],
+        &["tidelog_broker::controller::registration"],
     ),
     (
         "tidelog_broker::retention",
-        &["tidelog_broker::upkeep::retention"],
+        &["tidelog_broker::housekeeping::retention"],
     ),
 ];
 
@@ -72,10 +75,16 @@ pub fn with_modules(filter: &str) -> String {
             let is_whole = below.is_empty() || below.starts_with("::");
             is_whole.then_some((below, modules))
         });
-        let Some((below, modules)) = renamed else {
-            return part.to_owned();
+        let mut targets: Vec<String> = match renamed {
+            Some((below, modules)) => modules.iter().map(|m| format!("{m}{below}")).collect(),
+            None => vec![logger.to_owned()],
         };
-        let each = modules.iter().map(|m| format!("{m}{below}{level}"));
+        let moved = targets
+            .iter()
+            .flat_map(|name| moved::targets_of(name.trim()));
+        let moved: Vec<String> = moved.map(str::to_owned).collect();
+        targets.extend(moved);
+        let each = targets.iter().map(|target| format!("{target}{level}"));
         each.collect::<Vec<_>>().join(",")
     });
     parts.collect::<Vec<_>>().join(",")
@@ -257,7 +266,12 @@ mod tests {
             ("info,openraft=off", "info,openraft=off"),
             (
                 "warn,tidelog_broker::balance=debug",
-                "warn,tidelog_broker::upkeep::balance=debug",
+                "warn,tidelog_broker::housekeeping::balance=debug",
+            ),
+            (
+                "tidelog_replication::elections=debug",
+                "tidelog_replication::elections=debug,\
+                 tidelog_replication::leadership::elections=debug",
             ),
             (
                 "tidelog_broker::kafkaesque=debug",

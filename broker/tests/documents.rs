@@ -1,4 +1,4 @@
-//! Checks that `docs/protocol.md` and `docs/settings.md` match the code. `UPDATE_DOCS=1 cargo test
+//! Checks that `docs/reference/kafka-apis.md` and `docs/reference/configuration.md` match the code. `UPDATE_DOCS=1 cargo test
 //! -p tidelog-broker --test documents` regenerates them.
 
 #[path = "documents/definitions.rs"]
@@ -6,6 +6,7 @@ mod definitions;
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
+use tidelog_broker::config::ALIASES;
 use tidelog_broker::config::table::{
     BROKER, CLIENT_METRICS, GROUP, Kind, Scope, TOPIC, TopicSetting,
 };
@@ -331,14 +332,18 @@ fn code(text: &str) -> String {
 
 fn settings() -> String {
     let mut text =
-        "# Settings\n\nA setting has Kafka's name wherever Kafka has it too. `tidelog config \
+        "# Configuration\n\nA setting has Kafka's name wherever Kafka has it too. `tidelog config \
          show` prints the effective values and their sources.\n\n## Broker\n\nSet these in the \
          broker's configuration file, as `TIDELOG_` environment variables (dots become \
          underscores) or with `--set`. Those marked *at run time* can also be changed with \
          `IncrementalAlterConfigs`, for one broker or for all.\n\n| Setting | Values | Default \
          | At run time | Meaning |\n|---|---|---|---|---|\n"
             .to_owned();
-    for setting in BROKER {
+    let is_former_name = |name: &str| ALIASES.iter().any(|[_, former]| *former == name);
+    for setting in BROKER
+        .iter()
+        .filter(|setting| !is_former_name(setting.name))
+    {
         let dynamic = match setting.scope {
             Scope::Static => "",
             Scope::Dynamic => "yes",
@@ -363,7 +368,7 @@ fn settings() -> String {
          |\n|---|---|---|---|---|\n";
     layered(&mut text, GROUP);
     text += "\n## Client metrics\n\nSettings of [client metrics \
-         subscriptions](operations.md#metrics-of-clients) (KIP-714). Set them with \
+         subscriptions](../guides/monitoring.md#client-metrics) (KIP-714). Set them with \
          `IncrementalAlterConfigs` on a resource of type CLIENT_METRICS with a name of your \
          choice.\n\n| Setting | Values | Default | Broker setting | Meaning \
          |\n|---|---|---|---|---|\n";
@@ -410,7 +415,7 @@ fn check(name: &str, expected: &str) {
 
 #[test]
 fn the_protocol_document_is_current() {
-    check("protocol.md", &protocol());
+    check("reference/kafka-apis.md", &protocol());
 }
 
 #[test]
@@ -427,5 +432,5 @@ fn every_served_api_is_in_the_document_and_no_newer_than_kafkas() {
 
 #[test]
 fn the_settings_document_is_current() {
-    check("settings.md", &settings());
+    check("reference/configuration.md", &settings());
 }

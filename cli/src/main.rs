@@ -1,4 +1,7 @@
 //! The `tidelog` binary: the broker and its command-line tools.
+//!
+//! It has the commands that run a broker or read its files, and connects the broker, the front ends
+//! and `tidelog-commands`. It may depend on any other crate of the product.
 
 mod cert;
 mod config;

@@ -8,6 +8,8 @@
 //! Internally, `connection` is one broker connection, `versions` negotiates API versions, and
 //! `cluster` holds the connection pool and the metadata cache. `group` implements consumer group
 //! membership, `security` TLS and SASL, and `batch` the record batch format.
+//!
+//! Within the workspace, it depends only on `proto`.
 
 #![warn(missing_docs)]
 

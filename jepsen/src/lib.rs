@@ -8,6 +8,8 @@
 //! - [`run`]: real brokers, clients and faults (the `tidelog-jepsen` program).
 //!
 //! Values must be unique within a key (a partition), so that each record can be identified.
+//!
+//! It may depend on the client and `proto`. Brokers run as separate processes.
 
 pub mod check;
 pub mod history;

@@ -1,27 +1,19 @@
-//! Replication: one Raft group per partition, and one for the cluster metadata.
+//! Replication: one Raft group for each partition, and one for the metadata.
 //!
-//! [`node`] starts and stops all replicas of a broker. [`partition`] is one replica of a partition,
-//! and `offset_prediction` predicts the offsets of its in-flight batches. `group` is one replica of
-//! a Raft group. Its input passes through `events` to `raft`, the consensus core, which does no
-//! disk or network I/O. `proposals` returns the outcome of each command to its proposer.
-//! `log_store` keeps the Raft log in the shared journal, `apply` feeds committed entries to
-//! `state_machine`, and `snapshot` installs a snapshot when the leader has purged the entries that
-//! a follower needs. `workers` and `timers` are shared by all groups, and `idle` releases the
-//! resources of unused replicas.
+//! It may depend on `proto` and `storage`. Each module imports only from those before it:
 //!
-//! `transport` multiplexes the messages of all groups over one stream per pair of brokers,
-//! `messages` defines their wire format, and `rpc` carries the broker's own requests on the same
-//! stream. [`host`] abstracts the real or simulated machine. `detector` detects failed brokers,
-//! `elections` elects new leaders for their groups, and `lease` confirms that a leader is still
-//! current. `balance` returns leadership to preferred replicas, and `leader_transfer` moves it on
-//! request. `membership` reassigns replicas and `throttle` limits the bandwidth of reassignments.
-//! `metadata_group` opens, bootstraps and proposes to group 0, and `quorum` reports the progress of
-//! its replicas. `in_sync` tracks which followers have caught up.
-//!
-//! `log_end` decides whether a replica may report the end of its log, using `broker_lease` and
-//! `interruptions`. `rebuild` restricts replicas that have lost their state or were added later.
-//!
-//! Data flows one way: `broker → replication → storage`.
+//! | Module | Role |
+//! |---|---|
+//! | [`host`] | the real or simulated machine |
+//! | `raft` | the Raft core, which only decides and does no I/O |
+//! | `transport` | the connections to each peer, shared by all groups |
+//! | `catch_up` | copies records from another replica after a snapshot |
+//! | `group` | one replica of one Raft group: its inbox, log store, state machine and proposals |
+//! | [`partition`] | a replica of a partition, as the broker uses it |
+//! | `registry` | all replicas of this broker, with their checkpoints, log purging and idle handling |
+//! | `leadership` | failure detection, elections and leader balancing |
+//! | `rebuild` | restores replicas that have lost their state or were added later |
+//! | [`node`] | starts and stops all of it, dispatches incoming messages, and changes memberships |
 
 mod catch_up;
 mod config;

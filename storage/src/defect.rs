@@ -1,7 +1,7 @@
 //! Injectable defects, which prove that the cluster tests would detect such bugs.
 //!
 //! They exist only in builds with the `defects` feature, which no production build has. The
-//! environment variable `TIDELOG_DEFECT` selects one; see `docs/testing.md`.
+//! environment variable `TIDELOG_DEFECT` selects one; see `docs/internals/testing.md`.
 
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,12 +1,11 @@
 //! Storage of one broker: synchronous code on plain files, with no network, async runtime or Raft.
 //!
 //! [`journal`] makes the Raft logs of all groups durable with one sync. [`log`] holds the committed
-//! record batches of one partition in Kafka's file formats. [`batch`] parses and validates record
-//! batches. [`deferred_delete`] frees the disk space of deleted files. [`compression`] has the codecs, which
-//! clients use too.
+//! record batches of one partition in Kafka's file formats. [`deferred_delete`] frees the disk space
+//! of deleted files. [`batch`] and [`compression`] are re-exported from `tidelog-records`.
 //!
-//! `unsafe` is used only in this crate, to map files and to make one system call, and in
-//! `cli/src/names.rs`.
+//! It may depend only on `proto`. It is the only library with `unsafe` code, which maps files and
+//! makes one system call.
 
 pub mod defect;
 pub mod deferred_delete;

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tidelog beside Apache Kafka, in turn and in one run: the table of docs/benchmarks.md.
+"""Tidelog beside Apache Kafka, in turn and in one run: the table of docs/reference/benchmarks.md.
 
 Every system gets one cluster. Each JVM is warmed up once, with the loads to be measured, for five to ten minutes: until
 three consecutive samples agree within 10 %. Other systems run the loads once. Then the clusters are sampled in turn,

@@ -14,10 +14,10 @@ const CYCLE_FILES_MAX: usize = 15;
 /// The top-level modules of each crate, lowest first. A module may import only earlier ones.
 const BROKER: &str = "
     background blocking escape log_levels re2 sorted api_error topic_name
-    acl config metadata security data_dir start_error cluster peer_calls controller
-    quotas listeners audit connections partitions coordinator shares health upkeep
-    figures metrics telemetry traces produce dead_letters
-    broker exposition protocols rpc_handlers front_end http start";
+    acl config metadata security data_dir start_error cluster rpc controller
+    quotas listeners audit connections partitions coordinator shares health housekeeping
+    stats metrics telemetry traces produce dead_letters
+    broker exposition protocols rpc_handlers frontend http start";
 const REPLICATION: &str = "
     ids error host open_files waiters raft transport config catch_up
     group partition registry leadership rebuild node";

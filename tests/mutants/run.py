@@ -21,7 +21,7 @@ SUITES = [
         "rebuild::",
         "raft::model::scripts",
         "raft::tests::leases",
-        "raft::tests::standing",
+        "raft::tests::campaigning",
     ],
     ["raft::"],
 ]

@@ -21,6 +21,8 @@
 //! - [`client_suite`]: tests the Rust client's guarantees against any cluster.
 //! - [`wire`]: raw Kafka frames, for requests that no client would send.
 //! - [`wait`]: polls for a condition instead of sleeping.
+//!
+//! It may depend on the client and `jepsen`. Brokers run as separate processes.
 
 pub mod batch;
 pub mod broker;

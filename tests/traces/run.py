@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Shows a record's trace to a real OpenTelemetry Collector, as docs/operations.md says.
+"""Shows a record's trace to a real OpenTelemetry Collector, as docs/guides/monitoring.md says.
 
 tests/traces/run.py --binary PATH
 

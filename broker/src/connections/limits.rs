@@ -1,4 +1,4 @@
-//! Limits on one request and its response, as listed in `docs/limits.md`.
+//! Limits on one request and its response, as listed in `docs/reference/limits.md`.
 //!
 //! A request that exceeds one closes its connection. Kafka does the same for
 //! `socket.request.max.bytes`, and the protocol has no error that fits every API.

@@ -1,9 +1,11 @@
 //! The `tidelog` commands that use only the Kafka protocol to talk to a cluster.
 //!
-//! They do not depend on the broker, so this crate builds in parallel with it. Each command is one
-//! module. [`output`] holds the connection and output options; [`color`], [`progress`] and
-//! [`wait_notice`] report to the terminal; [`partitions`], [`arguments`], [`units`] and [`date_time`]
+//! Each command is one module.
+//! [`output`] holds the connection and output options; [`color`], [`progress`] and
+//! [`wait_notice`] report to the terminal; [`partitions`], [`arguments`] and [`units`]
 //! parse user input.
+//!
+//! It may depend on `proto` and `client`, but not on the broker, so the two build in parallel.
 
 pub mod acl;
 mod aliases;

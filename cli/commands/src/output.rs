@@ -228,7 +228,7 @@ pub fn with_remedy(error: Error) -> Error {
                         ..
                     } if !message.is_empty() => {
                         return Error::msg(format!(
-                            "topic {topic:?} rejected the record: {said}; {remedy}"
+                            "topic {topic:?} rejected the record: {message}; {remedy}"
                         ));
                     }
                     _ => remedy,

@@ -26,11 +26,11 @@ const REMEDY_INDEX: &str =
 const REMEDY_TXN_INDEX: &str =
     "start the broker: it rebuilds this file from the segments; do not delete it";
 const REMEDY_MISSING: &str = "these records are lost on this replica; keep the other replicas running, and restore the \
-     whole directory from a backup or see docs/operations.md";
+     whole directory from a backup or see docs/guides/recovery.md";
 const REMEDY_COMPACTION_STATE: &str = "the broker will not open this partition but serves the others; keep the other replicas \
-     running and see docs/operations.md";
+     running and see docs/guides/recovery.md";
 const REMEDY_JOURNAL: &str = "start the broker: it moves the journal aside and rebuilds all its replicas from the other \
-     brokers, which must be up. A single-broker cluster will not start; see docs/operations.md";
+     brokers, which must be up. A single-broker cluster will not start; see docs/guides/recovery.md";
 
 /// A problem found at one location.
 struct Finding {

@@ -1,4 +1,4 @@
-//! Runs the commands in the CLI tour (`docs/cli.md`) and the operator pages, and checks their
+//! Runs the commands in the CLI tour (`docs/reference/cli.md`) and the operator pages, and checks their
 //! output.
 
 use anyhow::{Context, Result, ensure};
@@ -123,7 +123,7 @@ pub(super) async fn cluster_and_dir() -> Result<(Cluster, TempDir)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tour_matches_the_command_output() -> Result<()> {
     let (cluster, dir) = cluster_and_dir().await?;
-    check_page("cli.md", 21, dir.path(), &cluster.bootstrap())
+    check_page("reference/cli.md", 21, dir.path(), &cluster.bootstrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -132,8 +132,16 @@ async fn the_operator_pages_match_the_command_output() -> Result<()> {
     let dir = TempDir::new()?;
     let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
     symlink(deploy, dir.path().join("deploy"))?;
-    check_page("operations.md", 11, dir.path(), &cluster.bootstrap())?;
-    check_page("security.md", 3, dir.path(), &cluster.bootstrap())
+    let pages = [
+        ("guides/deployment.md", 1),
+        ("guides/scaling-and-upgrades.md", 3),
+        ("guides/recovery.md", 7),
+        ("guides/tls.md", 3),
+    ];
+    for (page, steps) in pages {
+        check_page(page, steps, dir.path(), &cluster.bootstrap())?;
+    }
+    Ok(())
 }
 
 #[test]

@@ -128,7 +128,7 @@ impl Reader {
     }
 }
 
-/// Restarts a broker with the selected binary, following docs/operations.md.
+/// Restarts a broker with the selected binary, following docs/guides/scaling-and-upgrades.md.
 async fn rolling_restart(cluster: &mut Cluster, id: BrokerId) -> Result<()> {
     let id_text = id.to_string();
     cluster.command(&["broker", "maintenance", &id_text, "on"])?;

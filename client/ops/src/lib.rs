@@ -1,10 +1,10 @@
-//! Administrative operations on consumer groups and queues, shared by the command line and the
-//! console. The crate depends only on `tidelog-client`, and neither prints nor prompts.
+//! Administrative operations on groups, queues and ACLs, shared by the command line and the
+//! console. The crate may depend on the client and `proto`, and neither prints nor prompts.
 //!
 //! [`lag`] computes consumer group lag and [`reset`] resets offsets. [`queue`] describes a share
 //! group, [`peek`] shows the records that it delivers next, and [`dead_letters`] lists and redrives
 //! its dead letters. [`position`] parses positions in a partition, [`reader`] reads records at
-//! arbitrary offsets, and [`listing`] lists groups.
+//! arbitrary offsets, and [`listing`] lists groups. [`acl`] formats and evaluates ACLs.
 
 pub mod acl;
 pub mod dead_letters;

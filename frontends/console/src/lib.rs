@@ -1,7 +1,8 @@
-//! Tidelog's HTTP interface, apart from health checks and metrics.
+//! The web console: pages that are rendered on the server and served on a broker's HTTP port.
 //!
-//! [`console`] is the web console. It depends only on `tidelog-client`, which it uses on behalf of
-//! the logged-in user, and on a [`BrokerHandle`], the broker that serves it.
+//! Pages use `tidelog-client` on behalf of the logged-in user. The [`BrokerHandle`] authenticates that
+//! user, and provides what the Kafka protocol lacks. Like every front end, this crate may depend on
+//! `proto`, `client` and `broker/api`, but never on the broker.
 
 mod console;
 

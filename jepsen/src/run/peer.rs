@@ -157,7 +157,7 @@ impl Peer {
     }
 }
 
-/// The configuration files that `docs/operations.md` deploys to three hosts.
+/// The configuration files that `docs/guides/deployment.md` deploys to three hosts.
 const HOSTS: [&str; 3] = [
     include_str!("../../../deploy/hosts/broker-1.toml"),
     include_str!("../../../deploy/hosts/broker-2.toml"),

@@ -4,6 +4,8 @@
 //! does no harm, and verifies `https:` servers against its [`TrustRoots`]. It follows redirects of
 //! a GET on the same host, and uses the proxy in `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY` unless
 //! `NO_PROXY` lists the host.
+//!
+//! This crate may depend only on other crates in `proto`.
 
 #![warn(missing_docs)]
 

@@ -1,4 +1,5 @@
 //! Kafka messages that the `kafka-protocol` crate lacks, entirely or in their newest versions.
+//! Also the few types that clients and brokers share: [`acl`] and [`TopicPartition`].
 //!
 //! Each API has a file with tables of its fields. The macros in `table` generate types that are
 //! used like those of `kafka-protocol`, and a [`layout`] for code that inspects messages without
@@ -7,6 +8,8 @@
 //! `kafka-protocol` message of the previous version.
 //!
 //! `tests/interop/run messages` compares the tables with Kafka's own definitions.
+//!
+//! This crate may depend only on other crates in `proto`.
 
 #[macro_use]
 mod table;

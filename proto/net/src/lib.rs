@@ -4,13 +4,15 @@
 //! [`Network`] listens and connects, and a [`Stream`] is one inbound or outbound connection.
 //! [`WriteHalf::write_slices`] sends responses without copying the records that are in files.
 //! `grpc` runs gRPC over the same connections. A [`SimulatedNetwork`] replaces the operating system
-//! in the broker simulation (`simulation/`).
+//! in the broker simulation (`tests/simulation`).
 //!
-//! [`tls`] opens encrypted connections and reads the keystores that they need. A
+//! [`tls`] opens encrypted connections. A
 //! [`ConnectionLimiter`] bounds the number of a port's connections and their idle time.
 //!
 //! Access control and protocols belong to higher layers. The client (`client/`) does not use this
 //! crate: it has its own connections, which its users can replace.
+//!
+//! This crate may depend only on other crates in `proto`.
 
 mod grpc;
 mod limiter;

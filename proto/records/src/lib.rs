@@ -1,4 +1,7 @@
-//! The compression codecs of record batches, for clients and brokers.
+//! Kafka's record batches, for clients and brokers: [`batch`] encodes, parses and validates them,
+//! and [`Compression`] has the codecs.
+//!
+//! This crate may depend only on other crates in `proto`.
 
 pub mod batch;
 mod decoder;

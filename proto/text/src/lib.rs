@@ -5,6 +5,8 @@
 //! because it is part of a password but not of a PEM line.
 //!
 //! [`encoding`] detects and decodes a stream, and [`properties`] parses Java's format.
+//!
+//! This crate may depend only on other crates in `proto`.
 
 pub mod encoding;
 pub mod properties;

@@ -71,14 +71,13 @@ impl Rejections {
         }
         let remedy = match kind {
             Kind::LostData => {
-                "start it with its original data.dir; if that is lost, see \"When a disk is \
-                 replaced\" in docs/operations.md"
+                "start it with its original data.dir; if that is lost, see docs/guides/recovery.md"
             }
             Kind::Unregistered => {
                 "the cluster continues without it; to add the machine again, start it with an \
                  empty data.dir and a new broker.id"
             }
-            Kind::TooOld => "see \"Upgrades\" in docs/operations.md for how to change builds",
+            Kind::TooOld => "see docs/guides/scaling-and-upgrades.md for how to change builds",
             _ => "check data.dir and seed.brokers of this broker",
         };
         let fatal_error = format!(

@@ -1,4 +1,6 @@
 //! CAs and certificates that each test generates for itself.
+//!
+//! It depends on no other crate of the workspace, so the tests of any crate can use it.
 
 pub use rcgen;
 

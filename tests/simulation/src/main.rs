@@ -1,5 +1,5 @@
 //! Deterministic simulation: several brokers in one thread, with the network, the disks and the
-//! clock controlled by a seed. docs/testing.md explains how to run many seeds and how to replay
+//! clock controlled by a seed. docs/internals/testing.md explains how to run many seeds and how to replay
 //! one.
 //!
 //! `replication` simulates the replication layer alone; `broker` simulates whole brokers, with the
@@ -7,6 +7,8 @@
 //! hosts), `faults` (the fault schedule) and `history` (the replica invariants). `machine` and
 //! `network` model a broker's machine, and `entropy` derives all randomness and time from the seed.
 //! `processes` runs each seed in its own process.
+//!
+//! It is only a test, and may depend on any crate.
 
 mod broker;
 mod entropy;

@@ -227,12 +227,12 @@ settings! {
     /// accepted for compatibility: thread pools are sized automatically
     num_replica_fetchers: i64 = 1, COUNT, "num.replica.fetchers";
 
-    /// fraction of batches sampled for [traces](operations.md#traces) when no sampling decision is
+    /// fraction of batches sampled for [traces](../guides/monitoring.md#traces) when no sampling decision is
     /// available: compressed batches, and batches whose records have no trace context, which start
     /// a new trace
     otel_traces_sampler_arg: f64 = 0.01, Kind::Double, "otel.traces.sampler.arg";
 
-    /// with [TLS between brokers](security.md#tls-between-brokers): hosts from which new brokers
+    /// with [TLS between brokers](../guides/tls.md#tls-between-brokers): hosts from which new brokers
     /// may join, or `*.DOMAIN` for a whole domain; the hosts of known brokers need not be listed
     peer_hosts: String = "", Kind::List, "peer.hosts";
 

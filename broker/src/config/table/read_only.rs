@@ -23,7 +23,7 @@ settings! {
     /// also records allowed operations in the audit log
     audit_log_allowed: bool = false, Kind::Bool, "audit.log.allowed";
 
-    /// path of the [audit log](security.md#audit-log), which may be renamed at any time; empty:
+    /// path of the [audit log](../guides/quotas-and-audit.md#audit-log), which may be renamed at any time; empty:
     /// events go to the broker's log
     audit_log_file: String = "", Kind::Text, "audit.log.file";
 
@@ -31,7 +31,7 @@ settings! {
     /// and counted
     audit_log_required: bool = false, Kind::Bool, "audit.log.required";
 
-    /// enables authorization with [ACLs](security.md#rules) when set to the name of Kafka's
+    /// enables authorization with [ACLs](../guides/acls.md) when set to the name of Kafka's
     /// authorizer class
     authorizer_class_name: String = "", Kind::Word(&["", STANDARD_AUTHORIZER, ACL_AUTHORIZER]),
         "authorizer.class.name";
@@ -62,7 +62,7 @@ settings! {
     /// used to authenticate
     connections_max_reauth_ms: u64 = 0, NOT_NEGATIVE, "connections.max.reauth.ms";
 
-    /// serves the web [console](console.md) on `http.listener`, under `/ui/`
+    /// serves the web [console](../guides/console.md) on `http.listener`, under `/ui/`
     console_enable: bool = true, Kind::Bool, "console.enable";
 
     /// host names under which browsers reach the console, such as that of a reverse proxy; without
@@ -93,7 +93,7 @@ settings! {
     delegation_token_max_lifetime_ms: i64 = 604800000, POSITIVE, "delegation.token.max.lifetime.ms";
 
     /// key from which the passwords of delegation tokens are derived; must be long, and the same on
-    /// all brokers; empty: [tokens](security.md#delegation-tokens) are disabled
+    /// all brokers; empty: [tokens](../guides/authentication.md#delegation-tokens) are disabled
     delegation_token_secret_key: Secret = "", Kind::Secret, "delegation.token.secret.key";
 
     /// below this much free space, producers get a retriable storage error; below twice this much,
@@ -101,7 +101,7 @@ settings! {
     disk_reserve_bytes: u64 = 67108864, NOT_NEGATIVE, "disk.reserve.bytes";
 
     /// NAME:PASSWORD of a user that is created if the cluster has no users, for initial access to a
-    /// cluster with [authentication](security.md#logins)
+    /// cluster with [authentication](../guides/authentication.md)
     first_user: Secret = "", Kind::Secret, "first.user";
 
     /// assignors that members of consumer groups may request; the first is the default
@@ -296,7 +296,7 @@ settings! {
     /// idle one
     http_max_connections: usize = 256, COUNT, "http.max.connections";
 
-    /// if set, /metrics requires this password; see [metrics](security.md#metrics)
+    /// if set, /metrics requires this password; see [metrics](../guides/tls.md#the-http-port)
     http_password: Secret = "", Kind::Secret, "http.password";
 
     /// serves /metrics only over HTTPS, with `http.ssl.…` overriding the broker's `ssl.…`;
@@ -331,13 +331,13 @@ settings! {
 
     /// the security protocol of each name in `listeners`, as NAME:PROTOCOL, where PROTOCOL is
     /// PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL; the SASL protocols require
-    /// [authentication](security.md#logins)
+    /// [authentication](../guides/authentication.md)
     listener_security_protocol_map: String =
         "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL", Kind::List,
         "listener.security.protocol.map";
 
     /// bind addresses for Kafka clients; `0.0.0.0:9092` binds all interfaces; multiple
-    /// [listeners](operations.md#listeners) need names. `listener.name.NAME.max.connections` and
+    /// [listeners](../guides/deployment.md#listeners) need names. `listener.name.NAME.max.connections` and
     /// `listener.name.NAME.connections.max.idle.ms`, with the name in lower case, apply to one
     /// listener; the same prefix works for all `ssl.…` and authentication settings
     listeners: String = "127.0.0.1:9092", Kind::Listeners, "listeners";
@@ -403,7 +403,7 @@ settings! {
         "offsets.topic.segment.bytes";
 
     /// the OTLP/HTTP endpoint of the OpenTelemetry collector that receives this broker's
-    /// [traces](operations.md#traces), such as http://127.0.0.1:4318; empty: tracing is disabled
+    /// [traces](../guides/monitoring.md#traces), such as http://127.0.0.1:4318; empty: tracing is disabled
     otel_exporter_otlp_endpoint: String = "", Kind::Text, "otel.exporter.otlp.endpoint";
 
     /// headers sent to the collector with each request, such as an API key: comma-separated
@@ -423,7 +423,7 @@ settings! {
     /// exited is detected immediately
     peer_suspicion_timeout_ms: u64 = 2000, Kind::Int(50, 60_000), "peer.suspicion.timeout.ms";
 
-    /// [TLS between brokers](security.md#tls-between-brokers), with `peer.ssl.…` overriding the
+    /// [TLS between brokers](../guides/tls.md#tls-between-brokers), with `peer.ssl.…` overriding the
     /// broker's `ssl.…`. `off`: plaintext only; `accept`: also accepts TLS; `connect`: also uses
     /// TLS for outgoing connections; `require`: TLS only
     peer_tls: String = "off", Kind::Word(&["off", "accept", "connect", "require"]), "peer.tls";
@@ -432,7 +432,7 @@ settings! {
     queued_max_request_bytes: usize = 134217728, Kind::Int(1 << 20, 1 << 36),
         "queued.max.request.bytes";
 
-    /// number of samples over which [quota](security.md#quotas) usage is measured; a client that
+    /// number of samples over which [quota](../guides/quotas-and-audit.md#quotas) usage is measured; a client that
     /// has been idle for the whole window may use the allowance of all but one sample in a burst
     quota_window_num: u64 = 11, COUNT, "quota.window.num";
 
@@ -478,7 +478,7 @@ settings! {
     sasl_oauthbearer_jwks_endpoint_retry_backoff_ms: u64 = 100, POSITIVE,
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms";
 
-    /// URL of the signing keys (JWKS) that verify [tokens](security.md#oauth): `https:`, `http:` or
+    /// URL of the signing keys (JWKS) that verify [tokens](../guides/authentication.md#oauth): `https:`, `http:` or
     /// `file:`
     sasl_oauthbearer_jwks_endpoint_url: String = "", Kind::Text,
         "sasl.oauthbearer.jwks.endpoint.url";
@@ -504,7 +504,7 @@ settings! {
     socket_request_max_bytes: usize = 104857600, Kind::Int(1024, 1 << 30),
         "socket.request.max.bytes";
 
-    /// accepts a [new certificate](security.md#replacing-certificates) that lacks host names of the
+    /// accepts a [new certificate](../guides/tls.md#replace-certificates) that lacks host names of the
     /// current one
     ssl_allow_san_changes: bool = false, Kind::Bool, "ssl.allow.san.changes";
 
@@ -512,7 +512,7 @@ settings! {
     ssl_cipher_suites: String = "", Kind::List, "ssl.cipher.suites";
 
     /// whether clients authenticate with a certificate, which determines their principal; see
-    /// [TLS](security.md#tls)
+    /// [TLS](../guides/tls.md#authenticate-clients-by-certificate)
     ssl_client_auth: String = "none", Kind::Word(&["none", "requested", "required"]),
         "ssl.client.auth";
 

@@ -1,4 +1,4 @@
-//! Checks that `docs/protocol.md` lists the API versions that the broker advertises.
+//! Checks that `docs/reference/kafka-apis.md` lists the API versions that the broker advertises.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use super::Advertised;
 /// Parses the document's rows: `| name | key | ours | Kafka's | remark |`. `–` separates the
 /// versions of a range, and `—` means unsupported.
 fn documented() -> Result<Advertised> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/protocol.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/kafka-apis.md");
     let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let mut table = Advertised::new();
     for line in text.lines() {
@@ -31,7 +31,7 @@ pub fn check_document(advertised: &Advertised) -> Result<()> {
     let documented = documented()?;
     ensure!(
         documented == *advertised,
-        "docs/protocol.md lists {documented:?}, but the broker advertises {advertised:?}"
+        "docs/reference/kafka-apis.md lists {documented:?}, but the broker advertises {advertised:?}"
     );
     Ok(())
 }

@@ -32,7 +32,7 @@ impl From<Error> for PageError {
 }
 
 #[derive(Template)]
-#[template(path = "trouble.html")]
+#[template(path = "error.html")]
 struct Page {
     frame: Frame,
     text: String,

@@ -39,7 +39,7 @@ struct SearchResult {
 }
 
 #[derive(Template)]
-#[template(path = "jump.html")]
+#[template(path = "palette.html")]
 struct Page {
     frame: Frame,
     find: String,

@@ -355,7 +355,7 @@ fn type_code(kind: Kind) -> i8 {
     }
 }
 
-/// Replaces the Markdown links in a text from docs/settings.md with their labels, because clients
+/// Replaces the Markdown links in a text from docs/reference/configuration.md with their labels, because clients
 /// cannot follow them.
 fn without_links(doc: &str) -> String {
     let mut text = String::with_capacity(doc.len());

@@ -50,7 +50,7 @@ impl ListQuery {
 }
 
 #[derive(Template)]
-#[template(path = "access_rules.html")]
+#[template(path = "access_acls.html")]
 struct Page {
     frame: Frame,
     tab: Tab,

@@ -32,7 +32,7 @@ struct Preview {
 }
 
 #[derive(Template)]
-#[template(path = "access_new_rule.html")]
+#[template(path = "access_create_acl.html")]
 struct Page {
     frame: Frame,
     tab: Tab,

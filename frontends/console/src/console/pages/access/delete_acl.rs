@@ -18,7 +18,7 @@ pub fn routes() -> Router<Arc<Console>> {
 }
 
 #[derive(Template)]
-#[template(path = "access_remove_rule.html")]
+#[template(path = "access_delete_acl.html")]
 struct Page {
     frame: Frame,
     tab: Tab,

@@ -51,7 +51,7 @@ impl Tab {
 
 /// The page shown to users who may not view this section.
 #[derive(Template)]
-#[template(path = "access_closed.html")]
+#[template(path = "access_unavailable.html")]
 struct DeniedPage {
     frame: Frame,
     name: String,

@@ -18,7 +18,7 @@ pub fn routes() -> Router<Arc<Console>> {
 }
 
 #[derive(Template)]
-#[template(path = "broker_figures.html")]
+#[template(path = "broker_metrics.html")]
 struct Page {
     frame: Frame,
     header: BrokerHeader,

@@ -29,7 +29,7 @@ struct ListQuery {
 }
 
 #[derive(Template)]
-#[template(path = "moves.html")]
+#[template(path = "reassignments.html")]
 struct Page {
     frame: Frame,
     rows: Vec<Row>,

@@ -20,7 +20,7 @@ pub fn routes() -> Router<Arc<Console>> {
 }
 
 #[derive(Template)]
-#[template(path = "group_forget.html")]
+#[template(path = "group_delete_offsets.html")]
 struct Page {
     frame: Frame,
     group: TargetGroup,

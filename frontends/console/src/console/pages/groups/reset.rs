@@ -11,7 +11,7 @@ use axum::Router;
 use axum::extract::{Form, Path, Query};
 use axum::response::Response;
 use axum::routing::get;
-use form::{ResetForm, ResetTarget};
+use form::{FormTarget, ResetForm};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -78,7 +78,7 @@ impl Change {
         };
         let parts = [(back, again), (forward, "skipped")];
         let parts = parts.iter().filter(|(records, _)| *records > 0);
-        let parts = parts.map(|(records, label)| format!("{} {what}", counted(records, "record")));
+        let parts = parts.map(|(records, label)| format!("{} {label}", counted(records, "record")));
         let parts: Vec<String> = parts.collect();
         let changed = self.plan.values().filter(|step| step.from != Some(step.to));
         match changed.count() {
@@ -176,8 +176,8 @@ async fn plan(
     };
     let admin = visit.admin().await.map_err(|_| "No broker is reachable.")?;
     let goal = match to {
-        ResetTarget::At(position) => ResetTarget::At(position),
-        ResetTarget::Group(other) => ResetTarget::SameAs(other_group(&admin, &other).await?),
+        FormTarget::At(position) => ResetTarget::At(position),
+        FormTarget::Group(other) => ResetTarget::SameAs(other_group(&admin, &other).await?),
     };
     let selected_partitions = selected_partitions(&admin, group, form, &goal).await;
     let planned = reset::plan(

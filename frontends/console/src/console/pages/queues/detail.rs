@@ -158,7 +158,7 @@ fn errors(state: &QueueDescription) -> BTreeSet<String> {
     let errors = state.queues().filter_map(|queue| queue.trouble.as_ref());
     let dead = errors.map(|cause| {
         let due = count(due);
-        format!("Cannot write dead letters ({due} pending): {trouble}.")
+        format!("Cannot write dead letters ({due} pending): {cause}.")
     });
     let silent = state
         .partition_errors

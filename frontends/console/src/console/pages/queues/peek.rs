@@ -43,7 +43,7 @@ impl From<ConsumerRecord> for Row {
 }
 
 #[derive(Template)]
-#[template(path = "queue_next.html")]
+#[template(path = "queue_peek.html")]
 struct Page {
     frame: Frame,
     queue: QueueHeader,

@@ -18,7 +18,7 @@ pub struct ResetForm {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum ResetTarget {
+pub enum FormTarget {
     At(Position),
     /// The offsets of another group.
     Group(String),
@@ -50,7 +50,7 @@ impl ResetForm {
     ///
     /// # Errors
     /// Returns a message that describes the expected input.
-    pub fn to(&self) -> Result<Option<ResetTarget>, String> {
+    pub fn to(&self) -> Result<Option<FormTarget>, String> {
         let to = match &*self.to {
             "" => return Ok(None),
             "earliest" => Position::At(StartPosition::Earliest),
@@ -64,10 +64,10 @@ impl ResetForm {
             "group" if self.group.is_empty() => {
                 return Err("Enter the name of the other group.".to_owned());
             }
-            "group" => return Ok(Some(ResetTarget::Group(self.group.clone()))),
+            "group" => return Ok(Some(FormTarget::Group(self.group.clone()))),
             _ => return Err("Select a position to reset to.".to_owned()),
         };
-        Ok(Some(ResetTarget::At(to)))
+        Ok(Some(FormTarget::At(to)))
     }
 }
 
@@ -95,7 +95,7 @@ fn by(text: &str) -> Result<Position, String> {
 mod tests {
     use super::*;
 
-    fn to(fields: &[(&str, &str)]) -> Result<Option<ResetTarget>, String> {
+    fn to(fields: &[(&str, &str)]) -> Result<Option<FormTarget>, String> {
         let fields = fields
             .iter()
             .map(|(f, v)| ((*f).to_owned(), (*v).to_owned()));
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn each_choice_has_its_own_field() {
-        let at = |position| Ok(Some(ResetTarget::At(position)));
+        let at = |position| Ok(Some(FormTarget::At(position)));
         assert_eq!(to(&[("topic", "a")]), Ok(None));
         let both = [("to", "by"), ("by", " -100 "), ("offset", "7")];
         assert_eq!(to(&both), at(Position::Back(100)));
@@ -113,7 +113,7 @@ mod tests {
         assert_eq!(to(&[("to", "offset"), ("offset", "7")]), at(offset));
         let two_hours = at(Position::Ago(7_200_000));
         assert_eq!(to(&[("to", "time"), ("time", "2h")]), two_hours);
-        let other = Ok(Some(ResetTarget::Group("b".to_owned())));
+        let other = Ok(Some(FormTarget::Group("b".to_owned())));
         assert_eq!(to(&[("to", "group"), ("group", "b")]), other);
     }
 

@@ -84,7 +84,7 @@ impl List {
 }
 
 #[derive(Template)]
-#[template(path = "queue_letters.html")]
+#[template(path = "queue_dead_letters.html")]
 struct Page {
     frame: Frame,
     queue: QueueHeader,

@@ -16,7 +16,7 @@ pub fn routes() -> Router<Arc<Console>> {
 }
 
 #[derive(Template)]
-#[template(path = "topic_letters.html")]
+#[template(path = "topic_dead_letters.html")]
 struct Page {
     frame: Frame,
     topic: TopicHeader,

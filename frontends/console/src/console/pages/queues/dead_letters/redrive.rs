@@ -31,7 +31,7 @@ pub fn routes() -> Router<Arc<Console>> {
 type FormFields = Vec<(String, String)>;
 
 #[derive(Template)]
-#[template(path = "letters_back.html")]
+#[template(path = "redrive.html")]
 struct Page {
     frame: Frame,
     source: Source,
