@@ -21,7 +21,7 @@ pub const DAYS: u32 = 365;
 pub enum Cert {
     /// Create a certificate authority (CA) for brokers and clients to trust
     #[command(
-        after_help = "Example:\n  tidelog cert authority --dir certs\n\nWrites ca.pem, which is public, \
+        after_help = "Example:\n  tidelog cert ca --dir certs\n\nWrites ca.pem, which is public, \
              and ca.key, with which anyone could impersonate a broker: keep it off the broker \
              machines."
     )]

@@ -92,7 +92,7 @@ enum Command {
     /// Create TLS certificates for brokers and clients
     #[command(
         subcommand,
-        after_help = "Examples:\n  tidelog cert authority\n  tidelog cert broker kafka-1.example"
+        after_help = "Examples:\n  tidelog cert ca\n  tidelog cert broker kafka-1.example"
     )]
     Cert(cert::Cert),
     /// Inspect and verify a broker's files offline

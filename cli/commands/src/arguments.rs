@@ -8,7 +8,7 @@ const SHARED: [&str; 16] = [
     "--profile",
     "--output",
     "--command-config",
-    "--tls-authorities",
+    "--tls-ca",
     "--tls-certificate",
     "--tls-key",
     "--sasl-mechanism",

@@ -10,7 +10,7 @@ const CONNECT_HINTS: &[(&[&str], &str)] = &[
     ),
     (
         &["speaks TLS"],
-        "use --tls to enable TLS and --tls-authorities FILE to trust the broker's CA; a \
+        "use --tls to enable TLS and --tls-ca FILE to trust the broker's CA; a \
          profile can store both (`tidelog profile add`)",
     ),
     (
@@ -21,7 +21,7 @@ const CONNECT_HINTS: &[(&[&str], &str)] = &[
     (
         &["reset by peer", "closed it"],
         "is that the port in the broker's `listeners`? If it uses TLS, add --tls or \
-         --tls-authorities FILE; if it requires authentication, add --sasl-user NAME and \
+         --tls-ca FILE; if it requires authentication, add --sasl-user NAME and \
          --sasl-password-file FILE; or use a profile with these settings (--profile)",
     ),
     (
@@ -60,7 +60,7 @@ const AUTHENTICATION_HINTS: &[(&[&str], &str)] = &[
     (
         &["UnknownIssuer"],
         "the broker's certificate is signed by an unknown CA; if this is the right broker, \
-         trust that CA with --tls-authorities FILE",
+         trust that CA with --tls-ca FILE",
     ),
     (
         &["not valid for name", "NotValidForName"],
@@ -86,7 +86,7 @@ const AUTHENTICATION_HINTS: &[(&[&str], &str)] = &[
     ),
     (
         &["certificate"],
-        "this concerns the broker's certificate; specify its CA with --tls-authorities FILE",
+        "this concerns the broker's certificate; specify its CA with --tls-ca FILE",
     ),
     (
         &[""],
@@ -148,7 +148,7 @@ mod tests {
         for (message, expected) in [
             (
                 "invalid peer certificate: UnknownIssuer",
-                "--tls-authorities FILE",
+                "--tls-ca FILE",
             ),
             (
                 "invalid peer certificate: certificate not valid for name \"b\"",

@@ -16,8 +16,8 @@ use tidelog_client::{Admin, ConfigResource};
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  tidelog broker list\n  tidelog broker describe 1 --all\n  \
-                        tidelog broker alter 1 --set message.max.bytes=2097152\n  \
+    after_help = "Examples:\n  tidelog broker list\n  tidelog broker describe 1 --all-configs\n  \
+                        tidelog broker alter 1 --config message.max.bytes=2097152\n  \
                         tidelog broker maintenance 1 on"
 )]
 pub struct Broker {
@@ -34,7 +34,7 @@ enum Command {
     List,
     /// Show a broker's settings, or the cluster-wide defaults
     #[command(
-        after_help = "Examples:\n  tidelog broker describe 1 --all\n  tidelog broker describe all"
+        after_help = "Examples:\n  tidelog broker describe 1 --all-configs\n  tidelog broker describe all"
     )]
     Describe {
         /// Broker id, or `all` for the cluster-wide defaults
@@ -64,8 +64,8 @@ enum Command {
     Decommission(decommission::Decommission),
     /// Change the settings of a running broker, or the cluster-wide defaults
     #[command(
-        after_help = "Examples:\n  tidelog broker alter 1 --set message.max.bytes=2097152\n  \
-                      tidelog broker alter all --set replication.throttled.rate=50000000"
+        after_help = "Examples:\n  tidelog broker alter 1 --config message.max.bytes=2097152\n  \
+                      tidelog broker alter all --config replication.throttled.rate=50000000"
     )]
     Alter {
         /// Broker id, or `all` for the cluster-wide defaults

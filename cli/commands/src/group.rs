@@ -65,7 +65,7 @@ enum Command {
         topic: Vec<PartitionSelector>,
     },
     /// Show a group's settings
-    #[command(after_help = "Example:\n  tidelog group settings billing --all")]
+    #[command(after_help = "Example:\n  tidelog group settings billing --all-configs")]
     Settings {
         group: String,
         /// Include settings that have their default value
@@ -74,7 +74,7 @@ enum Command {
     },
     /// Change a group's settings
     #[command(
-        after_help = "Example:\n  tidelog group alter billing --set consumer.session.timeout.ms=30000"
+        after_help = "Example:\n  tidelog group alter billing --config consumer.session.timeout.ms=30000"
     )]
     Alter {
         group: String,

@@ -51,9 +51,9 @@ enum Command {
     Peek(Peek),
     /// Consume records from a queue and print them
     ///
-    /// Printed records are acknowledged, unless --give-back or --reject is given.
+    /// Printed records are acknowledged, unless --release or --reject is given.
     #[command(after_help = "Examples:\n  tidelog queue take jobs\n  \
-                            tidelog queue take jobs -n 10 --give-back\n  \
+                            tidelog queue take jobs -n 10 --release\n  \
                             tidelog queue take jobs -n 1 --reject")]
     Take(Take),
     /// Redrive dead letters to the queues they came from; a dry run unless --execute is given
@@ -64,7 +64,7 @@ enum Command {
     #[command(after_help = "Examples:\n  tidelog queue redrive jobs\n  \
                             tidelog queue redrive jobs --reason timeout --since 2h --execute\n  \
                             tidelog queue redrive jobs --topic orders:0 --offset 17 --execute\n  \
-                            tidelog queue redrive --letters orders.dlq --execute")]
+                            tidelog queue redrive --dead-letter-topic orders.dlq --execute")]
     Redrive(Redrive),
 }
 

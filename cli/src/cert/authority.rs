@@ -54,7 +54,7 @@ impl CertificateAuthority {
             });
             pem.with_context(|| {
                 let shown = path.display();
-                format!("read {shown}; `tidelog cert authority` creates a CA")
+                format!("read {shown}; `tidelog cert ca` creates a CA")
             })
         };
         let (pem, key_pem) = (read(&certificate)?, read(&key)?);

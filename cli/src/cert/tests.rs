@@ -84,7 +84,7 @@ fn existing_files_are_not_overwritten() {
             run(dir, words).expect_err("the command is rejected")
         )
     };
-    assert!(error_for(&["client", "ann"]).contains("`tidelog cert authority` creates"));
+    assert!(error_for(&["client", "ann"]).contains("`tidelog cert ca` creates"));
     // If one CA file exists, the other is not created.
     fs::write(dir.join("ca.pem"), "mine").expect("written");
     assert!(error_for(&["authority"]).contains("already exists"));

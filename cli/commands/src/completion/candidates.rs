@@ -358,7 +358,7 @@ mod tests {
         for (line, kind) in [
             ("tidelog queue take ", Names::Groups),
             ("tidelog group reset-offsets g --to-group ", Names::Groups),
-            ("tidelog queue redrive --letters ", Names::Topics),
+            ("tidelog queue redrive --dead-letter-topic ", Names::Topics),
         ] {
             assert_eq!(names(line), (kind, none(), none()), "{line}");
         }

@@ -41,7 +41,7 @@ enum Command {
     /// Add a profile
     #[command(
         after_help = "Examples:\n  tidelog profile add prod --bootstrap kafka-1:9092,kafka-2:9092\n  \
-                      tidelog profile add prod --bootstrap kafka-1:9093 --tls-authorities ca.pem \
+                      tidelog profile add prod --bootstrap kafka-1:9093 --tls-ca ca.pem \
                       --sasl-mechanism SCRAM-SHA-512 --sasl-user ann --sasl-password-file ann.txt"
     )]
     Add(Box<Add>),

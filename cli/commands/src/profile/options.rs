@@ -240,7 +240,7 @@ mod tests {
         assert_eq!((bob.password, bob.password_file), (None, Some("/b".into())));
         let token = over(ANN, "--sasl-token-command date").sasl.unwrap();
         assert_eq!((token.mechanism, token.user), (Mechanism::Bearer, None));
-        let new = over("", "--sasl-user bob --tls-authorities /ca.pem");
+        let new = over("", "--sasl-user bob --tls-ca /ca.pem");
         assert_eq!(new.sasl.unwrap().mechanism, Mechanism::Scram512);
         assert_eq!(new.tls.unwrap().authorities, Some(Pem::new("/ca.pem")));
     }

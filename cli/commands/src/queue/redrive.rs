@@ -16,7 +16,7 @@ use tidelog_ops::queue::{DEAD_LETTER_TOPIC_CONFIG, dead_letter_topic};
 
 #[derive(Debug, Args)]
 pub struct Redrive {
-    /// Queue whose dead letters to redrive; if omitted, those of all queues in the --letters topic
+    /// Queue whose dead letters to redrive; if omitted, those of all queues in the --dead-letter-topic topic
     #[arg(required_unless_present = "dead_letter_topic")]
     group: Option<String>,
     /// Dead-letter topic, if different from the one configured for the queue
@@ -82,7 +82,7 @@ impl Redrive {
             Some(topic) => Ok(topic),
             None => bail!(
                 "queue {group:?} has no dead-letter topic; set one with `tidelog group alter \
-                 {group} --set {DEAD_LETTER_TOPIC_CONFIG}=TOPIC`, or name an existing one with --letters"
+                 {group} --set {DEAD_LETTER_TOPIC_CONFIG}=TOPIC`, or name an existing one with --dead-letter-topic"
             ),
         }
     }

@@ -155,7 +155,7 @@ async fn replicas(
 }
 
 /// # Errors
-/// Fails if a partition's replication factor would change without `--replicas`.
+/// Fails if a partition's replication factor would change without `--replication-factor`.
 fn plan(
     before: BTreeMap<TopicPartition, Vec<i32>>,
     brokers: &[i32],
@@ -165,7 +165,7 @@ fn plan(
         && replicas > brokers.len()
     {
         bail!(
-            "--replicas {replicas} exceeds the {} brokers in --to",
+            "--replication-factor {replicas} exceeds the {} brokers in --to",
             brokers.len()
         );
     }
@@ -177,7 +177,7 @@ fn plan(
                 from_turn.take(replicas).copied().collect()
             }
             None if from.len() != brokers.len() => bail!(
-                "{topic_partition} has {} replicas, but --to names {} brokers; add --replicas {} to \
+                "{topic_partition} has {} replicas, but --to names {} brokers; add --replication-factor {} to \
                  change the replication factor",
                 from.len(),
                 brokers.len(),
