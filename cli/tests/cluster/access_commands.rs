@@ -197,7 +197,7 @@ fn users_are_added_and_removed(secured: &SecuredBroker) -> Result<()> {
     let list = ["topic", "list"];
     let message = failed(&list, secured.user("ann", "first", &list, "")?)?;
     ensure!(
-        message.contains("are name and password right?"),
+        message.contains("check the user name and password"),
         "{message}"
     );
     succeeded(&list, secured.user("ann", "second", &list, "")?)?;
@@ -238,8 +238,8 @@ fn acls_are_tested_listed_and_removed(secured: &SecuredBroker) -> Result<()> {
     };
     let yes = succeeded(&["test"], test(&["--write"])?)?;
     ensure!(
-        yes == "yes: ann may write to topic orders, as a rule says that ann may write to topic \
-                orders\n",
+        yes == "yes: ann may write to topic orders, because an ACL says that ann may write to \
+                topic orders\n",
         "{yes}"
     );
     let no = failed(&["test"], test(&["--delete"])?)?;
@@ -254,7 +254,7 @@ fn acls_are_tested_listed_and_removed(secured: &SecuredBroker) -> Result<()> {
     let denied = test(&["--write"])?;
     let message = String::from_utf8(denied.stdout)?;
     ensure!(
-        message.contains("everybody may not write to topic ord*"),
+        message.contains("everyone may not write to topic ord*"),
         "{message}"
     );
 
@@ -269,7 +269,7 @@ fn acls_are_tested_listed_and_removed(secured: &SecuredBroker) -> Result<()> {
         "{removed:?}"
     );
     let message = secured.root_fails(&["acl", "remove", "--user", "*"])?;
-    ensure!(message.contains("there is no such rule"), "{message}");
+    ensure!(message.contains("no matching ACL found"), "{message}");
     succeeded(&["test"], test(&["--write"])?)?;
     Ok(())
 }

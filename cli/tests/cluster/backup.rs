@@ -243,7 +243,7 @@ fn assert_corruption_is_detected(bootstrap: &str, backup_path: &Path, file: &str
     std::fs::write(&path, bad)?;
     let output = fails(bootstrap, &["cluster", "restore", text(backup_path)?])?;
     ensure!(
-        output.contains(file) && output.contains("damaged"),
+        output.contains(file) && output.contains("corrupt"),
         "{output}"
     );
     std::fs::write(&path, good)?;
@@ -296,7 +296,7 @@ async fn a_backup_is_restored_completely_or_not_at_all() -> Result<()> {
     assert_corruption_is_detected(&bootstrap, &backup_path, "topic-00001/0.records")?;
     assert_corruption_is_detected(&bootstrap, &backup_path, "manifest.json")?;
     let output = succeeds(&bootstrap, &["cluster", "restore", dir, "--dry-run"])?;
-    ensure!(output.contains("is whole"), "{output}");
+    ensure!(output.contains("is valid"), "{output}");
     let listed = succeeds(&bootstrap, &["topic", "list", "--output", "json"])?;
     ensure!(listed.is_empty(), "{listed}");
 

@@ -65,7 +65,10 @@ async fn a_cluster_grows_and_shrinks_automatically_under_load() -> Result<()> {
     load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     // No other broker can take over its replicas yet.
     let rejection = cluster.failing_command(&["broker", "decommission", "1"])?;
-    ensure!(rejection.contains("only 2 brokers stay"), "{rejection}");
+    ensure!(
+        rejection.contains("only 2 brokers would remain"),
+        "{rejection}"
+    );
     cluster.join(4).await?;
     cluster.join(5).await?;
     wait_until_even(&cluster, 4, &[1, 2, 3, 4, 5]).await?;
@@ -167,7 +170,10 @@ async fn a_dead_broker_is_replaced_and_a_decommission_can_be_cancelled() -> Resu
     let left = distribution(&cluster, 1).await?;
     ensure!(!left.contains_key(&4), "{left:?}");
     let kept = cluster.command(&["broker", "decommission", "4", "--cancel"])?;
-    ensure!(kept.contains("broker 4 stays"), "{kept}");
+    ensure!(
+        kept.contains("decommission of broker 4 cancelled"),
+        "{kept}"
+    );
     wait_until_even(&cluster, 1, &[1, 2, 3, 4]).await?;
     load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     let written = load.finish().await?;

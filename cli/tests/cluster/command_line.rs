@@ -158,7 +158,7 @@ async fn lines_round_trip_as_records() -> Result<()> {
     let (_, stderr) = fails(&bootstrap, "consume nothing").await?;
     ensure!(stderr.contains("tidelog topic create nothing"), "{stderr}");
     let (_, stderr) = fails(&bootstrap, "consume lines --partition 0 --offset 999999").await?;
-    ensure!(stderr.contains("after the end"), "{stderr}");
+    ensure!(stderr.contains("beyond the end"), "{stderr}");
     Ok(())
 }
 
@@ -189,6 +189,6 @@ async fn the_status_reports_a_dead_broker() -> Result<()> {
     )
     .await?;
     let text = succeeds(&bootstrap, "cluster status").await?;
-    ensure!(text.contains("behind"), "{text}");
+    ensure!(text.contains("under-replicated"), "{text}");
     Ok(())
 }

@@ -85,7 +85,7 @@ async fn users_see_only_authorized_resources_and_admins_grant_permissions() -> R
     ensure!(texts[0] == texts[1], "{texts:?}");
     let restricted = user.get("/ui/access/users").await?;
     restricted.has(&[
-        "You are user",
+        "You are logged in as user",
         "tidelog acl add --user user --cluster --describe",
     ])?;
     let denied = user.post("/ui/access/users", "name=eve&password=x").await?;
@@ -96,7 +96,7 @@ async fn users_see_only_authorized_resources_and_admins_grant_permissions() -> R
     let added = admin
         .post("/ui/access/users", "name=ann&password=secret")
         .await?;
-    added.has(&["ann can log in", "No rule names ann"])?;
+    added.has(&["Added user ann.", "No ACL names ann"])?;
     const ACL_FORM: &str = "user=ann&right=topic.read&names=pay*";
     let preview_path = format!("/ui/access/rules/new?{ACL_FORM}");
     let texts = "ann may read topics that begin with pay";
@@ -112,8 +112,8 @@ async fn users_see_only_authorized_resources_and_admins_grant_permissions() -> R
     let test_path = "/ui/access?user=ann&right=topic.describe&name=payments";
     let test_result = admin.get(test_path).await?;
     test_result.has(&[
-        ">yes</span> ann may describe topic payments",
-        "Because a rule says that",
+        ">allowed</span> ann may describe topic payments",
+        "Reason: an ACL says that",
     ])?;
 
     let mut ann = Browser::new(address);
@@ -135,7 +135,7 @@ async fn users_see_only_authorized_resources_and_admins_grant_permissions() -> R
     let removed = admin
         .post("/ui/access/users/ann/remove", "with_rules=on")
         .await?;
-    removed.has(&["ann cannot log in any more. 1 rule removed."])?;
+    removed.has(&["Deleted user ann. 1 ACL deleted."])?;
     wait::until("the end of ann's session", RECOVERY_TIMEOUT, async || {
         let page = ann.get("/ui/topics").await?;
         Ok(page.path.starts_with("/ui/login").then_some(()))

@@ -108,7 +108,7 @@ async fn dead_letters_are_redriven_from_their_page() -> Result<()> {
 
     let delete = "/ui/groups/workers/delete";
     let kept = browser.post(delete, "name=worker").await?;
-    kept.has(&["Nothing is deleted"])?;
+    kept.has(&["Nothing was deleted"])?;
     let deleted = browser.post(delete, "name=workers").await?;
-    deleted.has(&["is deleted", "There is no queue yet"])
+    deleted.has(&["Deleted queue workers.", "There is no queue yet"])
 }

@@ -38,7 +38,7 @@ async fn any_broker_reads_and_writes_messages_of_any_size_and_leader() -> Result
         let location = format!("partition={partition}&offset=0");
         let message = "/ui/topics/orders/message";
         let page = load_page(&mut browser, &format!("{message}?{location}")).await?;
-        page.has(&["The download has all of it"])?;
+        page.has(&["Download it to see the full content"])?;
         ensure!(page.text.len() < 100_000, "{} bytes", page.text.len());
         let all = load_page(&mut browser, &format!("{message}/value?{location}")).await?;
         ensure!(all.text.len() == LARGE, "{} bytes", all.text.len());
@@ -90,7 +90,7 @@ async fn write_and_find(browser: &mut Browser) -> Result<()> {
     let rejected = browser
         .post(produce, "value_kind=hex&value=0&partition=1")
         .await?;
-    rejected.has(&["Nothing was written: the value is no hex"])?;
+    rejected.has(&["Nothing was written: the value is not valid hex"])?;
     let tombstone = browser
         .post(produce, "key=ann&value_kind=none&partition=1")
         .await?;
@@ -109,7 +109,7 @@ async fn write_and_find(browser: &mut Browser) -> Result<()> {
     later.has(&["tombstone", "ann"])?;
     ensure!(!later.text.contains("large"), "{}", later.text);
     let wrong = browser.get("/ui/topics/orders?from=soon").await?;
-    wrong.has(&["“soon” cannot be read"])
+    wrong.has(&["Invalid position “soon”"])
 }
 
 /// Opens the event stream that the page's script uses, and produces until a message arrives.

@@ -43,20 +43,20 @@ async fn the_console_shows_cluster_state_and_starts_maintenance() -> Result<()> 
 
     // A broker transfers its leaderships and gets them back.
     let page = browser.get("/ui/brokers/2").await?;
-    page.has(&["Before a restart or an upgrade: broker 2 hands over what it leads"])?;
+    page.has(&["before a restart or an upgrade. Broker 2 transfers its leadership"])?;
     let begun = browser.post("/ui/brokers/2/maintenance", "to=on").await?;
-    begun.has(&["Broker 2 hands over what it leads.", "End maintenance"])?;
+    begun.has(&["Broker 2 is transferring leadership.", "End maintenance"])?;
     let no_leaders = "It leads 0 partitions";
     wait_for_page(&mut browser, "/ui/brokers/2", &[no_leaders]).await?;
     let ended = browser.post("/ui/brokers/2/maintenance", "to=off").await?;
-    ended.has(&["Broker 2 may lead again", "Begin maintenance"])?;
+    ended.has(&["Broker 2 has left maintenance", "Start maintenance"])?;
 
     // Changes a setting of a broker other than the one that serves the console.
     let setting = "/ui/brokers/3/settings/message.max.bytes";
     let rejected = browser.post(setting, "value=much").await?;
     rejected.has(&["message.max.bytes must be", "value=\"much\""])?;
     let changed = browser.post(setting, "value=2MiB").await?;
-    changed.has(&["message.max.bytes of broker 3 is 2097152."])?;
+    changed.has(&["message.max.bytes of broker 3 is now 2097152."])?;
     wait_for_page(
         &mut browser,
         "/ui/brokers/3/settings",
@@ -78,13 +78,13 @@ async fn the_console_shows_cluster_state_and_starts_maintenance() -> Result<()> 
     cluster.broker_mut(4).kill()?;
     wait_for_page(&mut browser, "/ui/", &["Broker 4 is unreachable", "3 of 4"]).await?;
     let unreachable = browser.get("/ui/brokers/4").await?;
-    unreachable.has(&["The others cannot speak to it"])?;
+    unreachable.has(&["The other brokers cannot reach this broker"])?;
     json(&bootstrap, &["topic", "move", "orders:0", "--to", "4,2,3"])?;
     let reassignments = browser.get("/ui/brokers/moves").await?;
-    reassignments.has(&["1 partition on the way", ">1, 2, 3<", ">4, 2, 3<"])?;
+    reassignments.has(&["1 partition being reassigned", ">1, 2, 3<", ">4, 2, 3<"])?;
     let form = "topic=orders&partition=0";
     let cancelled = browser.post("/ui/brokers/moves/cancel", form).await?;
-    cancelled.has(&["orders-0 goes back to where it was."])?;
-    let nothing = "No partition is on its way";
+    cancelled.has(&["Cancelled the reassignment of orders-0."])?;
+    let nothing = "No reassignments are in progress";
     wait_for_page(&mut browser, "/ui/brokers/moves", &[nothing]).await
 }

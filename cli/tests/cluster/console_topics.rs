@@ -59,11 +59,11 @@ async fn a_topic_is_created_altered_and_deleted_in_the_browser() -> Result<()> {
     let rejected = browser
         .post(delete, &format!("name=orders&id={other}"))
         .await?;
-    rejected.has(&["another topic"])?;
+    rejected.has(&["the topic was recreated"])?;
     let deleted = browser
         .post(delete, &format!("name=orders&id={id}"))
         .await?;
-    deleted.has(&["Topic orders was deleted."])?;
+    deleted.has(&["Deleted topic orders."])?;
     ensure!(browser.get(delete).await?.status == 404);
     Ok(())
 }
@@ -83,7 +83,7 @@ async fn create(browser: &mut Browser) -> Result<()> {
     ensure!(
         created
             .text
-            .contains("Topic orders was created with 3 partitions.")
+            .contains("Created topic orders with 3 partitions.")
     );
     let again = browser.post(new, valid).await?;
     again.has(&["already exists"])
@@ -93,7 +93,7 @@ async fn change_settings(browser: &mut Browser, bootstrap: &str) -> Result<()> {
     let all = browser.get("/ui/topics/orders/settings").await?;
     all.has(&[
         "Records are deleted 30 days after they were written.",
-        "age at which a segment goes",
+        "age at which a segment is deleted",
         "min.insync.replicas",
     ])?;
     let changed = browser
@@ -109,9 +109,9 @@ async fn change_settings(browser: &mut Browser, bootstrap: &str) -> Result<()> {
     let preview = browser.get(&format!("{setting}?value=0")).await?;
     preview.has(&["30 records older than 0 ms will be deleted"])?;
     let rejected = browser.post(setting, "value=0").await?;
-    rejected.has(&["Nothing was changed", "Name of the topic"])?;
+    rejected.has(&["Nothing was changed", "Type the topic name to confirm"])?;
     let set = browser.post(setting, "value=2w").await?;
-    set.has(&["retention.ms is 14 days."])?;
+    set.has(&["retention.ms is now 14 days."])?;
     let described = json(bootstrap, &["topic", "describe", "orders"])?;
     let value = |described: &serde_json::Value| {
         let configs = described["configs"].as_array().cloned().unwrap_or_default();
@@ -125,9 +125,9 @@ async fn change_settings(browser: &mut Browser, bootstrap: &str) -> Result<()> {
         "{described:?}"
     );
     let preview = browser.get(&format!("{setting}?reset=yes")).await?;
-    preview.has(&["7 days (604800000)", "Take it back"])?;
+    preview.has(&["7 days (604800000)", "Remove override"])?;
     let reset = browser.post(setting, "reset=yes").await?;
-    reset.has(&["retention.ms is 7 days."])?;
+    reset.has(&["retention.ms is now 7 days."])?;
     let described = json(bootstrap, &["topic", "describe", "orders"])?;
     ensure!(value(&described[0]).is_none(), "{described:?}");
     Ok(())
@@ -137,17 +137,17 @@ async fn change_partitions(browser: &mut Browser) -> Result<()> {
     let partitions = "/ui/topics/orders/partitions";
     let more = &format!("{partitions}/more");
     let rejected = browser.get(&format!("{more}?total=3")).await?;
-    rejected.has(&["There are 3 already"])?;
+    rejected.has(&["The topic has 3 already"])?;
     let preview = browser.get(&format!("{more}?total=4")).await?;
     preview.has(&["orders gets 1 more: 4 partitions instead of 3."])?;
     let added = browser.post(more, "total=4").await?;
-    added.has(&["orders has 4 partitions."])?;
+    added.has(&["orders now has 4 partitions."])?;
 
     let records = &format!("{partitions}/delete-records");
     // The preview is not available until the new partition has a leader.
     wait::until("all partitions", RECOVERY_TIMEOUT, async || {
         let page = browser.get(&format!("{records}?before=1d")).await?;
-        let expected = "There is no record before that.";
+        let expected = "There are no records before that position.";
         Ok(page.text.contains(expected).then_some(()))
     })
     .await?;
@@ -155,7 +155,7 @@ async fn change_partitions(browser: &mut Browser) -> Result<()> {
     let preview = browser
         .get(&format!("{records}?before=latest&partition=0"))
         .await?;
-    preview.has(&["10 records will be gone", "value=\"0:10\""])?;
+    preview.has(&["10 records will be permanently deleted", "value=\"0:10\""])?;
     let rejected = browser.post(records, "offsets=0:10&name=").await?;
     rejected.has(&["Nothing was changed"])?;
     let deleted = browser.post(records, "offsets=0:10&name=orders").await?;

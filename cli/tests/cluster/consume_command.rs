@@ -151,7 +151,7 @@ async fn positions_and_topics(bootstrap: &str) -> Result<()> {
         ),
         (
             &["consume", "others:1", "--group", "g"],
-            "decides who reads",
+            "assigns partitions itself",
         ),
     ] {
         let stderr = run_failing(bootstrap, args)?;

@@ -182,7 +182,7 @@ async fn a_corrupt_journal_is_reported_and_never_served() -> Result<()> {
     let logged = fs::read_to_string(&broker.log_path)?[before..].to_owned();
     println!("log with a corrupt journal (exited: {exited}): {logged}");
     ensure!(
-        logged.contains("damage"),
+        logged.contains("corrupt"),
         "the log does not report the corruption: {logged}"
     );
     let file = path.file_name().and_then(|name| name.to_str());
@@ -292,7 +292,7 @@ async fn a_corrupt_journal_on_one_of_two_replicas_loses_nothing() -> Result<()> 
     )
     .await?;
     let logged = fs::read_to_string(&cluster.broker(2).log_path)?;
-    ensure!(logged.contains("the journal is damaged"), "{logged}");
+    ensure!(logged.contains("the journal is corrupt"), "{logged}");
     load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     let mut history = load.finish().await?.history;
     let read = read::read_by_client(&cluster.bootstrap(), topic, 3).await?;
@@ -389,8 +389,8 @@ async fn wait_until_repaired(
     let what = format!("broker {broker} repairs its segment of {topic}");
     wait::until(&what, RECOVERY_TIMEOUT, async || {
         let logged = fs::read_to_string(&cluster.broker(broker).log_path)?;
-        let count = logged.matches("damaged records at offset").count();
-        Ok((count >= times && logged.contains("replaced by broker")).then_some(()))
+        let count = logged.matches("corrupt records at offset").count();
+        Ok((count >= times && logged.contains("repaired from broker")).then_some(()))
     })
     .await
 }

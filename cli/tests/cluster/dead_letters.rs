@@ -173,7 +173,7 @@ async fn failing_records_are_dead_lettered_across_a_leader_change() -> Result<()
         "a log message about the disabled dead-letter topic",
         RECOVERY_TIMEOUT,
         async || {
-            let disabled_message = "topic dlq.jobs does not take dead letters";
+            let disabled_message = "topic dlq.jobs does not accept dead letters";
             let mut brokers = cluster.brokers.iter();
             let is_logged = brokers.any(|broker| broker.log_tail().contains(disabled_message));
             Ok(is_logged.then_some(()))

@@ -265,6 +265,6 @@ async fn the_health_command_reports_the_endpoint_status() -> Result<()> {
     let output = run(&ready, &none)?;
     ensure!(!output.status.success());
     let message = String::from_utf8_lossy(&output.stderr);
-    ensure!(message.contains("answers 503"), "{message}");
+    ensure!(message.contains("returned 503"), "{message}");
     Ok(())
 }

@@ -166,7 +166,7 @@ async fn a_second_dev_or_another_broker_count_does_not_affect_the_first() -> Res
     // A broker's exit is reported, and the other brokers keep running.
     kill_process(env.pid(2)?, Signal::KILL)?;
     first
-        .wait_for_output("broker 2 ended", RECOVERY_TIMEOUT)
+        .wait_for_output("broker 2 exited", RECOVERY_TIMEOUT)
         .await?;
     ensure!(
         first.printed().contains("tidelog start --config"),
@@ -312,7 +312,7 @@ async fn invalid_settings_prevent_startup_and_suggest_the_correct_names() -> Res
         "--config",
         &kafka_config.display().to_string(),
     ])?)?;
-    ensure!(reported.contains("start the brokers"), "{reported}");
+    ensure!(reported.contains("start only the brokers"), "{reported}");
     Ok(())
 }
 

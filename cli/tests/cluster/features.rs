@@ -230,8 +230,8 @@ async fn brokers_stop_at_an_unknown_metadata_command() -> Result<()> {
         connections.push(stream);
     }
     let reason = format!(
-        "the cluster's metadata.version is 99, and this build knows 1 to {NEWEST}: start this broker with the \
-         build of the other brokers"
+        "the cluster's metadata.version is 99, but this build supports 1 to {NEWEST}: start this \
+         broker with the build of the other brokers"
     );
     // After a restart they exit again. The third broker learns the commit index only while another
     // one is running.

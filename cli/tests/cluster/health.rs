@@ -61,7 +61,7 @@ async fn every_health_check_reports_a_lost_majority() -> Result<()> {
     for id in &dead {
         cluster.broker_mut(*id).kill()?;
     }
-    let waits = format!("waits for brokers {}, {}", dead[0], dead[1]);
+    let waits = format!("waiting for brokers {}, {}", dead[0], dead[1]);
     let http = cluster.broker(survivor).http;
     wait::until("a broker that is not ready", REPORT_TIMEOUT, async || {
         let (status, body) = http_get(http, "/readyz").await?;
@@ -75,7 +75,7 @@ async fn every_health_check_reports_a_lost_majority() -> Result<()> {
     let (healthy, out, stderr) = status(&bootstrap)?;
     ensure!(!healthy && stderr.contains(&waits), "{stderr}");
     ensure!(stderr.contains("orders-0"), "no partitions: {stderr}");
-    ensure!(out.contains("controller  none"), "{out}");
+    ensure!(out.contains("controller        none"), "{out}");
 
     // Two of three brokers are enough, and no check may wait for the third.
     cluster.start_one(dead[0])?;
@@ -108,7 +108,7 @@ async fn a_cluster_that_does_not_form_reports_the_reason() -> Result<()> {
         &unused_address,
     ])?;
     ensure!(
-        !healthy && stderr.contains("no broker answered"),
+        !healthy && stderr.contains("no broker responded"),
         "{stderr}"
     );
     ensure!(
@@ -135,7 +135,7 @@ async fn a_cluster_that_does_not_form_reports_the_reason() -> Result<()> {
         Ok(body.contains("seed.brokers differ").then_some(body))
     })
     .await?;
-    ensure!(body.contains("waits for broker 2\n"), "{body}");
+    ensure!(body.contains("waiting for broker 2\n"), "{body}");
     // During the first seconds, client requests wait instead of failing.
     wait::until(
         "the status reports the reason",

@@ -218,11 +218,11 @@ fn invalid_listeners_prevent_startup() -> Result<()> {
     for (set, expected) in [
         (
             "listeners=SASL_SSL://127.0.0.1:1",
-            "SASL_SSL speaks TLS: name the file",
+            "SASL_SSL uses TLS: specify the file",
         ),
         (
             "listeners=SSL://127.0.0.1:1",
-            "SSL speaks TLS: name the file",
+            "SSL uses TLS: specify the file",
         ),
         (
             "listeners=INTERNAL://127.0.0.1:1",
@@ -234,7 +234,7 @@ fn invalid_listeners_prevent_startup() -> Result<()> {
         ),
         (
             "security.inter.broker.protocol=SSL",
-            "peer.listener speaks TLS: name the file",
+            "peer.listener uses TLS: specify the file",
         ),
     ] {
         let output = dev::run(&["config", "show", "--set", set])?;

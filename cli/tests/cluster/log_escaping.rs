@@ -43,7 +43,9 @@ async fn a_topic_name_cannot_forge_a_log_line() -> Result<()> {
     ensure!(!log.lines().any(|line| line.starts_with(FORGED)), "{log}");
     ensure!(!log.contains(['\r', '\u{1b}', '\u{2028}']), "{log:?}");
     // The audit event is still valid JSON and contains the exact name.
-    let (_, event) = log.split_once("security::audit: ").context("an event")?;
+    let (_, event) = log
+        .split_once("tidelog_broker::audit: ")
+        .context("an event")?;
     let event: Value = serde_json::from_str(event.lines().next().context("a line")?)?;
     ensure!(event["name"] == name, "{event}");
     Ok(())

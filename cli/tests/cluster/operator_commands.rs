@@ -102,7 +102,7 @@ async fn groups_are_listed_described_reset_and_deleted() -> Result<()> {
     consumer.close().await?;
 
     let shown = run(&bootstrap, &reset)?;
-    ensure!(shown.contains("nothing is changed yet"), "{shown}");
+    ensure!(shown.contains("nothing was changed"), "{shown}");
     let committed = || json(&bootstrap, &["group", "describe", "billing"]);
     ensure!(committed()?[0]["partitions"][0]["committed"] == 4);
     let done = json(&bootstrap, &execute)?;
@@ -144,7 +144,7 @@ fn offsets_are_copied_from_another_group(bootstrap: &str) -> Result<()> {
     ensure!(done.len() == 1 && done[0]["to"] == 7, "{done:?}");
     let follow = ["group", "reset-offsets", "refunds", "--to-group", "nobody"];
     let error = run_failing(bootstrap, &follow)?;
-    ensure!(error.contains("has committed nothing"), "{error}");
+    ensure!(error.contains("has no committed offsets"), "{error}");
     run(bootstrap, &["group", "delete", "refunds"]).map(drop)
 }
 
@@ -206,7 +206,10 @@ async fn records_and_offsets_are_deleted_and_disk_usage_is_shown() -> Result<()>
     let left = left[0]["partitions"].as_array().context("partitions")?;
     ensure!(left.len() == 1 && left[0]["partition"] == 0, "{left:?}");
     let error = run_failing(&bootstrap, &of_one)?;
-    ensure!(error.contains("has committed nothing there"), "{error}");
+    ensure!(
+        error.contains("has no committed offsets for these partitions"),
+        "{error}"
+    );
     Ok(())
 }
 
@@ -285,10 +288,7 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
     );
     ensure!(json(&bootstrap, &["broker", "describe", "all"])?.is_empty());
     let wrong = run_failing(&bootstrap, &["broker", "alter", "some", "--set", "a=b"])?;
-    ensure!(
-        wrong.contains("neither the id of a broker nor all"),
-        "{wrong}"
-    );
+    ensure!(wrong.contains("must be a broker id or `all`"), "{wrong}");
 
     let session = "consumer.session.timeout.ms";
     let set = [
@@ -321,7 +321,7 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
     )?;
     ensure!(wrong.contains(session), "{wrong}");
     let none = run_failing(&bootstrap, &["group", "alter", "billing"])?;
-    ensure!(none.contains("give --set or --delete"), "{none}");
+    ensure!(none.contains("specify --set or --delete"), "{none}");
 
     let apis = json(&bootstrap, &["broker", "versions", "1"])?;
     let produce = apis.first().context("no API")?;
