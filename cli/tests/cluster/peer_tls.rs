@@ -109,7 +109,11 @@ async fn invalid_certificates_are_logged_once(cluster: &mut Cluster, ca: &TestCa
     let client_cert_error = "its certificate names no host, where no broker is known";
     wait_for_log(cluster.broker(1), client_cert_error).await?;
     wait_for_log(cluster.broker(BAD), client_cert_error).await?;
-    wait_for_log(cluster.broker(1), "its certificate is not for 127.0.0.1").await?;
+    wait_for_log(
+        cluster.broker(1),
+        "the certificate is not valid for 127.0.0.1",
+    )
+    .await?;
     ensure!(http_status(cluster.broker(BAD).http, "/readyz").await? == 503);
 
     cluster.broker_mut(BAD).kill()?;
@@ -117,14 +121,10 @@ async fn invalid_certificates_are_logged_once(cluster: &mut Cluster, ca: &TestCa
     cluster.start_one(BAD)?;
     wait_for_log(
         cluster.broker(1),
-        "its certificate has expired; its certificate is for",
+        "the certificate has expired; the certificate's subject is",
     )
     .await?;
-    wait_for_log(
-        cluster.broker(BAD),
-        "does not take the certificate of this broker",
-    )
-    .await?;
+    wait_for_log(cluster.broker(BAD), "rejected this broker's certificate").await?;
 
     write(cluster, &ca.certify("broker")?)?;
     cluster.broker_mut(BAD).wait_ready(RECOVERY_TIMEOUT).await?;

@@ -81,7 +81,7 @@ fn utf16_is_decoded_and_utf32_is_rejected(bootstrap: &str, dir: &Path) -> Result
     std::fs::write(&file, b"\xff\xfe\0\0a\0\0\0")?;
     let message = run_failing(bootstrap, &produce)?;
     ensure!(
-        message.contains("users.txt: it is UTF-32; save it as UTF-8"),
+        message.contains("users.txt: the text is UTF-32; save it as UTF-8"),
         "{message}"
     );
     Ok(())
@@ -114,7 +114,7 @@ fn a_rejected_line_is_reported_and_can_be_retried(bootstrap: &str, dir: &Path) -
     let produce = ["produce", "mixed", "--file", path];
     let message = run_failing(bootstrap, &produce)?;
     let resume_hint =
-        "3 records written; go on with --lines 3,5-, or without line 3 with --skip-lines 4";
+        "3 records written; resume with --lines 3,5-, or without line 3 with --skip-lines 4";
     ensure!(
         message.contains("line 3 of ") && message.contains("mixed.txt: "),
         "{message}"
@@ -154,7 +154,7 @@ fn a_rejected_line_is_reported_and_can_be_retried(bootstrap: &str, dir: &Path) -
         "{message}"
     );
     ensure!(
-        message.contains("go on without line 2 with --lines 1,3-"),
+        message.contains("resume without line 2 with --lines 1,3-"),
         "{message}"
     );
     Ok(())
@@ -216,7 +216,7 @@ fn a_file_name_as_value_prints_a_hint(bootstrap: &str, dir: &Path) -> Result<()>
     let path = file.to_str().context("path is not UTF-8")?;
     let message = run_for_stderr(bootstrap, &["produce", "named", path])?;
     ensure!(
-        message.contains(&format!("--file {path} writes")),
+        message.contains(&format!("--file {path} to write")),
         "{message}"
     );
     let message = run_for_stderr(
@@ -300,7 +300,7 @@ async fn an_interrupted_run_reports_how_to_resume(bootstrap: &str) -> Result<()>
             status.code() == Some(130) && stdout.is_empty(),
             "{status}: {message}"
         );
-        let report = "interrupted; 2 records written; go on with --skip-lines 2\n";
+        let report = "interrupted; 2 records written; resume with --skip-lines 2\n";
         ensure!(message.ends_with(report), "{message}");
     }
     ensure!(values(bootstrap, "cut")? == ["a", "b", "a", "b"]);
@@ -311,7 +311,8 @@ fn topic_auto_creation_is_reported(bootstrap: &str) -> Result<()> {
     create(bootstrap, "orders", "1")?;
     let misspelt = ["produce", "ordres", "1"];
     let message = run_for_stderr(bootstrap, &misspelt)?;
-    let report = "no topic \"ordres\": it is made now, with 1 partition; did you mean \"orders\"?";
+    let report =
+        "topic \"ordres\" did not exist and was created with 1 partition; did you mean \"orders\"?";
     ensure!(message.contains(report), "{message}");
     let message = run_for_stderr(bootstrap, &misspelt)?;
     ensure!(message.is_empty(), "{message}");

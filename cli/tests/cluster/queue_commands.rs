@@ -239,8 +239,8 @@ async fn consumer_dead_letters_are_redriven_to_their_source_topic() -> Result<()
         bootstrap,
         &[&redrive[..], &["--reason", "timeout"]].concat(),
     )?;
-    ensure!(text.contains("everybody who reads orders"), "{text}");
-    ensure!(text.contains("add --execute to bring 2 back"), "{text}");
+    ensure!(text.contains("all consumers of orders"), "{text}");
+    ensure!(text.contains("add --execute to redrive 2"), "{text}");
     ensure!(run(bootstrap, &["consume", "orders"])?.is_empty());
     run(
         bootstrap,
@@ -254,6 +254,9 @@ async fn consumer_dead_letters_are_redriven_to_their_source_topic() -> Result<()
     ensure!(lines(&run(bootstrap, &["consume", "orders.retry.1"])?) == ["order 1"]);
     ensure!(lines(&run(bootstrap, &["consume", "orders"])?).len() == 2);
     let text = run(bootstrap, &[&redrive[..], &["--execute"]].concat())?;
-    ensure!(text.starts_with("no dead letter"), "{text}");
+    ensure!(
+        text.starts_with("topic orders.dlq has no dead letters left"),
+        "{text}"
+    );
     Ok(())
 }

@@ -50,7 +50,10 @@ async fn commands_reassign_partitions_and_unregister_a_broker() -> Result<()> {
         "{begun:?}"
     );
     let late = run_failing(&bootstrap, &[&first[..], &["--wait", "1"]].concat())?;
-    ensure!(late.contains("1 partitions still move"), "{late}");
+    ensure!(
+        late.contains("1 partitions are still being reassigned"),
+        "{late}"
+    );
     ensure!(
         moving(&bootstrap)? == json!(["orders-0"]),
         "{}",
@@ -59,7 +62,7 @@ async fn commands_reassign_partitions_and_unregister_a_broker() -> Result<()> {
     ensure!(described(&bootstrap, 0)?["moving_to"] == json!([4, 2, 3]));
     ensure!(described(&bootstrap, 1)?["moving_to"] == Value::Null);
     let text = run(&bootstrap, &["topic", "describe", "orders"])?;
-    ensure!(text.contains("MOVING  FROM   TO"), "{text}");
+    ensure!(text.contains("REASSIGNING  FROM   TO"), "{text}");
     let cancel = ["topic", "move", "orders", "--cancel"];
     let cancelled = json(&bootstrap, &[&cancel[..], &["--wait", "60"]].concat())?;
     ensure!(
@@ -71,11 +74,14 @@ async fn commands_reassign_partitions_and_unregister_a_broker() -> Result<()> {
     );
     ensure!(described(&bootstrap, 0)?["replicas"] == json!([1, 2, 3]));
     let nothing = run_failing(&bootstrap, &cancel)?;
-    ensure!(nothing.contains("nothing moves there"), "{nothing}");
+    ensure!(nothing.contains("are not being reassigned"), "{nothing}");
 
     // Likely mistakes are rejected.
     let fewer = run_failing(&bootstrap, &[&all[..], &["2"]].concat())?;
-    ensure!(fewer.contains("--replicas 1 changes that"), "{fewer}");
+    ensure!(
+        fewer.contains("add --replication-factor 1 to change"),
+        "{fewer}"
+    );
     let unknown = run_failing(&bootstrap, &[&all[..], &["1,2,9"]].concat())?;
     ensure!(unknown.contains("InvalidReplicaAssignment"), "{unknown}");
     let beyond = run_failing(&bootstrap, &["topic", "move", "orders:7", "--to", "1,2,3"])?;

@@ -73,7 +73,7 @@ async fn ensure_healthy(cluster: &SaslCluster) -> Result<()> {
     let served = async { small_request(&mut cluster.connect(GUEST).await?).await };
     served.await.with_context(|| cluster.broker().log_tail())?;
     let log = cluster.log()?;
-    let failures = ["panicked", "cannot answer", "request: malformed"];
+    let failures = ["panicked", "cannot send a response", "request: malformed"];
     let mut lines = log.lines();
     let failed = lines.find(|line| failures.iter().any(|failure| line.contains(failure)));
     ensure!(failed.is_none(), "{failed:?}");

@@ -144,7 +144,7 @@ async fn stale_metadata_does_not_recreate_a_reassigned_replica() -> Result<()> {
     // again.
     wait::until("the removal at broker 3", RECOVERY_TIMEOUT, async || {
         let log = cluster.broker(3).log_tail();
-        Ok(log.contains("has moved away and is removed").then_some(()))
+        Ok(log.contains("after its reassignment").then_some(()))
     })
     .await?;
     ensure!(

@@ -22,7 +22,7 @@ use tidelog_tests::wire::Wire;
 use super::RECOVERY_TIMEOUT;
 use sasl_cluster::{ADMIN, HASH, PASSWORD, SaslCluster, authenticate, connect};
 
-const TOKEN_ENDED: &str = "its delegation token has expired or was removed";
+const TOKEN_ENDED: &str = "the delegation token has expired or was removed";
 
 async fn ensure_served(wire: &mut Wire) -> Result<()> {
     wire.call(&MetadataRequest::default(), 9).await.map(drop)
@@ -165,7 +165,7 @@ async fn a_connection_ends_when_its_certificate_expires() -> Result<()> {
         connect("ann", Duration::from_secs(3)).await.map(Some)
     })
     .await?;
-    let expired = "its client certificate has expired";
+    let expired = "the client certificate has expired";
     cluster.wait_for_log(expired, 1).await?;
     let log = cluster.log()?;
     let mut closed = log.lines().filter(|line| line.contains(expired));

@@ -183,7 +183,10 @@ async fn a_secure_cluster_admits_clients_with_its_generated_files() -> Result<()
     // A regenerated password would exist only in the client files, not in the cluster.
     fs::remove_file(fixture.clients().join("admin.password"))?;
     let mut dev = fixture.start(&["--secure"])?;
-    dev.wait_for_output("admin.password is gone", RECOVERY_TIMEOUT)
-        .await?;
+    dev.wait_for_output(
+        "admin.password, the administrator's password file, is missing",
+        RECOVERY_TIMEOUT,
+    )
+    .await?;
     Ok(())
 }

@@ -224,7 +224,7 @@ async fn invalid_clients_are_rejected(
             run_with_profile(cluster, &encrypted.to_string(), client, &["topic", "list"])?;
         let stderr = String::from_utf8_lossy(&rejected.stderr);
         ensure!(
-            stderr.contains("refuses the certificate of the profile"),
+            stderr.contains("rejected the client certificate"),
             "{stderr}"
         );
     }
@@ -233,15 +233,16 @@ async fn invalid_clients_are_rejected(
     let rejected = run_with_profile(cluster, &plain_port, &ann, &["topic", "list"])?;
     let stderr = String::from_utf8_lossy(&rejected.stderr);
     ensure!(
-        stderr.contains("name the port of a listener that does"),
+        stderr.contains("use the port of a TLS listener"),
         "{stderr}"
     );
     let broker = cluster.broker(1);
     for reason in [
-        "it does not speak TLS, which it has to here",
-        "its certificate is for CN=late,O=Tests",
-        "no rule makes a user of its name; its certificate is for CN=Robot-7,O=Tests",
-        "it speaks TLS, and this listener does not",
+        "the client does not use TLS, which this listener requires",
+        "the certificate's subject is CN=late,O=Tests",
+        "no principal mapping rule matches the certificate's subject; \
+         the certificate's subject is CN=Robot-7,O=Tests",
+        "the client uses TLS, but this listener is plaintext",
     ] {
         wait::until(reason, RECOVERY_TIMEOUT, async || {
             let log = fs::read_to_string(&broker.log_path)?;

@@ -29,7 +29,7 @@ async fn tokens_are_created_listed_renewed_and_expired() -> Result<()> {
         "3d",
     ])?;
     let id = token["id"].as_str().context("no token ID")?;
-    let secret = token["no secret"].as_str().context("a secret")?;
+    let secret = token["secret"].as_str().context("no secret")?;
     let issued_ms = token["issued_ms"].as_i64().context("no issue time")?;
     ensure!(
         token["renewable_until_ms"] == issued_ms + 3 * 86_400_000,
@@ -51,7 +51,10 @@ async fn tokens_are_created_listed_renewed_and_expired() -> Result<()> {
     ensure!((7_200_000..86_400_000).contains(&lifetime_ms), "{renewed}");
     let expire = ["token", "expire", id];
     let error = failed(&expire, run("bob", &expire)?)?;
-    ensure!(error.contains("there is no delegation token"), "{error}");
+    ensure!(
+        error.contains("does not exist or is not visible to you"),
+        "{error}"
+    );
     ensure!(as_ann(&expire)?.contains("expired"));
     wait::until("the token is rejected", RECOVERY_TIMEOUT, async || {
         Ok(Admin::new(client.clone()).await.err())

@@ -541,7 +541,7 @@ async fn log_levels_are_described_and_altered() -> Result<()> {
     let found = settings(&mut wire, LOGGERS_RESOURCE, "1").await?;
     ensure!(found.get(LOGGER).cloned() == level("DEBUG"), "{found:?}");
     let log = || std::fs::read_to_string(&cluster.broker(1).log_path);
-    ensure!(!log()?.contains("bytes too many"));
+    ensure!(!log()?.contains("trailing bytes"));
     // The broker tolerates trailing bytes after a request.
     let (_, body) = wire.encode(&MetadataRequest::default(), 12)?;
     wire.send_frame(&[&body[..], &[0; 3]].concat()).await?;
@@ -549,7 +549,7 @@ async fn log_levels_are_described_and_altered() -> Result<()> {
     wait::until(
         "the debug message is logged",
         RECOVERY_TIMEOUT,
-        async || Ok(log()?.contains("bytes too many").then_some(())),
+        async || Ok(log()?.contains("trailing bytes").then_some(())),
     )
     .await?;
 

@@ -111,7 +111,7 @@ fn if_not_exists_leaves_an_existing_topic_unchanged(bootstrap: &str) -> Result<(
     );
     let (stdout, stderr) = run_capturing(bootstrap, &[&create[..], &["2"]].concat())?;
     ensure!(
-        stdout == "topic orders is there already\n" && !stderr.contains("partitions"),
+        stdout == "topic orders already exists\n" && !stderr.contains("partitions"),
         "{stdout}{stderr}"
     );
     let (_, stderr) = run_capturing(bootstrap, &[&create[..], &["3"]].concat())?;
@@ -137,7 +137,7 @@ fn names_are_patterns_or_exact(bootstrap: &str) -> Result<()> {
     let before = dev::run(&["-b", bootstrap, "--output=json", "topic", "describe", "*s"])?;
     ensure!(String::from_utf8(before.stdout)?.lines().count() == 2);
     let stderr = run_failing(bootstrap, &["topic", "delete", "*s"])?;
-    ensure!(stderr.contains("it fits 2: orders payments"), "{stderr}");
+    ensure!(stderr.contains("it matches 2: orders payments"), "{stderr}");
     let stderr = run_failing(bootstrap, &["topic", "list", "order"])?;
     ensure!(stderr.contains("'order*' lists"), "{stderr}");
 

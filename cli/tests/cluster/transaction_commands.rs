@@ -58,7 +58,10 @@ async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Resu
         ensure!(ids(&listed) == expected, "{filters:?}: {listed:?}");
     }
     let error = run_failing(&bootstrap, &["txn", "list", "--state", "Sleeping"])?;
-    ensure!(error.contains("Sleeping is no state"), "{error}");
+    ensure!(
+        error.contains("Sleeping is not a transaction state"),
+        "{error}"
+    );
     let error = run_failing(&bootstrap, &["txn", "list", "--pattern", "("])?;
     ensure!(error.contains("InvalidRegularExpression"), "{error}");
 

@@ -218,8 +218,10 @@ async fn ensure_upgrade_rejected(cluster: &Cluster) -> Result<()> {
     let output = dev::run(&args)?;
     let reason = String::from_utf8(output.stderr)?;
     let expected_reasons = [
+        "Broker 1 is not running, or its build does not support this level",
+        // The wording of an older controller.
         "Broker 1 does not run, or its build does not know this level",
-        "update the older of the two",
+        "upgrade the older of the two",
     ];
     ensure!(
         !output.status.success() && expected_reasons.iter().any(|c| reason.contains(c)),
@@ -362,7 +364,7 @@ async fn ensure_old_build_rejected(cluster: &mut Cluster) -> Result<()> {
     );
 
     cluster.start_joining(4)?;
-    let reason = "broker 4 runs a build that knows metadata.version 1 at most";
+    let reason = "broker 4 runs a build that supports metadata.version 1 at most";
     for id in [1, 2, 4] {
         wait::until("broker 4 to be rejected", RECOVERY_TIMEOUT, async || {
             Ok(cluster.broker(id).log_tail().contains(reason).then_some(()))

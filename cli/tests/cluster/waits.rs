@@ -80,7 +80,7 @@ async fn waiting_commands_report_the_reason() -> Result<()> {
     let mut produce = RunningCommand::start(&cluster, &["produce", "careful"], b"x\n").await?;
     let printed = produce.wait_for_stderr("still trying: ").await?;
     ensure!(
-        printed.contains("careful wants more replicas in sync"),
+        printed.contains("careful has 2 in-sync replicas, fewer than min.insync.replicas"),
         "{printed}"
     );
 
@@ -103,11 +103,11 @@ async fn waiting_commands_report_the_reason() -> Result<()> {
     let printed = produce
         .wait_for_stderr("has no leader; no majority")
         .await?;
-    ensure!(printed.contains("waits for brokers 2, 3"), "{printed}");
+    ensure!(printed.contains("waiting for brokers 2, 3"), "{printed}");
     let mut create = RunningCommand::start(&cluster, &["topic", "create", "late"], b"").await?;
     let printed = create.wait_for_stderr("still trying: ").await?;
     ensure!(
-        printed.contains("no majority") && printed.contains("waits for brokers 2, 3"),
+        printed.contains("no majority") && printed.contains("waiting for brokers 2, 3"),
         "{printed}"
     );
     Ok(())
@@ -119,7 +119,7 @@ async fn errors_suggest_a_remedy() -> Result<()> {
     let broker = cluster.broker(1);
     for (port, problem) in [
         (broker.http, "no Kafka listener but an HTTP server"),
-        (broker.peer, "no broker answered"),
+        (broker.peer, "no broker responded"),
     ] {
         let output = Command::new(binary()?)
             .args(["topic", "list", "--bootstrap", &port.to_string()])
@@ -187,7 +187,7 @@ async fn an_interrupted_benchmark_deletes_its_topic(cluster: &Cluster) -> Result
     .await?;
     let pid = load.process.id().and_then(|id| Pid::from_raw(id as i32));
     kill_process(pid.context("the benchmark is not running")?, Signal::INT)?;
-    load.wait_for_stderr("is deleted").await?;
+    load.wait_for_stderr("was deleted").await?;
     ensure!(!load.process.wait().await?.success());
     let left = topics()?;
     ensure!(!left.contains("tidelog-bench"), "{left}");
