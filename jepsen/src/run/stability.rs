@@ -15,7 +15,7 @@ use super::process::Process;
 
 /// Fragments of the broker log messages for a broker suspected dead, and for a coordinator that
 /// reloads its state.
-const UNEXPECTED_LOG_FRAGMENTS: [&str; 2] = ["suspected dead", "it loads again"];
+const UNEXPECTED_LOG_FRAGMENTS: [&str; 2] = ["suspected dead", "; reloading"];
 /// Preferred replicas take over leadership a few seconds after their brokers start. Leadership has
 /// settled once they lead and nothing has changed for this long.
 const SETTLED: Duration = Duration::from_secs(4);
@@ -135,8 +135,8 @@ mod tests {
 
     #[test]
     fn suspicions_and_coordinator_reloads_are_found_in_the_log() {
-        let log = "t WARN broker 2 is silent: suspected dead\nt INFO stopping\n\
-                   t INFO a coordinator's write failed; it loads again partition=3\n";
+        let log = "t WARN broker 2 is not responding: suspected dead\nt INFO stopping\n\
+                   t INFO coordinator write failed; reloading partition=3\n";
         assert_eq!(unexpected_lines(log).count(), 2);
     }
 }

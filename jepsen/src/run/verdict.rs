@@ -318,7 +318,7 @@ mod tests {
         let log = "a INFO x\nthread 'main' panicked at y\nb ERROR z\n";
         let offsets: Vec<usize> = error_lines(log).iter().map(|(at, _)| *at).collect();
         assert_eq!(offsets, [9, 37]);
-        let line = "t ERROR the journal is damaged (FILE at byte 4096)";
+        let line = "t ERROR the journal is corrupt (FILE at byte 4096)";
         let faults = |kind: &str| BTreeSet::from([kind.to_owned()]);
         assert!(is_explained(line, &faults("damage")));
         assert!(!is_explained(line, &faults("kill")));
