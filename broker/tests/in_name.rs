@@ -210,7 +210,8 @@ async fn a_broker_without_a_majority_serves_only_super_users() -> Result<(), Box
         .await
         .map(drop)
         .expect_err("the broker has not loaded the ACLs");
-    assert!(rejection.message.contains("rules"), "{}", rejection.message);
+    let reason = "has not caught up with ACL changes";
+    assert!(rejection.message.contains(reason), "{}", rejection.message);
     let response = root.send(cluster, BrokerId(1), (&request, 12), LIMIT);
     assert!(response.await.is_ok());
     one.stop().await;

@@ -363,10 +363,14 @@ mod tests {
             (
                 "share.auto.offset.reset",
                 "none",
-                "none of earliest, latest",
+                "expected earliest, latest",
             ),
             ("errors.deadletterqueue.topic.name", "__x", "begin with __"),
-            ("share.auto.offset.reset", "by_duration:PT-1H", "none of"),
+            (
+                "share.auto.offset.reset",
+                "by_duration:PT-1H",
+                "expected earliest, latest",
+            ),
             ("share.delivery.count.limit", "0", "between 1 and"),
             (
                 "share.record.lock.duration.ms",

@@ -117,7 +117,7 @@ mod tests {
     fn connection_errors_get_a_hint() {
         for (message, expected) in [
             (
-                "one that speaks TLS, which this client is not set to",
+                "one that speaks TLS, which this client is not configured for",
                 "--tls to enable TLS",
             ),
             (

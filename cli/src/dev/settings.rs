@@ -130,7 +130,7 @@ mod tests {
             ("num.partitions=many", "(--set): must be a whole number"),
             (
                 "num.partitions",
-                "--set num.partitions: write it as NAME=VALUE",
+                "--set num.partitions: expected NAME=VALUE",
             ),
             (
                 "broker.id=7",

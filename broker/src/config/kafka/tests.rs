@@ -197,7 +197,7 @@ fn settings_that_are_dangerous_to_ignore_are_rejected() {
             "controller.quorum.bootstrap.servers=elsewhere:9093",
             "controller.quorum.voters=ID@elsewhere:9093",
         ),
-        ("log.dirs=C:\\users", "a backslash is \\\\"),
+        ("log.dirs=C:\\users", "write a backslash as \\\\"),
     ] {
         let error = load(line, &[]).expect_err(line);
         assert!(

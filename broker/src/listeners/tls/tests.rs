@@ -99,7 +99,7 @@ fn errors_name_the_invalid_setting() {
         ),
         (
             vec!["ssl.keystore.type=JKS".to_owned()],
-            ["ssl.keystore.location = ", "it is PEM"],
+            ["ssl.keystore.location = ", "the content is PEM"],
         ),
         (
             vec![format!("ssl.keystore.location={key}")],

@@ -148,7 +148,10 @@ fn an_impossible_length_allocates_no_memory() {
     let error = Compression::Snappy
         .decompress(&block, 256 << 20)
         .expect_err("impossible");
-    assert!(error.to_string().contains("cannot become"), "{error}");
+    assert!(
+        error.to_string().contains("cannot decompress to"),
+        "{error}"
+    );
 }
 
 #[test]
