@@ -146,10 +146,7 @@ mod tests {
     #[test]
     fn authentication_errors_get_a_hint() {
         for (message, expected) in [
-            (
-                "invalid peer certificate: UnknownIssuer",
-                "--tls-ca FILE",
-            ),
+            ("invalid peer certificate: UnknownIssuer", "--tls-ca FILE"),
             (
                 "invalid peer certificate: certificate not valid for name \"b\"",
                 "--tls-any-host",

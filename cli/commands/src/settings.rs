@@ -80,7 +80,7 @@ impl Changes {
         let delete = self.delete_config.into_iter().map(ConfigChange::Delete);
         let changes: Vec<_> = set.chain(delete).collect();
         if changes.is_empty() {
-            bail!("nothing to change; specify --set or --delete");
+            bail!("nothing to change; specify --config or --delete-config");
         }
         admin
             .alter_configs(resource, &changes, self.dry_run)

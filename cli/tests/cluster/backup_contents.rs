@@ -19,7 +19,7 @@ fn run(secured: &SecuredBroker, line: &str) -> Result<String> {
 
 /// Users, ACLs and quotas, as the commands list them.
 fn access(secured: &SecuredBroker) -> Result<[String; 3]> {
-    let list = |noun: &str| run(secured, &format!("{what} list --output json"));
+    let list = |noun: &str| run(secured, &format!("{noun} list --output json"));
     Ok([list("user")?, list("acl")?, list("quota")?])
 }
 

@@ -321,7 +321,10 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
     )?;
     ensure!(wrong.contains(session), "{wrong}");
     let none = run_failing(&bootstrap, &["group", "alter", "billing"])?;
-    ensure!(none.contains("specify --set or --delete"), "{none}");
+    ensure!(
+        none.contains("specify --config or --delete-config"),
+        "{none}"
+    );
 
     let apis = json(&bootstrap, &["broker", "versions", "1"])?;
     let produce = apis.first().context("no API")?;

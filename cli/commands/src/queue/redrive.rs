@@ -82,7 +82,7 @@ impl Redrive {
             Some(topic) => Ok(topic),
             None => bail!(
                 "queue {group:?} has no dead-letter topic; set one with `tidelog group alter \
-                 {group} --set {DEAD_LETTER_TOPIC_CONFIG}=TOPIC`, or name an existing one with --dead-letter-topic"
+                 {group} --config {DEAD_LETTER_TOPIC_CONFIG}=TOPIC`, or name an existing one with --dead-letter-topic"
             ),
         }
     }
