@@ -16,7 +16,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 /// Capacity of the request queue. The bytes of queued requests count against the broker's request
-/// memory until they get a response (`kafka/limits.rs`).
+/// memory until they get a response (`connections/limits.rs`).
 const QUEUE_CAPACITY: usize = 1024;
 /// Maximum number of requests per turn.
 const TURN_REQUESTS: usize = 256;
