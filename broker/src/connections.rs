@@ -1,5 +1,7 @@
-//! The open Kafka connections of a broker. It closes those whose credentials are no longer valid,
-//! and those that hold on to memory that other clients need.
+//! The open Kafka connections of a broker. [`OpenConnections`] closes those whose credentials are
+//! no longer valid, and those that hold on to memory that other clients need.
+//!
+//! [`limits`] bounds one request and its response, and [`memory`] all of them together.
 
 mod connection;
 pub mod limits;

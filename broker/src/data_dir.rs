@@ -28,7 +28,7 @@ pub enum DataDirError {
         ours: i32,
     },
     #[error(
-        "{} belongs to cluster {theirs}, but its seed.brokers lead to cluster {ours}",
+        "{} belongs to cluster {theirs}, but its seed.brokers belong to cluster {ours}",
         path.display()
     )]
     OtherCluster {

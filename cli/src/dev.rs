@@ -221,7 +221,7 @@ impl Dev {
     ) -> String {
         let console = console.map_or_else(String::new, |address| {
             let login = secure.map_or_else(String::new, SecureSetup::login_hint);
-            format!("In your browser: {address}{login}\n\n")
+            format!("Web console: {address}{login}\n\n")
         });
         let first = members.first().map(Member::address).unwrap_or_default();
         let hints = secure.map_or_else(

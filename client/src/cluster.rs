@@ -90,8 +90,7 @@ impl Cluster {
             Error::Connection { address, reason }
                 if self.inner.config.sasl.is_none() && reason == CLOSED =>
             {
-                let reason =
-                    format!("{reason}, possibly because it wants a login (SASL authentication)");
+                let reason = format!("{reason}, possibly because it requires SASL authentication");
                 Error::Connection { address, reason }
             }
             error => error,
@@ -404,7 +403,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_closed_connection_hints_at_missing_sasl() {
         let error = Cluster::connect(mock::client(|_| None)).await.unwrap_err();
-        assert!(error.to_string().contains("wants a login"), "{error}");
+        assert!(
+            error.to_string().contains("requires SASL authentication"),
+            "{error}"
+        );
     }
 
     #[tokio::test(start_paused = true)]

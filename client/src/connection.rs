@@ -96,7 +96,7 @@ impl Connection {
         let opening = async {
             let connecting = Connected::to(&address, config);
             let waits = WaitReporter::new(config);
-            let stream = waits.watch(connecting, || fail("no answer yet".to_owned()));
+            let stream = waits.watch(connecting, || fail("no response yet".to_owned()));
             let stream = stream.await;
             let stream = stream.map_err(|e| fail(e.to_string()))?;
             let socket = stream.socket().map_err(|e| fail(e.to_string()))?;
@@ -513,7 +513,7 @@ fn overdue_reason(api: i16) -> String {
         Ok(ApiKey::JoinGroup | ApiKey::SyncGroup) => {
             "the group is waiting for its members".to_owned()
         }
-        _ => format!("no answer to {} yet", api_name(&api)),
+        _ => format!("no response to {} yet", api_name(&api)),
     }
 }
 
@@ -552,7 +552,7 @@ mod tests {
         let request = HeartbeatRequest::default();
         let error = connection.send(4, &request, limit).await.unwrap_err();
         assert!(error.is_plain_timeout(), "{error}");
-        let expected = "connection to mock:9000: no answer to Heartbeat yet";
+        let expected = "connection to mock:9000: no response to Heartbeat yet";
         let causes = hook.causes.lock();
         assert!(causes.iter().any(|cause| cause == expected), "{causes:?}");
     }

@@ -188,7 +188,7 @@ pub enum Error {
     },
 }
 
-const NO_ANSWER: &str = "no answer";
+const NO_ANSWER: &str = "no response";
 
 fn describe(code: &ErrorCode, message: &Option<String>) -> String {
     match message.as_deref() {

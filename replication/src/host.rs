@@ -12,7 +12,7 @@ use tidelog_storage::error::StorageError;
 use tidelog_storage::journal::{Journal, JournalConfig, Recovered};
 use tokio::task::JoinHandle;
 
-/// Where a broker runs.
+/// The real or simulated machine that a broker runs on.
 #[derive(Clone)]
 pub enum Host {
     System,

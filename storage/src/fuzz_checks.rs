@@ -1,4 +1,4 @@
-//! Runs the fuzz targets (`fuzz/`) briefly, on their seeds and on mutations of them.
+//! Runs the fuzz targets (`tests/fuzz/`) briefly, on their seeds and on mutations of them.
 
 use crate::fuzz_seeds::corpus;
 use proptest::collection::vec;

@@ -37,7 +37,7 @@ pub struct Event {
     pub principal: String,
     pub address: IpAddr,
     pub listener: String,
-    /// Kafka's name of the request.
+    /// The Kafka API name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub api: Option<String>,
     /// The authentication mechanism.
@@ -152,15 +152,15 @@ fn truncate_to(text: &str, max: usize) -> String {
 /// A human-readable reason for a decision.
 pub fn reason(decision: &Decision) -> String {
     match &decision.reason {
-        Reason::Disabled => "there is no access control".to_owned(),
-        Reason::SuperUser => "a super user".to_owned(),
+        Reason::Disabled => "authorization is disabled".to_owned(),
+        Reason::SuperUser => "super user".to_owned(),
         Reason::Acl(acl) => truncate_text(&acl.to_string()),
         Reason::NoAcls => format!(
-            "no rule is for it, and allow.everyone.if.no.acl.found = {}",
+            "the resource has no ACLs, and allow.everyone.if.no.acl.found = {}",
             decision.is_allowed
         ),
-        Reason::NotAllowed => "no rule allows it".to_owned(),
-        Reason::NotLoaded => "the broker does not know the rules yet".to_owned(),
+        Reason::NotAllowed => "no ACL allows the operation".to_owned(),
+        Reason::NotLoaded => "ACLs are not loaded yet".to_owned(),
     }
 }
 

@@ -125,8 +125,8 @@ fn allowed_requests_are_recorded_only_if_enabled() {
                 "\"operation\":\"Read\",\"resource\":\"Topic\",\"name\":\"t\"",
                 true,
             ),
-            ("\"reason\":\"no rule allows it\"", true),
-            ("\"reason\":\"a super user\"", records_allowed),
+            ("\"reason\":\"no ACL allows the operation\"", true),
+            ("\"reason\":\"super user\"", records_allowed),
             ("\"mechanism\":\"SSL\"", true),
         ] {
             assert_eq!(text.contains(part), is_expected, "{part}: {text}");

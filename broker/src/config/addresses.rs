@@ -243,7 +243,7 @@ fn check_advertised(advertised: &[Endpoint], listeners: &[Endpoint]) -> Result<(
         if !names.clone().any(|name| name == listener) {
             let names: Vec<&str> = names.collect();
             return Err(format!(
-                "there is no listener {listener}: {LISTENERS} has {}; write {}://{address}",
+                "unknown listener {listener}: {LISTENERS} defines {}; use {}://{address}",
                 names.join(", "),
                 names[0]
             ));
@@ -569,7 +569,7 @@ mod tests {
                 &[BOTH, MAP, "advertised.listeners=OTHER://h:9092"],
                 [
                     "advertised.listeners = ",
-                    "no listener OTHER: listeners has IN, OUT; write IN://h:9092",
+                    "unknown listener OTHER: listeners defines IN, OUT; use IN://h:9092",
                 ],
             ),
             (

@@ -191,7 +191,7 @@ pub fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
             continue;
         }
         let reason = format!(
-            "there is no listener {}: the names in listeners are {}",
+            "unknown listener {}: listeners defines {}",
             listener.to_uppercase(),
             names.join(", ")
         );
@@ -295,7 +295,7 @@ mod tests {
             ),
             (
                 "listener.name.inn.max.connections=7",
-                "no listener INN: the names in listeners are IN, OUT_SIDE",
+                "unknown listener INN: listeners defines IN, OUT_SIDE",
             ),
         ] {
             let error = load(&[], &[set]).expect_err(set);

@@ -22,7 +22,7 @@ pub enum PeerTls {
     Require,
 }
 
-/// As in `peer.tls`.
+/// Formats the mode as a value of `peer.tls`.
 impl fmt::Display for PeerTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

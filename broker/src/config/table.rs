@@ -1,7 +1,8 @@
 //! The single definition of every setting: name, kind, default and description. Lookup and
-//! validation (`check`), the typed fields that code reads, `tidelog config show`, DescribeConfigs
-//! and `docs/reference/configuration.md` are all derived from these tables. Broker settings are in [`read_only`] or,
-//! if they can change at runtime, in [`dynamic`]. [`entries`] describes the syntax of an entry.
+//! validation (`config::validate`), the typed fields that code reads, `tidelog config show`,
+//! DescribeConfigs and `docs/reference/configuration.md` are all derived from these tables. Broker
+//! settings are in [`read_only`] or, if they can change at runtime, in [`dynamic`]. [`entries`]
+//! describes the syntax of an entry.
 
 pub mod client_metrics;
 pub mod dynamic;

@@ -1,9 +1,9 @@
 //! Dead letters (KIP-1191). A rejected or exhausted record is written to the group's dead-letter
 //! topic before it is archived, so a failure may duplicate a dead letter but never loses one.
 //!
-//! [`DeadLetters`] tracks the share partitions with pending dead letters. One task per share
-//! partition writes them: [`topic`] resolves the destination, [`record`] builds the batches, and
-//! [`send`] appends them. Until that succeeds, the records stay
+//! [`crate::shares::dead_letters`] tracks the share partitions with pending dead letters. One task
+//! per share partition writes them: [`topic`] resolves the destination, [`record`] builds the
+//! batches, and [`send`] appends them. Until that succeeds, the records stay
 //! [`tidelog_storage::log::ShareState::Dead`] and the task retries.
 
 mod record;

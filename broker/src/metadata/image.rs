@@ -1,4 +1,4 @@
-//! The metadata image request handlers read.
+//! The metadata image that request handlers read.
 
 use super::access::Access;
 use super::deleted::Deleted;

@@ -1,15 +1,12 @@
 //! Cluster metadata: an immutable image, changed only by committed commands of the metadata group.
+//! [`crate::controller`] proposes the commands and acts on the image.
 //!
 //! - [`command`] defines the replicated commands, and [`state_machine`] applies them.
-//! - [`image`] is the view that request handlers read, and [`changes`] lets them propose changes.
-//! - [`placement`] assigns replicas to brokers.
-//! - [`reconcile`] opens and removes this broker's replicas to match the image.
-//! - [`reassign`] has the rules for reassignments. [`members`] carries them out for the partitions
-//!   that this broker leads, and for the metadata group.
-//! - [`registration`] keeps this broker registered.
-//! - [`quorum`] reports the progress of the metadata replicas.
+//! - [`image`] is the view that request handlers read.
+//! - [`placement`] assigns replicas to brokers, and [`reassign`] applies reassignment commands.
+//! - [`deleted`] records the Raft groups and directories of deleted partitions.
 //! - [`client_metrics`] stores subscriptions to client metrics.
-//! - [`access`] stores users, ACLs and quotas.
+//! - [`access`] stores users, ACLs, quotas and delegation tokens.
 //! - [`features`] has the cluster-wide feature levels, and [`version`] the `metadata.version`.
 
 pub mod access;

@@ -98,8 +98,8 @@ pub fn place(
         .map(|partition| {
             let first = (start + partition) % n;
             *planned.entry(brokers[first]).or_default() += 1;
-            // The followers' distance shifts with every round, so that one broker's followers are
-            // spread over all the others.
+            // The offset between leader and followers shifts with every round, so that one broker's
+            // followers are spread over all the others.
             let shift = partition / n;
             let live = (0..n - 1).map(|i| brokers[(first + 1 + (shift + i) % (n - 1)) % n]);
             let dead = (0..dead.len()).map(|i| dead[(partition + i) % dead.len()]);

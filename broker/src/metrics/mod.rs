@@ -1,5 +1,5 @@
-//! A broker's counters and histograms, in the Prometheus text format. [`exposition`] adds the
-//! values that are read at scrape time.
+//! A broker's counters and histograms, in the Prometheus text format. [`crate::exposition`] adds
+//! the values that are read at scrape time.
 
 pub(crate) mod label;
 

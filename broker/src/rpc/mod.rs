@@ -3,6 +3,9 @@
 //!
 //! They do not use the Kafka protocol, because that stream already exists, reconnects by itself,
 //! identifies its peer, and needs no permissions that clients could also hold.
+//!
+//! `messages` defines the requests and replies, `queues` those for share groups, and `stats` those
+//! for statistics. [`crate::rpc_handlers`] serves them.
 
 mod messages;
 mod queues;

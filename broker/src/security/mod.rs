@@ -1,8 +1,12 @@
 //! Authentication and authorization.
 //!
-//! The principal of a client certificate is derived from its subject by [`PrincipalMapper`]. An
-//! unauthenticated client is [`Principal::anonymous`]. The API table lists the [`Permission`]s that each
-//! request needs, and the [`Authorizer`] checks them against the ACLs ([`Rule`]).
+//! [`sasl`] runs the SASL mechanisms, [`oauth`] validates bearer tokens, and [`tokens`] handles
+//! delegation tokens. The principal of a client certificate is derived from its subject by
+//! [`PrincipalMapper`](crate::config::PrincipalMapper). An unauthenticated client is
+//! [`Principal::anonymous`](crate::acl::Principal::anonymous).
+//!
+//! The API table lists the [`Permission`](crate::acl::Permission)s that each request needs, and the
+//! [`Authorizer`] checks them against the ACLs ([`crate::acl`]).
 
 mod authorizer;
 pub mod oauth;

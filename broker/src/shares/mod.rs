@@ -2,18 +2,21 @@
 //!
 //! A group's progress in a partition is part of the partition's log and is replicated with it
 //! ([`tidelog_storage::log::ShareProgress`]), so it moves, recovers and upgrades with the records.
-//! The leader has a [`SharePartition`] for each group that uses a partition. It applies a change in memory,
-//! proposes it, and responds once it is committed. If a change is rejected or leadership moves, the
-//! share partition is discarded and rebuilt from the replicated progress, so nothing is ever rolled
-//! back.
+//! The leader keeps a [`SharePartition`] for each group that uses a partition. It applies a change
+//! in memory, proposes it, and responds once it is committed. If a change is rejected or leadership
+//! moves, the share partition is discarded and rebuilt from the replicated progress, so nothing is
+//! ever rolled back.
 //!
 //! An acquisition is committed before the member receives the record, so the next leader knows the
 //! record's delivery count and owner.
 //!
 //! [`sessions`] tracks which member reads which partitions and acquires records from them. `cache`
-//! holds the share partitions that are in memory, `offset_reset` determines where a new one starts,
-//! `delay` how long new records are withheld, and `isolation` separates records that may crash a
-//! consumer. Rejected and exhausted records become [`dead_letters`].
+//! holds the share partitions that are in memory, `delay` determines how long new records are
+//! withheld, and `isolation` separates records that may crash a consumer. Rejected and exhausted
+//! records become [`dead_letters`].
+//!
+//! For admin requests, `leaders` reads or changes a group's state on the partition leaders, and
+//! `delete_offsets` deletes it.
 
 mod acquired;
 mod cache;
@@ -78,7 +81,7 @@ const MAX_ATTEMPTS: usize = 4;
 /// The share partitions of the partitions that this broker leads.
 pub struct Shares {
     cluster: Arc<Cluster>,
-    /// Knows which topics a share group uses.
+    /// The group coordinator, which tracks the topics that each share group uses.
     groups: Arc<Coordinator<GroupShard>>,
     /// By partition and group.
     queues: Mutex<HashMap<GroupId, HashMap<String, Arc<Slot>>>>,

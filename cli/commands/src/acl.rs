@@ -1,4 +1,4 @@
-//! `tidelog acl`: manages and tests ACLs, which are specified with the options in [`rights`].
+//! `tidelog acl`: manages and tests ACLs, which are specified with the flags in [`options`].
 
 mod denied_hints;
 mod options;

@@ -41,7 +41,7 @@ const CONNECT_HINTS: &[(&[&str], &str)] = &[
 
 /// Hints for errors on an established connection.
 const SESSION_HINTS: &[(&[&str], &str)] = &[(
-    &["wants a login"],
+    &["requires SASL authentication"],
     "authenticate with --sasl-user NAME and --sasl-password-file FILE, or with a profile that \
      has them (--profile)",
 )];
@@ -49,7 +49,7 @@ const SESSION_HINTS: &[(&[&str], &str)] = &[(
 /// Hints for failures to authenticate the client or the broker.
 const AUTHENTICATION_HINTS: &[(&[&str], &str)] = &[
     (
-        &[" is refused: "],
+        &[" was rejected: "],
         "this error comes from the identity provider; check --sasl-client and \
          --sasl-secret-file, or the profile",
     ),
@@ -77,7 +77,7 @@ const AUTHENTICATION_HINTS: &[(&[&str], &str)] = &[
         "the broker needs a new certificate, or the client's or broker's clock is wrong",
     ),
     (
-        &["the broker takes "],
+        &["the broker supports "],
         "select a supported mechanism with --sasl-mechanism",
     ),
     (
@@ -152,7 +152,7 @@ mod tests {
                 "--tls-any-host",
             ),
             (
-                "the broker takes PLAIN, not SCRAM-SHA-256",
+                "the broker supports PLAIN, not SCRAM-SHA-256",
                 "--sasl-mechanism",
             ),
             (
@@ -160,7 +160,7 @@ mod tests {
                 "rejected the bearer token",
             ),
             (
-                "client \"app\" is refused: invalid_client (no certificate)",
+                "client \"app\" was rejected: invalid_client (no certificate)",
                 "the identity provider",
             ),
             ("Authentication failed", "check the user name and password"),

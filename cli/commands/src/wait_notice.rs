@@ -88,7 +88,7 @@ impl WaitHook for Hook {
 
 /// Whether the error is a timeout without further detail.
 fn is_timeout(cause: &Error) -> bool {
-    matches!(cause, Error::Connection { reason, .. } if reason.starts_with("no answer"))
+    matches!(cause, Error::Connection { reason, .. } if reason.starts_with("no response"))
 }
 
 /// Whether the error names a partition without a leader, which does not say why.
@@ -103,7 +103,7 @@ fn describe(cause: &Error) -> String {
     };
     if reason.contains("Connection refused") {
         format!("broker {address} refuses connections")
-    } else if reason.starts_with("no answer within") {
+    } else if reason.starts_with("no response within") {
         format!("broker {address} does not respond")
     } else {
         cause.to_string()
@@ -142,8 +142,8 @@ mod tests {
         let refused = message("Connection refused (os error 111)");
         assert_eq!(refused, "broker a:1 refuses connections");
         assert_eq!(
-            message("no answer within 29999 ms"),
-            message("no answer within 7 ms")
+            message("no response within 29999 ms"),
+            message("no response within 7 ms")
         );
         assert_eq!(message("odd"), "connection to a:1: odd");
     }

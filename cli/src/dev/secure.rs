@@ -172,11 +172,11 @@ impl SecureSetup {
     pub fn banner(&self) -> String {
         let clients = self.clients.display();
         format!(
-            "Clients need TLS and a login. Their settings are in {clients}:\n  \
+            "Clients must use TLS and SASL. Their configuration files are in {clients}:\n  \
              {ADMIN}.properties, {USER}.properties              Java clients and Kafka's tools\n  \
              {ADMIN}.librdkafka.conf, {USER}.librdkafka.conf    kcat -F, Python and others\n  \
              profiles.toml                                  tidelog --profile {ADMIN}, or {USER}\n\
-             {ADMIN} may do everything; {USER} whatever it likes with topics, groups and\n\
+             {ADMIN} is a super user. {USER} has full access to topics, groups and\n\
              transactional ids whose names begin with \"{USER}\".\n\n\
              Try it:\n  \
              export TIDELOG_PROFILES={profiles}\n  \

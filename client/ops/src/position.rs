@@ -127,7 +127,7 @@ fn by_partition(found: Vec<(String, i32, i64)>) -> Offsets {
 pub fn time_hint(offset: i64) -> Option<String> {
     let time = date_time::rfc3339(offset).filter(|_| MS_LIKE.contains(&offset))?;
     Some(format!(
-        "it looks like milliseconds since 1970; for the time {time} write @{offset}"
+        "it looks like milliseconds since 1970; to specify the time {time}, write @{offset}"
     ))
 }
 

@@ -165,7 +165,7 @@ fn match_responses(
             }
             None => Err(Error::Connection {
                 address: connection.address().clone(),
-                reason: format!("no answer for {}-{}", part.topic, part.partition),
+                reason: format!("no response for {}-{}", part.topic, part.partition),
             }
             .into()),
         };

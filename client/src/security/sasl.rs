@@ -201,7 +201,10 @@ impl Exchange<'_> {
             return Err(self.auth_error(reason));
         }
         let supported: Vec<_> = response.mechanisms.iter().map(|m| m.as_str()).collect();
-        let reason = format!("the broker takes {}, not {mechanism}", supported.join(", "));
+        let reason = format!(
+            "the broker supports {}, not {mechanism}",
+            supported.join(", ")
+        );
         Err(self.auth_error(reason))
     }
 

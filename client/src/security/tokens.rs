@@ -245,7 +245,7 @@ impl ClientCredentials {
         let field = |name: &str| reply.get(name).and_then(Value::as_str);
         if let Some(error) = field("error") {
             let more = field("error_description").unwrap_or("no reason given");
-            let reason = format!("client {:?} is refused: {error} ({more})", self.client);
+            let reason = format!("client {:?} was rejected: {error} ({more})", self.client);
             if matches!(response.status, 400 | 401) {
                 return Err(Error::Authentication {
                     address: self.url.as_str().into(),
@@ -378,7 +378,7 @@ mod tests {
         let reported = rejected.to_string();
         assert!(!rejected.is_transient(), "{reported}");
         assert!(
-            reported.contains("client \"app\" is refused: invalid_client"),
+            reported.contains("client \"app\" was rejected: invalid_client"),
             "{reported}"
         );
         let requests = serving.await.unwrap();

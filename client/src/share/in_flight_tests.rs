@@ -155,9 +155,9 @@ impl Member {
     fn disconnect(&mut self) {
         if let Some((acks, _)) = self.outstanding.take() {
             self.responses_lost |= !acks.is_empty();
-            self.in_flight.fail_acks(acks, "no answer");
+            self.in_flight.fail_acks(acks, "no response");
         }
-        self.in_flight.end("no answer");
+        self.in_flight.end("no response");
         for &(offset, delivery_id) in &self.acquired {
             let left = self.in_flight.time_left(KEY, offset, delivery_id, self.now);
             assert!(left.is_zero());

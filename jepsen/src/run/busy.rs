@@ -26,7 +26,7 @@ impl Busy {
     }
 }
 
-/// `timeout` dies with this process, and the loop with `timeout`.
+/// `timeout` is killed when this process exits, and the busy loop when `timeout` exits.
 fn command() -> Command {
     let dies_with_its_parent = ["setpriv", "--pdeathsig", "KILL"];
     let mut command = Command::new(dies_with_its_parent[0]);

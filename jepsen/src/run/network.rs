@@ -24,7 +24,7 @@ const REORDER_RATE: &str = "1mbit";
 /// A rate that is effectively unlimited.
 const FULL_RATE: &str = "10gbit quantum 60000";
 
-/// One end of a cut.
+/// One end of a link that can be cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Host {
     /// Broker ids start at 1.

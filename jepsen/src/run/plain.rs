@@ -224,7 +224,7 @@ fn new_batch(random: &mut Random) -> Result<Batch> {
         producer_epoch: NO_PRODUCER_EPOCH,
         timestamp_type: TimestampType::Creation,
         offset: i64::from(n),
-        // The encoder begins a new batch where this is not in step with the offset.
+        // The encoder starts a new batch unless the sequence advances with the offset.
         sequence: NO_SEQUENCE + n,
         timestamp: now.as_millis() as i64,
         key: None,

@@ -1,5 +1,5 @@
-//! Parses `HOST:PORT` addresses for all settings and commands. [`hosts`] matches the hosts and
-//! networks of ACLs.
+//! Parses `HOST:PORT` addresses for all settings and commands. [`crate::hosts`] matches the hosts
+//! and networks of ACLs.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};

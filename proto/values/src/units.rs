@@ -1,9 +1,9 @@
-//! Parses human-readable sizes, durations and times for all settings and commands.
+//! Parses human-readable sizes and durations for all settings and commands.
 //!
 //! Kafka's settings are plain numbers whose unit is part of the setting's name. [`plain_number`]
 //! converts `7d` or `1GiB` to that number; [`duration_ms`] and [`size_bytes`] parse amounts outside
-//! settings. [`date_time`] parses points in time, [`parse_position`] positions in a partition, and
-//! [`limits`] quota values.
+//! settings. The modules `date_time`, `position` and `quota` parse points in time, positions in a
+//! partition and quota values.
 
 use std::fmt;
 

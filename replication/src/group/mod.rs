@@ -1,4 +1,16 @@
 //! One replica of one Raft group.
+//!
+//! - Execution: [`events`] queues and handles the group's events, [`workers`] runs longer work, and
+//!   [`timers`] delayed actions. [`messages`] converts Raft messages to and from the wire format.
+//! - Log: [`log_store`] holds the entries, [`log_bytes`] counts their memory, and [`checkpoint`]
+//!   lets the journal release them. [`snapshot`] installs a snapshot from the leader.
+//! - Writes: [`proposals`] wait for their outcome, and [`offset_prediction`] predicts their
+//!   offsets. [`apply`] passes committed entries to the [`state_machine`].
+//! - Leadership: [`lease`] is the leader lease, and [`leaders`] the cluster-wide leader table.
+//!   `in_sync_checks` lists the partitions whose in-sync replicas must be checked.
+//! - Lost state: `guard` restricts a replica that may have lost its state, and `survey` evaluates
+//!   the state of the other replicas.
+//! - Idle replicas: [`usage`] releases their memory and files.
 
 pub mod apply;
 pub mod checkpoint;

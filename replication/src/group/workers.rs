@@ -1,7 +1,7 @@
 //! The worker tasks shared by all Raft groups of a broker.
 //!
 //! A group has no task of its own: the thread that posts an event handles it directly
-//! ([`crate::events`]). Longer work is queued here for a few tasks that run while the queue is
+//! ([`super::events`]). Longer work is queued here for a few tasks that run while the queue is
 //! non-empty, so that many groups share one wake-up.
 
 use crate::group::RaftGroup;

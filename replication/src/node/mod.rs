@@ -1,8 +1,11 @@
-//! All replicas of one broker.
+//! All replicas of one broker. This file has the getters and setters that the broker uses.
 //!
-//! `start` opens the journal and starts and stops the background tasks. `replicas` opens and
-//! removes replicas, `checkpoints` makes their applied state durable, and `shared` holds the state
-//! that the tasks share. This file has the getters and setters that the broker uses.
+//! `start` opens the journal and starts and stops the background tasks, whose shared state is in
+//! [`crate::registry`]. `replicas` opens and removes replicas, and `disk_space` reports free space.
+//! `incoming` handles messages from peers, and `rpc` carries the broker's own requests.
+//! `membership` changes a group's replicas, `leader_transfer` transfers its leadership, and
+//! `confirm` confirms leadership. `metadata_group` runs group 0. `in_sync`, `quorum` and `metrics`
+//! report status.
 
 mod confirm;
 pub mod disk_space;

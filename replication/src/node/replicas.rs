@@ -30,7 +30,7 @@ struct PendingReplica {
 }
 
 impl PendingReplica {
-    /// Blocks on the disk.
+    /// Blocks on disk I/O.
     fn open_log(&self) -> Result<PartitionLog, StorageError> {
         let machine_state = self.state.as_ref().map(|(_, _, bytes)| &bytes[..]);
         let spec = &self.spec;

@@ -1,4 +1,7 @@
 //! One replica of one partition.
+//!
+//! `in_sync` decides which followers are in sync, `log_end` whether the replica may report the end
+//! of its log to a consumer, and `repair` replaces corrupt records with data from another replica.
 
 pub(crate) mod in_sync;
 pub mod log_end;

@@ -1,5 +1,6 @@
 //! Replicas that may have lost votes and entries: those of a broker whose journal was corrupt, and
-//! those added to a partition (`join`). A [`VoteGuard`] restricts them until they are safe.
+//! those added to a partition (`join`). A [`VoteGuard`](crate::group::guard::VoteGuard) restricts
+//! them until they are safe.
 //!
 //! A replica that has lost its state must honour any promise that it may have made: it must not
 //! vote for a candidate that lacks an entry it acknowledged, nor acknowledge a leader after having

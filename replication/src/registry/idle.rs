@@ -52,7 +52,7 @@ pub async fn release_idle_replicas(
     }
 }
 
-/// Closes the files of replicas that are not being written to. Blocks on the disk.
+/// Closes the files of replicas that are not being written to. Blocks on disk I/O.
 fn close_files(shared: &NodeShared) {
     let idle = shared.filter_groups(|group| group.is_unused_for(IDLE_WHEN_SCARCE));
     let mut closed = 0;

@@ -1,4 +1,9 @@
-//! State shared by a node's tasks and its message handler.
+//! The registry of this broker's replicas: the state shared by a node's tasks and its message
+//! handler.
+//!
+//! `checkpoints` makes applied state durable, `log_purge` purges applied Raft log entries, and
+//! `idle` releases the memory and files of idle replicas. `load` measures journal utilization, and
+//! `rebuild_marker` records that a rebuild is in progress.
 
 pub(crate) mod checkpoints;
 pub mod idle;

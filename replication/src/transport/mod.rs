@@ -5,6 +5,10 @@
 //! maintains the connections. [`server`] is the incoming side, [`rejections`] detects that the
 //! cluster rejects this broker, and [`tls`] encrypts both kinds of connection. The rest of the
 //! crate uses only [`Transport`], [`Handler`] and [`ReplyTo`], so the wire protocol is replaceable.
+//!
+//! `broker_lease` is one lease for all idle partitions of two brokers, `interruptions` detects that
+//! this process was paused, and `throttle` limits the replication rate of learners. `rpc` is the
+//! interface through which the broker serves RPCs.
 
 pub mod broker_lease;
 mod bulk;

@@ -1,4 +1,4 @@
-//! The outgoing side to one broker.
+//! The outgoing connections to one peer.
 
 use super::outbox::Outbox;
 use super::{Handler, MESSAGE_BYTES_MAX, Transport, WINDOW_BYTES, bulk};

@@ -85,7 +85,7 @@ mod tests {
     #[tokio::test]
     async fn every_request_gets_exactly_one_reply() {
         let outbox = Outbox::new();
-        ReplyTo::new(&outbox, 7, 0).reject("nobody listens");
+        ReplyTo::new(&outbox, 7, 0).reject("no reply expected");
         drop(ReplyTo::new(&outbox, 7, 0));
         drop(ReplyTo::new(&outbox, 7, 3));
         ReplyTo::new(&outbox, 8, 4).send(Body::BarrierReply(BarrierReply { index: 9 }));

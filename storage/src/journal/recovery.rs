@@ -206,14 +206,15 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
             let corruption = broken.drain(..).next().unwrap_or(JournalCorruption {
                 file: path.clone(),
                 position: scan.broken_at.unwrap_or(0),
-                reason: "a batch is unreadable, valid ones follow it".to_owned(),
+                reason: "an unreadable batch is followed by valid batches".to_owned(),
             });
             replay.corruption.get_or_insert(corruption);
         } else if let Some(at) = scan.broken_at {
             broken.push(JournalCorruption {
                 file: path.clone(),
                 position: at,
-                reason: "a batch is unreadable, a later file has valid ones".to_owned(),
+                reason: "an unreadable batch is followed by valid batches in a later file"
+                    .to_owned(),
             });
         }
         if scan.used_bytes > 0 {
@@ -269,7 +270,7 @@ pub fn read_journal_bytes(bytes: &[u8]) -> Recovered {
         replay.corruption.get_or_insert(JournalCorruption {
             file: PathBuf::new(),
             position: scan.broken_at.unwrap_or(0),
-            reason: "a batch is unreadable, valid ones follow it".to_owned(),
+            reason: "an unreadable batch is followed by valid batches".to_owned(),
         });
     }
     Recovered {

@@ -1,5 +1,5 @@
 //! Writes the queue batch by batch (group commit), on the journal's thread or driven by
-//! [`turns`](super::turns).
+//! [`stepped`](super::stepped).
 
 use super::backlog::Backlog;
 use super::files::{ActiveFile, Aligned};

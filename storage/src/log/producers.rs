@@ -90,7 +90,7 @@ pub enum ProducerCheck {
 /// open transaction are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerExpiry {
-    /// The leader's clock.
+    /// The time by the leader's clock.
     pub now_ms: i64,
     /// `producer.id.expiration.ms`
     pub expiration_ms: i64,

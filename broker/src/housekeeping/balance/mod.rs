@@ -1,6 +1,6 @@
 //! The replica balancer. It moves replicas off brokers that are decommissioned or have been dead
 //! for long, and spreads them evenly after a broker joins. The metadata leader computes a [`plan`]
-//! and requests ordinary reassignments, which [`crate::metadata::members`] executes.
+//! and requests ordinary reassignments, which [`crate::controller::members`] executes.
 //!
 //! The reassignments are stored in the metadata, so a new leader continues where the previous one
 //! stopped.

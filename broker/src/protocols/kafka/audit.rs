@@ -127,7 +127,7 @@ trait Auditable: Request<Response: Default> {
 /// The reason why a change was rejected, according to the response.
 fn rejection_reason(result: Option<(i16, &Option<StrBytes>)>) -> Option<String> {
     let Some((code, message)) = result else {
-        return Some("the client was told nothing".to_owned());
+        return Some("no result was returned to the client".to_owned());
     };
     let error = ResponseError::try_from_code(code)?;
     Some(match message {
@@ -185,7 +185,7 @@ impl Auditable for DeleteAclsRequest {
                 changes.push(Change {
                     resource: "Rule",
                     name: name.to_string(),
-                    requested: format!("delete the rules for {}", subject.as_str()),
+                    requested: format!("delete ACLs for {}", subject.as_str()),
                     rejection,
                 });
             }
@@ -212,7 +212,7 @@ impl WireAcl<'_> {
         Change {
             resource: "Rule",
             name: name.to_string(),
-            requested: format!("{verb} {}", binding.as_deref().unwrap_or("what is no rule")),
+            requested: format!("{verb} {}", binding.as_deref().unwrap_or("an invalid ACL")),
             rejection,
         }
     }

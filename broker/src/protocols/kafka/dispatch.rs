@@ -65,7 +65,7 @@ pub fn parse(mut frame: Bytes) -> Result<ParsedRequest, String> {
         frame.get(2..4).and_then(|b| b.try_into().ok()),
         frame.get(4..8).and_then(|b| b.try_into().ok()),
     ) else {
-        return Err("a request shorter than its header".to_owned());
+        return Err("the request is shorter than its header".to_owned());
     };
     let (key, version) = (i16::from_be_bytes(key), i16::from_be_bytes(version));
     let api = find(key).ok_or_else(|| match ApiKey::try_from(key) {

@@ -4,8 +4,9 @@
 //! each request to its handler. On SASL listeners, `authentication` comes first. [`api`] has one
 //! file per API and explains how to add one. [`wire`] encodes and decodes requests and responses.
 //!
-//! [`limits`] bounds one request and its response, and [`memory`] all of them together.
-//! [`open_connections`] closes connections whose credentials are revoked.
+//! `frame` reads length-prefixed messages, `throttling` enforces quotas, `audit` records the
+//! changes that requests make, and `forwarding` sends requests to other brokers on behalf of a
+//! client. Memory limits and the closing of revoked connections are in [`crate::connections`].
 
 pub mod api;
 mod audit;

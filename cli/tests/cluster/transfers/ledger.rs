@@ -68,7 +68,7 @@ pub fn order(worker: i32, number: u64) -> [(i32, i64); 2] {
     [(from, -amount), (to, amount)]
 }
 
-/// The accounts of one worker after each number of orders.
+/// One worker's account balances after each of its orders.
 #[derive(Debug, Clone)]
 pub struct Ledger {
     worker: i32,

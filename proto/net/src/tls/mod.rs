@@ -1,11 +1,12 @@
-//! TLS: certificates and keys in the common file formats, and handshakes.
+//! TLS handshakes.
 //!
 //! [`server`] builds an [`Acceptor`] from an [`Identity`] and the client authentication settings.
-//! [`client`] builds a [`Connector`] for connections between servers. Keys and certificates come
-//! from a [`store`], which is read from [`pem`], [`pkcs12`] or [`jks`] and decrypted by [`cipher`].
-//! [`certificate`] parses certificates, [`name`] formats their subjects and [`hosts`] their host
-//! names. [`der`] and [`ber`] decode names, keys and keystores. Certificates are verified by
-//! `tidelog-trust`.
+//! [`client`] builds a [`Connector`] for connections between servers. [`client_names`] checks the
+//! subject of a client certificate, [`hosts`] matches host names against a certificate, and
+//! [`errors`] explains failed handshakes.
+//!
+//! Keys and certificates come from a [`Store`], which `tidelog-keystore` reads from PEM, PKCS#12 or
+//! JKS files. Certificates are verified by `tidelog-trust`.
 
 mod client;
 mod client_names;

@@ -205,7 +205,7 @@ fn forged_batches_are_neither_replayed_nor_reported_as_corruption() {
     let next = last.batch + 1;
     let remove = [Record::Remove { group: GroupId(1) }];
     let recover_with = |key: u64, batch: u64, first: usize| {
-        // `batch` is the number of the one in block `first`.
+        // `batch` is the number of the batch in block `first`.
         let batch_of_block_0 = batch - (first / BLOCK) as u64;
         let forged = blocks_of_batches(&written, key, batch_of_block_0, &remove);
         let mut bytes = written.bytes.clone();

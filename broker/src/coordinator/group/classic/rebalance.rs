@@ -236,7 +236,7 @@ pub fn loaded(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
         expect_heartbeat_of(ctx, group, id);
     }
     if ids.len() > ctx.config.max_size {
-        // The limit was lowered.
+        // The group size limit was lowered.
         prepare_rebalance(ctx, group);
     }
 }

@@ -10,12 +10,11 @@
 //! | `heartbeat` | ShareGroupHeartbeat, including leaving |
 //! | `target`, `assignor` | the target assignment |
 //! | `topics` | the topics that the group uses, and operations on them |
-//! | `leaders` | admin requests to the partition leaders |
-//! | `delete_offsets` | deleting a group, or its state in a topic |
 //! | `remote` | requests from partition leaders to the coordinator |
 //! | `group`, `member` | the state, changed only by `ShareGroup::apply` |
 //! | `records` | the stored formats |
 //! | `describe` | ShareGroupDescribe |
+//! | `settings` | the settings of share groups |
 //! | `shard`, `protocol` | integration with the group shard |
 
 mod assignor;

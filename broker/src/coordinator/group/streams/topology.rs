@@ -20,9 +20,9 @@ pub struct Subtopology {
     pub source_regexes: Vec<String>,
     /// The changelog topics of its state stores.
     pub changelogs: Vec<InternalTopic>,
-    /// Repartition topics that it writes to.
+    /// Repartition topics that the subtopology writes to.
     pub repartition_sinks: Vec<String>,
-    /// Repartition topics that it reads.
+    /// Repartition topics that the subtopology reads.
     pub repartition_sources: Vec<InternalTopic>,
     pub copartitioned: Vec<Copartitioned>,
 }

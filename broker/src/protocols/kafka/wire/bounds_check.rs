@@ -3,7 +3,7 @@
 //! The decoders of `kafka-protocol` allocate an array by its declared count, so a frame of twenty
 //! bytes could demand a hundred gigabytes. This check follows the same layout without allocating.
 //! It rejects a count that the remaining bytes cannot hold, and a request that exceeds the
-//! [limits](crate::protocols::kafka::limits) on elements and text.
+//! [limits](crate::connections::limits) on elements and text.
 
 use super::layout::{Field, HEADER, Kind, Shape};
 use crate::connections::limits::{ELEMENTS_MAX, Exceeded, TEXT_BYTES_MAX};

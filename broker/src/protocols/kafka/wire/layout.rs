@@ -1,4 +1,4 @@
-//! Request layouts for [`super::shape`]. Each API's file declares its own, field by field in
+//! Request layouts for [`super::bounds_check`]. Each API's file declares its own, field by field in
 //! Kafka's order. Tests compare it with the decoder in every version.
 
 use Kind::Fixed;

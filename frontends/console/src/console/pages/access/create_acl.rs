@@ -73,7 +73,7 @@ async fn show_form(visit: PageRequest, Query(mut form): Query<AclForm>) -> Resul
     render(&visit, &page)
 }
 
-/// A rule as one types it, unless that would be another.
+/// The form as a user would fill it in, or the exact form if that would parse as a different ACL.
 fn input_form(acl: &AclBinding) -> AclForm {
     let exact = AclForm::of(acl);
     let input_form = AclForm {

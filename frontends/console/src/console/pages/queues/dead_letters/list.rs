@@ -65,7 +65,7 @@ pub struct Found {
     pub rest: Option<String>,
 }
 
-/// The data for `letters.html`.
+/// The data for `queue_dead_letters.html`.
 pub struct List {
     pub source: Source,
     pub reason: String,
