@@ -3,12 +3,14 @@
 use std::ffi::OsStr;
 
 /// The connection and output options shared by all commands that talk to a cluster.
-const SHARED: [&str; 16] = [
+const SHARED: [&str; 17] = [
     "--bootstrap",
     "--profile",
     "--output",
     "--command-config",
     "--tls-ca",
+    // The former spelling of `--tls-ca`.
+    "--tls-authorities",
     "--tls-certificate",
     "--tls-key",
     "--sasl-mechanism",
@@ -82,6 +84,14 @@ mod tests {
             (
                 "tidelog --tls --sasl-user ann topic list",
                 "tidelog topic --tls --sasl-user ann list",
+            ),
+            (
+                "tidelog --tls-ca a.pem topic list",
+                "tidelog topic --tls-ca a.pem list",
+            ),
+            (
+                "tidelog --tls-authorities a.pem topic list",
+                "tidelog topic --tls-authorities a.pem list",
             ),
             ("tidelog --json topic list", "tidelog topic --json list"),
             ("tidelog -b", "tidelog -b"),

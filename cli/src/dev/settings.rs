@@ -109,7 +109,7 @@ mod tests {
         let overrides: Vec<String> = overrides.iter().map(|s| (*s).to_owned()).collect();
         let prepared = prepare(&members, &overrides, Kind::Unsecured);
         let prepared = prepared.map_err(|e| e.to_string())?;
-        let expected = Some("http://127.0.0.1:3201/ui/");
+        let expected = cfg!(feature = "console").then_some("http://127.0.0.1:3201/ui/");
         assert_eq!(prepared.console.as_deref(), expected);
         Ok(prepared.files)
     }

@@ -9,7 +9,7 @@ pub struct Message {
     /// Raft group; 0 is the metadata group.
     #[prost(uint64, tag = "1")]
     pub group: u64,
-    /// Joins a reply to its request; 0 where no reply is expected.
+    /// Correlates a reply with its request; 0 where no reply is expected.
     #[prost(uint64, tag = "2")]
     pub request: u64,
     #[prost(
@@ -72,26 +72,26 @@ pub mod message {
         RenewLeaseReply(super::RenewLeaseReply),
     }
 }
-/// Who calls and what it believes about the cluster; the called broker answers with its own.
+/// The caller's identity and view of the cluster. The receiver responds with its own Hello.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
     #[prost(int32, tag = "1")]
     pub broker: i32,
     #[prost(bytes = "bytes", tag = "2")]
     pub incarnation: ::prost::bytes::Bytes,
-    /// `ID@HOST:PORT,...` as configured; must be the same on every first broker.
+    /// `ID@HOST:PORT,...` as configured; must be the same on every seed broker.
     #[prost(string, tag = "3")]
     pub seeds: ::prost::alloc::string::String,
-    /// Version of this protocol the sender speaks; the receiver refuses what it does not know.
+    /// Version of this protocol the sender speaks; the receiver rejects unknown versions.
     #[prost(uint32, tag = "4")]
     pub version: u32,
-    /// The cluster the sender's data folder belongs to; empty until it has joined one.
+    /// The cluster the sender's data directory belongs to; empty until it has joined one.
     #[prost(string, tag = "5")]
     pub cluster: ::prost::alloc::string::String,
-    /// `HOST:PORT` at which the sender can be reached by one that has not heard of it yet.
+    /// `HOST:PORT` at which the sender can be reached by a broker that does not know it yet.
     #[prost(string, tag = "6")]
     pub address: ::prost::alloc::string::String,
-    /// Newest metadata.version the sender's build knows; 0 from the first builds, which know 1.
+    /// Newest metadata.version the sender's build knows; the earliest builds send 0, meaning 1.
     #[prost(uint32, tag = "7")]
     pub metadata_version: u32,
 }
@@ -99,7 +99,7 @@ pub struct Hello {
 pub struct Heartbeat {
     #[prost(uint64, tag = "1")]
     pub sent_at_us: u64,
-    /// The sender is about to stop: nothing should be handed to it.
+    /// The sender is about to stop: leadership must not be transferred to it.
     #[prost(bool, tag = "2")]
     pub stopping: bool,
 }
@@ -129,7 +129,7 @@ pub struct Entry {
     pub kind: u32,
     #[prost(bytes = "bytes", tag = "4")]
     pub body: ::prost::bytes::Bytes,
-    /// Bytes of the body when it follows the envelope instead, on a bulk connection.
+    /// Size of the body in bytes when it follows the envelope instead, on a bulk connection.
     #[prost(uint32, tag = "5")]
     pub size: u32,
 }
@@ -152,7 +152,7 @@ pub struct AppendReply {
     pub matching: ::core::option::Option<LogId>,
     #[prost(message, optional, tag = "3")]
     pub vote: ::core::option::Option<Vote>,
-    /// Consumers read from this replica: it wants to hear of commits soon.
+    /// Consumers read from this replica, so the leader should send it commit updates promptly.
     #[prost(bool, tag = "4")]
     pub read: bool,
 }
@@ -249,7 +249,7 @@ pub struct SnapshotRequest {
     pub last: ::core::option::Option<LogId>,
     #[prost(message, optional, tag = "3")]
     pub membership: ::core::option::Option<StoredMembership>,
-    /// State machine's manifest: a partition's without its batches, the metadata group's whole.
+    /// State machine's manifest: excludes a partition's batches; complete for the metadata group.
     #[prost(bytes = "bytes", tag = "4")]
     pub manifest: ::prost::bytes::Bytes,
 }
@@ -274,7 +274,7 @@ pub struct TransferLeaderReply {
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
 }
-/// What the sender leads; `whole` when it is everything rather than a change.
+/// The groups that the sender leads; `whole` marks a full list rather than a delta.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Leaders {
     #[prost(message, repeated, tag = "1")]
@@ -290,11 +290,11 @@ pub struct Leader {
     pub leader: i32,
     #[prost(int32, tag = "3")]
     pub epoch: i32,
-    /// The replicas that are caught up, with the leader. Empty if not known; older builds never set it.
+    /// The replicas that are caught up, including the leader. Empty if not known; older builds never set it.
     #[prost(int32, repeated, tag = "4")]
     pub in_sync: ::prost::alloc::vec::Vec<i32>,
 }
-/// `versioned`: of a later metadata.version than the first.
+/// `versioned`: the command requires a later metadata.version than the first.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Propose {
     #[prost(bytes = "bytes", tag = "1")]
@@ -333,20 +333,20 @@ pub struct ReadLogReply {
     pub error: ::prost::alloc::string::String,
     #[prost(uint32, tag = "3")]
     pub size: u32,
-    /// Compaction may have taken batches out: there are no others in [from_offset, next_offset).
+    /// Compaction may have removed batches: there are no others in [from_offset, next_offset).
     #[prost(bool, tag = "4")]
     pub sparse: bool,
     #[prost(int64, tag = "5")]
     pub next_offset: i64,
-    /// Tombstones and transaction markers below this offset may be gone from the sender's log.
+    /// Tombstones and transaction markers below this offset may have been removed from the sender's log.
     #[prost(int64, tag = "6")]
     pub gone_below: i64,
     /// With an error: `from_offset` is deleted, and the sender's log starts here. Otherwise 0.
     #[prost(int64, tag = "7")]
     pub log_start_offset: i64,
 }
-/// A request from one broker to another that replication only carries; what the bytes mean is the
-/// broker's business.
+/// A request from one broker to another that the replication layer only transports. The payload
+/// is opaque to that layer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Call {
     #[prost(bytes = "bytes", tag = "1")]
@@ -357,7 +357,7 @@ pub struct CallReply {
     #[prost(bytes = "bytes", tag = "1")]
     pub reply: ::prost::bytes::Bytes,
 }
-/// The request cannot be served here, for instance as the group is not open yet.
+/// The request cannot be served here, for example because the group is not open yet.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refused {
     #[prost(string, tag = "1")]
@@ -381,11 +381,11 @@ pub mod refused {
     #[repr(i32)]
     pub enum Kind {
         Other = 0,
-        /// The receiver of the refusal was registered with another data folder.
+        /// The rejected broker was registered with another data directory.
         LostData = 1,
-        /// The two belong to different clusters.
+        /// The two brokers belong to different clusters.
         OtherCluster = 2,
-        /// The receiver of the refusal was unregistered.
+        /// The rejected broker was unregistered.
         Unregistered = 3,
         /// The receiver's build does not know the metadata.version in use.
         TooOld = 4,
@@ -417,22 +417,22 @@ pub mod refused {
         }
     }
 }
-/// The sender has lost its replica of the group and asks what the receiver's knows.
+/// The sender has lost its replica of the group and requests the state of the receiver's replica.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RebuildState {
-    /// A receiver that is being rebuilt too may respond, with `lost`. Otherwise it refuses.
+    /// A receiver that is being rebuilt too may respond, with `lost`. Otherwise it rejects the request.
     #[prost(bool, tag = "1")]
     pub accepts_lost: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RebuildStateReply {
-    /// Greatest term the receiver has voted in or heard of.
+    /// Highest term the receiver has voted in or seen.
     #[prost(uint64, tag = "1")]
     pub term: u64,
     /// The receiver's replica has never been part of a formed group.
     #[prost(bool, tag = "2")]
     pub empty: bool,
-    /// Where the receiver's log ends; builds that do not tell leave it out.
+    /// The end of the receiver's log; absent from older builds.
     #[prost(message, optional, tag = "3")]
     pub log_end: ::core::option::Option<LogEnd>,
     /// The receiver's replica is not a voter.
@@ -456,7 +456,7 @@ pub struct LogEnd {
     #[prost(message, optional, tag = "1")]
     pub last: ::core::option::Option<LogId>,
 }
-/// Asks a leader for a point in its log that holds everything anybody was told is committed.
+/// Asks a leader for a log index that covers every entry reported as committed so far.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Barrier {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

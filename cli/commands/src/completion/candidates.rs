@@ -126,7 +126,10 @@ impl<'a> Line<'a> {
 
     fn long(&self, name: &str) -> Option<&'a Arg> {
         let mut options = self.command.get_arguments();
-        options.find(|option| option.get_long() == Some(name))
+        options.find(|option| {
+            let aliases = option.get_all_aliases().unwrap_or_default();
+            option.get_long() == Some(name) || aliases.contains(&name)
+        })
     }
 
     fn expect(&self, option: Option<&Arg>, positionals: usize, only_values: bool) -> Expected {

@@ -103,7 +103,7 @@ async fn change(
         }
         ConfigChange::Set(_, value) => format!("{name} of {scope} is now {value}."),
         ConfigChange::Delete(_) => {
-            format!("{name} of {scope} was reset to its default.")
+            format!("The override of {name} for {scope} was removed.")
         }
     };
     Ok(visit.redirect_success(&settings, message))
