@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tidelog_client::{
-    Admin, ClientConfig, ConfigResource, ConfigSource, Consumer, ConsumerConfig, Isolation,
+    Admin, ClientConfig, ConfigResource, ConfigSource, Consumer, ConsumerConfig, Error, Isolation,
     OffsetReset, StartPosition, TopicInfo,
 };
 
@@ -265,9 +265,9 @@ async fn groups(admin: &Admin, topics: &[Arc<TopicInfo>]) -> Result<Vec<GroupEnt
             })
             .collect();
         let resource = ConfigResource::Group(group.clone());
-        // Brokers without support for group settings reject the request.
         let configs = configs_from(admin, &resource, ConfigSource::Group).await;
-        let configs = configs.unwrap_or_default();
+        let configs =
+            empty_if_rejected(configs).with_context(|| format!("settings of group {group:?}"))?;
         let mut queue = Vec::new();
         if listing.kind.eq_ignore_ascii_case("share") {
             let read = queues::read(admin, &group, topics).await;
@@ -285,11 +285,48 @@ async fn groups(admin: &Admin, topics: &[Arc<TopicInfo>]) -> Result<Vec<GroupEnt
     Ok(groups)
 }
 
+/// Brokers without support for group settings reject the request, which means that there are none.
+/// After any other failure, such as a timeout, the backup would silently lack settings that exist.
+fn empty_if_rejected(configs: Result<Configs>) -> Result<Configs> {
+    configs.or_else(|error| {
+        let code = error.downcast_ref::<Error>().and_then(Error::code);
+        match code {
+            Some(code) if !code.is_retriable() => Ok(Configs::new()),
+            _ => Err(error),
+        }
+    })
+}
+
 /// A group that reads uncommitted records may be past the end of the copied range.
 fn clamp(groups: &mut [GroupEntry], ranges: &HashMap<(String, i32), OffsetRange>) {
     for offset in groups.iter_mut().flat_map(|group| &mut group.offsets) {
         if let Some(range) = ranges.get(&(offset.topic.clone(), offset.partition)) {
             offset.offset = offset.offset.min(range.end);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidelog_client::ErrorCode;
+
+    #[test]
+    fn only_a_rejection_means_that_a_group_has_no_settings() {
+        let broker_error = |code| Error::Broker {
+            what: "describe configs".to_owned(),
+            code,
+            message: None,
+        };
+        let timeout = Error::Timeout {
+            what: "describe configs".to_owned(),
+            waited_ms: 30_000,
+            last: "connection refused".to_owned(),
+        };
+        let configs = |error: Error| empty_if_rejected(Err(error.into())).ok();
+        let rejected = broker_error(ErrorCode::INVALID_REQUEST);
+        assert_eq!(configs(rejected), Some(Configs::new()));
+        assert_eq!(configs(broker_error(ErrorCode::REQUEST_TIMED_OUT)), None);
+        assert_eq!(configs(timeout), None);
     }
 }
