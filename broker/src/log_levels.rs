@@ -269,9 +269,9 @@ mod tests {
                 "warn,tidelog_broker::housekeeping::balance=debug",
             ),
             (
-                "tidelog_replication::elections=debug",
-                "tidelog_replication::elections=debug,\
-                 tidelog_replication::leadership::elections=debug",
+                "tidelog_replication::detector=debug",
+                "tidelog_replication::detector=debug,\
+                 tidelog_replication::leadership::detector=debug",
             ),
             (
                 "tidelog_broker::kafkaesque=debug",

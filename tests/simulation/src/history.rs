@@ -373,7 +373,7 @@ mod tests {
         for expected in [
             "2 and 1 both lead in epoch 1",
             "went back from 1 to 0",
-            "where Stored { value: 1",
+            "where StoredBatch { value: 1",
             "acknowledged at 0 and again at 1",
             "9 was acknowledged at 0, where",
             "the metadata of 1 and 2 differ",

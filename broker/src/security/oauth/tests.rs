@@ -338,7 +338,7 @@ async fn new_keys_apply_at_once_and_survive_failed_refreshes() {
             .await
             .expect_err("an unknown key");
         assert!(
-            error.contains("the last key refresh failed: http"),
+            error.contains("the last key refresh failed: ") && error.contains("/keys"),
             "{error}"
         );
         verify(&source, &second.token("ann"))

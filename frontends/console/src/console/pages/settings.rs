@@ -17,6 +17,9 @@ pub struct SettingsTable {
     pub may_change: bool,
 }
 
+/// The table's own template escapes its values, so a page embeds the result unchanged.
+impl askama::filters::HtmlSafe for SettingsTable {}
+
 /// Says where a value comes from.
 pub fn source_label(source: &ConfigSource) -> &'static str {
     match source {
