@@ -3,13 +3,13 @@
 
 use crate::start::Settings;
 use anyhow::{Result, bail};
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 use std::io::Write;
 use std::path::PathBuf;
 use tidelog_broker::config::kafka::{Line, Translation};
 use tidelog_broker::config::{BrokerConfig, cluster};
 use tidelog_commands::color;
-use tidelog_commands::output::Table;
+use tidelog_commands::output::{OutputOptions, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum Config {
@@ -37,15 +37,8 @@ pub enum Config {
 pub struct Show {
     #[command(flatten)]
     settings: Settings,
-    /// Output format
-    #[arg(long, value_enum, default_value = "text")]
-    output: Output,
-}
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Output {
-    Text,
-    Json,
+    #[command(flatten)]
+    output: OutputOptions,
 }
 
 impl Config {
@@ -56,9 +49,10 @@ impl Config {
         };
         let config = show.settings.load()?;
         let mut out = std::io::stdout().lock();
-        let printed = match show.output {
-            Output::Text => print_text(&config, &mut out),
-            Output::Json => print_json(&config, &mut out),
+        let printed = if show.output.json() {
+            print_json(&config, &mut out)
+        } else {
+            print_text(&config, &mut out)
         };
         match printed {
             // The reader closed the pipe.

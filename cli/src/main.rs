@@ -204,6 +204,25 @@ mod tests {
     }
 
     #[test]
+    fn current_and_former_spellings_are_accepted() {
+        for line in [
+            "profile list --json",
+            "profile describe prod",
+            "config show --json",
+            "log list data --json",
+            "log dump data -o 5 -n 1",
+            "log dump data --from 5 --limit 1",
+            "topic show orders",
+            "consume orders --since 1h --until 5m",
+            "txn list --longer-than 5m",
+            "txn list --longer-than-ms 60000",
+        ] {
+            let parsed = command().try_get_matches_from(format!("tidelog {line}").split(' '));
+            assert!(parsed.is_ok(), "{line}: {parsed:?}");
+        }
+    }
+
+    #[test]
     fn every_argument_has_help() {
         let mut missing = Vec::new();
         arguments_without_help(&command(), "tidelog", &mut missing);

@@ -87,7 +87,7 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
         running.broker.cluster.id
     );
     if let Some(console) = console {
-        tracing::info!("the console for browsers is at {console}");
+        tracing::info!("the web console is at {console}");
     }
     let failure = tokio::select! {
         _ = terminate.recv() => None,

@@ -4,11 +4,12 @@
 use clap::Command;
 
 /// Each command name with its equivalents in `kcat`, `rpk`, `nats` and shells.
-const ALIASES: [(&str, &[&str]); 12] = [
+const ALIASES: [(&str, &[&str]); 13] = [
     ("produce", &["pub"]),
     ("consume", &["sub"]),
     ("list", &["ls"]),
-    ("describe", &["info"]),
+    ("describe", &["info", "show"]),
+    ("show", &["describe"]),
     ("status", &["info", "health"]),
     ("create", &["add"]),
     ("add", &["create"]),

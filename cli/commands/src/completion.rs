@@ -172,6 +172,7 @@ impl Complete {
 #[command(after_help = "Example:\n  tidelog man /usr/local/share/man/man1")]
 pub struct Man {
     /// Directory to write to; created if missing
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
 }
 

@@ -47,6 +47,7 @@ pub struct Consume {
     /// 2026-12-20 or 2026-12-20T13:30:00+01:00, @MILLISECONDS since 1970, or a duration ago such as
     /// 5m, 1h30m or 7d
     #[arg(long, short, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
+    #[arg(alias = "since")]
     offset: Option<Position>,
     /// Stop before this position, in the same format as --offset; with --follow it may be in the
     /// future

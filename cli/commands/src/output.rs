@@ -33,14 +33,26 @@ pub struct Target {
     /// also accepts the TLS and authentication options listed by `tidelog profile add --help`
     #[arg(long, global = true, value_name = "NAME", help_heading = SHARED)]
     profile: Option<String>,
+    #[command(flatten)]
+    output: OutputOptions,
+    #[command(flatten)]
+    login: AuthOptions,
+}
+
+#[derive(Debug, Clone, Default, Args)]
+pub struct OutputOptions {
     /// Output format
     #[arg(long, global = true, value_enum, default_value = "text", help_heading = SHARED)]
     output: Output,
     /// Same as --output json
     #[arg(long, global = true, conflicts_with = "output", help_heading = SHARED)]
     json: bool,
-    #[command(flatten)]
-    login: AuthOptions,
+}
+
+impl OutputOptions {
+    pub fn json(&self) -> bool {
+        self.json || self.output == Output::Json
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
@@ -136,7 +148,7 @@ impl Target {
     }
 
     pub fn json(&self) -> bool {
-        self.json || self.output == Output::Json
+        self.output.json()
     }
 
     /// Runs `command` to completion with an admin client and whether to print JSON.

@@ -22,7 +22,7 @@ pub struct Txn {
 enum Command {
     /// List transactional ids, optionally only those that match all filters
     #[command(after_help = "Examples:\n  tidelog txn list --output json\n  \
-                            tidelog txn list --state Ongoing --longer-than-ms 60000")]
+                            tidelog txn list --state Ongoing --longer-than 1m")]
     List(Filters),
     /// Show the current or last transaction of a transactional id
     #[command(after_help = "Example:\n  tidelog txn describe transfers")]
@@ -58,8 +58,14 @@ struct Filters {
     /// Only this producer id. Can be repeated
     #[arg(long, value_name = "ID")]
     producer: Vec<i64>,
-    /// Only transactions open for longer than this
-    #[arg(long, value_name = "MS", value_parser = units::milliseconds)]
+    /// Only transactions open for longer than this, such as 90s or 5m; a plain number is in
+    /// milliseconds
+    #[arg(
+        long = "longer-than",
+        alias = "longer-than-ms",
+        value_name = "DURATION"
+    )]
+    #[arg(value_parser = units::milliseconds)]
     longer_than_ms: Option<u64>,
     /// Regular expression that must match the whole transactional id
     #[arg(long, value_name = "REGEX")]

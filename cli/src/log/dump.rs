@@ -28,10 +28,10 @@ pub struct Dump {
     #[arg(long)]
     records: bool,
     /// Only batches that end at or after this offset
-    #[arg(long = "offset", alias = "from", value_name = "OFFSET")]
+    #[arg(long = "offset", short = 'o', alias = "from", value_name = "OFFSET")]
     from: Option<i64>,
     /// Stop after this many batches or entries
-    #[arg(long, value_name = "N")]
+    #[arg(long, short = 'n', value_name = "N")]
     limit: Option<u64>,
 }
 

@@ -14,16 +14,15 @@ use clap::{Args, Subcommand};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::slice;
-use tidelog_commands::output::{Output, is_closed_pipe};
+use tidelog_commands::output::{OutputOptions, is_closed_pipe};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  tidelog log list tidelog-data/1\n  \
                   tidelog log dump tidelog-data/1/partitions/orders-0 --records\n  \
                   tidelog log verify tidelog-data/1")]
 pub struct Log {
-    /// Output format
-    #[arg(long, global = true, value_enum, default_value = "text")]
-    output: Output,
+    #[command(flatten)]
+    output: OutputOptions,
     #[command(subcommand)]
     command: Command,
 }
@@ -34,6 +33,7 @@ enum Command {
     #[command(after_help = "Example:\n  tidelog log list tidelog-data/1")]
     List {
         /// The broker's data.dir, or the directory of one partition
+        #[arg(value_name = "DIR")]
         folder: PathBuf,
     },
     /// Print the batches of segments, their index entries or their aborted transactions
@@ -58,7 +58,7 @@ enum Command {
 
 impl Log {
     pub fn run(self) -> Result<()> {
-        let json = self.output == Output::Json;
+        let json = self.output.json();
         self.command
             .paths()
             .iter()

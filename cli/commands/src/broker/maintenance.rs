@@ -68,6 +68,13 @@ async fn wait_until_drained(admin: &Admin, id: i32, limit: Duration) -> Result<u
             return Ok(led.total);
         }
         if Instant::now() >= deadline {
+            if led.movable == 0 {
+                bail!(
+                    "broker {id} is still the controller after {} s; it stays in maintenance. \
+                     `tidelog cluster quorum` shows whether another voter can take over",
+                    limit.as_secs()
+                );
+            }
             bail!(
                 "broker {id} still leads {} partitions that other replicas could lead after {} \
                  s; it stays in maintenance. `tidelog cluster status` shows under-replicated \

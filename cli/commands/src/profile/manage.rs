@@ -3,8 +3,7 @@
 use super::auth::{Pem, SaslProfile, Secret, Tls};
 use super::{AuthOptions, Profile, Profiles, edit, profiles_path};
 use crate::color::plain;
-use crate::help::SHARED;
-use crate::output::{Output, Table, addresses};
+use crate::output::{OutputOptions, Table, addresses};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -20,9 +19,8 @@ use tidelog_client::ClientConfig;
                   tidelog profile use prod"
 )]
 pub struct Manage {
-    /// Output format
-    #[arg(long, global = true, value_enum, default_value = "text", help_heading = SHARED)]
-    output: Output,
+    #[command(flatten)]
+    output: OutputOptions,
     #[command(subcommand)]
     command: Command,
 }
@@ -83,7 +81,7 @@ impl Manage {
     /// # Errors
     /// Fails if the profiles file cannot be read or written, or lacks the requested profile.
     pub fn run(self) -> Result<()> {
-        let json = self.output == Output::Json;
+        let json = self.output.json();
         let file = File::open()?;
         match self.command {
             Command::List => file.list(json),

@@ -13,8 +13,8 @@ pub struct Elect {
     /// TOPIC or TOPIC:PARTITION,...; by default, all partitions that need an election
     #[arg(value_parser = parse_selector, value_name = "TOPIC")]
     of: Vec<PartitionSelector>,
-    /// If no replica is in sync, elect any live replica and lose the records that it lacks. Tidelog
-    /// brokers never do this
+    /// If no replica is in sync, elect any live replica and lose the records that it lacks. Only for
+    /// Apache Kafka: Tidelog brokers never elect such a replica
     #[arg(long)]
     unclean: bool,
 }

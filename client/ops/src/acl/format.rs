@@ -231,15 +231,7 @@ fn subject(acl: &AclBinding) -> &str {
 
 /// [`plain_sentence`] without the principal.
 pub fn plain_predicate(acl: &AclBinding) -> String {
-    let plain_resource_text = plain_resource_text(acl.kind, &acl.names);
-    // "May not perform all operations" would suggest that some are allowed.
-    match (acl.denies, acl.operation) {
-        (true, Operation::All) => format!(
-            "may do nothing with {plain_resource_text}{}",
-            host_suffix(acl)
-        ),
-        _ => predicate(acl, &plain_resource_text),
-    }
+    predicate(acl, &plain_resource_text(acl.kind, &acl.names))
 }
 
 fn host_suffix(acl: &AclBinding) -> String {
@@ -250,6 +242,10 @@ fn host_suffix(acl: &AclBinding) -> String {
 }
 
 fn predicate(acl: &AclBinding, to: &str) -> String {
+    // "May not perform all operations" would suggest that some are allowed.
+    if acl.denies && acl.operation == Operation::All {
+        return format!("may do nothing with {to}{}", host_suffix(acl));
+    }
     let may = if acl.denies { "may not" } else { "may" };
     format!("{may} {} {to}{}", verb(acl.operation), host_suffix(acl))
 }
@@ -312,6 +308,7 @@ mod tests {
             plain_sentence(&nothing),
             "ann may do nothing with the cluster"
         );
+        assert_eq!(sentence(&nothing), plain_sentence(&nothing));
         let denied = AclBinding::allow_to_cluster("*", Operation::Alter).denied();
         let denied = denied.from_host("10.0.0.1");
         assert_eq!(
