@@ -28,6 +28,7 @@ pub mod partition;
 mod raft;
 mod rebuild;
 mod registry;
+mod slices;
 mod transport;
 mod waiters;
 
@@ -46,6 +47,7 @@ pub use node::quorum::{Quorum, QuorumReplica};
 pub use node::{Node, NodeMetrics};
 pub use partition::{Appended, Partition, PartitionSpec, Proposal, Role, ShareProposal};
 pub use raft::types::entry_kind_name;
+pub use slices::detach_if_small;
 pub use tidelog_storage::ids::GroupId;
 pub use transport::RpcHandler;
 pub use transport::{PeerKeys, PeerTls};

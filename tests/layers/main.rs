@@ -19,7 +19,7 @@ const BROKER: &str = "
     stats metrics telemetry traces produce dead_letters
     broker exposition protocols rpc_handlers frontend http start";
 const REPLICATION: &str = "
-    ids error host open_files waiters raft transport config catch_up
+    ids error host open_files slices waiters raft transport config catch_up
     group partition registry leadership rebuild node";
 
 /// The folders whose crates the crates of each folder may depend on. The first match applies.

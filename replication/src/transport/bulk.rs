@@ -3,7 +3,7 @@
 //!
 //! A frame holds an envelope with its large bodies removed, followed by the raw bodies. They are
 //! written to the socket directly from the log's memory, and on the receiver remain slices of the
-//! read buffer. gRPC would copy each body twice per side.
+//! read buffer, unless they are a small part of it. gRPC would copy each body twice per side.
 //!
 //! ```text
 //! u32 bytes of the envelope | u32 bytes of all bodies | envelope (prost) | bodies, in order
@@ -13,6 +13,7 @@
 
 use super::outbox::Outbox;
 use super::{MESSAGE_BYTES_MAX, Transport};
+use crate::slices::detach_if_small;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message as _;
 use std::io::{self, IoSlice};
@@ -87,6 +88,17 @@ fn put_bodies(envelope: &mut Envelope, mut bodies: Bytes) -> io::Result<()> {
         Ok(())
     } else {
         Err(malformed("a frame has bytes that belong to no message"))
+    }
+}
+
+/// A frame mixes the entries of many groups, whose logs keep them for different times.
+fn detach_small_entries(envelope: &mut Envelope, frame_bytes: usize) {
+    for message in &mut envelope.messages {
+        if let Some(Body::Append(append)) = &mut message.body {
+            for entry in &mut append.entries {
+                entry.body = detach_if_small(std::mem::take(&mut entry.body), frame_bytes);
+            }
+        }
     }
 }
 
@@ -172,6 +184,7 @@ pub async fn read_frame(
     let mut envelope = Envelope::decode(frame.split_to(envelope_bytes))
         .map_err(|e| malformed(&format!("cannot decode envelope: {e}")))?;
     put_bodies(&mut envelope, frame)?;
+    detach_small_entries(&mut envelope, bytes);
     Ok(Some((envelope, FRAME_HEAD_BYTES + bytes)))
 }
 
@@ -261,6 +274,25 @@ mod tests {
 
     fn read(mut bytes: &[u8]) -> io::Result<Option<(Envelope, usize)>> {
         block_on(read_frame(&mut bytes))
+    }
+
+    #[test]
+    fn small_entries_do_not_keep_a_large_frame_in_memory() {
+        let entry = |bytes| Entry {
+            body: vec![7; bytes].into(),
+            ..Entry::default()
+        };
+        let envelope = single_message(Body::Append(AppendRequest {
+            entries: [70, BODY_BYTES_MIN, 1 << 20, 1 << 20].map(entry).into(),
+            ..Default::default()
+        }));
+        let (mut back, _) = read(&written(&envelope)).expect("read").expect("a frame");
+        let Some(Body::Append(append)) = back.messages.remove(0).body else {
+            panic!("not an append");
+        };
+        let entries = append.entries.iter();
+        let owns_buffer: Vec<bool> = entries.map(|entry| entry.body.is_unique()).collect();
+        assert_eq!(owns_buffer, [true, true, false, false]);
     }
 
     proptest! {

@@ -181,6 +181,7 @@ fn start_inline(
             client_id,
             fetch_sessions: clients.fetch_sessions.clone(),
             api,
+            request_bytes: bytes,
             usage: usage.clone(),
             trace: trace.clone(),
         };

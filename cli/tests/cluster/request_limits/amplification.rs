@@ -1,6 +1,7 @@
 //! Requests that would take far more memory than their own size.
 
 use anyhow::{Result, ensure};
+use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -20,9 +21,10 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 use tidelog_client::NewTopic;
+use tidelog_tests::produce;
 use tidelog_tests::read::topic_name;
 
-use super::{GUEST, call, capped_broker, ensure_healthy, send};
+use super::{GUEST, MEMORY_BYTES, call, capped_broker, ensure_healthy, send};
 use crate::revocation::sasl_cluster::{ADMIN, SaslCluster};
 
 const TOPIC: &str = "orders";
@@ -164,6 +166,30 @@ async fn filters_and_names_are_not_copied_for_every_part_of_a_response() -> Resu
     let denied = call(&mut wire, &null_records(&"\u{1}".repeat(30_000), 2000), 9).await?;
     let message = &denied.responses[0].partition_responses[0].error_message;
     ensure!(message.as_ref().is_some_and(|message| message.len() < 400));
+    ensure_healthy(&cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_batch_does_not_keep_its_request_in_memory() -> Result<()> {
+    const PADDING_BYTES: usize = 4 << 20;
+    let cluster = with_topic(&[]).await?;
+    let mut wire = cluster.connect(ADMIN).await?;
+    let mut request = produce::request(TOPIC, 0, produce::batch(["small".into()])?);
+    let unknown_partition = PartitionProduceData::default()
+        .with_index(1000)
+        .with_records(Some(vec![0; PADDING_BYTES].into()));
+    request.topic_data[0].partition_data.push(unknown_partition);
+    // Together the requests exceed the broker's memory.
+    let mut stored = 0;
+    while stored <= MEMORY_BYTES / PADDING_BYTES as u64 {
+        let response = call(&mut wire, &request, 9).await?;
+        match ResponseError::try_from_code(response.responses[0].partition_responses[0].error_code)
+        {
+            None => stored += 1,
+            // The new partition has not elected its leader yet.
+            Some(error) => ensure!(stored == 0 && error.is_retriable(), "{error}"),
+        }
+    }
     ensure_healthy(&cluster).await
 }
 

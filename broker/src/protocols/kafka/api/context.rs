@@ -26,6 +26,8 @@ pub struct RequestContext {
     pub fetch_sessions: Arc<FetchSessions>,
     /// The API of the request.
     pub api: &'static Api,
+    /// The size of the request, whose buffer all byte fields of the decoded request share.
+    pub request_bytes: usize,
     /// The request's quota usage, if any quotas are set.
     pub usage: Option<Arc<RequestUsage>>,
     /// The request's trace.

@@ -27,7 +27,7 @@ use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_replication::ProposeError;
+use tidelog_replication::{ProposeError, detach_if_small};
 use tidelog_storage::batch::{BatchError, BatchHeader};
 use tidelog_storage::compression::Compression;
 use tidelog_storage::log::ProducerRejection;
@@ -139,6 +139,7 @@ fn propose(
         budget: RequestBudget::default(),
     };
     let has_valid_acks = matches!(request.acks, -1..=1);
+    let detach = |records| detach_if_small(records, context.request_bytes);
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for data in request.topic_data {
         let id = (version >= FIRST_BY_ID).then_some(data.topic_id);
@@ -152,7 +153,12 @@ fn propose(
                 (Some(rejected), _) => Err(rejected.clone()),
                 _ if !has_valid_acks => Err(ResponseError::InvalidRequiredAcks.into()),
                 (None, Ok((topic, config))) => produce_context
-                    .append(topic, config, partition.index, partition.records)
+                    .append(
+                        topic,
+                        config,
+                        partition.index,
+                        partition.records.map(detach),
+                    )
                     .map_err(|error| to_rejection(error, version)),
                 (None, Err(error)) => Err(ResponseError::from(**error).into()),
             };
