@@ -1,6 +1,7 @@
 //! `tidelog start`: runs one broker in this process.
 
 mod log_fields;
+mod panic_report;
 mod remedy;
 
 use crate::dev::temporary::ParentPipe;
@@ -122,6 +123,7 @@ fn log_ignored_kafka_settings(lines: &[kafka::Line]) {
 
 /// `TIDELOG_LOG` accepts `tracing` filters, such as `debug` or `tidelog_broker=debug`.
 fn start_logging() {
+    panic_report::install();
     let configured = std::env::var("TIDELOG_LOG").ok();
     let configured = configured.filter(|filter| EnvFilter::try_new(filter).is_ok());
     let filter = match configured.as_deref() {

@@ -149,8 +149,15 @@ pub fn check(kind: Kind, value: &str) -> Result<(), String> {
     }
 }
 
+/// A longer name is not a typo of any setting.
+const MAX_SUGGESTED_BYTES: usize = 128;
+
 /// The known name that is most similar to `name`, for error messages.
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    // Clients choose `name`, and comparing takes time in proportion to its length.
+    if name.len() > MAX_SUGGESTED_BYTES {
+        return None;
+    }
     known
         .map(|k| (strsim::levenshtein(name, k), k))
         .min()
@@ -295,5 +302,7 @@ mod tests {
             Some("log.segment.bytes")
         );
         assert_eq!(nearest("zzz", names()), None);
+        let not_compared = std::iter::from_fn(|| -> Option<&str> { panic!("compared") });
+        assert_eq!(nearest(&"x".repeat(32_000), not_compared), None);
     }
 }

@@ -1,0 +1,42 @@
+//! Reports panics on one line, like log events: a panic message may quote text from a client.
+
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::fmt::Display;
+use std::io::Write;
+use tidelog_broker::escape::printable;
+
+/// Replaces the standard panic hook. It writes to standard error directly, so that no log filter
+/// hides a panic.
+pub fn install() {
+    std::panic::set_hook(Box::new(|panic| {
+        let mut report = line(std::thread::current().name(), panic);
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            report = format!("{report}\n{backtrace}");
+        }
+        let _ = writeln!(std::io::stderr().lock(), "{report}");
+    }));
+}
+
+/// `panic` is displayed as `panicked at LOCATION:`, a line break and the message.
+fn line(thread: Option<&str>, panic: &impl Display) -> String {
+    let text = panic.to_string().replacen(":\n", ": ", 1);
+    printable(&format!(
+        "thread '{}' {text}",
+        thread.unwrap_or("<unnamed>")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_message_cannot_forge_a_log_line() {
+        let panic = "panicked at a.rs:1:2:\ngroup a\nINFO forged\u{1b}[0m";
+        assert_eq!(
+            line(Some("worker"), &panic),
+            r"thread 'worker' panicked at a.rs:1:2: group a\nINFO forged\u{1b}[0m"
+        );
+    }
+}
