@@ -1,4 +1,7 @@
 //! A copy-on-write sorted map that is cloned often and modified rarely.
+//!
+//! Unlike the persistent trees of `rpds`, it iterates over contiguous memory, and compares two
+//! versions without visiting the parts that they share.
 
 use std::borrow::Borrow;
 use std::collections::HashSet;
