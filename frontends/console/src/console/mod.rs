@@ -14,6 +14,7 @@ mod flash;
 mod format;
 mod page;
 mod pages;
+mod pagination;
 mod records;
 mod request;
 mod revocation;
@@ -22,6 +23,7 @@ mod time;
 
 pub use error::{PageError, Result};
 pub use page::{Frame, Notice, Section, encoded, render};
+pub use pagination::Pagination;
 pub use request::PageRequest;
 
 use crate::BrokerHandle;

@@ -2,6 +2,7 @@
 
 mod access;
 mod brokers;
+mod group_list;
 mod groups;
 mod login;
 mod overview;

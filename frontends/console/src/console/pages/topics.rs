@@ -2,7 +2,8 @@
 
 use super::topic::{TopicSize, may_create};
 use crate::console::format::counted;
-use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
+use crate::console::pagination::ROWS;
+use crate::console::{Console, Frame, PageRequest, Pagination, Result, Section, encoded, render};
 use crate::{CLUSTER, TopicListing};
 use askama::Template;
 use axum::Router;
@@ -18,7 +19,6 @@ use std::time::Duration;
 use tidelog_client::{ConfigResource, Operation, ResourceType};
 use tokio::time::timeout;
 
-const ROWS: usize = 50;
 /// The page waits at most this long for statistics.
 const STATS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout when sorting needs the statistics of all topics.
@@ -100,18 +100,14 @@ struct Row {
 struct Page {
     frame: Frame,
     query: ListQuery,
-    /// The URL prefix for pagination links.
-    base: String,
     rows: Vec<Row>,
     /// Whether the user may see sizes.
     has_sizes: bool,
     may_create: bool,
-    found: usize,
     hidden: usize,
     /// The number of topics listed last because their sort key is unknown.
     unsorted: usize,
-    page: usize,
-    pages: usize,
+    pagination: Pagination,
 }
 
 impl Page {
@@ -125,10 +121,8 @@ impl Page {
 async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
     let topics = visit.console.broker.topics(&visit.user);
     let (topics, hidden) = query.filter(topics);
-    let found = topics.len();
-    let pages = found.div_ceil(ROWS).max(1);
-    let page = query.page.unwrap_or(1).clamp(1, pages);
-    let skipped = (page - 1) * ROWS;
+    let base = format!("{}&", query.with(&query.sort, query.has_internal()));
+    let pagination = Pagination::new(topics.len(), query.page, base);
     let (mut rows, unsorted): (Vec<Row>, _) = match query.sort_key() {
         Some(sort_key) => {
             let mut all = with_stats(&visit, topics, SORT_TIMEOUT).await;
@@ -137,26 +131,23 @@ async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Resp
                 .iter()
                 .filter(|row| sort_key(&row.totals).is_none())
                 .count();
-            (all.into_iter().skip(skipped).take(ROWS).collect(), unsorted)
+            (pagination.select(all), unsorted)
         }
         None => {
-            let shown = topics.into_iter().skip(skipped).take(ROWS).collect();
+            let shown = pagination.select(topics);
             (with_stats(&visit, shown, STATS_TIMEOUT).await, 0)
         }
     };
     mark_compacted(&visit, &mut rows).await;
     let page = Page {
         frame: visit.frame(Section::Topics, "Topics"),
-        base: format!("{}&", query.with(&query.sort, query.has_internal())),
         rows,
         unsorted,
         has_sizes: visit.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)),
         may_create: may_create(&visit),
         query,
-        found,
         hidden,
-        page,
-        pages,
+        pagination,
     };
     render(&visit, &page)
 }

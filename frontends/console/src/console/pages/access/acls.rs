@@ -3,7 +3,7 @@
 use super::acl_form::AclRow;
 use super::{Tab, denied_page, find_acls, may_change};
 use crate::console::format;
-use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
+use crate::console::{Console, Frame, PageRequest, Pagination, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::Query;
@@ -13,8 +13,6 @@ use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{AclBindingFilter, NameFilter};
 use tidelog_ops::acl::format::{RESOURCE_TYPES, user};
-
-const ROWS: usize = 50;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/access/rules", get(list))
@@ -56,13 +54,9 @@ struct Page {
     tab: Tab,
     query: ListQuery,
     is_filtered: bool,
-    /// The URL prefix for pagination links.
-    base: String,
     rows: Vec<AclRow>,
     authorization_enabled: bool,
-    found: usize,
-    page: usize,
-    pages: usize,
+    pagination: Pagination,
     may_change: bool,
 }
 
@@ -75,22 +69,18 @@ async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Resp
     let authorization_enabled = found.is_some();
     let mut acls = found.unwrap_or_default();
     acls.sort_by(|a, b| (&a.principal, a).cmp(&(&b.principal, b)));
-    let found = acls.len();
-    let pages = found.div_ceil(ROWS).max(1);
-    let page = query.page.unwrap_or(1).clamp(1, pages);
-    let rows = acls.iter().skip((page - 1) * ROWS).take(ROWS);
     let [user, kind, name] = [&query.user, &query.kind, &query.name].map(|text| encoded(text));
+    let base = format!("/ui/access/rules?user={user}&kind={kind}&name={name}&");
+    let pagination = Pagination::new(acls.len(), query.page, base);
+    let rows = pagination.select(&acls).into_iter();
     let page = Page {
         frame: visit.frame(Section::Access, "ACLs"),
         tab: Tab::Acls,
         is_filtered: filter != AclBindingFilter::default(),
-        base: format!("/ui/access/rules?user={user}&kind={kind}&name={name}&"),
         query,
         rows: rows.map(AclRow::of).collect(),
         authorization_enabled,
-        found,
-        page,
-        pages,
+        pagination,
         may_change: may_change(&visit),
     };
     render(&visit, &page)

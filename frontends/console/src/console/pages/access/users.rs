@@ -3,7 +3,9 @@
 use super::{Tab, denied_page, find_acls, may_change};
 use crate::console::format;
 use crate::console::pages::login::NOT_PRIVATE;
-use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, encoded, render};
+use crate::console::{
+    Console, Frame, PageError, PageRequest, Pagination, Result, Section, encoded, render,
+};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Query};
@@ -13,8 +15,6 @@ use serde::Deserialize;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidelog_client::{AclBindingFilter, Admin, Error, ScramCredential, ScramHash};
-
-const ROWS: usize = 50;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/access/users", get(list).post(add))
@@ -42,12 +42,8 @@ struct Page {
     frame: Frame,
     tab: Tab,
     find: String,
-    /// The URL prefix for pagination links.
-    base: String,
     rows: Vec<Row>,
-    found: usize,
-    page: usize,
-    pages: usize,
+    pagination: Pagination,
     authorization_enabled: bool,
     may_change: bool,
     is_private: bool,
@@ -66,10 +62,9 @@ async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Resp
         *counts.entry(&acl.principal).or_default() += 1;
     }
     users.retain(|user| user.name.contains(query.find.trim()));
-    let found = users.len();
-    let pages = found.div_ceil(ROWS).max(1);
-    let page = query.page.unwrap_or(1).clamp(1, pages);
-    let rows = users.into_iter().skip((page - 1) * ROWS).take(ROWS);
+    let base = format!("/ui/access/users?find={}&", encoded(&query.find));
+    let pagination = Pagination::new(users.len(), query.page, base);
+    let rows = pagination.select(users).into_iter();
     let rows = rows.map(|user| Row {
         mechanisms: mechanisms(&user.credentials),
         acls: counts
@@ -81,12 +76,9 @@ async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Resp
     let page = Page {
         frame: visit.frame(Section::Access, "Users"),
         tab: Tab::Users,
-        base: format!("/ui/access/users?find={}&", encoded(&query.find)),
         find: query.find,
         rows: rows.collect(),
-        found,
-        page,
-        pages,
+        pagination,
         authorization_enabled: acls.is_some(),
         may_change: may_change(&visit),
         is_private: visit.is_private,

@@ -2,7 +2,7 @@
 
 use super::may;
 use crate::console::format::{counted, size};
-use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, render};
+use crate::console::{Console, Frame, PageError, PageRequest, Pagination, Result, Section, render};
 use crate::stats::Replica;
 use askama::Template;
 use axum::Router;
@@ -13,8 +13,6 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_client::{Operation, TopicPartition};
-
-const ROWS: usize = 50;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -33,9 +31,7 @@ struct ListQuery {
 struct Page {
     frame: Frame,
     rows: Vec<Row>,
-    found: usize,
-    page: usize,
-    pages: usize,
+    pagination: Pagination,
     may_cancel: bool,
 }
 
@@ -80,11 +76,8 @@ impl Copied {
 async fn show(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
     let admin = visit.admin().await?;
     let moving = admin.list_reassignments(None).await?;
-    let found = moving.len();
-    let pages = found.div_ceil(ROWS).max(1);
-    let page = query.page.unwrap_or(1).clamp(1, pages);
-    let shown = moving.into_iter().skip((page - 1) * ROWS).take(ROWS);
-    let shown: Vec<_> = shown.collect();
+    let pagination = Pagination::new(moving.len(), query.page, "/ui/brokers/moves?".to_owned());
+    let shown = pagination.select(moving);
     let partitions: Vec<_> = shown.iter().map(|m| m.partition.clone()).collect();
     let replicas = match partitions.is_empty() {
         true => Vec::new(),
@@ -105,9 +98,7 @@ async fn show(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Resp
     let page = Page {
         frame: visit.frame(Section::Brokers, "Partition reassignments"),
         rows: rows.collect(),
-        found,
-        page,
-        pages,
+        pagination,
         may_cancel: may(&visit, Operation::Alter),
     };
     render(&visit, &page)

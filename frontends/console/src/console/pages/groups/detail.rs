@@ -5,7 +5,7 @@ use super::{GroupPermissions, host_of, lag, missing, name_of, since};
 use crate::console::chart::{Chart, Unit};
 use crate::console::format::{count, counted};
 use crate::console::time::Moment;
-use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
+use crate::console::{Console, Frame, PageRequest, Pagination, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, Query};
@@ -22,7 +22,6 @@ use tidelog_ops::lag::{Bounds, GroupStatus, Progress};
 use tidelog_ops::{SHARE, STREAMS};
 use tokio::time::timeout;
 
-const ROWS: usize = 50;
 /// The page waits at most this long for each kind of statistics.
 const STATS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The bytes fetched per partition to find its next record.
@@ -65,10 +64,7 @@ struct Page {
     rows: Vec<Row>,
     /// Unassigned partitions of the group's topics, by topic.
     unassigned: BTreeMap<String, String>,
-    found: usize,
-    base: String,
-    page: usize,
-    pages: usize,
+    pagination: Pagination,
 }
 
 impl Page {
@@ -96,16 +92,11 @@ async fn show(
     let all = state.progress(&bounds);
     let lag = lag(&all);
     let unassigned = unassigned(&admin, &state.description, &all).await;
-    let found = all.len();
-    let pages = found.div_ceil(ROWS).max(1);
-    let page = query.page.unwrap_or(1).clamp(1, pages);
-    let shown = all.into_iter().skip((page - 1) * ROWS).take(ROWS);
+    let base = format!("/ui/groups/{}?", encoded(&name));
+    let pagination = Pagination::new(all.len(), query.page, base);
+    let shown = pagination.select(all);
     let lag_history = visit.console.broker.group_lag(&visit.user, &name);
-    let (rows, lag_history) = join(
-        rows(&admin, &state.description, shown.collect()),
-        lag_history,
-    )
-    .await;
+    let (rows, lag_history) = join(rows(&admin, &state.description, shown), lag_history).await;
     let page = Page {
         frame: visit.frame(Section::Groups, &name),
         may: GroupPermissions::of(&visit, &name),
@@ -114,10 +105,7 @@ async fn show(
         group: state.description,
         lag,
         unassigned,
-        found,
-        base: format!("/ui/groups/{}?", encoded(&name)),
-        page,
-        pages,
+        pagination,
     };
     render(&visit, &page)
 }

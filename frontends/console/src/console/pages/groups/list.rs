@@ -2,46 +2,25 @@
 
 use super::{colour, lag};
 use crate::console::format::counted;
-use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
+use crate::console::pages::group_list::{GroupList, Kind, ListQuery};
+use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::Query;
 use axum::response::Response;
 use axum::routing::get;
-use serde::Deserialize;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{Admin, GroupListing};
-use tidelog_ops::SHARE;
 use tidelog_ops::lag::{Bounds, GroupStatus, Progress, reads_topics};
-use tidelog_ops::listing::{self, Gap};
 use tokio::time::timeout;
 
-const ROWS: usize = 50;
 /// The page waits at most this long for statistics.
 const STATS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/groups", get(list))
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ListQuery {
-    /// A substring of the name.
-    find: String,
-    /// The page number, from 1.
-    page: Option<usize>,
-}
-
-impl ListQuery {
-    /// Excludes queues, which have their own list.
-    fn filter(&self, mut groups: Vec<GroupListing>) -> Vec<GroupListing> {
-        let find = self.find.trim().to_lowercase();
-        groups.retain(|g| g.kind != SHARE && g.group_id.to_lowercase().contains(&find));
-        groups
-    }
 }
 
 /// Statistics that require a request to the group's coordinator.
@@ -90,14 +69,8 @@ impl Row {
 #[template(path = "groups.html")]
 struct Page {
     frame: Frame,
-    find: String,
-    /// The URL prefix for pagination links.
-    base: String,
+    list: GroupList,
     rows: Vec<Row>,
-    gap: Option<Gap>,
-    found: usize,
-    page: usize,
-    pages: usize,
 }
 
 impl Page {
@@ -108,25 +81,11 @@ impl Page {
 
 async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
     let admin = visit.admin().await?;
-    let (groups, gap) = listing::groups(&admin).await?;
-    let groups = query.filter(groups);
-    let found = groups.len();
-    let pages = found.div_ceil(ROWS).max(1);
-    let page = query.page.unwrap_or(1).clamp(1, pages);
-    let shown: Vec<_> = groups
-        .into_iter()
-        .skip((page - 1) * ROWS)
-        .take(ROWS)
-        .collect();
+    let (list, groups) = GroupList::load(&admin, Kind::Groups, query).await?;
     let page = Page {
         frame: visit.frame(Section::Groups, "Groups"),
-        base: format!("/ui/groups?find={}&", encoded(&query.find)),
-        find: query.find,
-        rows: with_stats(&admin, shown).await,
-        gap,
-        found,
-        page,
-        pages,
+        list,
+        rows: with_stats(&admin, groups).await,
     };
     render(&visit, &page)
 }
@@ -171,18 +130,6 @@ mod tests {
         listing.kind = kind.to_owned();
         listing.protocol_type = protocol_type.to_owned();
         listing
-    }
-
-    #[test]
-    fn search_matches_substrings_and_excludes_queues() {
-        let groups = ["Billing", "mail", "billing-eu"].map(|name| listed(name, "classic", ""));
-        let queue = listed("billing-jobs", SHARE, "");
-        let groups = groups.into_iter().chain([queue]).collect();
-        let find = "billing ".to_owned();
-        let query = ListQuery { find, page: None };
-        let found = query.filter(groups).into_iter();
-        let found: Vec<_> = found.map(|group| group.group_id).collect();
-        assert_eq!(found, ["Billing", "billing-eu"]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::console::chart::{Chart, Unit};
 use crate::console::format::{count, duration};
 use crate::console::pages::groups::{by_topic, host_of, since};
 use crate::console::time::Moment;
-use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
+use crate::console::{Console, Frame, PageRequest, Pagination, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, Query};
@@ -21,7 +21,6 @@ use tidelog_client::{QueueRecords, QueueStatus, ShareGroupProgress, TopicPartiti
 use tidelog_ops::queue::{QueueDescription, waiting};
 use tokio::time::Instant;
 
-const ROWS: usize = 50;
 /// The page spends at most this long counting dead letters.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -92,9 +91,7 @@ struct Page {
     /// Errors that block the queue or make its counts incomplete.
     errors: BTreeSet<String>,
     rows: Vec<Row>,
-    base: String,
-    page: usize,
-    pages: usize,
+    pagination: Pagination,
 }
 
 async fn show(
@@ -112,10 +109,9 @@ async fn show(
     let state = state?;
     let (counts, outcomes) = (Counts::of(&state), outcomes(&state));
     let errors = errors(&state);
-    let pages = state.partitions.len().div_ceil(ROWS).max(1);
-    let page = query.page.unwrap_or(1).clamp(1, pages);
-    let shown = state.partitions.into_iter();
-    let shown = shown.skip((page - 1) * ROWS).take(ROWS);
+    let base = format!("/ui/queues/{}?", encoded(&name));
+    let pagination = Pagination::new(state.partitions.len(), query.page, base);
+    let shown = pagination.select(state.partitions).into_iter();
     let page = Page {
         frame: visit.frame(Section::Queues, &name),
         queue,
@@ -130,9 +126,7 @@ async fn show(
                 progress,
             })
             .collect(),
-        base: format!("/ui/queues/{}?", encoded(&name)),
-        page,
-        pages,
+        pagination,
     };
     render(&visit, &page)
 }

@@ -3,24 +3,20 @@
 use super::counts::Counts;
 use super::dead_letters::pending;
 use crate::console::format::counted;
-use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
+use crate::console::pages::group_list::{GroupList, Kind, ListQuery};
+use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::Query;
 use axum::response::Response;
 use axum::routing::get;
 use futures_util::{StreamExt as _, stream};
-use serde::Deserialize;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_client::GroupListing;
-use tidelog_ops::SHARE;
-use tidelog_ops::listing::{self, Gap};
 use tidelog_ops::queue::{QueueDescription, load_queues};
 use tokio::time::{Instant, timeout_at};
 
-const ROWS: usize = 50;
 /// The page waits at most this long for statistics.
 const STATS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of queues whose dead letters are counted concurrently.
@@ -28,23 +24,6 @@ const CONCURRENT_COUNTS: usize = 8;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/queues", get(list))
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ListQuery {
-    /// A substring of the name.
-    find: String,
-    /// The page number, from 1.
-    page: Option<usize>,
-}
-
-impl ListQuery {
-    fn filter(&self, mut groups: Vec<GroupListing>) -> Vec<String> {
-        let find = self.find.trim().to_lowercase();
-        groups.retain(|g| g.kind == SHARE && g.group_id.to_lowercase().contains(&find));
-        groups.into_iter().map(|group| group.group_id).collect()
-    }
 }
 
 struct Row {
@@ -66,14 +45,8 @@ impl Row {
 #[template(path = "queues.html")]
 struct Page {
     frame: Frame,
-    find: String,
-    /// The URL prefix for pagination links.
-    base: String,
+    list: GroupList,
     rows: Vec<Row>,
-    gap: Option<Gap>,
-    found: usize,
-    page: usize,
-    pages: usize,
 }
 
 impl Page {
@@ -84,16 +57,8 @@ impl Page {
 
 async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
     let admin = visit.admin().await?;
-    let (groups, gap) = listing::groups(&admin).await?;
-    let names = query.filter(groups);
-    let found = names.len();
-    let pages = found.div_ceil(ROWS).max(1);
-    let page = query.page.unwrap_or(1).clamp(1, pages);
-    let names: Vec<String> = names
-        .into_iter()
-        .skip((page - 1) * ROWS)
-        .take(ROWS)
-        .collect();
+    let (list, groups) = GroupList::load(&admin, Kind::Queues, query).await?;
+    let names: Vec<String> = groups.into_iter().map(|group| group.group_id).collect();
     let deadline = Instant::now() + STATS_TIMEOUT;
     let counts = names.iter().map(|name| pending(&visit, name, deadline));
     let counts = stream::iter(counts.collect::<Vec<_>>()).buffered(CONCURRENT_COUNTS);
@@ -114,13 +79,8 @@ async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Resp
         });
     let page = Page {
         frame: visit.frame(Section::Queues, "Queues"),
-        base: format!("/ui/queues?find={}&", encoded(&query.find)),
-        find: query.find,
+        list,
         rows: rows.collect(),
-        gap,
-        found,
-        page,
-        pages,
     };
     render(&visit, &page)
 }

@@ -2,7 +2,7 @@
 
 use super::{Tab, TopicHeader};
 use crate::console::format::{count, counted};
-use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
+use crate::console::{Console, Frame, PageRequest, Pagination, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, Query};
@@ -15,8 +15,6 @@ use std::sync::Arc;
 use tidelog_client::{Admin, PartitionContents, TopicReader};
 use tidelog_ops::lag;
 use tidelog_ops::listing::{self, Gap};
-
-const ROWS: usize = 50;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/topics/{topic}/groups", get(show))
@@ -40,13 +38,9 @@ struct Page {
     frame: Frame,
     topic: TopicHeader,
     rows: Vec<Row>,
-    found: usize,
     failure: Option<String>,
     gap: Option<Gap>,
-    /// The URL prefix for pagination links.
-    base: String,
-    page: usize,
-    pages: usize,
+    pagination: Pagination,
 }
 
 async fn show(
@@ -74,23 +68,14 @@ async fn show(
     let mut rows: Vec<Row> = rows.collect();
     // Highest lag first.
     rows.sort_by_key(|row| Reverse(row.lag));
-    let found = rows.len();
-    let pages = found.div_ceil(ROWS).max(1);
-    let page = query.page.unwrap_or(1).clamp(1, pages);
+    let pagination = Pagination::new(rows.len(), query.page, format!("{}/groups?", topic.url()));
     let page = Page {
         frame: visit.frame(Section::Topics, &name),
-        rows: rows
-            .into_iter()
-            .skip((page - 1) * ROWS)
-            .take(ROWS)
-            .collect(),
-        base: format!("{}/groups?", topic.url()),
+        rows: pagination.select(rows),
         topic,
-        found,
         failure,
         gap,
-        page,
-        pages,
+        pagination,
     };
     render(&visit, &page)
 }

@@ -5,7 +5,7 @@ use super::{Tab, TopicHeader};
 use crate::CLUSTER;
 use crate::console::chart::{Chart, Unit};
 use crate::console::format::{count, counted, size};
-use crate::console::{Console, Frame, PageRequest, Result, Section, render};
+use crate::console::{Console, Frame, PageRequest, Pagination, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, Query};
@@ -18,8 +18,6 @@ use std::sync::Arc;
 use tidelog_client::{
     Operation, PartitionInfo, Reassignment, ResourceType, TopicInfo, TopicPartition,
 };
-
-const ROWS: usize = 50;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/topics/{topic}/partitions", get(show))
@@ -64,10 +62,7 @@ struct Page<'a> {
     has_sizes: bool,
     may_add: bool,
     may_delete_records: bool,
-    /// The URL prefix for pagination links.
-    base: String,
-    page: usize,
-    pages: usize,
+    pagination: Pagination,
 }
 
 async fn show(
@@ -81,10 +76,10 @@ async fn show(
     let chosen: Vec<_> = chosen
         .filter(|p| !only_unhealthy || is_unhealthy(p))
         .collect();
-    let pages = chosen.len().div_ceil(ROWS).max(1);
-    let page = query.page.unwrap_or(1).clamp(1, pages);
-    let shown = chosen.into_iter().skip((page - 1) * ROWS).take(ROWS);
-    let shown: Vec<_> = shown.collect();
+    let only = if only_unhealthy { "only=ill&" } else { "" };
+    let base = format!("{}/partitions?{only}", topic.url());
+    let pagination = Pagination::new(chosen.len(), query.page, base);
+    let shown = pagination.select(chosen);
     let traffic = visit.console.broker.topic_traffic(&visit.user, &name);
     let (reassignments, traffic) = join(reassignments(&visit, &name, &shown), traffic).await;
     let written = traffic.map_or_else(Vec::new, |traffic| {
@@ -93,7 +88,6 @@ async fn show(
             Chart::new("Bytes written", Unit::BytesPerSecond, &traffic.bytes),
         ]
     });
-    let only = if only_unhealthy { "only=ill&" } else { "" };
     let may =
         |operation| !topic.info.internal && visit.may(operation, (ResourceType::Topic, &name));
     let page = Page {
@@ -111,10 +105,8 @@ async fn show(
             .any(|contents| contents.bytes.is_some()),
         may_add: may(Operation::Alter),
         may_delete_records: may(Operation::Delete),
-        base: format!("{}/partitions?{only}", topic.url()),
         topic: &topic,
-        page,
-        pages,
+        pagination,
     };
     render(&visit, &page)
 }
