@@ -55,13 +55,8 @@ pub async fn find(
     topic_partitions: &[TopicPartition],
     position: Position,
 ) -> Result<Offsets> {
-    let mut results = Vec::new();
-    for start in lookups(position) {
-        results.push(by_partition(
-            consumer.offsets(requests(topic_partitions, start)).await?,
-        ));
-    }
-    Ok(combine(position, results))
+    let look_up = |requests| consumer.offsets(requests);
+    resolve(topic_partitions, position, look_up).await
 }
 
 /// Like [`find`], but with `read_committed` isolation and without a consumer.
@@ -73,11 +68,31 @@ pub async fn find_committed(
     topic_partitions: &[TopicPartition],
     position: Position,
 ) -> Result<Offsets> {
+    let look_up = |requests| admin.committed_offsets(requests);
+    resolve(topic_partitions, position, look_up).await
+}
+
+/// Like [`find_committed`], but a partition ends at its high watermark.
+///
+/// # Errors
+/// Fails if a partition's leader does not respond.
+pub async fn find_uncommitted(
+    admin: &Admin,
+    topic_partitions: &[TopicPartition],
+    position: Position,
+) -> Result<Offsets> {
+    let look_up = |requests| admin.offsets(requests);
+    resolve(topic_partitions, position, look_up).await
+}
+
+async fn resolve<F: Future<Output = Result<Vec<(String, i32, i64)>>>>(
+    topic_partitions: &[TopicPartition],
+    position: Position,
+    look_up: impl Fn(Vec<(String, i32, StartPosition)>) -> F,
+) -> Result<Offsets> {
     let mut results = Vec::new();
     for start in lookups(position) {
-        let found = admin
-            .committed_offsets(requests(topic_partitions, start))
-            .await?;
+        let found = look_up(requests(topic_partitions, start)).await?;
         results.push(by_partition(found));
     }
     Ok(combine(position, results))
@@ -100,7 +115,7 @@ fn combine(position: Position, mut results: Vec<Offsets>) -> Offsets {
     if let (Position::Back(count), Some(first)) = (position, results.pop()) {
         for (item, offset) in &mut found {
             let log_start = first.get(item).copied().unwrap_or(0);
-            *offset = (*offset - count).max(log_start);
+            *offset = offset.saturating_sub(count).max(log_start);
         }
     }
     found

@@ -1,7 +1,7 @@
 //! `tidelog topic delete-records`: advances the start offsets of partitions.
 
 use crate::output::Table;
-use crate::partitions::position::{self, Position, position};
+use crate::partitions::position::{Position, find_uncommitted, position};
 use anyhow::Result;
 use clap::Args;
 use serde_json::json;
@@ -21,8 +21,6 @@ pub struct DeleteRecords {
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Vec<i32>,
 }
-
-type Offsets = BTreeMap<TopicPartition, i64>;
 
 impl DeleteRecords {
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
@@ -64,59 +62,14 @@ impl DeleteRecords {
         admin: &Admin,
         partitions: Vec<i32>,
     ) -> Result<BTreeMap<TopicPartition, Option<i64>>> {
-        let topic_partitions = || {
-            let partitions = partitions.iter();
-            partitions.map(|&p| TopicPartition::new(self.name.as_str(), p))
-        };
-        let at = async |at: StartPosition| -> Result<Offsets> {
-            let requests = topic_partitions()
-                .map(|topic_partition| (self.name.clone(), topic_partition.partition, at));
-            let found = admin.offsets(requests).await?.into_iter();
-            Ok(found
-                .map(|(t, p, offset)| (TopicPartition::new(t, p), offset))
-                .collect())
-        };
-        let same = |offset| {
-            Ok(topic_partitions()
-                .map(|topic_partition| (topic_partition, offset))
-                .collect())
-        };
-        let found = match self.before {
-            Position::At(StartPosition::Latest) => return same(None),
-            Position::At(StartPosition::Offset(offset)) | Position::Forward(offset) => {
-                return same(Some(offset));
-            }
-            Position::At(topic_partition) => at(topic_partition).await?,
-            Position::Ago(ms) => at(position::ago(ms)).await?,
-            Position::Back(count) => {
-                let first = at(StartPosition::Earliest).await?;
-                last(&first, at(StartPosition::Latest).await?, count)
-            }
-        };
-        Ok(found
-            .into_iter()
-            .map(|(topic_partition, offset)| (topic_partition, Some(offset)))
-            .collect())
-    }
-}
-
-/// The offset of the last `count` records in each partition, no lower than the start offset.
-fn last(first: &Offsets, mut ends: Offsets, count: i64) -> Offsets {
-    for (topic_partition, offset) in &mut ends {
-        let first = first.get(topic_partition).copied().unwrap_or(0);
-        *offset = offset.saturating_sub(count).max(first);
-    }
-    ends
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_last_records_are_kept() {
-        let of = |offset| Offsets::from([(TopicPartition::new("t", 0), offset)]);
-        assert_eq!(last(&of(3), of(10), 2), of(8));
-        assert_eq!(last(&of(3), of(10), 9), of(3));
+        let partitions = partitions.into_iter();
+        let partitions = partitions.map(|index| TopicPartition::new(self.name.as_str(), index));
+        let partitions: Vec<TopicPartition> = partitions.collect();
+        if self.before == Position::At(StartPosition::Latest) {
+            return Ok(partitions.into_iter().map(|key| (key, None)).collect());
+        }
+        let found = find_uncommitted(admin, &partitions, self.before).await?;
+        let found = found.into_iter().map(|(key, offset)| (key, Some(offset)));
+        Ok(found.collect())
     }
 }

@@ -11,9 +11,8 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidelog_client::{Error, ErrorCode, PartitionContents, StartPosition, TopicPartition};
-use tidelog_values::clock::now_ms;
-use tidelog_values::position::{Position, parse_position};
+use tidelog_client::{Error, ErrorCode, PartitionContents, TopicPartition};
+use tidelog_ops::position::{find_uncommitted, position};
 
 /// Partitions beyond this number are counted but not listed.
 const ROWS: usize = 50;
@@ -100,7 +99,7 @@ async fn plan(
     topic: &TopicHeader,
     query: &DeleteQuery,
 ) -> Result<Result<Vec<Loss>, String>> {
-    let before = match parse_position(query.before.trim()) {
+    let before = match position(query.before.trim()) {
         Ok(before) => before,
         Err(failure) => return Ok(Err(format!("“{}”: {failure}.", query.before))),
     };
@@ -117,34 +116,14 @@ async fn plan(
              another partition.";
         return Ok(Err(failure.to_owned()));
     }
-    let time = match before {
-        Position::Time(ms) => Some(ms),
-        Position::Ago(ms) => Some((now_ms() - ms).max(0)),
-        _ => None,
-    };
-    let mut at_time = BTreeMap::new();
-    if let Some(ms) = time {
-        let positions = contents.keys();
-        let at = StartPosition::Timestamp(ms);
-        let positions = positions.map(|target| (target.topic.to_string(), target.partition, at));
-        let found = visit
-            .admin()
-            .await?
-            .offsets(positions.collect::<Vec<_>>())
-            .await?;
-        at_time.extend(
-            found
-                .into_iter()
-                .map(|(_, partition, offset)| (partition, offset)),
-        );
-    }
-    let losses = contents.iter().filter_map(|(target, contents)| {
-        let partition = target.partition;
-        let new_start = first_kept(before, contents, at_time.get(&partition).copied())?;
+    let partitions: Vec<TopicPartition> = contents.keys().cloned().collect();
+    let offsets = find_uncommitted(&*visit.admin().await?, &partitions, before).await?;
+    let losses = offsets.iter().filter_map(|(target, &offset)| {
+        let contents = contents.get(target)?;
         Some(Loss {
-            partition,
+            partition: target.partition,
             start: contents.start_offset,
-            new_start,
+            new_start: new_start(contents, offset)?,
         })
     });
     let losses: Vec<Loss> = losses.collect();
@@ -154,15 +133,8 @@ async fn plan(
     })
 }
 
-/// The first offset that a partition keeps; `None` if it loses no records.
-fn first_kept(before: Position, contents: &PartitionContents, at_time: Option<i64>) -> Option<i64> {
-    let offset = match before {
-        Position::Earliest => return None,
-        Position::Latest => contents.end_offset,
-        Position::Offset(offset) | Position::Forward(offset) => offset,
-        Position::Back(number) => contents.end_offset.saturating_sub(number),
-        Position::Time(_) | Position::Ago(_) => at_time?,
-    };
+/// The start offset after deleting the records before `offset`; `None` if there are none.
+fn new_start(contents: &PartitionContents, offset: i64) -> Option<i64> {
     // Records written since the preview are kept.
     let offset = offset.min(contents.end_offset);
     (offset > contents.start_offset).then_some(offset)
@@ -234,22 +206,8 @@ mod tests {
             end_offset: 30,
             bytes: None,
         };
-        for (before, at_time, new_start) in [
-            (Position::Earliest, None, None),
-            (Position::Latest, None, Some(30)),
-            (Position::Offset(20), None, Some(20)),
-            (Position::Offset(10), None, None),
-            (Position::Offset(99), None, Some(30)),
-            (Position::Back(5), None, Some(25)),
-            (Position::Back(50), None, None),
-            (Position::Time(1), Some(12), Some(12)),
-            (Position::Ago(1), Some(10), None),
-        ] {
-            assert_eq!(
-                first_kept(before, &contents, at_time),
-                new_start,
-                "{before:?}"
-            );
+        for (offset, expected) in [(3, None), (10, None), (20, Some(20)), (99, Some(30))] {
+            assert_eq!(new_start(&contents, offset), expected, "{offset}");
         }
     }
 
