@@ -1,10 +1,10 @@
 //! `tidelog cert`: creates a private CA and certificates signed by it. Each broker or client gets
 //! its key and certificate in one PEM file.
 
-mod authority;
+mod ca;
 mod new_files;
 
-pub use authority::{CERTIFICATE, CertificateAuthority};
+pub use ca::{CERTIFICATE, CertificateAuthority};
 pub use new_files::{SECRET, create_all};
 
 use anyhow::{Result, bail};
@@ -26,7 +26,7 @@ pub enum Cert {
              machines."
     )]
     #[command(name = "ca", alias = "authority")]
-    Authority(NewAuthority),
+    Authority(NewCa),
     /// Create a broker certificate
     #[command(
         after_help = "Example:\n  tidelog cert broker kafka-1.example 10.0.0.1 --dir certs\n\nWrites \
@@ -44,12 +44,12 @@ pub enum Cert {
 }
 
 #[derive(Debug, Args)]
-pub struct NewAuthority {
+pub struct NewCa {
     /// Common name of the CA
     #[arg(long, default_value = "Tidelog", value_parser = name)]
     name: String,
     #[command(flatten)]
-    place: OutputDir,
+    output: OutputDir,
     /// Validity in days
     #[arg(long, default_value_t = CA_DAYS, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
@@ -62,7 +62,7 @@ pub struct NewBroker {
     #[arg(required = true, value_name = "HOST", value_parser = host)]
     hosts: Vec<String>,
     #[command(flatten)]
-    place: OutputDir,
+    output: OutputDir,
     /// Validity in days, limited to that of the CA
     #[arg(long, default_value_t = DAYS, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
@@ -74,7 +74,7 @@ pub struct NewClient {
     #[arg(value_parser = name)]
     name: String,
     #[command(flatten)]
-    place: OutputDir,
+    output: OutputDir,
     /// Validity in days, limited to that of the CA
     #[arg(long, default_value_t = DAYS, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
@@ -111,21 +111,21 @@ impl Cert {
     pub fn run(self) -> Result<()> {
         let created = match self {
             Cert::Authority(new) => {
-                let dir = &new.place.dir;
+                let dir = &new.output.dir;
                 CertificateAuthority::create(dir, &new.name, new.days)?;
-                vec![dir.join(authority::CERTIFICATE), dir.join(authority::KEY)]
+                vec![dir.join(ca::CERTIFICATE), dir.join(ca::KEY)]
             }
             Cert::Broker(new) => {
-                let authority = CertificateAuthority::read(&new.place.dir)?;
-                let text = authority.certify_broker(&new.hosts, new.days)?;
+                let ca = CertificateAuthority::read(&new.output.dir)?;
+                let text = ca.certify_broker(&new.hosts, new.days)?;
                 let first = new.hosts.first().map_or("", String::as_str);
                 // Avoid `*` in the file name, which shells would expand.
-                vec![write(&new.place.dir, &first.replace('*', "any"), &text)?]
+                vec![write(&new.output.dir, &first.replace('*', "any"), &text)?]
             }
             Cert::Client(new) => {
-                let authority = CertificateAuthority::read(&new.place.dir)?;
-                let text = authority.certify_client(&new.name, new.days)?;
-                vec![write(&new.place.dir, &new.name, &text)?]
+                let ca = CertificateAuthority::read(&new.output.dir)?;
+                let text = ca.certify_client(&new.name, new.days)?;
+                vec![write(&new.output.dir, &new.name, &text)?]
             }
         };
         let mut out = std::io::stdout().lock();
@@ -138,7 +138,7 @@ impl Cert {
 
 fn write(dir: &Path, name: &str, text: &str) -> Result<PathBuf> {
     let path = dir.join(format!("{name}.pem"));
-    if path == dir.join(authority::CERTIFICATE) {
+    if path == dir.join(ca::CERTIFICATE) {
         bail!(
             "{} is the CA certificate: choose another name",
             path.display()

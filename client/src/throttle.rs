@@ -15,7 +15,7 @@ use std::any::Any;
 use std::time::Duration;
 use tidelog_proto_kafka::{ShareAcknowledgeResponse, ShareFetchResponse};
 
-macro_rules! answers {
+macro_rules! throttled_responses {
     ($($response:ident from $first:literal,)*) => {
         /// Returns the time that the client must wait after a response of this version.
         pub(crate) fn pause(response: &dyn Any, version: i16) -> Duration {
@@ -30,7 +30,7 @@ macro_rules! answers {
 
 // The APIs that a client sends repeatedly, each with the first version that uses client-side
 // throttling.
-answers! {
+throttled_responses! {
     ProduceResponse from 6,
     FetchResponse from 8,
     MetadataResponse from 6,

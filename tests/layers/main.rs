@@ -102,7 +102,7 @@ fn crates_depend_only_on_lower_folders() {
         .collect();
     assert!(crates.len() > CRATES.len());
     for (name, path) in &crates {
-        let Some((_, allowed)) = CRATES.iter().find(|(folder, _)| path.starts_with(folder)) else {
+        let Some((_, allowed)) = CRATES.iter().find(|(dir, _)| path.starts_with(dir)) else {
             continue;
         };
         let manifest =
@@ -112,7 +112,7 @@ fn crates_depend_only_on_lower_folders() {
         for line in dependencies.flat_map(str::lines) {
             let dependency = line.split(['.', ' ']).next().unwrap_or_default();
             if let Some((_, used)) = crates.iter().find(|(name, _)| *name == dependency) {
-                let is_allowed = allowed.iter().any(|folder| used.starts_with(folder));
+                let is_allowed = allowed.iter().any(|dir| used.starts_with(dir));
                 assert!(is_allowed, "{name} must not depend on {dependency}");
             }
         }

@@ -36,15 +36,15 @@ pub async fn remove(
     for some in rules.chunks(MAX_ACLS_PER_COMMAND) {
         let command = Command::AlterAcls(AlterAcls {
             add: Vec::new(),
-            remove: some.iter().map(|rule| AclRecord::of(rule)).collect(),
+            remove: some.iter().map(|acl| AclRecord::of(acl)).collect(),
         });
         let some = some.iter().cloned();
         match propose(cluster, command).await {
-            Err(refused) => removed.extend(some.map(|rule| (rule, Err(refused.clone())))),
+            Err(error) => removed.extend(some.map(|acl| (acl, Err(error.clone())))),
             Ok(reply) => {
                 let outcomes = some.zip(&reply.outcomes);
-                let gone = outcomes.filter(|(_, outcome)| outcome.refusal() == Rejection::None);
-                removed.extend(gone.map(|(rule, _)| (rule, Ok(()))));
+                let deleted = outcomes.filter(|(_, outcome)| outcome.refusal() == Rejection::None);
+                removed.extend(deleted.map(|(acl, _)| (acl, Ok(()))));
             }
         }
     }

@@ -69,7 +69,7 @@ struct List {
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     #[command(flatten)]
-    things: Resources,
+    resources: Resources,
 }
 
 #[derive(Debug, Args)]
@@ -86,7 +86,7 @@ struct Add {
     #[arg(long)]
     deny: bool,
     #[command(flatten)]
-    things: Resources,
+    resources: Resources,
     #[command(flatten)]
     actions: Operations,
     #[command(flatten)]
@@ -105,7 +105,7 @@ struct Remove {
     #[arg(long)]
     deny: bool,
     #[command(flatten)]
-    things: Resources,
+    resources: Resources,
     #[command(flatten)]
     actions: Operations,
     #[command(flatten)]
@@ -121,7 +121,7 @@ struct Test {
     #[arg(long, value_name = "IP")]
     host: Option<IpAddr>,
     #[command(flatten)]
-    things: Resources,
+    resources: Resources,
     #[command(flatten)]
     actions: Operations,
     #[command(flatten)]
@@ -176,7 +176,7 @@ impl List {
         let mut filter = AclBindingFilter::default();
         filter.principal = self.user.as_deref().map(principal);
         let mut acls = Vec::new();
-        let resources = self.things.all()?;
+        let resources = self.resources.all()?;
         for (kind, pattern) in &resources {
             filter.kind = Some(*kind);
             filter.names = match pattern {
@@ -238,7 +238,7 @@ fn print(acls: &[AclBinding], json: bool) -> Result<()> {
 
 impl Add {
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        let permissions = permissions(&self.things.all()?, &self.actions, &self.sets)?;
+        let permissions = permissions(&self.resources.all()?, &self.actions, &self.sets)?;
         let mut acls = Vec::new();
         for name in &self.user {
             for ((kind, pattern), operation) in &permissions {
@@ -266,7 +266,7 @@ impl Add {
 impl Remove {
     /// One filter for each user and permission.
     fn filters(&self) -> Result<Vec<AclBindingFilter>> {
-        let resources = self.things.all()?;
+        let resources = self.resources.all()?;
         let sets = &self.sets;
         let has_operation = !self.actions.selected().is_empty() || sets.any();
         let mut targets = Vec::new();
@@ -315,7 +315,7 @@ impl Remove {
 
 impl Test {
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        let resources = self.things.all()?;
+        let resources = self.resources.all()?;
         if let Some((kind, pattern)) = resources.iter().find(|(_, p)| names(p).ends_with('*')) {
             bail!(
                 "{} matches more than one name; specify a single name to test",

@@ -1,7 +1,7 @@
 //! `tidelog log verify`: reads all files and reports corruption, what the broker will repair by
 //! itself, and what the operator must do.
 
-use super::journal::journal_dir as journal_folder;
+use super::journal::journal_dir;
 use super::{name, partition_dirs};
 use anyhow::{Result, bail};
 use rustix::fs::{FlockOperation, flock};
@@ -73,7 +73,7 @@ pub fn run(path: &Path, json: bool) -> Result<()> {
             );
         }
         let journal = path.join("journal").is_dir();
-        let journal = journal.then(|| state(&journal_folder(path))).transpose()?;
+        let journal = journal.then(|| state(&journal_dir(path))).transpose()?;
         if let Some(journal) = &journal {
             let referred = journal.referenced.iter();
             report.rewritten_from = referred.map(|(s, at)| (path.join(&**s), *at)).collect();
@@ -82,7 +82,7 @@ pub fn run(path: &Path, json: bool) -> Result<()> {
             report.partition(&dir)?;
         }
         if let Some(journal) = journal {
-            report.journal(journal, &journal_folder(path));
+            report.journal(journal, &journal_dir(path));
         }
     } else if path.extension().is_none_or(|end| end != "log") {
         bail!(

@@ -195,7 +195,7 @@ async fn failing_records_are_dead_lettered_across_a_leader_change() -> Result<()
     let mut wire = Wire::connect(cluster.broker(alive).kafka).await?;
     let enable_dlq = [("errors.deadletterqueue.group.enable", "true")];
     set(&mut wire, TOPIC_RESOURCE, "dlq.jobs", &enable_dlq).await?;
-    let letters = wait::until("all dead letters", RECOVERY_TIMEOUT, async || {
+    let dead_letters = wait::until("all dead letters", RECOVERY_TIMEOUT, async || {
         let dead_letters = dead_letters(&cluster, "dlq.jobs").await?;
         Ok((dead_letters.len() >= 3).then_some(dead_letters))
     })
@@ -222,7 +222,7 @@ async fn failing_records_are_dead_lettered_across_a_leader_change() -> Result<()
     ];
     let expected =
         expected.map(|((origin, headers), (key, value))| (origin, (headers, key, value)));
-    ensure!(letters == BTreeMap::from(expected), "{letters:?}");
+    ensure!(dead_letters == BTreeMap::from(expected), "{dead_letters:?}");
     Ok(())
 }
 

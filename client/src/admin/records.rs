@@ -93,8 +93,8 @@ impl Admin {
                 match response {
                     Ok(response) => {
                         pending.remove(&partition);
-                        let place = TopicPartition::new(topic.clone(), partition);
-                        read.push((partition, page(place, from, response).await));
+                        let topic_partition = TopicPartition::new(topic.clone(), partition);
+                        read.push((partition, page(topic_partition, from, response).await));
                     }
                     Err(error) => failed.push((partition, error)),
                 }
@@ -174,17 +174,26 @@ fn final_results(done: FetchDone) -> Vec<(i32, i64, Result<PartitionResponse>)> 
         .collect()
 }
 
-async fn page(place: TopicPartition, from: i64, response: PartitionResponse) -> Result<RecordPage> {
+async fn page(
+    topic_partition: TopicPartition,
+    from: i64,
+    response: PartitionResponse,
+) -> Result<RecordPage> {
     let is_large =
         |batch: &FetchedBatch| batch.is_compressed() && batch.len() >= READ_INLINE_BYTES_MAX;
     if response.batches.iter().any(is_large) {
-        let reading = tokio::task::spawn_blocking(move || decode(&place, from, &response));
+        let reading =
+            tokio::task::spawn_blocking(move || decode(&topic_partition, from, &response));
         return reading.await.map_err(|_| Error::Closed)?;
     }
-    decode(&place, from, &response)
+    decode(&topic_partition, from, &response)
 }
 
-fn decode(place: &TopicPartition, from: i64, response: &PartitionResponse) -> Result<RecordPage> {
+fn decode(
+    topic_partition: &TopicPartition,
+    from: i64,
+    response: &PartitionResponse,
+) -> Result<RecordPage> {
     let end_offset = response.last_stable_offset;
     let mut page = RecordPage {
         batches: Vec::with_capacity(response.batches.len()),
@@ -194,10 +203,10 @@ fn decode(place: &TopicPartition, from: i64, response: &PartitionResponse) -> Re
     };
     for batch in &response.batches {
         let mut records = Vec::new();
-        let read = batch.read(place, 0, BATCH_BYTES_MAX, &mut records);
+        let read = batch.read(topic_partition, 0, BATCH_BYTES_MAX, &mut records);
         read.map_err(|corrupt| Error::DamagedBatch {
-            topic: place.topic.to_string(),
-            partition: place.partition,
+            topic: topic_partition.topic.to_string(),
+            partition: topic_partition.partition,
             offset: corrupt.offset,
             reason: corrupt.reason,
         })?;
@@ -227,8 +236,8 @@ mod tests {
     fn fetch(request: FetchRequest) -> FetchResponse {
         let topic = &request.topics[0];
         let incoming = topic.partitions.iter().enumerate();
-        let partitions = incoming.map(|(place, incoming)| {
-            let records = (place == 0 && incoming.fetch_offset == 0).then(|| mock::batch("v"));
+        let partitions = incoming.map(|(index, incoming)| {
+            let records = (index == 0 && incoming.fetch_offset == 0).then(|| mock::batch("v"));
             PartitionData::default()
                 .with_partition_index(incoming.partition)
                 .with_high_watermark(1)
@@ -251,12 +260,12 @@ mod tests {
         let admin = Admin::new(client).await.unwrap();
         let from = [(0, 0), (1, 0), (2, 0), (3, 1)];
         let read = admin.read("t", &from, 1_000).await.unwrap();
-        let of = |place: usize| read[place].1.as_ref();
-        for place in [0, 1] {
-            let page = of(place).unwrap();
+        let of = |index: usize| read[index].1.as_ref();
+        for index in [0, 1] {
+            let page = of(index).unwrap();
             let record = &page.batches[0].records[0];
             assert_eq!(record.value.as_deref(), Some(&b"v"[..]));
-            assert_eq!((record.partition, page.next_offset), (place as i32, 1));
+            assert_eq!((record.partition, page.next_offset), (index as i32, 1));
         }
         assert!(matches!(of(2), Err(Error::NoLeader { partition: 2, .. })));
         let end = of(3).unwrap();

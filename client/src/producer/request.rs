@@ -36,7 +36,7 @@ pub(super) struct Part {
 }
 
 /// Each batch of a request with its result.
-pub(super) type Answered = Vec<(Batch, Result<Written, BatchError>)>;
+pub(super) type BatchResults = Vec<(Batch, Result<Written, BatchError>)>;
 
 /// Queues the request immediately. The future resolves to the result of each batch.
 pub(super) fn send(
@@ -45,7 +45,7 @@ pub(super) fn send(
     config: &ProducerConfig,
     transactional: Option<&Transactional>,
     limit: Duration,
-) -> impl Future<Output = Answered> + Send + use<> {
+) -> impl Future<Output = BatchResults> + Send + use<> {
     let submitted = submit(connection, &parts, config, transactional, limit);
     let connection = connection.clone();
     async move {
@@ -123,7 +123,7 @@ fn submit(
     ))
 }
 
-fn all_failed(parts: Vec<Part>, error: &Error) -> Answered {
+fn all_failed(parts: Vec<Part>, error: &Error) -> BatchResults {
     let failed = parts.into_iter();
     failed
         .map(|part| (part.batch, Err(error.clone().into())))
@@ -134,7 +134,7 @@ fn match_responses(
     parts: Vec<Part>,
     response: ProduceResponse,
     connection: &Connection,
-) -> Answered {
+) -> BatchResults {
     let mut by_id = HashMap::new();
     let mut by_name = HashMap::new();
     for topic in response.responses {

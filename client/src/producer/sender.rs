@@ -9,7 +9,7 @@ use super::ProducerConfig;
 use super::accumulator::{Accumulator, FilledBatch};
 use super::outcome::{BatchError, Written};
 use super::partition_state::{Batch, BatchId, PartitionState, Payload};
-use super::request::{self, Answered, Part};
+use super::request::{self, BatchResults, Part};
 use super::transaction::Transactional;
 use crate::batch::{ClosedBatch, ProducerStamp};
 use crate::cluster::{Cluster, Lane};
@@ -64,7 +64,7 @@ enum Event {
     Split(usize, BatchId, SplitResult),
     Producer(Result<ProducerStamp>),
     Connected(i32, Result<Connection>),
-    Response(i32, Answered),
+    Response(i32, BatchResults),
     Refreshed(Result<()>),
     /// The result of adding partitions to the transaction with this number.
     Added(u64, Result<()>),

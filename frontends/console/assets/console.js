@@ -1,15 +1,15 @@
 // Progressive enhancements. Every page works without JavaScript.
 // Pages with their own script import the modules in this directory.
 
-import { offerCopies } from "./copies.js";
-import { offerDetails } from "./details.js";
+import { enableCopies } from "./copies.js";
+import { enableDetails } from "./details.js";
 import { openJump } from "./jump.js";
 import { listen } from "./keys.js";
-import { offerZones } from "./times.js";
+import { enableZones } from "./times.js";
 
-offerZones(document.querySelector("[data-zone]"));
-offerCopies(document);
-offerDetails(document);
+enableZones(document.querySelector("[data-zone]"));
+enableCopies(document);
+enableDetails(document);
 
 const jump = document.querySelector("[data-jump]");
 jump.addEventListener("click", (event) => {

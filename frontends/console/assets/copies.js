@@ -19,15 +19,15 @@ const button = (value) => {
   const button = make("button", { type: "button", className: "copy" }, "Copy");
   button.addEventListener("click", async (event) => {
     event.preventDefault();
-    const said = await copy(value).then(() => "Copied", () => "Copy failed");
-    button.textContent = said;
+    const outcome = await copy(value).then(() => "Copied", () => "Copy failed");
+    button.textContent = outcome;
     setTimeout(() => { button.textContent = "Copy"; }, 1500);
   });
   return button;
 };
 
 /** Adds copy buttons below `root`. */
-export const offerCopies = (root) => {
+export const enableCopies = (root) => {
   for (const text of root.querySelectorAll("pre")) text.prepend(button(text.textContent));
   for (const text of root.querySelectorAll("[data-copy]")) {
     text.after(" ", button(text.dataset.copy || text.textContent));

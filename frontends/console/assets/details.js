@@ -1,6 +1,6 @@
 // Expands a message's row in place, with the key, value and headers from the message's own page.
 
-import { offerCopies } from "./copies.js";
+import { enableCopies } from "./copies.js";
 import { make } from "./make.js";
 
 export const expander = () =>
@@ -33,10 +33,10 @@ const toggle = async (button) => {
     if (["keys", "values"].includes(name) && value !== "on") address.searchParams.set(name, value);
   }
   cell.replaceChildren((await load(address)) ?? "The message cannot be loaded. Open its offset to see why.");
-  offerCopies(cell);
+  enableCopies(cell);
 };
 
-export const offerDetails = (root) =>
+export const enableDetails = (root) =>
   root.addEventListener("click", ({ target }) => {
     const isOtherControl = target.closest("a, button:not(.expand)");
     const isSelecting = !target.matches(".expand") && !getSelection().isCollapsed;

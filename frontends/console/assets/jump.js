@@ -3,11 +3,11 @@
 import { make } from "./make.js";
 
 /** The pages, topics and groups with `find` in their names, and whether some may be missing. */
-const ask = async (find, signal) => {
+const search = async (find, signal) => {
   const address = `/ui/jump?find=${encodeURIComponent(find)}`;
   try {
-    const answer = await fetch(address, { headers: { accept: "application/json" }, signal });
-    return { found: await answer.json(), isIncomplete: answer.headers.get("tidelog-incomplete") === "1" };
+    const response = await fetch(address, { headers: { accept: "application/json" }, signal });
+    return { found: await response.json(), isIncomplete: response.headers.get("tidelog-incomplete") === "1" };
   } catch {
     return { found: [], isIncomplete: true };
   }
@@ -22,20 +22,20 @@ const build = () => {
     ariaLabel: "Go to a page, topic or group",
   });
   const list = make("ul", {});
-  const told = make("p", { className: "hint", role: "status" });
+  const status = make("p", { className: "hint", role: "status" });
   const form = make("form", { action: "/ui/jump" }, input);
-  const dialog = make("dialog", { className: "jump", ariaLabel: "Go to" }, form, list, told);
+  const dialog = make("dialog", { className: "jump", ariaLabel: "Go to" }, form, list, status);
   const links = () => [...list.querySelectorAll("a")];
-  let asked = new AbortController();
+  let pending = new AbortController();
 
   const find = async () => {
-    asked.abort();
-    const { signal } = (asked = new AbortController());
-    const { found, isIncomplete } = await ask(input.value, signal);
+    pending.abort();
+    const { signal } = (pending = new AbortController());
+    const { found, isIncomplete } = await search(input.value, signal);
     if (signal.aborted) return;
     list.replaceChildren(...found.map(item));
     const hint = found.length ? "Enter opens the first result, ↓ selects another" : "No matches";
-    told.textContent = isIncomplete ? `${hint}. Some brokers did not respond, so results may be missing.` : hint;
+    status.textContent = isIncomplete ? `${hint}. Some brokers did not respond, so results may be missing.` : hint;
   };
   input.addEventListener("input", find);
   form.addEventListener("submit", async (event) => {
@@ -47,9 +47,9 @@ const build = () => {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
     if (!step) return;
     event.preventDefault();
-    const places = [input, ...links()];
-    const next = places.indexOf(document.activeElement) + step;
-    places[(next + places.length) % places.length].focus();
+    const targets = [input, ...links()];
+    const next = targets.indexOf(document.activeElement) + step;
+    targets[(next + targets.length) % targets.length].focus();
   });
   // A click on the backdrop closes the dialog.
   dialog.addEventListener("click", (event) => event.target === dialog && dialog.close());

@@ -9,7 +9,7 @@ const ROWS_MAX = 100;
 
 const table = document.querySelector("[data-tail]");
 const body = table.tBodies[0];
-const told = document.querySelector("[data-told]");
+const status = document.querySelector("[data-tail-status]");
 const pause = document.querySelector("[data-pause]");
 const address = table.dataset.tail;
 const format = new Intl.NumberFormat("en");
@@ -40,9 +40,9 @@ const rowOf = ({ partition, offset, time, key, value, kind }) => {
     cell("hint whole", kind));
 };
 
-const tell = (state) => {
+const showStatus = (state) => {
   const left = skipped > 0 ? `, ${format.format(skipped)} of them skipped to keep up` : "";
-  told.textContent = `${state}. ${format.format(seen)} messages since this page was opened${left}.`;
+  status.textContent = `${state}. ${format.format(seen)} messages since this page was opened${left}.`;
 };
 
 const show = (event) => {
@@ -54,16 +54,16 @@ const show = (event) => {
   body.prepend(...added);
   added.forEach(showTimes);
   while (body.rows.length > ROWS_MAX) body.lastElementChild.remove();
-  tell("Live");
+  showStatus("Live");
 };
 
 const start = () => {
   source = new EventSource(`${address}/tail/events?after=${after}`);
   source.addEventListener("message", show);
-  source.addEventListener("open", () => tell("Live"));
+  source.addEventListener("open", () => showStatus("Live"));
   // The browser stops reconnecting when the broker rejects the stream, as after a logout.
   source.addEventListener("error", ({ target }) =>
-    tell(target.readyState === EventSource.CLOSED ? "Disconnected: reload the page" : "Reconnecting"));
+    showStatus(target.readyState === EventSource.CLOSED ? "Disconnected: reload the page" : "Reconnecting"));
   pause.textContent = "Pause";
 };
 
@@ -71,7 +71,7 @@ const stop = () => {
   source.close();
   source = undefined;
   pause.textContent = "Resume";
-  tell("Paused");
+  showStatus("Paused");
 };
 
 pause.hidden = false;

@@ -41,7 +41,7 @@ export const showTimes = (root) => {
 };
 
 /** Makes `button` toggle between UTC and local time. */
-export const offerZones = (button) => {
+export const enableZones = (button) => {
   const show = () => {
     written = {};
     button.textContent = isLocal() ? "Local time" : "UTC";

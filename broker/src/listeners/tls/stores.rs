@@ -15,10 +15,10 @@ pub struct Files {
 
 /// A setting, and why the store or value that it names is invalid.
 #[derive(Debug, thiserror::Error)]
-#[error("{setting}{place}: {reason}")]
+#[error("{setting}{location}: {reason}")]
 pub struct InvalidStore {
     setting: String,
-    place: String,
+    location: String,
     reason: String,
 }
 
@@ -78,7 +78,7 @@ impl Stores {
 pub fn invalid_cipher_suites(reason: String) -> InvalidStore {
     InvalidStore {
         setting: "ssl.cipher.suites".to_owned(),
-        place: String::new(),
+        location: String::new(),
         reason: format!("{reason}: the cipher suites must match ssl.enabled.protocols"),
     }
 }
@@ -112,13 +112,13 @@ fn store(
 }
 
 pub fn invalid_store(settings: &StoreSettings, reason: String) -> InvalidStore {
-    let place = match &settings.source {
+    let location = match &settings.source {
         StoreSource::File(path) => format!(" = {}", path.display()),
         StoreSource::Text(_) => String::new(),
     };
     InvalidStore {
         setting: settings.setting.clone(),
-        place,
+        location,
         reason,
     }
 }

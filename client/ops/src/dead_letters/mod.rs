@@ -31,7 +31,7 @@ pub const CHECKPOINT_GROUP: &str = "tidelog-redrive";
 const CHECKPOINT_RETENTION: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// The number of dead letters per checkpoint. After an interrupted run, the next run may redrive up
 /// to this many again.
-const LETTERS_PER_CHECKPOINT: usize = 500;
+const CHECKPOINT_INTERVAL: usize = 500;
 
 /// A redrive failure.
 #[derive(Debug, thiserror::Error)]
@@ -113,13 +113,13 @@ impl DeadLetterSet {
         let mut planner = std::mem::take(&mut self.planner);
         let mut scan = self.scan().await?;
         while let Some(chunk) = scan.next().await? {
-            let letters = chunk.letters.iter().map(|(_, letter)| letter);
-            let letters = letters.collect();
-            planner.load(&self.admin, &mut reader, letters).await?;
+            let dead_letters = chunk.letters.iter().map(|(_, dead_letter)| dead_letter);
+            let dead_letters = dead_letters.collect();
+            planner.load(&self.admin, &mut reader, dead_letters).await?;
             let checkpoints = record_ignored(&mut checkpoints, &chunk);
-            for (offset, letter) in &chunk.letters {
-                let action = planner.action(letter);
-                report.count(letter, action, planner.topic_for(letter));
+            for (offset, dead_letter) in &chunk.letters {
+                let action = planner.action(dead_letter);
+                report.count(dead_letter, action, planner.topic_for(dead_letter));
                 if action.is_final() {
                     checkpoints.insert(*offset..offset + 1);
                 }
@@ -152,12 +152,13 @@ impl DeadLetterSet {
         let mut redriver = Redriver::new(&self.admin, &self.clients, &self.planner).await?;
         let mut scan = self.scan().await?;
         while let Some(chunk) = scan.next().await? {
-            for batch in chunk.letters.chunks(LETTERS_PER_CHECKPOINT) {
-                let letters: Vec<&DeadLetter> = batch.iter().map(|(_, letter)| letter).collect();
-                let actions = redriver.redrive(&letters).await?;
+            for batch in chunk.letters.chunks(CHECKPOINT_INTERVAL) {
+                let dead_letters: Vec<&DeadLetter> =
+                    batch.iter().map(|(_, dead_letter)| dead_letter).collect();
+                let actions = redriver.redrive(&dead_letters).await?;
                 let of_partition = record_ignored(&mut checkpoints, &chunk);
-                for ((offset, letter), action) in batch.iter().zip(actions) {
-                    report.count(letter, action, self.planner.topic_for(letter));
+                for ((offset, dead_letter), action) in batch.iter().zip(actions) {
+                    report.count(dead_letter, action, self.planner.topic_for(dead_letter));
                     if action.is_final() {
                         of_partition.insert(*offset..offset + 1);
                     }

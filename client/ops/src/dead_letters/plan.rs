@@ -124,25 +124,25 @@ impl Planner {
         &mut self,
         admin: &Admin,
         reader: &mut Reader,
-        letters: Vec<&DeadLetter>,
+        dead_letters: Vec<&DeadLetter>,
     ) -> Result<()> {
-        for letter in &letters {
-            if let Some(group) = &letter.group
+        for dead_letter in &dead_letters {
+            if let Some(group) = &dead_letter.group
                 && !self.queues.contains_key(group)
             {
                 let queue = describe_queue(admin, group).await?;
                 self.queues.insert(group.clone(), queue);
             }
         }
-        self.load_topics(admin, &letters).await?;
-        self.load_offsets(admin, &letters).await?;
-        self.load_originals(reader, &letters).await
+        self.load_topics(admin, &dead_letters).await?;
+        self.load_offsets(admin, &dead_letters).await?;
+        self.load_originals(reader, &dead_letters).await
     }
 
-    async fn load_topics(&mut self, admin: &Admin, letters: &[&DeadLetter]) -> Result<()> {
+    async fn load_topics(&mut self, admin: &Admin, dead_letters: &[&DeadLetter]) -> Result<()> {
         let mut names = BTreeSet::new();
-        for letter in letters {
-            let topic = &*letter.topic_partition.topic;
+        for dead_letter in dead_letters {
+            let topic = &*dead_letter.topic_partition.topic;
             names.extend([topic.to_owned(), retry_topic(topic)]);
         }
         names.retain(|name| !self.topics.contains_key(name));
@@ -160,13 +160,14 @@ impl Planner {
         Ok(())
     }
 
-    async fn load_offsets(&mut self, admin: &Admin, letters: &[&DeadLetter]) -> Result<()> {
+    async fn load_offsets(&mut self, admin: &Admin, dead_letters: &[&DeadLetter]) -> Result<()> {
         let mut topic_partitions = BTreeSet::new();
-        for letter in letters {
-            if !self.retained.contains_key(&letter.topic_partition) {
-                self.retained.insert(letter.topic_partition.clone(), None);
-                if self.has_partition(&letter.topic_partition) {
-                    topic_partitions.insert(letter.topic_partition.clone());
+        for dead_letter in dead_letters {
+            if !self.retained.contains_key(&dead_letter.topic_partition) {
+                self.retained
+                    .insert(dead_letter.topic_partition.clone(), None);
+                if self.has_partition(&dead_letter.topic_partition) {
+                    topic_partitions.insert(dead_letter.topic_partition.clone());
                 }
             }
         }
@@ -182,12 +183,16 @@ impl Planner {
         Ok(())
     }
 
-    async fn load_originals(&mut self, reader: &mut Reader, letters: &[&DeadLetter]) -> Result<()> {
+    async fn load_originals(
+        &mut self,
+        reader: &mut Reader,
+        dead_letters: &[&DeadLetter],
+    ) -> Result<()> {
         let mut lookups: BTreeMap<&TopicPartition, BTreeSet<i64>> = BTreeMap::new();
-        for letter in letters {
-            if self.is_in_range(letter) && self.needs_lookup(letter) {
-                let offsets = lookups.entry(&letter.topic_partition).or_default();
-                offsets.insert(letter.offset);
+        for dead_letter in dead_letters {
+            if self.is_in_range(dead_letter) && self.needs_lookup(dead_letter) {
+                let offsets = lookups.entry(&dead_letter.topic_partition).or_default();
+                offsets.insert(dead_letter.offset);
             }
         }
         for (topic_partition, offsets) in lookups {
@@ -208,19 +213,22 @@ impl Planner {
     }
 
     /// Returns the action for a dead letter whose state has been loaded.
-    pub fn action(&self, letter: &DeadLetter) -> RedriveAction {
-        let queue = letter.group.as_ref().map(|group| self.queues.get(group));
-        let has_original = self.original_exists(letter);
-        let has_topic = self.topic(&letter.topic_partition.topic).is_some();
+    pub fn action(&self, dead_letter: &DeadLetter) -> RedriveAction {
+        let queue = dead_letter
+            .group
+            .as_ref()
+            .map(|group| self.queues.get(group));
+        let has_original = self.original_exists(dead_letter);
+        let has_topic = self.topic(&dead_letter.topic_partition.topic).is_some();
         match queue {
             Some(None | Some(QueueSupport::Missing)) => RedriveAction::Defer,
-            _ if has_original && !self.force && self.may_be_another_record(letter) => {
+            _ if has_original && !self.force && self.may_be_another_record(dead_letter) => {
                 RedriveAction::Skip(Risk::NewerRecord)
             }
             Some(Some(QueueSupport::Redelivery(_))) if has_original => RedriveAction::Redeliver,
-            Some(Some(QueueSupport::Redelivery(_))) => self.action_without_original(letter),
-            _ if has_topic && (has_original || letter.copy.is_some()) => {
-                self.unless_compacted(letter, RedriveAction::CopyForAll)
+            Some(Some(QueueSupport::Redelivery(_))) => self.action_without_original(dead_letter),
+            _ if has_topic && (has_original || dead_letter.copy.is_some()) => {
+                self.unless_compacted(dead_letter, RedriveAction::CopyForAll)
             }
             _ => RedriveAction::Gone,
         }
@@ -228,22 +236,30 @@ impl Planner {
 
     /// Returns the action for a queue's dead letter whose original is gone, regardless of the
     /// cached offsets.
-    pub fn action_without_original(&self, letter: &DeadLetter) -> RedriveAction {
-        let (Some(topic_partition), Some(_)) = (self.partition_for(letter), &letter.copy) else {
+    pub fn action_without_original(&self, dead_letter: &DeadLetter) -> RedriveAction {
+        let (Some(topic_partition), Some(_)) = (self.partition_for(dead_letter), &dead_letter.copy)
+        else {
             return RedriveAction::Gone;
         };
         // A queue that starts in the partition later may start after the copy.
-        match letter.group.as_ref().and_then(|name| self.queues.get(name)) {
+        match dead_letter
+            .group
+            .as_ref()
+            .and_then(|name| self.queues.get(name))
+        {
             Some(QueueSupport::Redelivery(started)) if started.contains(&topic_partition) => {
-                self.unless_compacted(letter, RedriveAction::CopyForQueue)
+                self.unless_compacted(dead_letter, RedriveAction::CopyForQueue)
             }
             _ => RedriveAction::Defer,
         }
     }
 
-    fn unless_compacted(&self, letter: &DeadLetter, action: RedriveAction) -> RedriveAction {
-        let has_key = letter.copy.as_ref().is_none_or(|copy| copy.key.is_some());
-        let topic = self.topic(&self.topic_for(letter));
+    fn unless_compacted(&self, dead_letter: &DeadLetter, action: RedriveAction) -> RedriveAction {
+        let has_key = dead_letter
+            .copy
+            .as_ref()
+            .is_none_or(|copy| copy.key.is_some());
+        let topic = self.topic(&self.topic_for(dead_letter));
         match topic.and_then(|topic| topic.is_compacted) {
             _ if self.force => action,
             Some(true) => RedriveAction::Skip(Risk::Compacted),
@@ -253,51 +269,52 @@ impl Planner {
     }
 
     /// Whether the topic still has the record that a queue dead-lettered.
-    pub fn original_exists(&self, letter: &DeadLetter) -> bool {
-        if !self.is_in_range(letter) {
+    pub fn original_exists(&self, dead_letter: &DeadLetter) -> bool {
+        if !self.is_in_range(dead_letter) {
             return false;
         }
-        if !self.needs_lookup(letter) {
+        if !self.needs_lookup(dead_letter) {
             return true;
         }
-        self.original(letter).is_some_and(|original| {
-            let copied = letter.fingerprint();
+        self.original(dead_letter).is_some_and(|original| {
+            let copied = dead_letter.fingerprint();
             copied.is_none_or(|copied| copied == original.fingerprint)
         })
     }
 
     /// Whether the dead letter's offset exists, in a topic that is not known to have been
     /// recreated. Dead letters of consumer groups contain the whole record and need no original.
-    fn is_in_range(&self, letter: &DeadLetter) -> bool {
+    fn is_in_range(&self, dead_letter: &DeadLetter) -> bool {
         let id = self
-            .topic(&letter.topic_partition.topic)
+            .topic(&dead_letter.topic_partition.topic)
             .map(|topic| topic.id);
         let retained = self
             .retained
-            .get(&letter.topic_partition)
+            .get(&dead_letter.topic_partition)
             .and_then(Option::as_ref);
-        letter.group.is_some()
-            && (letter.topic_id.is_none() || letter.topic_id == id)
-            && retained.is_some_and(|retained| retained.contains(&letter.offset))
+        dead_letter.group.is_some()
+            && (dead_letter.topic_id.is_none() || dead_letter.topic_id == id)
+            && retained.is_some_and(|retained| retained.contains(&dead_letter.offset))
     }
 
     /// Whether compaction may have removed the record, or the topic may have been recreated.
-    fn needs_lookup(&self, letter: &DeadLetter) -> bool {
-        let topic = self.topic(&letter.topic_partition.topic);
-        letter.topic_id.is_none() || topic.is_some_and(|topic| topic.is_compacted != Some(false))
+    fn needs_lookup(&self, dead_letter: &DeadLetter) -> bool {
+        let topic = self.topic(&dead_letter.topic_partition.topic);
+        dead_letter.topic_id.is_none()
+            || topic.is_some_and(|topic| topic.is_compacted != Some(false))
     }
 
-    fn may_be_another_record(&self, letter: &DeadLetter) -> bool {
-        let original = self.original(letter);
-        letter.topic_id.is_none()
-            && letter.copy.is_none()
-            && original.is_some_and(|original| original.timestamp_ms > letter.written_ms)
+    fn may_be_another_record(&self, dead_letter: &DeadLetter) -> bool {
+        let original = self.original(dead_letter);
+        dead_letter.topic_id.is_none()
+            && dead_letter.copy.is_none()
+            && original.is_some_and(|original| original.timestamp_ms > dead_letter.written_ms)
     }
 
-    fn original(&self, letter: &DeadLetter) -> Option<&Original> {
+    fn original(&self, dead_letter: &DeadLetter) -> Option<&Original> {
         self.originals
-            .get(&letter.topic_partition)?
-            .get(&letter.offset)
+            .get(&dead_letter.topic_partition)?
+            .get(&dead_letter.offset)
     }
 
     fn topic(&self, name: &str) -> Option<&Topic> {
@@ -306,10 +323,10 @@ impl Planner {
 
     /// The topic that a copy is written to. For a consumer group's dead letter this is the first
     /// retry topic, if it exists, which only the retrying consumers read.
-    pub fn topic_for(&self, letter: &DeadLetter) -> String {
-        let topic = &*letter.topic_partition.topic;
+    pub fn topic_for(&self, dead_letter: &DeadLetter) -> String {
+        let topic = &*dead_letter.topic_partition.topic;
         let retry = retry_topic(topic);
-        if letter.group.is_none() && self.topic(&retry).is_some() {
+        if dead_letter.group.is_none() && self.topic(&retry).is_some() {
             retry
         } else {
             topic.to_owned()
@@ -317,8 +334,8 @@ impl Planner {
     }
 
     /// The partition that a queue's copy is written to: a recreated topic may have fewer.
-    pub fn partition_for(&self, letter: &DeadLetter) -> Option<TopicPartition> {
-        let topic_partition = &letter.topic_partition;
+    pub fn partition_for(&self, dead_letter: &DeadLetter) -> Option<TopicPartition> {
+        let topic_partition = &dead_letter.topic_partition;
         let partitions = self.topic(&topic_partition.topic)?.partitions;
         let partition = topic_partition.partition.checked_rem(partitions)?;
         Some(TopicPartition::new(

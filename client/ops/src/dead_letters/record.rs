@@ -71,33 +71,33 @@ impl DeadLetter {
     }
 
     fn from_share_group(record: &ConsumerRecord) -> Option<DeadLetter> {
-        let mut letter = DeadLetter::from_headers(record, &SHARE_GROUP_HEADERS)?;
+        let mut dead_letter = DeadLetter::from_headers(record, &SHARE_GROUP_HEADERS)?;
         let topic_id = text(record, TOPIC_ID).and_then(|id| URL_SAFE_NO_PAD.decode(id).ok());
-        letter.topic_id = topic_id.and_then(|id| id.try_into().ok());
+        dead_letter.topic_id = topic_id.and_then(|id| id.try_into().ok());
         // The job's own headers, whatever their names, come before the broker's.
         let is_first = |header: &Header| header.key == SHARE_GROUP_HEADERS.topic;
         let own_count = record.headers.iter().rposition(is_first)?;
         let (own, added) = record.headers.split_at(own_count);
         if record.key.is_some() || record.value.is_some() || !own.is_empty() {
             let added = added.iter().filter(|h| !h.key.starts_with("__dlq."));
-            letter.copy = Some(copy(
+            dead_letter.copy = Some(copy(
                 record,
-                &letter.topic_partition,
+                &dead_letter.topic_partition,
                 own.iter().chain(added),
             ));
         }
-        Some(letter)
+        Some(dead_letter)
     }
 
     fn from_consumer(record: &ConsumerRecord) -> Option<DeadLetter> {
-        let mut letter = DeadLetter::from_headers(record, &CONSUMER_HEADERS)?;
+        let mut dead_letter = DeadLetter::from_headers(record, &CONSUMER_HEADERS)?;
         if record.key.is_some() || record.value.is_some() {
             let headers = record.headers.iter().filter(|header| {
                 !header.key.starts_with("__dlq.") && !LAST_ATTEMPT_HEADERS.contains(&&*header.key)
             });
-            letter.copy = Some(copy(record, &letter.topic_partition, headers));
+            dead_letter.copy = Some(copy(record, &dead_letter.topic_partition, headers));
         }
-        Some(letter)
+        Some(dead_letter)
     }
 
     /// Reads the headers that both formats have.
@@ -231,10 +231,13 @@ pub(super) mod tests {
         let own = [("dlq.reason", "own"), ("__dlq.errors.topic", "earlier")];
         let id = [(TOPIC_ID, "AQEBAQEBAQEBAQEBAQEBAQ")];
         let headers = [&own[..], &KAFKA, &id].concat();
-        let letter = DeadLetter::read(&record(&headers, None)).unwrap();
-        assert_eq!(letter.topic_id, Some([1; 16]));
-        assert_eq!(&*letter.topic_partition.topic, "orders");
-        assert_eq!(letter.copy.unwrap().headers, record(&own, None).headers);
+        let dead_letter = DeadLetter::read(&record(&headers, None)).unwrap();
+        assert_eq!(dead_letter.topic_id, Some([1; 16]));
+        assert_eq!(&*dead_letter.topic_partition.topic, "orders");
+        assert_eq!(
+            dead_letter.copy.unwrap().headers,
+            record(&own, None).headers
+        );
     }
 
     #[test]
@@ -249,9 +252,9 @@ pub(super) mod tests {
             &[("dlq.reason", "no"), ("dlq.round", "2")],
         ]
         .concat();
-        let letter = DeadLetter::read(&record(&headers, Some("v"))).unwrap();
-        assert_eq!((letter.group, &*letter.reason), (None, "no"));
-        let kept = letter.copy.unwrap().headers;
+        let dead_letter = DeadLetter::read(&record(&headers, Some("v"))).unwrap();
+        assert_eq!((dead_letter.group, &*dead_letter.reason), (None, "no"));
+        let kept = dead_letter.copy.unwrap().headers;
         let kept: Vec<&str> = kept.iter().map(|header| &*header.key).collect();
         assert_eq!(kept, ["dlq.topic", "dlq.partition", "dlq.offset"]);
     }

@@ -38,20 +38,20 @@ impl<'a> Redriver<'a> {
     ///
     /// # Errors
     /// Fails if a record cannot be redriven; others may have been redriven.
-    pub async fn redrive(&mut self, letters: &[&DeadLetter]) -> Result<Vec<RedriveAction>> {
-        let lost = redeliver(self.admin, self.planner, letters).await?;
-        let actions = letters.iter().enumerate().map(|(index, letter)| {
+    pub async fn redrive(&mut self, dead_letters: &[&DeadLetter]) -> Result<Vec<RedriveAction>> {
+        let lost = redeliver(self.admin, self.planner, dead_letters).await?;
+        let actions = dead_letters.iter().enumerate().map(|(index, dead_letter)| {
             if lost.contains(&index) {
-                self.planner.action_without_original(letter)
+                self.planner.action_without_original(dead_letter)
             } else {
-                self.planner.action(letter)
+                self.planner.action(dead_letter)
             }
         });
         let actions: Vec<RedriveAction> = actions.collect();
         let with = |action| -> Vec<&DeadLetter> {
-            let actions = letters.iter().zip(&actions);
+            let actions = dead_letters.iter().zip(&actions);
             let actions = actions.filter(|(_, of)| **of == action);
-            actions.map(|(letter, _)| *letter).collect()
+            actions.map(|(dead_letter, _)| *dead_letter).collect()
         };
         let (for_queues, for_all) = (
             with(RedriveAction::CopyForQueue),
@@ -59,11 +59,11 @@ impl<'a> Redriver<'a> {
         );
         copy_for_queues(self.admin, self.planner, &for_queues).await?;
         let gone = self.copy_for_all(&for_all).await?;
-        let taken = letters
+        let taken = dead_letters
             .iter()
             .zip(actions)
-            .map(|(letter, action)| match action {
-                RedriveAction::CopyForAll if gone.contains(letter) => RedriveAction::Gone,
+            .map(|(dead_letter, action)| match action {
+                RedriveAction::CopyForAll if gone.contains(dead_letter) => RedriveAction::Gone,
                 action => action,
             });
         Ok(taken.collect())
@@ -73,17 +73,17 @@ impl<'a> Redriver<'a> {
     /// the dead letter's copy. Returns the dead letters for which neither exists.
     async fn copy_for_all<'l>(
         &mut self,
-        letters: &[&'l DeadLetter],
+        dead_letters: &[&'l DeadLetter],
     ) -> Result<Vec<&'l DeadLetter>> {
         let mut originals: BTreeMap<&TopicPartition, Vec<i64>> = BTreeMap::new();
-        for letter in letters
+        for dead_letter in dead_letters
             .iter()
-            .filter(|letter| self.planner.original_exists(letter))
+            .filter(|dead_letter| self.planner.original_exists(dead_letter))
         {
             originals
-                .entry(&letter.topic_partition)
+                .entry(&dead_letter.topic_partition)
                 .or_default()
-                .push(letter.offset);
+                .push(dead_letter.offset);
         }
         let mut found = BTreeMap::new();
         for (topic_partition, mut offsets) in originals {
@@ -96,19 +96,19 @@ impl<'a> Redriver<'a> {
             }
         }
         let (mut gone, mut deliveries) = (Vec::new(), Vec::new());
-        for letter in letters {
-            let original = found.get(&(&letter.topic_partition, letter.offset));
+        for dead_letter in dead_letters {
+            let original = found.get(&(&dead_letter.topic_partition, dead_letter.offset));
             let original = original
-                .filter(|_| self.planner.original_exists(letter))
+                .filter(|_| self.planner.original_exists(dead_letter))
                 .cloned();
-            let Some(mut record) = original.or_else(|| letter.copy.clone()) else {
-                gone.push(*letter);
+            let Some(mut record) = original.or_else(|| dead_letter.copy.clone()) else {
+                gone.push(*dead_letter);
                 continue;
             };
-            let topic = self.planner.topic_for(letter);
+            let topic = self.planner.topic_for(dead_letter);
             // A retry topic or a recreated topic may have fewer partitions.
-            let keeps_partition = *topic == *letter.topic_partition.topic
-                && self.planner.has_partition(&letter.topic_partition);
+            let keeps_partition = *topic == *dead_letter.topic_partition.topic
+                && self.planner.has_partition(&dead_letter.topic_partition);
             record.partition = record.partition.filter(|_| keeps_partition);
             record.topic = topic.into();
             deliveries.push(self.producer.send(record).await?);
@@ -125,16 +125,18 @@ impl<'a> Redriver<'a> {
 async fn redeliver(
     admin: &Admin,
     planner: &Planner,
-    letters: &[&DeadLetter],
+    dead_letters: &[&DeadLetter],
 ) -> Result<HashSet<usize>> {
     let mut by_group: BTreeMap<&str, BTreeMap<TopicPartition, Vec<i64>>> = BTreeMap::new();
-    for letter in letters {
-        if let (RedriveAction::Redeliver, Some(group)) = (planner.action(letter), &letter.group) {
+    for dead_letter in dead_letters {
+        if let (RedriveAction::Redeliver, Some(group)) =
+            (planner.action(dead_letter), &dead_letter.group)
+        {
             let by_partition = by_group.entry(group).or_default();
             by_partition
-                .entry(letter.topic_partition.clone())
+                .entry(dead_letter.topic_partition.clone())
                 .or_default()
-                .push(letter.offset);
+                .push(dead_letter.offset);
         }
     }
     let mut lost = HashSet::new();
@@ -143,26 +145,30 @@ async fn redeliver(
             .values_mut()
             .for_each(|offsets| offsets.sort_unstable());
         let gone = admin.redeliver(group, &records).await?;
-        let is_gone = |letter: &DeadLetter| {
-            let gone = gone.get(&letter.topic_partition);
-            letter.group.as_deref() == Some(group)
-                && planner.action(letter) == RedriveAction::Redeliver
-                && gone.is_some_and(|gone| gone.contains(&letter.offset))
+        let is_gone = |dead_letter: &DeadLetter| {
+            let gone = gone.get(&dead_letter.topic_partition);
+            dead_letter.group.as_deref() == Some(group)
+                && planner.action(dead_letter) == RedriveAction::Redeliver
+                && gone.is_some_and(|gone| gone.contains(&dead_letter.offset))
         };
-        let each = letters.iter().enumerate();
+        let each = dead_letters.iter().enumerate();
         lost.extend(
-            each.filter(|(_, letter)| is_gone(letter))
+            each.filter(|(_, dead_letter)| is_gone(dead_letter))
                 .map(|(index, _)| index),
         );
     }
     Ok(lost)
 }
 
-async fn copy_for_queues(admin: &Admin, planner: &Planner, letters: &[&DeadLetter]) -> Result<()> {
+async fn copy_for_queues(
+    admin: &Admin,
+    planner: &Planner,
+    dead_letters: &[&DeadLetter],
+) -> Result<()> {
     let mut groups: BTreeMap<(&str, TopicPartition), Vec<Record>> = BTreeMap::new();
-    for letter in letters {
-        if let (Some(group), Some(copy)) = (&letter.group, &letter.copy)
-            && let Some(topic_partition) = planner.partition_for(letter)
+    for dead_letter in dead_letters {
+        if let (Some(group), Some(copy)) = (&dead_letter.group, &dead_letter.copy)
+            && let Some(topic_partition) = planner.partition_for(dead_letter)
         {
             let records = groups.entry((group.as_str(), topic_partition)).or_default();
             records.push(copy.clone());

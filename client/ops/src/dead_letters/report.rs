@@ -50,31 +50,31 @@ pub struct Report {
 
 impl Report {
     /// Counts one dead letter. `topic` is the target of a copy.
-    pub(super) fn count(&mut self, letter: &DeadLetter, action: RedriveAction, topic: String) {
+    pub(super) fn count(&mut self, dead_letter: &DeadLetter, action: RedriveAction, topic: String) {
         match action {
-            RedriveAction::Redeliver => self.row(letter).redelivered += 1,
+            RedriveAction::Redeliver => self.row(dead_letter).redelivered += 1,
             RedriveAction::CopyForQueue => {
-                self.row(letter).copied += 1;
+                self.row(dead_letter).copied += 1;
                 self.copied_for_queues.insert(topic);
             }
             RedriveAction::CopyForAll => {
-                self.row(letter).copied += 1;
+                self.row(dead_letter).copied += 1;
                 self.copied_for_all.insert(topic);
             }
-            RedriveAction::Gone => self.row(letter).gone += 1,
+            RedriveAction::Gone => self.row(dead_letter).gone += 1,
             RedriveAction::Defer => {
-                let group = letter.group.clone().unwrap_or_default();
+                let group = dead_letter.group.clone().unwrap_or_default();
                 *self.deferred.entry(group).or_default() += 1;
             }
             RedriveAction::Skip(risk) => *self.skipped.entry((topic, risk)).or_default() += 1,
         }
     }
 
-    fn row(&mut self, letter: &DeadLetter) -> &mut Counts {
+    fn row(&mut self, dead_letter: &DeadLetter) -> &mut Counts {
         let mut row = Row {
-            queue: letter.group.clone(),
-            topic: letter.topic_partition.topic.to_string(),
-            reason: letter.reason.clone(),
+            queue: dead_letter.group.clone(),
+            topic: dead_letter.topic_partition.topic.to_string(),
+            reason: dead_letter.reason.clone(),
         };
         if self.rows.len() >= ROWS_MAX && !self.rows.contains_key(&row) {
             row.reason = "(others)".to_owned();

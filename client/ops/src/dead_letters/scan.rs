@@ -212,17 +212,20 @@ impl<'a> Scan<'a> {
             if checkpoints.is_some_and(|checkpoints| checkpoints.contains(record.offset)) {
                 continue;
             }
-            let predicate = |letter: &DeadLetter| {
-                (self.filter.predicate)(&chunk.topic_partition, record.offset, letter)
+            let predicate = |dead_letter: &DeadLetter| {
+                (self.filter.predicate)(&chunk.topic_partition, record.offset, dead_letter)
             };
-            let Some(letter) = DeadLetter::read(record).filter(predicate) else {
+            let Some(dead_letter) = DeadLetter::read(record).filter(predicate) else {
                 continue;
             };
-            let of = (letter.group.clone(), letter.topic_partition.clone());
-            let id = (letter.offset, letter.origin());
+            let of = (
+                dead_letter.group.clone(),
+                dead_letter.topic_partition.clone(),
+            );
+            let id = (dead_letter.offset, dead_letter.origin());
             if self.seen.entry(of).or_default().insert(id) {
                 self.taken += 1;
-                chunk.letters.push((record.offset, letter));
+                chunk.letters.push((record.offset, dead_letter));
             } else {
                 chunk.ignored.push(record.offset..next);
             }

@@ -42,7 +42,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "again.html")]
 struct Again {
-    place: String,
+    url: String,
 }
 
 impl PageError {
@@ -80,12 +80,12 @@ fn is_authorization_error(code: ErrorCode) -> bool {
 
 impl IntoResponse for PageError {
     fn into_response(self) -> Response {
-        if let PageError::NeedsLogin(place) = &self {
-            let login = format!("/ui/login?next={}", encoded(place));
+        if let PageError::NeedsLogin(url) = &self {
+            let login = format!("/ui/login?next={}", encoded(url));
             return Redirect::to(&login).into_response();
         }
-        if let PageError::Again(place) = self {
-            let page = Again { place };
+        if let PageError::Again(url) = self {
+            let page = Again { url };
             return Html(page.render().unwrap_or_default()).into_response();
         }
         let (status, title, text) = self.describe();

@@ -83,11 +83,11 @@ pub fn encoded(text: &str) -> String {
 ///
 /// # Errors
 /// Fails if the template cannot be rendered.
-pub fn render(visit: &PageRequest, page: &impl Template) -> Result<Response> {
+pub fn render(request: &PageRequest, page: &impl Template) -> Result<Response> {
     let text = page
         .render()
         .map_err(|error| PageError::Failed(error.to_string()))?;
-    if !visit.accepts_gzip {
+    if !request.accepts_gzip {
         return Ok(Html(text).into_response());
     }
     let encoding = [(header::CONTENT_ENCODING, "gzip")];

@@ -7,7 +7,7 @@ fn orders(partition: i32) -> TopicPartition {
     TopicPartition::new("orders", partition)
 }
 
-fn letter(group: Option<&str>, offset: i64, has_copy: bool) -> DeadLetter {
+fn dead_letter(group: Option<&str>, offset: i64, has_copy: bool) -> DeadLetter {
     let copy = duplicate(&record(&[], Some("v")), &orders(0));
     DeadLetter {
         group: group.map(str::to_owned),
@@ -66,19 +66,22 @@ fn prefers_the_original_to_a_copy_and_one_queue_to_all_consumers() {
         (None, 9, true, RedriveAction::CopyForAll),
         (None, 10, false, RedriveAction::Gone),
     ] {
-        let letter = letter(group, offset, has_copy);
+        let dead_letter = dead_letter(group, offset, has_copy);
         assert_eq!(
-            planner.action(&letter),
+            planner.action(&dead_letter),
             action,
             "{group:?} {offset} {has_copy}"
         );
     }
-    let from_consumer = letter(None, 9, true);
+    let from_consumer = dead_letter(None, 9, true);
     assert_eq!(planner.topic_for(&from_consumer), "orders");
     let retry = "orders.retry.1".to_owned();
     planner.topics.insert(retry, topic(Some(false)));
     assert_eq!(planner.topic_for(&from_consumer), "orders.retry.1");
-    assert_eq!(planner.topic_for(&letter(Some("plain"), 9, true)), "orders");
+    assert_eq!(
+        planner.topic_for(&dead_letter(Some("plain"), 9, true)),
+        "orders"
+    );
 }
 
 #[test]
@@ -87,21 +90,24 @@ fn nothing_is_redriven_to_a_deleted_topic() {
     planner.topics.clear();
     planner.retained.clear();
     assert_eq!(
-        planner.action(&letter(Some("able"), 10, true)),
+        planner.action(&dead_letter(Some("able"), 10, true)),
         RedriveAction::Gone
     );
-    assert_eq!(planner.action(&letter(None, 10, true)), RedriveAction::Gone);
+    assert_eq!(
+        planner.action(&dead_letter(None, 10, true)),
+        RedriveAction::Gone
+    );
 }
 
 #[test]
 fn no_copy_is_written_to_a_compacted_topic_unless_forced() {
     let mut planner = planner(Some(true));
     assert_eq!(
-        planner.action(&letter(Some("able"), 10, true)),
+        planner.action(&dead_letter(Some("able"), 10, true)),
         RedriveAction::Redeliver
     );
     assert_eq!(
-        planner.action(&letter(Some("able"), 12, false)),
+        planner.action(&dead_letter(Some("able"), 12, false)),
         RedriveAction::Gone
     );
     for (group, offset, forced) in [
@@ -109,25 +115,25 @@ fn no_copy_is_written_to_a_compacted_topic_unless_forced() {
         (Some("plain"), 10, RedriveAction::CopyForAll),
         (None, 10, RedriveAction::CopyForAll),
     ] {
-        let letter = letter(group, offset, true);
+        let dead_letter = dead_letter(group, offset, true);
         planner.force = false;
         assert_eq!(
-            planner.action(&letter),
+            planner.action(&dead_letter),
             RedriveAction::Skip(Risk::Compacted)
         );
         planner.force = true;
-        assert_eq!(planner.action(&letter), forced);
+        assert_eq!(planner.action(&dead_letter), forced);
     }
 }
 
 #[test]
 fn with_an_unknown_cleanup_policy_only_keyless_copies_are_written() {
     let planner = planner(None);
-    let mut letter = letter(Some("able"), 9, true);
-    assert_eq!(planner.action(&letter), RedriveAction::CopyForQueue);
-    letter.copy = letter.copy.map(|copy| copy.with_key("tea"));
+    let mut dead_letter = dead_letter(Some("able"), 9, true);
+    assert_eq!(planner.action(&dead_letter), RedriveAction::CopyForQueue);
+    dead_letter.copy = dead_letter.copy.map(|copy| copy.with_key("tea"));
     assert_eq!(
-        planner.action(&letter),
+        planner.action(&dead_letter),
         RedriveAction::Skip(Risk::UnknownCleanupPolicy)
     );
 }
@@ -144,12 +150,12 @@ fn a_record_of_a_recreated_topic_is_not_mistaken_for_the_original() {
         (None, 11, true, RedriveAction::CopyForQueue),
         (None, 11, false, RedriveAction::Skip(Risk::NewerRecord)),
     ] {
-        let letter = DeadLetter {
+        let dead_letter = DeadLetter {
             topic_id,
-            ..letter(Some("able"), offset, has_copy)
+            ..dead_letter(Some("able"), offset, has_copy)
         };
         assert_eq!(
-            planner.action(&letter),
+            planner.action(&dead_letter),
             action,
             "{topic_id:?} {offset} {has_copy}"
         );
@@ -160,10 +166,10 @@ fn a_record_of_a_recreated_topic_is_not_mistaken_for_the_original() {
 fn a_copy_is_written_only_where_its_queue_has_started() {
     let planner = planner(Some(false));
     for (partition, action) in [(1, RedriveAction::Defer), (4, RedriveAction::CopyForQueue)] {
-        let letter = DeadLetter {
+        let dead_letter = DeadLetter {
             topic_partition: orders(partition),
-            ..letter(Some("able"), 3, true)
+            ..dead_letter(Some("able"), 3, true)
         };
-        assert_eq!(planner.action(&letter), action, "{partition}");
+        assert_eq!(planner.action(&dead_letter), action, "{partition}");
     }
 }

@@ -48,7 +48,7 @@ struct Page {
 }
 
 async fn find(
-    visit: PageRequest,
+    request: PageRequest,
     Query(SearchQuery { find }): Query<SearchQuery>,
     request_headers: HeaderMap,
 ) -> Result<Response> {
@@ -56,14 +56,14 @@ async fn find(
     let mut found = pages(&search);
     let mut lacks_groups = false;
     if !search.is_empty() {
-        let topics = visit.console.broker.topics(&visit.user);
+        let topics = request.console.broker.topics(&request.user);
         let topics = best_matches(&search, topics.into_iter().map(|topic| topic.name));
         found.extend(topics.into_iter().map(|name| SearchResult {
             url: format!("/ui/topics/{}", encoded(&name)),
             kind: "topic",
             name,
         }));
-        let (listed, is_complete) = list_groups(&visit).await;
+        let (listed, is_complete) = list_groups(&request).await;
         lacks_groups = !is_complete;
         found.extend(groups(&listed, &search));
     }
@@ -77,9 +77,9 @@ async fn find(
         ];
         return Ok((headers, text).into_response());
     }
-    let frame = visit.frame(Section::None, "Go to");
+    let frame = request.frame(Section::None, "Go to");
     render(
-        &visit,
+        &request,
         &Page {
             frame,
             find,
@@ -102,8 +102,8 @@ fn pages(search: &str) -> Vec<SearchResult> {
 }
 
 /// The groups and queues listed before the timeout, and whether the list is complete.
-async fn list_groups(visit: &PageRequest) -> (Vec<GroupListing>, bool) {
-    let listed = async { listing::groups(&*visit.admin().await.ok()?).await.ok() };
+async fn list_groups(request: &PageRequest) -> (Vec<GroupListing>, bool) {
+    let listed = async { listing::groups(&*request.admin().await.ok()?).await.ok() };
     match timeout(GROUPS_TIMEOUT, listed).await {
         Ok(Some((groups, gap))) => (groups, gap.is_none()),
         _ => (Vec::new(), false),

@@ -118,14 +118,14 @@ impl Page {
     }
 }
 
-async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
-    let topics = visit.console.broker.topics(&visit.user);
+async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
+    let topics = request.console.broker.topics(&request.user);
     let (topics, hidden) = query.filter(topics);
     let base = format!("{}&", query.with(&query.sort, query.has_internal()));
     let pagination = Pagination::new(topics.len(), query.page, base);
     let (mut rows, unsorted): (Vec<Row>, _) = match query.sort_key() {
         Some(sort_key) => {
-            let mut all = with_stats(&visit, topics, SORT_TIMEOUT).await;
+            let mut all = with_stats(&request, topics, SORT_TIMEOUT).await;
             all.sort_by_key(|row| Reverse(sort_key(&row.totals)));
             let unsorted = all
                 .iter()
@@ -135,28 +135,28 @@ async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Resp
         }
         None => {
             let shown = pagination.select(topics);
-            (with_stats(&visit, shown, STATS_TIMEOUT).await, 0)
+            (with_stats(&request, shown, STATS_TIMEOUT).await, 0)
         }
     };
-    mark_compacted(&visit, &mut rows).await;
+    mark_compacted(&request, &mut rows).await;
     let page = Page {
-        frame: visit.frame(Section::Topics, "Topics"),
+        frame: request.frame(Section::Topics, "Topics"),
         rows,
         unsorted,
-        has_sizes: visit.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)),
-        may_create: may_create(&visit),
+        has_sizes: request.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)),
+        may_create: may_create(&request),
         query,
         hidden,
         pagination,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// Adds statistics to the rows. Topics are listed even if their statistics time out.
-async fn with_stats(visit: &PageRequest, topics: Vec<TopicListing>, limit: Duration) -> Vec<Row> {
+async fn with_stats(request: &PageRequest, topics: Vec<TopicListing>, limit: Duration) -> Vec<Row> {
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let request = async {
-        let admin = visit.admin().await.ok()?;
+    let totals = async {
+        let admin = request.admin().await.ok()?;
         // The client keeps refreshing the metadata of topics requested by name, so request only a
         // few that way.
         let known = if names.len() <= ROWS {
@@ -173,7 +173,7 @@ async fn with_stats(visit: &PageRequest, topics: Vec<TopicListing>, limit: Durat
             .map(|topic| (topic.name.clone(), TopicSize::of(topic, &contents)));
         Some(totals.collect())
     };
-    let totals = timeout(limit + limit / 2, request).await;
+    let totals = timeout(limit + limit / 2, totals).await;
     let mut totals: HashMap<String, TopicSize> = totals.ok().flatten().unwrap_or_default();
     let rows = topics.into_iter().map(|topic| Row {
         totals: totals.remove(&topic.name).unwrap_or_default(),
@@ -184,13 +184,13 @@ async fn with_stats(visit: &PageRequest, topics: Vec<TopicListing>, limit: Durat
 }
 
 /// Needs the DescribeConfigs permission on each topic.
-async fn mark_compacted(visit: &PageRequest, rows: &mut [Row]) {
-    let Ok(admin) = visit.admin().await else {
+async fn mark_compacted(request: &PageRequest, rows: &mut [Row]) {
+    let Ok(admin) = request.admin().await else {
         return;
     };
     let admin = &admin;
     let may_describe = |row: &&mut Row| {
-        visit.may(
+        request.may(
             Operation::DescribeConfigs,
             (ResourceType::Topic, &row.topic.name),
         )

@@ -60,12 +60,12 @@ struct Page {
     may_change: bool,
 }
 
-async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
-    if let Some(denied) = denied_page(&visit) {
+async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
+    if let Some(denied) = denied_page(&request) {
         return denied;
     }
     let filter = query.filter();
-    let found = find_acls(&*visit.admin().await?, &filter).await?;
+    let found = find_acls(&*request.admin().await?, &filter).await?;
     let authorization_enabled = found.is_some();
     let mut acls = found.unwrap_or_default();
     acls.sort_by(|a, b| (&a.principal, a).cmp(&(&b.principal, b)));
@@ -74,14 +74,14 @@ async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Resp
     let pagination = Pagination::new(acls.len(), query.page, base);
     let rows = pagination.select(&acls).into_iter();
     let page = Page {
-        frame: visit.frame(Section::Access, "ACLs"),
+        frame: request.frame(Section::Access, "ACLs"),
         tab: Tab::Acls,
         is_filtered: filter != AclBindingFilter::default(),
         query,
         rows: rows.map(AclRow::of).collect(),
         authorization_enabled,
         pagination,
-        may_change: may_change(&visit),
+        may_change: may_change(&request),
     };
-    render(&visit, &page)
+    render(&request, &page)
 }

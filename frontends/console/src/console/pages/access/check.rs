@@ -52,23 +52,26 @@ struct Page {
     decision: Option<Result<Decision, String>>,
 }
 
-async fn show(visit: PageRequest, Query(form): Query<TestForm>) -> Result<Response> {
-    if let Some(denied) = denied_page(&visit) {
+async fn show(request: PageRequest, Query(form): Query<TestForm>) -> Result<Response> {
+    if let Some(denied) = denied_page(&request) {
         return denied;
     }
-    let evaluator = AclEvaluator::load(&*visit.admin().await?).await?;
-    let may_change = may_change(&visit);
+    let evaluator = AclEvaluator::load(&*request.admin().await?).await?;
+    let may_change = may_change(&request);
     let decision = (!form.user.is_empty()).then(|| decision(&evaluator, &form, may_change));
     let page = Page {
-        frame: visit.frame(Section::Access, "Access"),
+        frame: request.frame(Section::Access, "Access"),
         tab: Tab::Overview,
-        needs_login: visit.console.broker.needs_login(visit.user.address.ip()),
+        needs_login: request
+            .console
+            .broker
+            .needs_login(request.user.address.ip()),
         authorization_enabled: evaluator.is_enabled(),
         choices: choices(),
         form,
         decision,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// # Errors
@@ -91,14 +94,14 @@ fn decision(
     let host = host.transpose();
     let host = host.map_err(|_| format!("Host: {:?} is not an IP address.", form.host))?;
     let user_name = format::user(form.user.trim());
-    let request = AccessRequest {
+    let access = AccessRequest {
         principal: &format!("User:{user_name}"),
         host,
         operation,
         kind,
         name,
     };
-    let verdict = evaluator.decide(&request);
+    let verdict = evaluator.decide(&access);
     let is_allowed = evaluator.allows(&verdict);
     let names = NamePattern::Literal(name.to_owned());
     let mut acl = AclBinding::allow(user_name, operation, kind, names);
@@ -119,7 +122,7 @@ fn decision(
     Ok(Decision {
         is_allowed,
         sentence: plain_sentence(&effective),
-        reason: evaluator.reason(&verdict, &request),
+        reason: evaluator.reason(&verdict, &access),
         caveat: evaluator.caveat(),
         remedy: remedy.filter(|_| !is_allowed),
     })

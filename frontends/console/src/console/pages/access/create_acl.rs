@@ -41,17 +41,17 @@ struct Page {
     preview: Option<Preview>,
 }
 
-async fn show_form(visit: PageRequest, Query(mut form): Query<AclForm>) -> Result<Response> {
-    if let Some(denied) = denied_page(&visit) {
+async fn show_form(request: PageRequest, Query(mut form): Query<AclForm>) -> Result<Response> {
+    if let Some(denied) = denied_page(&request) {
         return denied;
     }
-    let mut frame = visit.frame(Section::Access, "New ACL");
+    let mut frame = request.frame(Section::Access, "New ACL");
     let mut preview = None;
     // Without an operation, the form has not been submitted yet.
     if !form.permission.is_empty() {
         match form.to_acl() {
             Ok(acl) => {
-                preview = Some(build_preview(&visit, &acl).await?);
+                preview = Some(build_preview(&request, &acl).await?);
                 // Show the ACL in input syntax where possible.
                 form = input_form(&acl);
             }
@@ -70,7 +70,7 @@ async fn show_form(visit: PageRequest, Query(mut form): Query<AclForm>) -> Resul
         form,
         preview,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// The form as a user would fill it in, or the exact form if that would parse as a different ACL.
@@ -89,15 +89,15 @@ fn input_form(acl: &AclBinding) -> AclForm {
     }
 }
 
-async fn build_preview(visit: &PageRequest, acl: &AclBinding) -> Result<Preview> {
+async fn build_preview(request: &PageRequest, acl: &AclBinding) -> Result<Preview> {
     let mut preview = Preview {
         sentence: plain_sentence(acl),
         topics: None,
         examples: Vec::new(),
-        warnings: warnings::for_addition(&*visit.admin().await?, std::slice::from_ref(acl)).await,
+        warnings: warnings::for_addition(&*request.admin().await?, std::slice::from_ref(acl)).await,
     };
     if acl.kind == ResourceType::Topic {
-        let topics = visit.console.broker.topics(&visit.user).into_iter();
+        let topics = request.console.broker.topics(&request.user).into_iter();
         let covered = topics.filter(|topic| acl.names.covers(&topic.name));
         let covered: Vec<_> = covered.map(|topic| topic.name).collect();
         preview.topics = Some(covered.len());
@@ -106,11 +106,11 @@ async fn build_preview(visit: &PageRequest, acl: &AclBinding) -> Result<Preview>
     Ok(preview)
 }
 
-async fn add(visit: PageRequest, Form(form): Form<AclForm>) -> Result<Response> {
+async fn add(request: PageRequest, Form(form): Form<AclForm>) -> Result<Response> {
     let acl = form.to_acl().map_err(PageError::Rejected)?;
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     admin.create_acls(std::slice::from_ref(&acl)).await?;
     let url = format!("/ui/access/rules?user={}", encoded(user(&acl.principal)));
     let text = format!("Added: {}.", plain_sentence(&acl));
-    Ok(visit.redirect_success(&url, text))
+    Ok(request.redirect_success(&url, text))
 }

@@ -28,30 +28,30 @@ struct Page {
     warning: Option<String>,
 }
 
-async fn confirm(visit: PageRequest, Query(form): Query<AclForm>) -> Result<Response> {
-    if let Some(denied) = denied_page(&visit) {
+async fn confirm(request: PageRequest, Query(form): Query<AclForm>) -> Result<Response> {
+    if let Some(denied) = denied_page(&request) {
         return denied;
     }
     let acl = form.to_acl().map_err(PageError::Rejected)?;
     let page = Page {
-        frame: visit.frame(Section::Access, "Delete ACL"),
+        frame: request.frame(Section::Access, "Delete ACL"),
         tab: Tab::Acls,
         form,
         sentence: plain_sentence(&acl),
         denies: acl.denies,
-        warning: warnings::for_removal(&*visit.admin().await?, &acl).await,
+        warning: warnings::for_removal(&*request.admin().await?, &acl).await,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
-async fn remove(visit: PageRequest, Form(form): Form<AclForm>) -> Result<Response> {
+async fn remove(request: PageRequest, Form(form): Form<AclForm>) -> Result<Response> {
     let acl = form.to_acl().map_err(PageError::Rejected)?;
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let removed = admin.delete_acls(&[AclBindingFilter::from(&acl)]).await?;
     let url = format!("/ui/access/rules?user={}", encoded(user(&acl.principal)));
     let sentence = plain_sentence(&acl);
     Ok(match removed.is_empty() {
-        true => visit.redirect_failure(&url, format!("This ACL no longer exists: {sentence}.")),
-        false => visit.redirect_success(&url, format!("Deleted: {sentence}.")),
+        true => request.redirect_failure(&url, format!("This ACL no longer exists: {sentence}.")),
+        false => request.redirect_success(&url, format!("Deleted: {sentence}.")),
     })
 }

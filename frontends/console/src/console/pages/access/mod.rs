@@ -60,22 +60,22 @@ struct DeniedPage {
 }
 
 /// The access-denied page, if the user may not describe the cluster.
-fn denied_page(visit: &PageRequest) -> Option<Result<Response>> {
-    if visit.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)) {
+fn denied_page(request: &PageRequest) -> Option<Result<Response>> {
+    if request.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)) {
         return None;
     }
-    let name = visit.user.name.clone();
+    let name = request.user.name.clone();
     let page = DeniedPage {
-        frame: visit.frame(Section::Access, "Access"),
+        frame: request.frame(Section::Access, "Access"),
         remedy: grant_command(&name, Operation::Describe, ResourceType::Cluster, CLUSTER),
         name,
     };
-    Some(render(visit, &page))
+    Some(render(request, &page))
 }
 
 /// Whether the user may change users and ACLs.
-fn may_change(visit: &PageRequest) -> bool {
-    visit.may(Operation::Alter, (ResourceType::Cluster, CLUSTER))
+fn may_change(request: &PageRequest) -> bool {
+    request.may(Operation::Alter, (ResourceType::Cluster, CLUSTER))
 }
 
 /// The ACLs that match a filter; `None` if authorization is disabled.

@@ -48,8 +48,8 @@ fn user_entity(name: QuotaName) -> QuotaEntity {
 }
 
 /// The user's quota and the default user quota. Empty if the current user may not describe quotas.
-pub async fn find_quotas(visit: &PageRequest, admin: &Admin, name: &str) -> Result<Vec<Quota>> {
-    if !visit.may(Operation::DescribeConfigs, (ResourceType::Cluster, CLUSTER)) {
+pub async fn find_quotas(request: &PageRequest, admin: &Admin, name: &str) -> Result<Vec<Quota>> {
+    if !request.may(Operation::DescribeConfigs, (ResourceType::Cluster, CLUSTER)) {
         return Ok(Vec::new());
     }
     let (own, defaults) = (
@@ -122,22 +122,22 @@ fn changes(
 }
 
 async fn set(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Form(form): Form<HashMap<String, String>>,
 ) -> Result<Response> {
     let url = format!("/ui/access/users/{}", encoded(&name));
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let entity = user_entity(QuotaName::Of(name.clone()));
     let mut before = admin.describe_quotas(&entity).await?;
     before.retain(|quota| quota.entity == entity);
     let changes = match changes(&form, &before) {
         Ok(changes) => changes,
-        Err(reason) => return Ok(visit.redirect_failure(&url, reason)),
+        Err(reason) => return Ok(request.redirect_failure(&url, reason)),
     };
     if !changes.is_empty() {
         admin.alter_quotas(&entity, &changes, false).await?;
     }
     let text = format!("The quotas of {name} apply from the next request.");
-    Ok(visit.redirect_success(&url, text))
+    Ok(request.redirect_success(&url, text))
 }

@@ -40,13 +40,13 @@ struct Page {
     is_current_user: bool,
 }
 
-async fn show(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
-    if let Some(denied) = denied_page(&visit) {
+async fn show(request: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    if let Some(denied) = denied_page(&request) {
         return denied;
     }
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let named = [name.clone()];
-    let (own, quotas) = (acl_filter(&name), find_quotas(&visit, &admin, &name));
+    let (own, quotas) = (acl_filter(&name), find_quotas(&request, &admin, &name));
     let results = tokio::join!(
         admin.describe_users(Some(&named)),
         find_acls(&admin, &own),
@@ -61,18 +61,18 @@ async fn show(visit: PageRequest, Path(name): Path<String>) -> Result<Response> 
     }
     let acls = acls.map(|acls| acls.iter().map(AclRow::of).collect());
     let page = Page {
-        frame: visit.frame(Section::Access, &name),
+        frame: request.frame(Section::Access, &name),
         tab: Tab::Users,
         mechanisms: user.map_or_else(Vec::new, |user| mechanisms(&user.credentials)),
         acls,
         limits: limits(&quotas, &name),
-        may_change: may_change(&visit),
-        may_limit: visit.may(Operation::AlterConfigs, (ResourceType::Cluster, CLUSTER)),
-        is_private: visit.is_private,
-        is_current_user: visit.user.name == name,
+        may_change: may_change(&request),
+        may_limit: request.may(Operation::AlterConfigs, (ResourceType::Cluster, CLUSTER)),
+        is_private: request.is_private,
+        is_current_user: request.user.name == name,
         name,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 fn acl_filter(name: &str) -> AclBindingFilter {
@@ -99,17 +99,17 @@ struct Password {
 }
 
 async fn change_password(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Form(new): Form<Password>,
 ) -> Result<Response> {
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let user = find(&admin, &name).await?;
     // Change it for all mechanisms, so that the old password stops working.
     let hashes: Vec<_> = user.credentials.iter().map(|own| own.hash).collect();
-    set_password(&visit, &admin, (&name, &new.password), &hashes).await?;
+    set_password(&request, &admin, (&name, &new.password), &hashes).await?;
     let text = format!("Changed the password of {name}. Existing connections stay open.");
-    Ok(visit.redirect_success(&user_url(&name), text))
+    Ok(request.redirect_success(&user_url(&name), text))
 }
 
 #[derive(Deserialize)]
@@ -119,11 +119,11 @@ struct DeleteForm {
 }
 
 async fn remove(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Form(form): Form<DeleteForm>,
 ) -> Result<Response> {
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let user = find(&admin, &name).await?;
     for credential in &user.credentials {
         admin.delete_password(&name, credential.hash).await?;
@@ -133,5 +133,5 @@ async fn remove(
         let removed = admin.delete_acls(&[acl_filter(&name)]).await?;
         text = format!("{text} {} deleted.", counted(removed.len() as i64, "ACL"));
     }
-    Ok(visit.redirect_success("/ui/access/users", text))
+    Ok(request.redirect_success("/ui/access/users", text))
 }

@@ -49,11 +49,11 @@ struct Page {
     is_private: bool,
 }
 
-async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
-    if let Some(denied) = denied_page(&visit) {
+async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
+    if let Some(denied) = denied_page(&request) {
         return denied;
     }
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let all_acls = AclBindingFilter::default();
     let results = tokio::try_join!(admin.describe_users(None), find_acls(&admin, &all_acls));
     let (mut users, acls) = results?;
@@ -74,16 +74,16 @@ async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Resp
         name: user.name,
     });
     let page = Page {
-        frame: visit.frame(Section::Access, "Users"),
+        frame: request.frame(Section::Access, "Users"),
         tab: Tab::Users,
         find: query.find,
         rows: rows.collect(),
         pagination,
         authorization_enabled: acls.is_some(),
-        may_change: may_change(&visit),
-        is_private: visit.is_private,
+        may_change: may_change(&request),
+        is_private: request.is_private,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// The names of a user's SCRAM mechanisms.
@@ -101,21 +101,21 @@ struct NewUserForm {
     password: String,
 }
 
-async fn add(visit: PageRequest, Form(new): Form<NewUserForm>) -> Result<Response> {
+async fn add(request: PageRequest, Form(new): Form<NewUserForm>) -> Result<Response> {
     let name = new.name.trim();
     if name.is_empty() {
-        return Ok(visit.redirect_failure("/ui/access/users", "Enter a user name."));
+        return Ok(request.redirect_failure("/ui/access/users", "Enter a user name."));
     }
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let existing = admin.describe_users(Some(&[name.to_owned()])).await?;
     if !existing.is_empty() {
         let text = format!("User {name} already exists.");
-        return Ok(visit.redirect_failure("/ui/access/users", text));
+        return Ok(request.redirect_failure("/ui/access/users", text));
     }
     let hashes = [ScramHash::Sha256, ScramHash::Sha512];
-    set_password(&visit, &admin, (name, &new.password), &hashes).await?;
+    set_password(&request, &admin, (name, &new.password), &hashes).await?;
     let url = format!("/ui/access/users/{}", encoded(name));
-    Ok(visit.redirect_success(&url, format!("Added user {name}.")))
+    Ok(request.redirect_success(&url, format!("Added user {name}.")))
 }
 
 /// Sets a user's password for these mechanisms.
@@ -123,12 +123,12 @@ async fn add(visit: PageRequest, Form(new): Form<NewUserForm>) -> Result<Respons
 /// # Errors
 /// Fails if the password is empty or the connection is not private.
 pub async fn set_password(
-    visit: &PageRequest,
+    request: &PageRequest,
     admin: &Admin,
     (name, password): (&str, &str),
     hashes: &[ScramHash],
 ) -> Result<()> {
-    if !visit.is_private {
+    if !request.is_private {
         return Err(PageError::Rejected(NOT_PRIVATE.to_owned()));
     }
     if password.is_empty() {

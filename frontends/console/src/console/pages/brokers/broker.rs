@@ -26,8 +26,8 @@ struct Page {
     may_change: bool,
 }
 
-async fn show(visit: PageRequest, Path(id): Path<i32>) -> Result<Response> {
-    let header = BrokerHeader::of(&visit, id, Tab::Metrics).await?;
+async fn show(request: PageRequest, Path(id): Path<i32>) -> Result<Response> {
+    let header = BrokerHeader::of(&request, id, Tab::Metrics).await?;
     let report = header.broker.report.as_ref();
     let charts = report.map(|report| {
         let mut charts = charts::main(&[report]);
@@ -35,10 +35,10 @@ async fn show(visit: PageRequest, Path(id): Path<i32>) -> Result<Response> {
         charts
     });
     let page = Page {
-        frame: visit.frame(Section::Brokers, format!("Broker {id}")),
+        frame: request.frame(Section::Brokers, format!("Broker {id}")),
         charts: charts.unwrap_or_default(),
-        may_change: may(&visit, Operation::AlterConfigs),
+        may_change: may(&request, Operation::AlterConfigs),
         header,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }

@@ -21,10 +21,10 @@ struct Page {
     cluster: Cluster,
 }
 
-async fn show(visit: PageRequest) -> Result<Response> {
+async fn show(request: PageRequest) -> Result<Response> {
     let page = Page {
-        cluster: cluster(&visit).await?,
-        frame: visit.frame(Section::Brokers, "Brokers"),
+        cluster: cluster(&request).await?,
+        frame: request.frame(Section::Brokers, "Brokers"),
     };
-    render(&visit, &page)
+    render(&request, &page)
 }

@@ -29,7 +29,7 @@ struct MaintenanceForm {
 }
 
 async fn switch(
-    visit: PageRequest,
+    request: PageRequest,
     Path(id): Path<i32>,
     Form(MaintenanceForm { to }): Form<MaintenanceForm>,
 ) -> Result<Response> {
@@ -44,12 +44,12 @@ async fn switch(
             "has left maintenance; leadership will return automatically.",
         ),
     };
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let resource = ConfigResource::Broker(id);
     let changed = admin.alter_configs(&resource, &[change], false).await;
     let url = format!("/ui/brokers/{id}");
     Ok(match changed {
-        Ok(()) => visit.redirect_success(&url, format!("Broker {id} {outcome}")),
-        Err(error) => visit.redirect_failure(&url, error.to_string()),
+        Ok(()) => request.redirect_success(&url, format!("Broker {id} {outcome}")),
+        Err(error) => request.redirect_failure(&url, error.to_string()),
     })
 }

@@ -49,8 +49,8 @@ struct BrokerHeader {
 }
 
 impl BrokerHeader {
-    async fn of(visit: &PageRequest, id: i32, tab: Tab) -> Result<BrokerHeader> {
-        let cluster = cluster(visit).await?;
+    async fn of(request: &PageRequest, id: i32, tab: Tab) -> Result<BrokerHeader> {
+        let cluster = cluster(request).await?;
         let is_controller = cluster.controller == Some(id);
         let mut brokers = cluster.brokers.into_iter();
         let broker = brokers.find(|broker| broker.id == id);
@@ -68,14 +68,14 @@ impl BrokerHeader {
 
 /// # Errors
 /// Fails if the user may not describe the cluster.
-async fn cluster(visit: &PageRequest) -> Result<Cluster> {
-    let found = visit.console.broker.cluster(&visit.user).await;
+async fn cluster(request: &PageRequest) -> Result<Cluster> {
+    let found = request.console.broker.cluster(&request.user).await;
     let reason = "Viewing brokers requires the Describe permission on the cluster.";
     found.ok_or_else(|| PageError::Rejected(reason.to_owned()))
 }
 
-fn may(visit: &PageRequest, operation: Operation) -> bool {
-    visit.may(operation, (ResourceType::Cluster, crate::CLUSTER))
+fn may(request: &PageRequest, operation: Operation) -> bool {
+    request.may(operation, (ResourceType::Cluster, crate::CLUSTER))
 }
 
 /// A broker's states, each as a CSS class and a label.

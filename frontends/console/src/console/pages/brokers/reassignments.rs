@@ -73,8 +73,8 @@ impl Copied {
     }
 }
 
-async fn show(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
-    let admin = visit.admin().await?;
+async fn show(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
+    let admin = request.admin().await?;
     let moving = admin.list_reassignments(None).await?;
     let pagination = Pagination::new(moving.len(), query.page, "/ui/brokers/moves?".to_owned());
     let shown = pagination.select(moving);
@@ -82,10 +82,10 @@ async fn show(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Resp
     let replicas = match partitions.is_empty() {
         true => Vec::new(),
         false => {
-            visit
+            request
                 .console
                 .broker
-                .replicas(&visit.user, &partitions)
+                .replicas(&request.user, &partitions)
                 .await
         }
     };
@@ -96,12 +96,12 @@ async fn show(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Resp
         partition: moving.partition,
     });
     let page = Page {
-        frame: visit.frame(Section::Brokers, "Partition reassignments"),
+        frame: request.frame(Section::Brokers, "Partition reassignments"),
         rows: rows.collect(),
         pagination,
-        may_cancel: may(&visit, Operation::Alter),
+        may_cancel: may(&request, Operation::Alter),
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 fn brokers(ids: &[i32]) -> String {
@@ -115,9 +115,9 @@ struct CancelForm {
     partition: i32,
 }
 
-async fn cancel(visit: PageRequest, Form(form): Form<CancelForm>) -> Result<Response> {
+async fn cancel(request: PageRequest, Form(form): Form<CancelForm>) -> Result<Response> {
     let topic_partition = TopicPartition::new(form.topic, form.partition);
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let targets = BTreeMap::from([(topic_partition.clone(), None)]);
     let mut cancelled = admin.alter_reassignments(&targets).await?;
     let outcome = cancelled.remove(&topic_partition);
@@ -125,11 +125,11 @@ async fn cancel(visit: PageRequest, Form(form): Form<CancelForm>) -> Result<Resp
         outcome.ok_or_else(|| PageError::NotFound(format!("partition {topic_partition}")))?;
     let url = "/ui/brokers/moves";
     Ok(match outcome {
-        Ok(()) => visit.redirect_success(
+        Ok(()) => request.redirect_success(
             url,
             format!("Cancelled the reassignment of {topic_partition}."),
         ),
-        Err(error) => visit.redirect_failure(url, error.to_string()),
+        Err(error) => request.redirect_failure(url, error.to_string()),
     })
 }
 

@@ -38,27 +38,27 @@ struct ValueQuery {
 }
 
 async fn show_form(
-    visit: PageRequest,
+    request: PageRequest,
     Path((id, name)): Path<(i32, String)>,
     Query(typed): Query<ValueQuery>,
 ) -> Result<Response> {
-    if !may(&visit, Operation::AlterConfigs) {
+    if !may(&request, Operation::AlterConfigs) {
         let reason = "You are not authorized to change broker settings.";
         return Err(PageError::Rejected(reason.to_owned()));
     }
-    let header = BrokerHeader::of(&visit, id, Tab::Settings).await?;
-    let settings = find(&visit, &header).await?.into_iter();
+    let header = BrokerHeader::of(&request, id, Tab::Settings).await?;
+    let settings = find(&request, &header).await?.into_iter();
     let mut settings = settings.filter(|s| s.entry.name == name && !s.entry.read_only);
     let setting = settings.next();
     let setting = setting.ok_or_else(|| PageError::NotFound(format!("dynamic setting {name}")))?;
     let present = || setting.entry.value.clone().unwrap_or_default();
     let page = Page {
-        frame: visit.frame(Section::Brokers, format!("{name} of broker {id}")),
+        frame: request.frame(Section::Brokers, format!("{name} of broker {id}")),
         value: typed.value.unwrap_or_else(present),
         header,
         setting,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 #[derive(Deserialize)]
@@ -74,7 +74,7 @@ struct SettingForm {
 }
 
 async fn change(
-    visit: PageRequest,
+    request: PageRequest,
     Path((id, name)): Path<(i32, String)>,
     Form(form): Form<SettingForm>,
 ) -> Result<Response> {
@@ -86,16 +86,16 @@ async fn change(
     );
     let change = match read_change(&name, &form.value, &form.reset) {
         Ok(change) => change,
-        Err(error) => return Ok(visit.redirect_failure(&retry_url, error)),
+        Err(error) => return Ok(request.redirect_failure(&retry_url, error)),
     };
     let (resource, scope) = match form.all.as_str() {
         "yes" => (ConfigResource::AllBrokers, "all brokers".to_owned()),
         _ => (ConfigResource::Broker(id), format!("broker {id}")),
     };
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let changed = admin.alter_configs(&resource, std::slice::from_ref(&change), false);
     if let Err(error) = changed.await {
-        return Ok(visit.redirect_failure(&retry_url, error.to_string()));
+        return Ok(request.redirect_failure(&retry_url, error.to_string()));
     }
     let message = match change {
         ConfigChange::Set(_, value) if value.is_empty() => {
@@ -106,5 +106,5 @@ async fn change(
             format!("The override of {name} for {scope} was removed.")
         }
     };
-    Ok(visit.redirect_success(&settings, message))
+    Ok(request.redirect_success(&settings, message))
 }

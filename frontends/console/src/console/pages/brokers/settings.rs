@@ -35,12 +35,12 @@ struct Page {
 }
 
 async fn show(
-    visit: PageRequest,
+    request: PageRequest,
     Path(id): Path<i32>,
     Query(query): Query<ListQuery>,
 ) -> Result<Response> {
-    let header = BrokerHeader::of(&visit, id, Tab::Settings).await?;
-    let mut rows = find(&visit, &header).await?;
+    let header = BrokerHeader::of(&request, id, Tab::Settings).await?;
+    let mut rows = find(&request, &header).await?;
     let search = query.find.trim();
     // A search covers all settings, including defaults.
     let has_all = query.show == "all" || !search.is_empty();
@@ -49,30 +49,30 @@ async fn show(
         (has_all || is_set) && row.entry.name.contains(search)
     });
     let page = Page {
-        frame: visit.frame(Section::Brokers, format!("Settings of broker {id}")),
+        frame: request.frame(Section::Brokers, format!("Settings of broker {id}")),
         table: SettingsTable {
             rows,
             resource_url: header.url(),
             own_source: ConfigSource::DynamicBroker,
-            may_change: may(&visit, Operation::AlterConfigs),
+            may_change: may(&request, Operation::AlterConfigs),
         },
         header,
         query,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// All settings of a broker, ordered by name.
-pub async fn find(visit: &PageRequest, header: &BrokerHeader) -> Result<Vec<ConfigDescription>> {
+pub async fn find(request: &PageRequest, header: &BrokerHeader) -> Result<Vec<ConfigDescription>> {
     let id = header.broker.id;
     if header.broker.error.is_some() {
         let reason = format!("Broker {id} is unreachable, so its settings cannot be read.");
         return Err(PageError::Rejected(reason));
     }
-    if !may(visit, Operation::DescribeConfigs) {
+    if !may(request, Operation::DescribeConfigs) {
         let reason = "You are not authorized to view broker settings.";
         return Err(PageError::Rejected(reason.to_owned()));
     }
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     Ok(admin.explain_configs(&ConfigResource::Broker(id)).await?)
 }

@@ -28,25 +28,25 @@ struct ConfirmForm {
     name: String,
 }
 
-async fn confirm(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
-    let group = TargetGroup::find(&visit, &name).await?;
+async fn confirm(request: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    let group = TargetGroup::find(&request, &name).await?;
     let title = format!("Delete {name}");
-    let frame = visit.frame(group.section(), title);
-    render(&visit, &Page { frame, group })
+    let frame = request.frame(group.section(), title);
+    render(&request, &Page { frame, group })
 }
 
 async fn delete(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Form(form): Form<ConfirmForm>,
 ) -> Result<Response> {
-    let group = TargetGroup::find(&visit, &name).await?;
+    let group = TargetGroup::find(&request, &name).await?;
     if form.name != name {
         let text = format!("Nothing was deleted: the name did not match {name}.");
-        return Ok(visit.redirect_failure(&group.url(), text));
+        return Ok(request.redirect_failure(&group.url(), text));
     }
-    let deleted = visit.admin().await?.delete_group(&name).await;
+    let deleted = request.admin().await?.delete_group(&name).await;
     let list = format!("/ui/{}s", group.word());
     let text = format!("Deleted {} {name}.", group.word());
-    Ok(group.respond(&visit, deleted, (&list, text)))
+    Ok(group.respond(&request, deleted, (&list, text)))
 }

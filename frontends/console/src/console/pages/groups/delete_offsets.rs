@@ -26,19 +26,19 @@ struct Page {
     group: TargetGroup,
 }
 
-async fn show_form(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
-    let group = TargetGroup::find(&visit, &name).await?;
+async fn show_form(request: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    let group = TargetGroup::find(&request, &name).await?;
     let title = format!("Delete offsets of {name}");
-    let frame = visit.frame(group.section(), title);
-    render(&visit, &Page { frame, group })
+    let frame = request.frame(group.section(), title);
+    render(&request, &Page { frame, group })
 }
 
 async fn delete_offsets(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Form(form): Form<Vec<(String, String)>>,
 ) -> Result<Response> {
-    let group = TargetGroup::find(&visit, &name).await?;
+    let group = TargetGroup::find(&request, &name).await?;
     let topics = form.into_iter().filter(|(field, _)| field == "topic");
     let topics: BTreeSet<String> = topics.map(|(_, topic)| topic).collect();
     let selected = group
@@ -48,9 +48,9 @@ async fn delete_offsets(
     let selected: Vec<TopicPartition> = selected.cloned().collect();
     if selected.is_empty() {
         let url = format!("/ui/groups/{}/forget", encoded(&name));
-        return Ok(visit.redirect_failure(&url, "Nothing was changed: select a topic."));
+        return Ok(request.redirect_failure(&url, "Nothing was changed: select a topic."));
     }
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let deleted = match group.is_queue() {
         true => {
             let topics: Vec<String> = topics.into_iter().collect();
@@ -60,5 +60,5 @@ async fn delete_offsets(
     };
     let partitions = counted(selected.len(), "partition");
     let text = format!("Deleted the offsets of {name} in {partitions}.");
-    Ok(group.respond(&visit, deleted, (&group.url(), text)))
+    Ok(group.respond(&request, deleted, (&group.url(), text)))
 }

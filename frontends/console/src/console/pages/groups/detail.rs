@@ -74,11 +74,11 @@ impl Page {
 }
 
 async fn show(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(query): Query<PageQuery>,
 ) -> Result<Response> {
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let state = GroupStatus::find(&admin, &name).await?;
     if !state.exists() {
         return Err(missing(&name));
@@ -95,11 +95,11 @@ async fn show(
     let base = format!("/ui/groups/{}?", encoded(&name));
     let pagination = Pagination::new(all.len(), query.page, base);
     let shown = pagination.select(all);
-    let lag_history = visit.console.broker.group_lag(&visit.user, &name);
+    let lag_history = request.console.broker.group_lag(&request.user, &name);
     let (rows, lag_history) = join(rows(&admin, &state.description, shown), lag_history).await;
     let page = Page {
-        frame: visit.frame(Section::Groups, &name),
-        may: GroupPermissions::of(&visit, &name),
+        frame: request.frame(Section::Groups, &name),
+        may: GroupPermissions::of(&request, &name),
         rows,
         lag_history: lag_history.map(|lag| Chart::new("Lag", Unit::Count, &lag)),
         group: state.description,
@@ -107,7 +107,7 @@ async fn show(
         unassigned,
         pagination,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 async fn rows(admin: &Admin, group: &GroupDescription, shown: Vec<Progress>) -> Vec<Row> {

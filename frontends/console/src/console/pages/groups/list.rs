@@ -79,15 +79,15 @@ impl Page {
     }
 }
 
-async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
-    let admin = visit.admin().await?;
+async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
+    let admin = request.admin().await?;
     let (list, groups) = GroupList::load(&admin, Kind::Groups, query).await?;
     let page = Page {
-        frame: visit.frame(Section::Groups, "Groups"),
+        frame: request.frame(Section::Groups, "Groups"),
         list,
         rows: with_stats(&admin, groups).await,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// Adds statistics to the rows. Groups are listed even if their statistics time out.

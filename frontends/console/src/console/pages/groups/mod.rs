@@ -41,9 +41,9 @@ pub struct TargetGroup {
 impl TargetGroup {
     /// # Errors
     /// Fails if the group does not exist or the user may not describe it.
-    pub async fn find(visit: &PageRequest, name: &str) -> Result<TargetGroup> {
-        let admin = visit.admin().await?;
-        let description = describe(visit, name).await?;
+    pub async fn find(request: &PageRequest, name: &str) -> Result<TargetGroup> {
+        let admin = request.admin().await?;
+        let description = describe(request, name).await?;
         let offsets = progress(&admin, name, &description.kind).await?;
         if description.state == DEAD && offsets.is_empty() {
             return Err(missing(name));
@@ -107,13 +107,15 @@ impl TargetGroup {
     /// back to the group with the error.
     pub fn respond(
         &self,
-        visit: &PageRequest,
+        request: &PageRequest,
         result: tidelog_client::Result<()>,
         (location, text): (&str, String),
     ) -> Response {
         match result {
-            Ok(()) => visit.redirect_success(location, text),
-            Err(error) => visit.redirect_failure(&self.url(), failure_message(&error, self.word())),
+            Ok(()) => request.redirect_success(location, text),
+            Err(error) => {
+                request.redirect_failure(&self.url(), failure_message(&error, self.word()))
+            }
         }
     }
 }
@@ -129,8 +131,8 @@ pub struct GroupPermissions {
 }
 
 impl GroupPermissions {
-    pub fn of(visit: &PageRequest, group: &str) -> GroupPermissions {
-        let may = |operation| visit.may(operation, (ResourceType::Group, group));
+    pub fn of(request: &PageRequest, group: &str) -> GroupPermissions {
+        let may = |operation| request.may(operation, (ResourceType::Group, group));
         GroupPermissions {
             read: may(Operation::Read),
             delete: may(Operation::Delete),
@@ -141,8 +143,8 @@ impl GroupPermissions {
 
 /// # Errors
 /// Fails if the user may not describe the group.
-pub async fn describe(visit: &PageRequest, name: &str) -> Result<GroupDescription> {
-    let described = visit.admin().await?.describe_group(name).await;
+pub async fn describe(request: &PageRequest, name: &str) -> Result<GroupDescription> {
+    let described = request.admin().await?.describe_group(name).await;
     described.map_err(|error| match error.code() {
         Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => missing(name),
         _ => error.into(),

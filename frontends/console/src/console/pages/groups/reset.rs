@@ -138,14 +138,14 @@ struct Page {
 }
 
 async fn show_form(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(submitted): Query<Vec<(String, String)>>,
 ) -> Result<Response> {
-    let group = TargetGroup::find(&visit, &name).await?;
-    let mut frame = visit.frame(group.section(), format!("Reset {name}"));
+    let group = TargetGroup::find(&request, &name).await?;
+    let mut frame = request.frame(group.section(), format!("Reset {name}"));
     let form = ResetForm::read(&submitted);
-    let planned = plan(&visit, &group, &form).await;
+    let planned = plan(&request, &group, &form).await;
     let change = planned.unwrap_or_else(|reason| {
         frame.notice = Some(Notice {
             is_success: false,
@@ -159,7 +159,7 @@ async fn show_form(
         form,
         change,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// Plans the reset; `None` until a target has been selected.
@@ -167,14 +167,17 @@ async fn show_form(
 /// # Errors
 /// Returns a message for the user.
 async fn plan(
-    visit: &PageRequest,
+    request: &PageRequest,
     group: &TargetGroup,
     form: &ResetForm,
 ) -> Result<Option<Change>, String> {
     let Some(to) = form.to()? else {
         return Ok(None);
     };
-    let admin = visit.admin().await.map_err(|_| "No broker is reachable.")?;
+    let admin = request
+        .admin()
+        .await
+        .map_err(|_| "No broker is reachable.")?;
     let goal = match to {
         FormTarget::At(position) => ResetTarget::At(position),
         FormTarget::Group(other) => ResetTarget::SameAs(other_group(&admin, &other).await?),
@@ -252,19 +255,19 @@ struct PlanForm {
 }
 
 async fn change(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Form(submitted): Form<PlanForm>,
 ) -> Result<Response> {
     let offsets = read(&submitted.plan).filter(|offsets| !offsets.is_empty());
     let offsets =
         offsets.ok_or_else(|| PageError::Rejected("No offsets were submitted.".to_owned()))?;
-    let group = TargetGroup::find(&visit, &name).await?;
-    let admin = visit.admin().await?;
+    let group = TargetGroup::find(&request, &name).await?;
+    let admin = request.admin().await?;
     let done = reset::execute(&admin, &name, &group.description.kind, &offsets).await;
     let partitions = counted(offsets.len(), "partition");
     let text = format!("Reset the offsets of {name} in {partitions}.");
-    Ok(group.respond(&visit, done, (&group.url(), text)))
+    Ok(group.respond(&request, done, (&group.url(), text)))
 }
 
 #[cfg(test)]

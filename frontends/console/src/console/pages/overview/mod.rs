@@ -52,22 +52,22 @@ struct ClusterOverview {
     backlogs: Backlogs,
 }
 
-async fn show(visit: PageRequest) -> Result<Response> {
-    let broker = &visit.console.broker;
-    let topics = broker.topics(&visit.user);
+async fn show(request: PageRequest) -> Result<Response> {
+    let broker = &request.console.broker;
+    let topics = broker.topics(&request.user);
     let has_topics = topics.iter().any(|topic| !topic.is_internal);
     let address = broker.address();
-    let (cluster, backlogs) = tokio::join!(broker.cluster(&visit.user), Backlogs::find(&visit));
+    let (cluster, backlogs) = tokio::join!(broker.cluster(&request.user), Backlogs::find(&request));
     let page = Page {
-        frame: visit.frame(Section::Overview, "Overview"),
+        frame: request.frame(Section::Overview, "Overview"),
         overview: cluster.map(|cluster| ClusterOverview::of(cluster, backlogs)),
         getting_started: (!has_topics).then(|| match &*address {
             DEFAULT_ADDRESS => String::new(),
             address => format!(" --bootstrap {address}"),
         }),
-        needs_login: broker.needs_login(visit.user.address.ip()),
+        needs_login: broker.needs_login(request.user.address.ip()),
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 impl ClusterOverview {

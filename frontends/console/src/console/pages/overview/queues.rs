@@ -23,13 +23,13 @@ pub struct Backlogs {
 }
 
 impl Backlogs {
-    pub async fn find(visit: &PageRequest) -> Backlogs {
-        let found = timeout(TIME_LIMIT, Backlogs::request(visit)).await;
+    pub async fn find(request: &PageRequest) -> Backlogs {
+        let found = timeout(TIME_LIMIT, Backlogs::request(request)).await;
         found.ok().flatten().unwrap_or_default()
     }
 
-    async fn request(visit: &PageRequest) -> Option<Backlogs> {
-        let admin = visit.admin().await.ok()?;
+    async fn request(request: &PageRequest) -> Option<Backlogs> {
+        let admin = request.admin().await.ok()?;
         let (groups, gap) = listing::groups(&admin).await.ok()?;
         let queues = groups.into_iter().filter(|group| group.kind == SHARE);
         let mut names: Vec<String> = queues.map(|group| group.group_id).collect();

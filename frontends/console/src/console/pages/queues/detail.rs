@@ -95,16 +95,16 @@ struct Page {
 }
 
 async fn show(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(query): Query<PageQuery>,
 ) -> Result<Response> {
-    let queue = QueueHeader::of(&visit, &name, Tab::Overview).await?;
-    let admin = visit.admin().await?;
+    let queue = QueueHeader::of(&request, &name, Tab::Overview).await?;
+    let admin = request.admin().await?;
     let (state, dead_letters, depth) = tokio::join!(
         QueueDescription::of(&admin, queue.description.clone()),
-        pending(&visit, &name, Instant::now() + COUNT_TIMEOUT),
-        visit.console.broker.group_lag(&visit.user, &name),
+        pending(&request, &name, Instant::now() + COUNT_TIMEOUT),
+        request.console.broker.group_lag(&request.user, &name),
     );
     let state = state?;
     let (counts, outcomes) = (Counts::of(&state), outcomes(&state));
@@ -113,7 +113,7 @@ async fn show(
     let pagination = Pagination::new(state.partitions.len(), query.page, base);
     let shown = pagination.select(state.partitions).into_iter();
     let page = Page {
-        frame: visit.frame(Section::Queues, &name),
+        frame: request.frame(Section::Queues, &name),
         queue,
         counts,
         dead_letters,
@@ -128,7 +128,7 @@ async fn show(
             .collect(),
         pagination,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 fn outcomes(state: &QueueDescription) -> Vec<Stat> {

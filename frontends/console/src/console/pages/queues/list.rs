@@ -55,12 +55,12 @@ impl Page {
     }
 }
 
-async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
-    let admin = visit.admin().await?;
+async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
+    let admin = request.admin().await?;
     let (list, groups) = GroupList::load(&admin, Kind::Queues, query).await?;
     let names: Vec<String> = groups.into_iter().map(|group| group.group_id).collect();
     let deadline = Instant::now() + STATS_TIMEOUT;
-    let counts = names.iter().map(|name| pending(&visit, name, deadline));
+    let counts = names.iter().map(|name| pending(&request, name, deadline));
     let counts = stream::iter(counts.collect::<Vec<_>>()).buffered(CONCURRENT_COUNTS);
     let (state, counts) = tokio::join!(
         timeout_at(deadline, load_queues(&admin, &names)),
@@ -78,9 +78,9 @@ async fn list(visit: PageRequest, Query(query): Query<ListQuery>) -> Result<Resp
             name,
         });
     let page = Page {
-        frame: visit.frame(Section::Queues, "Queues"),
+        frame: request.frame(Section::Queues, "Queues"),
         list,
         rows: rows.collect(),
     };
-    render(&visit, &page)
+    render(&request, &page)
 }

@@ -64,15 +64,15 @@ pub struct QueueHeader {
 impl QueueHeader {
     /// # Errors
     /// Fails if the queue does not exist or the user may not describe it.
-    pub async fn of(visit: &PageRequest, name: &str, tab: Tab) -> Result<QueueHeader> {
-        let description = describe(visit, name).await?;
+    pub async fn of(request: &PageRequest, name: &str, tab: Tab) -> Result<QueueHeader> {
+        let description = describe(request, name).await?;
         if description.state == DEAD || description.kind != SHARE {
             return Err(PageError::NotFound(format!("queue {name}")));
         }
         Ok(QueueHeader {
             description,
             tab,
-            may: GroupPermissions::of(visit, name),
+            may: GroupPermissions::of(request, name),
         })
     }
 
@@ -116,7 +116,7 @@ fn peek_command(name: &str) -> String {
 }
 
 /// The client configuration with which pages read and write queue records.
-fn client_configs(visit: &PageRequest) -> ClientSettings {
+fn client_configs(request: &PageRequest) -> ClientSettings {
     let mut reading = ConsumerConfig::default()
         .with_bytes_max(BYTES_MAX)
         .with_prefetch_bytes_max(PREFETCH_BYTES_MAX)
@@ -125,7 +125,7 @@ fn client_configs(visit: &PageRequest) -> ClientSettings {
     let mut writing = ProducerConfig::default().with_batch_bytes(BYTES_MAX / 2);
     writing.request_bytes_max = BYTES_MAX;
     ClientSettings {
-        client: visit.client(),
+        client: request.client(),
         consumer_config: reading,
         producer_config: writing,
     }

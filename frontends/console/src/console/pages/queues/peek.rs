@@ -54,11 +54,11 @@ struct Page {
     unreachable: usize,
 }
 
-async fn show(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
-    let queue = QueueHeader::of(&visit, &name, Tab::Next).await?;
-    let admin = visit.admin().await?;
+async fn show(request: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    let queue = QueueHeader::of(&request, &name, Tab::Next).await?;
+    let admin = request.admin().await?;
     let state = QueueDescription::of(&admin, queue.description.clone()).await?;
-    let mut reader = Reader::new(&client_configs(&visit)).await?;
+    let mut reader = Reader::new(&client_configs(&request)).await?;
     let mut rows: Vec<Row> = Vec::new();
     let keep = |records: Vec<ConsumerRecord>| {
         rows.extend(records.into_iter().map(Row::from));
@@ -67,11 +67,11 @@ async fn show(visit: PageRequest, Path(name): Path<String>) -> Result<Response> 
     peek::for_each_partition(&admin, &mut reader, &state, ROWS, keep).await?;
     let mut started = state.partitions.values().filter(|one| one.start.is_some());
     let page = Page {
-        frame: visit.frame(Section::Queues, &name),
+        frame: request.frame(Section::Queues, &name),
         queue,
         is_exact: started.all(|one| one.queue.is_some()),
         unreachable: state.partition_errors.len(),
         rows,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }

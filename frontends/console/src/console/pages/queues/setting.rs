@@ -38,22 +38,22 @@ struct SettingForm {
 }
 
 async fn show_form(
-    visit: PageRequest,
+    request: PageRequest,
     Path((name, setting)): Path<(String, String)>,
 ) -> Result<Response> {
-    let queue = QueueHeader::of(&visit, &name, Tab::Settings).await?;
-    let mut settings = find(&visit, &name).await?.into_iter();
+    let queue = QueueHeader::of(&request, &name, Tab::Settings).await?;
+    let mut settings = find(&request, &name).await?.into_iter();
     let found = settings.find(|one| one.entry.name == setting);
     let page = Page {
-        frame: visit.frame(Section::Queues, format!("{setting} of {name}")),
+        frame: request.frame(Section::Queues, format!("{setting} of {name}")),
         queue,
         setting: found.ok_or_else(|| PageError::NotFound(format!("setting {setting}")))?,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 async fn change(
-    visit: PageRequest,
+    request: PageRequest,
     Path((name, setting)): Path<(String, String)>,
     Form(form): Form<SettingForm>,
 ) -> Result<Response> {
@@ -61,17 +61,17 @@ async fn change(
     let url = format!("{settings}/{}", encoded(&setting));
     let change = match read_change(&setting, &form.value, &form.reset) {
         Ok(change) => change,
-        Err(reason) => return Ok(visit.redirect_failure(&url, reason)),
+        Err(reason) => return Ok(request.redirect_failure(&url, reason)),
     };
     let text = match &change {
         ConfigChange::Set(_, value) => format!("{setting} is {}.", display_value(&setting, value)),
         _ => format!("{setting} is reset to its default."),
     };
     let resource = ConfigResource::Group(name);
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let changed = admin.alter_configs(&resource, &[change], false).await;
     Ok(match changed {
-        Ok(()) => visit.redirect_success(&settings, text),
-        Err(error) => visit.redirect_failure(&url, format!("{error}.")),
+        Ok(()) => request.redirect_success(&settings, text),
+        Err(error) => request.redirect_failure(&url, format!("{error}.")),
     })
 }

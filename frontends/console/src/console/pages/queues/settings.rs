@@ -26,28 +26,28 @@ struct Page {
     table: SettingsTable,
 }
 
-async fn show(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
-    let queue = QueueHeader::of(&visit, &name, Tab::Settings).await?;
+async fn show(request: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    let queue = QueueHeader::of(&request, &name, Tab::Settings).await?;
     let page = Page {
-        frame: visit.frame(Section::Queues, &name),
+        frame: request.frame(Section::Queues, &name),
         table: SettingsTable {
-            rows: find(&visit, &name).await?,
+            rows: find(&request, &name).await?,
             resource_url: queue.url(),
             own_source: ConfigSource::Group,
             may_change: queue.may.alter,
         },
         queue,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// All settings of a queue, ordered by name.
 ///
 /// # Errors
 /// Fails if the user may not describe them.
-pub async fn find(visit: &PageRequest, queue: &str) -> Result<Vec<ConfigDescription>> {
+pub async fn find(request: &PageRequest, queue: &str) -> Result<Vec<ConfigDescription>> {
     let resource = ConfigResource::Group(queue.to_owned());
-    let found = visit.admin().await?.explain_configs(&resource).await;
+    let found = request.admin().await?.explain_configs(&resource).await;
     let mut found = found.map_err(|error| match error.code() {
         Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => PageError::Rejected(format!(
             "You are not authorized to view the settings of queue {queue}."

@@ -21,8 +21,8 @@ pub fn routes() -> Router<Arc<Console>> {
 }
 
 /// Whether the user may create topics, at least with some names.
-pub fn may_create(visit: &PageRequest) -> bool {
-    let may = |kind, name| visit.may(Operation::Create, (kind, name));
+pub fn may_create(request: &PageRequest) -> bool {
+    let may = |kind, name| request.may(Operation::Create, (kind, name));
     may(ResourceType::Cluster, CLUSTER) || may(ResourceType::Topic, "")
 }
 
@@ -68,16 +68,16 @@ struct Defaults {
 
 impl Defaults {
     /// The numbers are omitted if the user may not describe broker settings.
-    async fn find(visit: &PageRequest) -> Defaults {
+    async fn find(request: &PageRequest) -> Defaults {
         let found = async {
-            let admin = visit.admin().await.ok()?;
+            let admin = request.admin().await.ok()?;
             let broker = admin.describe_cluster().await.ok()?.brokers.first()?.id;
             admin
                 .describe_configs(&ConfigResource::Broker(broker))
                 .await
                 .ok()
         };
-        let may_see = visit.may(Operation::DescribeConfigs, (ResourceType::Cluster, CLUSTER));
+        let may_see = request.may(Operation::DescribeConfigs, (ResourceType::Cluster, CLUSTER));
         let settings = if may_see { found.await } else { None };
         let value = |name: &str| {
             let mut settings = settings.iter().flatten();
@@ -95,37 +95,41 @@ impl Defaults {
     }
 }
 
-async fn show_form(visit: PageRequest) -> Result<Response> {
-    page(&visit, TopicForm::default(), None).await
+async fn show_form(request: PageRequest) -> Result<Response> {
+    page(&request, TopicForm::default(), None).await
 }
 
-async fn page(visit: &PageRequest, typed: TopicForm, failure: Option<String>) -> Result<Response> {
-    let mut frame = visit.frame(Section::Topics, "New topic");
+async fn page(
+    request: &PageRequest,
+    typed: TopicForm,
+    failure: Option<String>,
+) -> Result<Response> {
+    let mut frame = request.frame(Section::Topics, "New topic");
     if let Some(text) = failure {
         frame.notice = Some(Notice {
             is_success: false,
             text,
         });
     }
-    let defaults = Defaults::find(visit).await;
+    let defaults = Defaults::find(request).await;
     let page = Page {
         frame,
         typed,
         defaults,
     };
-    render(visit, &page)
+    render(request, &page)
 }
 
-async fn create(visit: PageRequest, Form(typed): Form<TopicForm>) -> Result<Response> {
+async fn create(request: PageRequest, Form(typed): Form<TopicForm>) -> Result<Response> {
     let topic = match typed.read() {
         Ok(topic) => topic,
-        Err(failure) => return page(&visit, typed, Some(failure)).await,
+        Err(failure) => return page(&request, typed, Some(failure)).await,
     };
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     // Validate first, because a creation whose response is lost may be retried.
     for validate_only in [true, false] {
         if let Err(error) = admin.create_topic(&topic, validate_only).await {
-            return page(&visit, typed, Some(error_message(&error))).await;
+            return page(&request, typed, Some(error_message(&error))).await;
         }
     }
     let name = &topic.name;
@@ -137,7 +141,7 @@ async fn create(visit: PageRequest, Form(typed): Form<TopicForm>) -> Result<Resp
             format!(" with {}", counted(partitions, "partition"))
         },
     );
-    Ok(visit.redirect_success(&url(name), format!("Created topic {name}{with}.")))
+    Ok(request.redirect_success(&url(name), format!("Created topic {name}{with}.")))
 }
 
 impl TopicForm {

@@ -29,18 +29,18 @@ struct Page {
     readers: Option<Vec<TopicReader>>,
 }
 
-async fn confirm(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
-    let topic = TopicHeader::for_deletion(&visit, &name, Tab::Settings).await?;
-    let admin = visit.admin().await?;
+async fn confirm(request: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    let topic = TopicHeader::for_deletion(&request, &name, Tab::Settings).await?;
+    let admin = request.admin().await?;
     let (readers, gap) = listing::checked(&admin, admin.readers(&topic.info)).await;
     let readers = readers.ok().filter(|_| gap.is_none());
-    let frame = visit.frame(Section::Topics, format!("Delete {name}"));
+    let frame = request.frame(Section::Topics, format!("Delete {name}"));
     let page = Page {
         frame,
         topic,
         readers,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 #[derive(Deserialize)]
@@ -52,23 +52,23 @@ struct ConfirmForm {
 }
 
 async fn delete(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Form(form): Form<ConfirmForm>,
 ) -> Result<Response> {
     let confirm_url = format!("{}/delete", url(&name));
     if let Err(reason) = check_confirmation(&name, &form.name) {
-        return Ok(visit.redirect_failure(&confirm_url, reason));
+        return Ok(request.redirect_failure(&confirm_url, reason));
     }
-    let topic = super::find(&visit, &name).await?;
+    let topic = super::find(&request, &name).await?;
     if id(&topic.id) != form.id {
         let reason = "Nothing was changed: the topic was recreated after this page was loaded.";
-        return Ok(visit.redirect_failure(&confirm_url, reason));
+        return Ok(request.redirect_failure(&confirm_url, reason));
     }
-    let deleted = visit.admin().await?.delete_topic_by_id(topic.id).await;
+    let deleted = request.admin().await?.delete_topic_by_id(topic.id).await;
     Ok(match deleted {
-        Ok(()) => visit.redirect_success("/ui/topics", format!("Deleted topic {name}.")),
-        Err(error) => visit.redirect_failure(&confirm_url, error_message(&error)),
+        Ok(()) => request.redirect_success("/ui/topics", format!("Deleted topic {name}.")),
+        Err(error) => request.redirect_failure(&confirm_url, error_message(&error)),
     })
 }
 

@@ -70,32 +70,32 @@ impl Page {
 }
 
 async fn preview(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(query): Query<DeleteQuery>,
 ) -> Result<Response> {
-    let topic = TopicHeader::for_deletion(&visit, &name, Tab::Partitions).await?;
+    let topic = TopicHeader::for_deletion(&request, &name, Tab::Partitions).await?;
     let planned = match query.before.trim() {
         "" => Ok(Vec::new()),
-        _ => plan(&visit, &topic, &query).await?,
+        _ => plan(&request, &topic, &query).await?,
     };
     let (losses, failure) = match planned {
         Ok(losses) => (losses, None),
         Err(failure) => (Vec::new(), Some(failure)),
     };
     let page = Page {
-        frame: visit.frame(Section::Topics, format!("Delete records of {name}")),
+        frame: request.frame(Section::Topics, format!("Delete records of {name}")),
         topic,
         query,
         losses,
         failure,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// The records that each partition would lose, or the reason why none can be deleted.
 async fn plan(
-    visit: &PageRequest,
+    request: &PageRequest,
     topic: &TopicHeader,
     query: &DeleteQuery,
 ) -> Result<Result<Vec<Loss>, String>> {
@@ -117,7 +117,7 @@ async fn plan(
         return Ok(Err(failure.to_owned()));
     }
     let partitions: Vec<TopicPartition> = contents.keys().cloned().collect();
-    let offsets = find_uncommitted(&*visit.admin().await?, &partitions, before).await?;
+    let offsets = find_uncommitted(&*request.admin().await?, &partitions, before).await?;
     let losses = offsets.iter().filter_map(|(target, &offset)| {
         let contents = contents.get(target)?;
         Some(Loss {
@@ -149,28 +149,28 @@ struct ConfirmForm {
 }
 
 async fn delete(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Form(form): Form<ConfirmForm>,
 ) -> Result<Response> {
     let target = format!("{}/partitions", url(&name));
     if let Err(failure) = check_confirmation(&name, &form.name) {
-        return Ok(visit.redirect_failure(&format!("{target}/delete-records"), failure));
+        return Ok(request.redirect_failure(&format!("{target}/delete-records"), failure));
     }
     let Some(before) = read(&name, &form.offsets) else {
         let failure = "Nothing was deleted: the request has no offsets.";
-        return Ok(visit.redirect_failure(&target, failure));
+        return Ok(request.redirect_failure(&target, failure));
     };
-    let deleted = visit.admin().await?.delete_records(&before).await;
+    let deleted = request.admin().await?.delete_records(&before).await;
     Ok(match deleted {
         Ok(starts) => {
             let partitions = counted(starts.len(), "partition");
-            visit.redirect_success(
+            request.redirect_success(
                 &target,
                 format!("Deleted records from {partitions} of {name}."),
             )
         }
-        Err(error) => visit.redirect_failure(&target, explain(&error)),
+        Err(error) => request.redirect_failure(&target, explain(&error)),
     })
 }
 

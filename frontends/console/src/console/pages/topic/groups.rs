@@ -44,12 +44,12 @@ struct Page {
 }
 
 async fn show(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(query): Query<PageQuery>,
 ) -> Result<Response> {
-    let topic = TopicHeader::of(&visit, &name, Tab::Groups).await?;
-    let admin = visit.admin().await?;
+    let topic = TopicHeader::of(&request, &name, Tab::Groups).await?;
+    let admin = request.admin().await?;
     let (readers, gap) = listing::checked(&admin, admin.readers(&topic.info)).await;
     let (readers, failure) = match readers {
         Ok(readers) => (readers, None),
@@ -70,14 +70,14 @@ async fn show(
     rows.sort_by_key(|row| Reverse(row.lag));
     let pagination = Pagination::new(rows.len(), query.page, format!("{}/groups?", topic.url()));
     let page = Page {
-        frame: visit.frame(Section::Topics, &name),
+        frame: request.frame(Section::Topics, &name),
         rows: pagination.select(rows),
         topic,
         failure,
         gap,
         pagination,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// Kafka's group type for queues.

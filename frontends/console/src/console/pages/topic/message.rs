@@ -81,13 +81,13 @@ pub fn url(topic: &str, partition: i32, offset: i64) -> String {
 /// # Errors
 /// Fails if it does not exist or cannot be read.
 pub async fn find(
-    visit: &PageRequest,
+    request: &PageRequest,
     topic: &str,
     position: &MessagePosition,
 ) -> Result<RecordEntry> {
     let span = position.offset..position.offset.saturating_add(1);
     let spans = Spans::from([(position.partition, span)]);
-    let found = first(visit, topic, &spans, Direction::Forward).await?;
+    let found = first(request, topic, &spans, Direction::Forward).await?;
     found.ok_or_else(|| {
         let (offset, partition) = (position.offset, position.partition);
         let what = format!(
@@ -99,13 +99,13 @@ pub async fn find(
 }
 
 async fn first(
-    visit: &PageRequest,
+    request: &PageRequest,
     topic: &str,
     spans: &Spans,
     direction: Direction,
 ) -> Result<Option<RecordEntry>> {
     let log = TopicLog {
-        admin: visit.admin().await?,
+        admin: request.admin().await?,
         name: topic.to_owned(),
     };
     let mut read = merge::page(&log, spans, direction, 1, RecordEntry::clone).await?;
@@ -116,16 +116,16 @@ async fn first(
 }
 
 async fn show(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(position): Query<MessagePosition>,
     Query(view): Query<ViewQuery>,
 ) -> Result<Response> {
-    let topic = TopicHeader::of(&visit, &name, Tab::Messages).await?;
+    let topic = TopicHeader::of(&request, &name, Tab::Messages).await?;
     if !view.side.is_empty() {
-        return redirect_to_neighbour(&visit, &topic, &position, &view.side).await;
+        return redirect_to_neighbour(&request, &topic, &position, &view.side).await;
     }
-    let found = find(&visit, &name, &position).await?;
+    let found = find(&request, &name, &position).await?;
     let record = &found.record;
     let headers = record.headers.iter().map(|header| {
         let value = header.value.as_ref();
@@ -139,11 +139,11 @@ async fn show(
     let key = record.key.as_ref();
     let value = record.value.as_ref();
     let page = Page {
-        frame: visit.frame(
+        frame: request.frame(
             Section::Topics,
             format!("{name}, offset {}", position.offset),
         ),
-        permissions: TopicPermissions::of(&visit, &name),
+        permissions: TopicPermissions::of(&request, &name),
         position,
         forms: Forms {
             keys: view.keys,
@@ -161,17 +161,17 @@ async fn show(
         headers: headers.collect(),
         topic,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// Redirects to the partition's previous or next message; offsets may have gaps.
 async fn redirect_to_neighbour(
-    visit: &PageRequest,
+    request: &PageRequest,
     topic: &TopicHeader,
     position: &MessagePosition,
     side: &str,
 ) -> Result<Response> {
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let partition = position.partition;
     let all = spans::all(&admin, &topic.info, &topic.contents, Some(partition)).await?;
     let direction = if side == "before" {
@@ -184,33 +184,35 @@ async fn redirect_to_neighbour(
         Direction::Forward => position.offset.saturating_add(1),
     };
     let spans = spans::beyond(&all, &[(partition, begin)].into(), direction);
-    Ok(match first(visit, topic.name(), &spans, direction).await? {
-        Some(found) => {
-            let next = url(topic.name(), partition, found.record.offset);
-            Redirect::to(&next).into_response()
-        }
-        None => {
-            let here = url(topic.name(), partition, position.offset);
-            let word = if direction == Direction::Backward {
-                "before"
-            } else {
-                "after"
-            };
-            visit.redirect_failure(
-                &here,
-                format!("Partition {partition} has no message {word} this one."),
-            )
-        }
-    })
+    Ok(
+        match first(request, topic.name(), &spans, direction).await? {
+            Some(found) => {
+                let next = url(topic.name(), partition, found.record.offset);
+                Redirect::to(&next).into_response()
+            }
+            None => {
+                let here = url(topic.name(), partition, position.offset);
+                let word = if direction == Direction::Backward {
+                    "before"
+                } else {
+                    "after"
+                };
+                request.redirect_failure(
+                    &here,
+                    format!("Partition {partition} has no message {word} this one."),
+                )
+            }
+        },
+    )
 }
 
 /// Downloads the raw bytes of a key or value.
 async fn download(
-    visit: PageRequest,
+    request: PageRequest,
     Path((name, part)): Path<(String, String)>,
     Query(position): Query<MessagePosition>,
 ) -> Result<Response> {
-    let record = find(&visit, &name, &position).await?.record;
+    let record = find(&request, &name, &position).await?.record;
     let bytes: Option<Bytes> = match &*part {
         "key" => record.key,
         "value" => record.value,

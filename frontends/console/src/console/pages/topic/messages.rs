@@ -47,10 +47,10 @@ pub struct TopicPermissions {
 }
 
 impl TopicPermissions {
-    pub fn of(visit: &PageRequest, topic: &str) -> TopicPermissions {
+    pub fn of(request: &PageRequest, topic: &str) -> TopicPermissions {
         let may = |operation| {
-            let broker = &visit.console.broker;
-            broker.is_authorized(&visit.user, operation, (ResourceType::Topic, topic))
+            let broker = &request.console.broker;
+            broker.is_authorized(&request.user, operation, (ResourceType::Topic, topic))
         };
         TopicPermissions {
             read: may(Operation::Read),
@@ -168,14 +168,14 @@ pub fn describe_missing(topic: &TopicInfo, all: &Spans, partition: Option<i32>) 
 }
 
 async fn list(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(query): Query<ListQuery>,
 ) -> Result<Response> {
-    let topic = TopicHeader::of(&visit, &name, Tab::Messages).await?;
-    let permissions = TopicPermissions::of(&visit, &name);
-    let mut frame = visit.frame(Section::Topics, &name);
-    let admin = visit.admin().await?;
+    let topic = TopicHeader::of(&request, &name, Tab::Messages).await?;
+    let permissions = TopicPermissions::of(&request, &name);
+    let mut frame = request.frame(Section::Topics, &name);
+    let admin = request.admin().await?;
     let partition = query.partition()?;
     let all = spans::all(&admin, &topic.info, &topic.contents, partition).await?;
     let log = TopicLog {
@@ -235,7 +235,7 @@ async fn list(
         topic,
         query,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// The pagination offsets for older and newer messages, where there are any.

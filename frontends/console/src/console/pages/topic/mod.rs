@@ -84,8 +84,8 @@ pub struct TopicHeader {
 impl TopicHeader {
     /// # Errors
     /// Fails if the topic does not exist or the user may not describe it.
-    pub async fn of(visit: &PageRequest, name: &str, tab: Tab) -> Result<TopicHeader> {
-        TopicHeader::with_timeout(STATS_TIMEOUT, visit, name, tab).await
+    pub async fn of(request: &PageRequest, name: &str, tab: Tab) -> Result<TopicHeader> {
+        TopicHeader::with_timeout(STATS_TIMEOUT, request, name, tab).await
     }
 
     /// Like [`TopicHeader::of`], but waits longer for statistics, for a page that previews a
@@ -93,19 +93,19 @@ impl TopicHeader {
     ///
     /// # Errors
     /// See [`TopicHeader::of`].
-    async fn for_deletion(visit: &PageRequest, name: &str, tab: Tab) -> Result<TopicHeader> {
-        TopicHeader::with_timeout(DELETION_STATS_TIMEOUT, visit, name, tab).await
+    async fn for_deletion(request: &PageRequest, name: &str, tab: Tab) -> Result<TopicHeader> {
+        TopicHeader::with_timeout(DELETION_STATS_TIMEOUT, request, name, tab).await
     }
 
     async fn with_timeout(
         limit: Duration,
-        visit: &PageRequest,
+        request: &PageRequest,
         name: &str,
         tab: Tab,
     ) -> Result<TopicHeader> {
-        let info = find(visit, name).await?;
+        let info = find(request, name).await?;
         let topics = std::slice::from_ref(&info);
-        let contents = visit.admin().await?.contents(topics, limit).await;
+        let contents = request.admin().await?.contents(topics, limit).await;
         Ok(TopicHeader {
             totals: TopicSize::of(&info, &contents),
             contents,
@@ -160,8 +160,8 @@ pub fn url(topic: &str) -> String {
 
 /// # Errors
 /// Fails if the topic does not exist or the user may not describe it.
-pub async fn find(visit: &PageRequest, name: &str) -> Result<Arc<TopicInfo>> {
-    let found = visit.admin().await?.describe_topic(name).await;
+pub async fn find(request: &PageRequest, name: &str) -> Result<Arc<TopicInfo>> {
+    let found = request.admin().await?.describe_topic(name).await;
     found.map_err(|error| match error {
         Error::UnknownTopic { .. } => PageError::NotFound(format!("topic {name}")),
         error => error.into(),

@@ -34,11 +34,11 @@ struct Page {
 }
 
 async fn preview(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(form): Query<PartitionsForm>,
 ) -> Result<Response> {
-    let topic = TopicHeader::of(&visit, &name, Tab::Partitions).await?;
+    let topic = TopicHeader::of(&request, &name, Tab::Partitions).await?;
     let planned = match form.total.as_str() {
         "" => None,
         total => Some(read(total, topic.info.partitions.len())),
@@ -48,13 +48,13 @@ async fn preview(
         Err(failure) => (None, Some(failure)),
     };
     let page = Page {
-        frame: visit.frame(Section::Topics, &name),
+        frame: request.frame(Section::Topics, &name),
         topic,
         total: form.total,
         planned,
         failure,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// Parses a partition count, which must exceed the current one.
@@ -71,23 +71,23 @@ fn read(total: &str, present: usize) -> Result<i32, String> {
 }
 
 async fn add(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Form(form): Form<PartitionsForm>,
 ) -> Result<Response> {
     let url = format!("{}/partitions", url(&name));
-    let present = super::find(&visit, &name).await?.partitions.len();
+    let present = super::find(&request, &name).await?.partitions.len();
     let total = match read(&form.total, present) {
         Ok(total) => total,
-        Err(failure) => return Ok(visit.redirect_failure(&url, failure)),
+        Err(failure) => return Ok(request.redirect_failure(&url, failure)),
     };
-    let added = visit.admin().await?.add_partitions(&name, total).await;
+    let added = request.admin().await?.add_partitions(&name, total).await;
     Ok(match added {
         Ok(()) => {
             let partitions = counted(i64::from(total), "partition");
-            visit.redirect_success(&url, format!("{name} now has {partitions}."))
+            request.redirect_success(&url, format!("{name} now has {partitions}."))
         }
-        Err(error) => visit.redirect_failure(&url, error_message(&error)),
+        Err(error) => request.redirect_failure(&url, error_message(&error)),
     })
 }
 

@@ -66,11 +66,11 @@ struct Page<'a> {
 }
 
 async fn show(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(query): Query<ListQuery>,
 ) -> Result<Response> {
-    let topic = TopicHeader::of(&visit, &name, Tab::Partitions).await?;
+    let topic = TopicHeader::of(&request, &name, Tab::Partitions).await?;
     let only_unhealthy = query.only == "ill";
     let chosen = topic.info.partitions.iter();
     let chosen: Vec<_> = chosen
@@ -80,8 +80,8 @@ async fn show(
     let base = format!("{}/partitions?{only}", topic.url());
     let pagination = Pagination::new(chosen.len(), query.page, base);
     let shown = pagination.select(chosen);
-    let traffic = visit.console.broker.topic_traffic(&visit.user, &name);
-    let (reassignments, traffic) = join(reassignments(&visit, &name, &shown), traffic).await;
+    let traffic = request.console.broker.topic_traffic(&request.user, &name);
+    let (reassignments, traffic) = join(reassignments(&request, &name, &shown), traffic).await;
     let written = traffic.map_or_else(Vec::new, |traffic| {
         vec![
             Chart::new("Records written", Unit::PerSecond, &traffic.records),
@@ -89,9 +89,9 @@ async fn show(
         ]
     });
     let may =
-        |operation| !topic.info.internal && visit.may(operation, (ResourceType::Topic, &name));
+        |operation| !topic.info.internal && request.may(operation, (ResourceType::Topic, &name));
     let page = Page {
-        frame: visit.frame(Section::Topics, &name),
+        frame: request.frame(Section::Topics, &name),
         written,
         rows: shown
             .into_iter()
@@ -108,7 +108,7 @@ async fn show(
         topic: &topic,
         pagination,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 fn is_unhealthy(partition: &PartitionInfo) -> bool {
@@ -130,18 +130,18 @@ type Reassignments = BTreeMap<i32, Reassignment>;
 
 /// Empty if the user may not list reassignments.
 async fn reassignments(
-    visit: &PageRequest,
+    request: &PageRequest,
     topic: &str,
     partitions: &[&PartitionInfo],
 ) -> Reassignments {
-    if !visit.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)) {
+    if !request.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)) {
         return Reassignments::new();
     }
     let topic_partitions = partitions.iter();
     let topic_partitions: Vec<_> = topic_partitions
         .map(|p| TopicPartition::new(topic, p.index))
         .collect();
-    let Ok(admin) = visit.admin().await else {
+    let Ok(admin) = request.admin().await else {
         return Reassignments::new();
     };
     let found = admin.list_reassignments(Some(&topic_partitions)).await;

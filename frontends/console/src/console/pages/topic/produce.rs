@@ -43,16 +43,16 @@ struct ResendQuery {
 }
 
 async fn show_form(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(resend): Query<ResendQuery>,
 ) -> Result<Response> {
-    let topic = TopicHeader::of(&visit, &name, Tab::Messages).await?;
-    check(&visit, &name)?;
-    let mut frame = visit.frame(Section::Topics, format!("Write to {name}"));
+    let topic = TopicHeader::of(&request, &name, Tab::Messages).await?;
+    check(&request, &name)?;
+    let mut frame = request.frame(Section::Topics, format!("Write to {name}"));
     let mut form = ProduceForm::default();
     if let (Some(partition), Some(offset)) = (resend.partition, resend.offset) {
-        let found = message::find(&visit, &name, &MessagePosition { partition, offset }).await?;
+        let found = message::find(&request, &name, &MessagePosition { partition, offset }).await?;
         match bytes(&found.record.key, &found.record.value) > BYTES_MAX {
             false => form = ProduceForm::of(&found.record),
             true => {
@@ -64,11 +64,11 @@ async fn show_form(
         }
     }
     let page = Page { frame, topic, form };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
-fn check(visit: &PageRequest, topic: &str) -> Result<()> {
-    match TopicPermissions::of(visit, topic).write {
+fn check(request: &PageRequest, topic: &str) -> Result<()> {
+    match TopicPermissions::of(request, topic).write {
         true => Ok(()),
         false => Err(PageError::Rejected(
             "You are not authorized to write to this topic.".to_owned(),
@@ -88,32 +88,32 @@ fn bytes(key: &Option<bytes::Bytes>, value: &Option<bytes::Bytes>) -> usize {
 }
 
 async fn produce(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Form(form): Form<ProduceForm>,
 ) -> Result<Response> {
-    check(&visit, &name)?;
+    check(&request, &name)?;
     let reason = match record(&name, &form) {
-        Ok(record) => match send(&visit, record).await {
+        Ok(record) => match send(&request, record).await {
             Ok((partition, Some(offset))) => {
                 let text = format!("Written to partition {partition} at offset {offset}.");
                 let url = message::url(&name, partition, offset);
-                return Ok(visit.redirect_success(&url, text));
+                return Ok(request.redirect_success(&url, text));
             }
             Ok((partition, None)) => {
                 let text = format!("Written to partition {partition}.");
-                return Ok(visit.redirect_success(&super::url(&name), text));
+                return Ok(request.redirect_success(&super::url(&name), text));
             }
             Err(error) => error.to_string(),
         },
         Err(reason) => reason,
     };
     // Show the form again with its input preserved.
-    let topic = TopicHeader::of(&visit, &name, Tab::Messages).await?;
-    let mut frame = visit.frame(Section::Topics, format!("Write to {name}"));
+    let topic = TopicHeader::of(&request, &name, Tab::Messages).await?;
+    let mut frame = request.frame(Section::Topics, format!("Write to {name}"));
     frame.notice = Some(error_notice(format!("Nothing was written: {reason}")));
     let page = Page { frame, topic, form };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// Builds the record from the form, or describes the invalid field.
@@ -143,9 +143,9 @@ fn record(topic: &str, form: &ProduceForm) -> Result<Record, String> {
     })
 }
 
-async fn send(visit: &PageRequest, record: Record) -> tidelog_client::Result<(i32, Option<i64>)> {
+async fn send(request: &PageRequest, record: Record) -> tidelog_client::Result<(i32, Option<i64>)> {
     let config = ProducerConfig::default().with_create_topics(false);
-    let producer = Producer::new(visit.client(), config).await?;
+    let producer = Producer::new(request.client(), config).await?;
     let position = producer.send(record).await?.await?;
     Ok((position.partition, position.offset))
 }

@@ -73,7 +73,7 @@ impl Retention {
     pub async fn losses(
         &self,
         before: &Retention,
-        visit: &PageRequest,
+        request: &PageRequest,
         topic: &TopicHeader,
     ) -> Result<Option<String>> {
         let sooner = self
@@ -85,7 +85,7 @@ impl Retention {
         let begins_to_compact = self.compacts && !before.compacts;
         let mut losses = Vec::new();
         if let Some(ms) = sooner {
-            losses.extend(too_old(visit, topic, ms).await?);
+            losses.extend(too_old(request, topic, ms).await?);
         }
         losses.extend(smaller.and_then(|bytes| too_large(topic, bytes)));
         let stored: i64 = topic.contents.values().map(records).sum();
@@ -116,13 +116,13 @@ impl Retention {
 }
 
 /// Describes the records older than `ms`.
-async fn too_old(visit: &PageRequest, topic: &TopicHeader, ms: i64) -> Result<Option<String>> {
+async fn too_old(request: &PageRequest, topic: &TopicHeader, ms: i64) -> Result<Option<String>> {
     let time = StartPosition::Timestamp((now_ms() - ms).max(0));
     let positions = topic.contents.keys();
     let positions =
         positions.map(|topic_partition| (topic.name().to_owned(), topic_partition.partition, time));
     let positions: Vec<_> = positions.collect();
-    let kept = visit.admin().await?.offsets(positions).await?.into_iter();
+    let kept = request.admin().await?.offsets(positions).await?.into_iter();
     let older = kept.filter_map(|(_, partition, first)| {
         let stored = topic.contents_of(partition)?;
         Some((first.min(stored.end_offset) - stored.start_offset).max(0))

@@ -142,20 +142,20 @@ struct State {
 }
 
 async fn search(
-    visit: PageRequest,
+    request: PageRequest,
     Extension(permits): Extension<Arc<Semaphore>>,
     Path(name): Path<String>,
     Query(query): Query<SearchQuery>,
 ) -> Result<Response> {
-    let topic = TopicHeader::of(&visit, &name, Tab::Messages).await?;
-    if !TopicPermissions::of(&visit, &name).read {
+    let topic = TopicHeader::of(&request, &name, Tab::Messages).await?;
+    if !TopicPermissions::of(&request, &name).read {
         let reason = "You are not authorized to read the messages of this topic.";
         return Err(PageError::Rejected(reason.to_owned()));
     }
-    let mut frame = visit.frame(Section::Topics, format!("Search in {name}"));
+    let mut frame = request.frame(Section::Topics, format!("Search in {name}"));
     let mut begun = None;
     if !query.find.is_empty() {
-        match begin(&visit, &topic, &query).await? {
+        match begin(&request, &topic, &query).await? {
             Ok(search) => begun = Some(search),
             Err(text) => frame.notice = Some(error_notice(text)),
         }
@@ -179,7 +179,7 @@ async fn search(
         is_running: running.is_some(),
     };
     let Some(((search, omitted), permit)) = running else {
-        return Ok((status, render(&visit, &page)?).into_response());
+        return Ok((status, render(&request, &page)?).into_response());
     };
     let text = page
         .render()
@@ -212,7 +212,7 @@ fn error_notice(text: String) -> Notice {
 /// Starts the search and describes the partitions that it omits, or returns a message if the query
 /// is invalid.
 async fn begin(
-    visit: &PageRequest,
+    request: &PageRequest,
     topic: &TopicHeader,
     query: &SearchQuery,
 ) -> Result<Result<(Search, Option<String>), String>> {
@@ -220,7 +220,7 @@ async fn begin(
         Ok(filter) => filter,
         Err(reason) => return Ok(Err(reason)),
     };
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let partition = parse_partition(&query.partition)?;
     let mut spans = spans::all(&admin, &topic.info, &topic.contents, partition).await?;
     let omitted = describe_missing(&topic.info, &spans, partition);

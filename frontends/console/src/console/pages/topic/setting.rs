@@ -56,15 +56,15 @@ struct Page {
 }
 
 async fn preview(
-    visit: PageRequest,
+    request: PageRequest,
     Path((name, setting)): Path<(String, String)>,
     Query(form): Query<SettingForm>,
 ) -> Result<Response> {
-    let topic = TopicHeader::for_deletion(&visit, &name, Tab::Settings).await?;
-    let settings = find(&visit, &name).await?;
+    let topic = TopicHeader::for_deletion(&request, &name, Tab::Settings).await?;
+    let settings = find(&request, &name).await?;
     let setting = find_setting(&settings, &setting)?;
     let planned = match form.value.is_some() || form.reset == "yes" {
-        true => Some(plan(&visit, &topic, &settings, (setting, &form)).await?),
+        true => Some(plan(&request, &topic, &settings, (setting, &form)).await?),
         false => None,
     };
     let (plan, failure) = match planned.transpose() {
@@ -73,14 +73,14 @@ async fn preview(
     };
     let present = || setting.entry.value.clone().unwrap_or_default();
     let page = Page {
-        frame: visit.frame(Section::Topics, format!("{} of {name}", setting.entry.name)),
+        frame: request.frame(Section::Topics, format!("{} of {name}", setting.entry.name)),
         value: form.value.unwrap_or_else(present),
         setting: setting.clone(),
         topic,
         plan,
         failure,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 fn find_setting<'a>(
@@ -93,7 +93,7 @@ fn find_setting<'a>(
 
 /// Validates the change with the broker and returns the plan, or the reason for rejecting it.
 async fn plan(
-    visit: &PageRequest,
+    request: &PageRequest,
     topic: &TopicHeader,
     settings: &[ConfigDescription],
     (setting, form): (&ConfigDescription, &SettingForm),
@@ -104,7 +104,7 @@ async fn plan(
         Err(failure) => return Ok(Err(failure)),
     };
     let resource = ConfigResource::Topic(topic.name().to_owned());
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let checked = admin.alter_configs(&resource, std::slice::from_ref(&change), true);
     if let Err(error) = checked.await {
         return Ok(Err(error_message(&error)));
@@ -121,7 +121,7 @@ async fn plan(
         let changing = changed.iter_mut().filter(|other| other.entry.name == *name);
         changing.for_each(|other| other.entry.value = Some(plan.value.clone()));
         let after = retention(&changed);
-        plan.losses = after.losses(&before, visit, topic).await?;
+        plan.losses = after.losses(&before, request, topic).await?;
         plan.retention = Some(after.describe());
     }
     Ok(Ok(plan))
@@ -139,17 +139,17 @@ fn read(setting: &ConfigDescription, form: &SettingForm) -> Result<(ConfigChange
 }
 
 async fn change(
-    visit: PageRequest,
+    request: PageRequest,
     Path((name, setting)): Path<(String, String)>,
     Form(form): Form<SettingForm>,
 ) -> Result<Response> {
-    let topic = TopicHeader::for_deletion(&visit, &name, Tab::Settings).await?;
-    let settings = find(&visit, &name).await?;
+    let topic = TopicHeader::for_deletion(&request, &name, Tab::Settings).await?;
+    let settings = find(&request, &name).await?;
     let setting = find_setting(&settings, &setting)?;
     let setting_url = format!("{}/settings/{}", url(&name), encoded(&setting.entry.name));
-    let plan = match plan(&visit, &topic, &settings, (setting, &form)).await? {
+    let plan = match plan(&request, &topic, &settings, (setting, &form)).await? {
         Ok(plan) => plan,
-        Err(failure) => return Ok(visit.redirect_failure(&setting_url, failure)),
+        Err(failure) => return Ok(request.redirect_failure(&setting_url, failure)),
     };
     // Check again, because the change may now delete records that the preview did not show.
     if plan.losses.is_some()
@@ -159,18 +159,18 @@ async fn change(
             ("yes", _) => "reset=yes".to_owned(),
             (_, value) => format!("value={}", encoded(value.as_deref().unwrap_or_default())),
         };
-        return Ok(visit.redirect_failure(&format!("{setting_url}?{form}"), failure));
+        return Ok(request.redirect_failure(&format!("{setting_url}?{form}"), failure));
     }
     let resource = ConfigResource::Topic(name.clone());
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let changed = admin.alter_configs(&resource, &[plan.change], false).await;
     Ok(match changed {
         Ok(()) => {
             let name = &setting.entry.name;
             let value = display_value(name, &plan.value);
             let url = format!("{}/settings", topic.url());
-            visit.redirect_success(&url, format!("{name} is now {value}."))
+            request.redirect_success(&url, format!("{name} is now {value}."))
         }
-        Err(error) => visit.redirect_failure(&setting_url, error_message(&error)),
+        Err(error) => request.redirect_failure(&setting_url, error_message(&error)),
     })
 }

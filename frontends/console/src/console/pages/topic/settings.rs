@@ -41,21 +41,21 @@ struct Page {
 }
 
 async fn show(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(query): Query<ListQuery>,
 ) -> Result<Response> {
-    let topic = TopicHeader::of(&visit, &name, Tab::Settings).await?;
-    let rows = find(&visit, &name).await?;
+    let topic = TopicHeader::of(&request, &name, Tab::Settings).await?;
+    let rows = find(&request, &name).await?;
     let is_changed = |row: &ConfigDescription| row.entry.source != ConfigSource::Default;
     let only_changed = query.only == "changed";
     let page = Page {
-        frame: visit.frame(Section::Topics, &name),
+        frame: request.frame(Section::Topics, &name),
         retention: retention(&rows).describe(),
         changed: rows.iter().filter(|row| is_changed(row)).count(),
         all: rows.len(),
         may_delete: !topic.info.internal
-            && visit.may(Operation::Delete, (ResourceType::Topic, &name)),
+            && request.may(Operation::Delete, (ResourceType::Topic, &name)),
         table: SettingsTable {
             rows: rows
                 .into_iter()
@@ -63,21 +63,21 @@ async fn show(
                 .collect(),
             resource_url: topic.url(),
             own_source: ConfigSource::Topic,
-            may_change: visit.may(Operation::AlterConfigs, (ResourceType::Topic, &name)),
+            may_change: request.may(Operation::AlterConfigs, (ResourceType::Topic, &name)),
         },
         only_changed,
         topic,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// All settings of a topic, ordered by name.
 ///
 /// # Errors
 /// Fails if the user may not describe them.
-pub async fn find(visit: &PageRequest, topic: &str) -> Result<Vec<ConfigDescription>> {
+pub async fn find(request: &PageRequest, topic: &str) -> Result<Vec<ConfigDescription>> {
     let resource = ConfigResource::Topic(topic.to_owned());
-    let found = visit.admin().await?.explain_configs(&resource).await;
+    let found = request.admin().await?.explain_configs(&resource).await;
     found.map_err(|error| match error.code() {
         Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => PageError::Rejected(format!(
             "You are not authorized to view the settings of topic {topic}."

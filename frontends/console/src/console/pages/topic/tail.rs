@@ -71,8 +71,8 @@ struct Since {
     after: String,
 }
 
-fn check(visit: &PageRequest, topic: &str) -> Result<()> {
-    match TopicPermissions::of(visit, topic).read {
+fn check(request: &PageRequest, topic: &str) -> Result<()> {
+    match TopicPermissions::of(request, topic).read {
         true => Ok(()),
         false => Err(PageError::Rejected(
             "You are not authorized to read the messages of this topic.".to_owned(),
@@ -80,10 +80,10 @@ fn check(visit: &PageRequest, topic: &str) -> Result<()> {
     }
 }
 
-async fn show(visit: PageRequest, Path(name): Path<String>) -> Result<Response> {
-    let topic = TopicHeader::of(&visit, &name, Tab::Messages).await?;
-    check(&visit, &name)?;
-    let admin = visit.admin().await?;
+async fn show(request: PageRequest, Path(name): Path<String>) -> Result<Response> {
+    let topic = TopicHeader::of(&request, &name, Tab::Messages).await?;
+    check(&request, &name)?;
+    let admin = request.admin().await?;
     let all = spans::all(&admin, &topic.info, &topic.contents, None).await?;
     let log = TopicLog {
         admin,
@@ -93,7 +93,7 @@ async fn show(visit: PageRequest, Path(name): Path<String>) -> Result<Response> 
     let read = merge::page(&log, &all, Direction::Backward, ROWS, show).await?;
     let missing = describe_missing(&topic.info, &all, None);
     let page = Page {
-        frame: visit.frame(Section::Topics, format!("{name}, live")),
+        frame: request.frame(Section::Topics, format!("{name}, live")),
         topic,
         rows: read.rows,
         after: spans::marks(all.iter().map(|(&partition, span)| (partition, span.end))),
@@ -102,7 +102,7 @@ async fn show(visit: PageRequest, Path(name): Path<String>) -> Result<Response> 
             .chain(describe_failures(&read.failed))
             .collect(),
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
 /// Messages for the script, oldest first.
@@ -157,14 +157,14 @@ struct Tail {
 }
 
 async fn events(
-    visit: PageRequest,
+    request: PageRequest,
     Extension(permits): Extension<Arc<Semaphore>>,
     Path(name): Path<String>,
     Query(since): Query<Since>,
     request_headers: HeaderMap,
 ) -> Result<Response> {
-    let info = super::find(&visit, &name).await?;
-    check(&visit, &name)?;
+    let info = super::find(&request, &name).await?;
+    check(&request, &name)?;
     let permit = permits.try_acquire_owned().map_err(|_| {
         let reason =
             format!("this broker is already serving the maximum of {TAILS_MAX} live views");
@@ -174,7 +174,7 @@ async fn events(
         .get(LAST_EVENT)
         .and_then(|last| last.to_str().ok());
     let marks = spans::read_marks(last.unwrap_or(&since.after));
-    let admin = visit.admin().await?;
+    let admin = request.admin().await?;
     let all = spans::all(&admin, &info, &spans::Contents::new(), None).await?;
     let next = all.iter().map(|(&partition, span)| {
         let missed = marks.get(&partition).copied().unwrap_or(span.end);
@@ -186,7 +186,7 @@ async fn events(
         .with_isolation(Isolation::ReadCommitted)
         .with_bytes_max(FETCH_BYTES)
         .with_prefetch_bytes_max(FETCH_BYTES);
-    let mut consumer = Consumer::new(visit.client(), config).await?;
+    let mut consumer = Consumer::new(request.client(), config).await?;
     let positions = info.partitions.iter().map(|p| {
         let next = next.get(&p.index).copied();
         let start = next.map_or(StartPosition::Latest, StartPosition::Offset);

@@ -13,9 +13,9 @@ use tokio::time::{Instant, timeout_at};
 const COUNT_MAX: u64 = 1_000;
 
 /// The count as text: a lower bound if there are too many, or time runs out.
-pub async fn pending(visit: &PageRequest, queue: &str, deadline: Instant) -> String {
+pub async fn pending(request: &PageRequest, queue: &str, deadline: Instant) -> String {
     let mut count = 0;
-    match timeout_at(deadline, scan(visit, queue, &mut count)).await {
+    match timeout_at(deadline, scan(request, queue, &mut count)).await {
         Ok(Some(is_complete)) => at_least(count, !is_complete),
         _ if count > 0 => at_least(count, true),
         _ => UNKNOWN.to_owned(),
@@ -23,8 +23,8 @@ pub async fn pending(visit: &PageRequest, queue: &str, deadline: Instant) -> Str
 }
 
 /// Returns whether all dead letters were read; `None` after an error.
-async fn scan(visit: &PageRequest, queue: &str, count: &mut usize) -> Option<bool> {
-    let admin = visit.admin().await.ok()?;
+async fn scan(request: &PageRequest, queue: &str, count: &mut usize) -> Option<bool> {
+    let admin = request.admin().await.ok()?;
     let Some(topic) = dead_letter_topic(&admin, queue).await.ok()? else {
         return Some(true);
     };
@@ -37,7 +37,7 @@ async fn scan(visit: &PageRequest, queue: &str, count: &mut usize) -> Option<boo
         max: Some(COUNT_MAX),
     };
     let dead_letters =
-        match DeadLetterSet::find(&admin, client_configs(visit), &topic, filter).await {
+        match DeadLetterSet::find(&admin, client_configs(request), &topic, filter).await {
             Err(Error::Cluster(tidelog_client::Error::UnknownTopic { .. })) => return Some(true),
             found => found.ok()?,
         };

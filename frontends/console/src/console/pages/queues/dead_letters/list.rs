@@ -92,24 +92,24 @@ struct Page {
 }
 
 async fn show(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(query): Query<ListQuery>,
 ) -> Result<Response> {
-    let queue = QueueHeader::of(&visit, &name, Tab::DeadLetters).await?;
-    let source = Source::of_queue(&visit, &queue).await?;
-    let frame = visit.frame(source.section(), source.title());
-    let list = list(&visit, source, query).await?;
-    render(&visit, &Page { frame, queue, list })
+    let queue = QueueHeader::of(&request, &name, Tab::DeadLetters).await?;
+    let source = Source::of_queue(&request, &queue).await?;
+    let frame = request.frame(source.section(), source.title());
+    let list = list(&request, source, query).await?;
+    render(&request, &Page { frame, queue, list })
 }
 
-pub async fn list(visit: &PageRequest, source: Source, query: ListQuery) -> Result<List> {
-    let admin = visit.admin().await?;
+pub async fn list(request: &PageRequest, source: Source, query: ListQuery) -> Result<List> {
+    let admin = request.admin().await?;
     let found = match &source.topic {
         Some(topic) => {
             find(
                 &admin,
-                client_configs(visit),
+                client_configs(request),
                 (topic, source.queue.clone()),
                 &query,
             )
@@ -161,6 +161,7 @@ async fn find(
     let rest = scan.resume_position();
     Ok(Found {
         rows,
-        rest: rest.map(|(place, offset)| format!("{}:{offset}", place.partition)),
+        rest: rest
+            .map(|(topic_partition, offset)| format!("{}:{offset}", topic_partition.partition)),
     })
 }

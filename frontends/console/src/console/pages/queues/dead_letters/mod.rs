@@ -37,8 +37,8 @@ pub struct Source {
 impl Source {
     /// # Errors
     /// Fails if the queue's dead-letter topic cannot be looked up.
-    pub async fn of_queue(visit: &PageRequest, queue: &QueueHeader) -> Result<Source> {
-        let admin = visit.admin().await?;
+    pub async fn of_queue(request: &PageRequest, queue: &QueueHeader) -> Result<Source> {
+        let admin = request.admin().await?;
         Ok(Source {
             topic: dead_letter_topic(&admin, queue.name()).await?,
             url: format!("{}/letters", queue.url()),

@@ -24,13 +24,13 @@ struct Page {
 }
 
 async fn show(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(query): Query<ListQuery>,
 ) -> Result<Response> {
-    let topic = TopicHeader::of(&visit, &name, Tab::DeadLetters).await?;
+    let topic = TopicHeader::of(&request, &name, Tab::DeadLetters).await?;
     let source = Source::of_topic(&name);
-    let frame = visit.frame(source.section(), source.title());
-    let list = list(&visit, source, query).await?;
-    render(&visit, &Page { frame, topic, list })
+    let frame = request.frame(source.section(), source.title());
+    let list = list(&request, source, query).await?;
+    render(&request, &Page { frame, topic, list })
 }

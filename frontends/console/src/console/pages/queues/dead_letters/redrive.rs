@@ -51,75 +51,75 @@ impl Page {
     }
 }
 
-async fn queue_source(visit: &PageRequest, name: &str) -> Result<Source> {
-    let queue = QueueHeader::of(visit, name, Tab::DeadLetters).await?;
-    Source::of_queue(visit, &queue).await
+async fn queue_source(request: &PageRequest, name: &str) -> Result<Source> {
+    let queue = QueueHeader::of(request, name, Tab::DeadLetters).await?;
+    Source::of_queue(request, &queue).await
 }
 
 async fn preview_queue(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(fields): Query<FormFields>,
 ) -> Result<Response> {
-    let source = queue_source(&visit, &name).await?;
-    preview(visit, source, fields).await
+    let source = queue_source(&request, &name).await?;
+    preview(request, source, fields).await
 }
 
 async fn preview_topic(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Query(fields): Query<FormFields>,
 ) -> Result<Response> {
-    preview(visit, Source::of_topic(&name), fields).await
+    preview(request, Source::of_topic(&name), fields).await
 }
 
 async fn redrive_queue(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Form(fields): Form<FormFields>,
 ) -> Result<Response> {
-    let source = queue_source(&visit, &name).await?;
-    redrive(visit, source, &fields).await
+    let source = queue_source(&request, &name).await?;
+    redrive(request, source, &fields).await
 }
 
 async fn redrive_topic(
-    visit: PageRequest,
+    request: PageRequest,
     Path(name): Path<String>,
     Form(fields): Form<FormFields>,
 ) -> Result<Response> {
-    redrive(visit, Source::of_topic(&name), &fields).await
+    redrive(request, Source::of_topic(&name), &fields).await
 }
 
-async fn preview(visit: PageRequest, source: Source, fields: FormFields) -> Result<Response> {
+async fn preview(request: PageRequest, source: Source, fields: FormFields) -> Result<Response> {
     let selection = Selection::read(&fields);
     if selection.is_empty() {
-        return Ok(visit.redirect_failure(&source.url, "Select at least one dead letter."));
+        return Ok(request.redirect_failure(&source.url, "Select at least one dead letter."));
     }
-    let admin = visit.admin().await?;
-    let planned = match find(&visit, &admin, (&source, &selection)).await {
+    let admin = request.admin().await?;
+    let planned = match find(&request, &admin, (&source, &selection)).await {
         Ok(mut dead_letters) => dead_letters.plan(&mut |_| ()).await,
         Err(error) => Err(error),
     };
     let report = match planned {
         Ok(report) => report,
-        Err(error) => return Ok(visit.redirect_failure(&source.url, error_message(&error))),
+        Err(error) => return Ok(request.redirect_failure(&source.url, error_message(&error))),
     };
     let page = Page {
-        frame: visit.frame(source.section(), "Redrive dead letters"),
+        frame: request.frame(source.section(), "Redrive dead letters"),
         source,
         fields,
         report,
     };
-    render(&visit, &page)
+    render(&request, &page)
 }
 
-async fn redrive(visit: PageRequest, source: Source, fields: &FormFields) -> Result<Response> {
+async fn redrive(request: PageRequest, source: Source, fields: &FormFields) -> Result<Response> {
     let selection = Selection::read(fields);
     if selection.is_empty() {
-        return Ok(visit.redirect_failure(&source.url, "Select at least one dead letter."));
+        return Ok(request.redirect_failure(&source.url, "Select at least one dead letter."));
     }
-    let admin = visit.admin().await?;
-    let found = find(&visit, &admin, (&source, &selection)).await;
+    let admin = request.admin().await?;
+    let found = find(&request, &admin, (&source, &selection)).await;
     // Run in a separate task, so that a disconnecting browser does not cancel the redrive halfway.
     let task = tokio::spawn(async move {
         let mut dead_letters = found?;
@@ -130,25 +130,26 @@ async fn redrive(visit: PageRequest, source: Source, fields: &FormFields) -> Res
         .await
         .map_err(|error| PageError::Failed(error.to_string()))?;
     Ok(match result {
-        Ok(report) => visit.redirect_success(&source.url, summary(&report)),
+        Ok(report) => request.redirect_success(&source.url, summary(&report)),
         Err(error) => {
             let text = format!(
                 "Not all dead letters were redriven: {}",
                 error_message(&error)
             );
-            visit.redirect_failure(&source.url, text)
+            request.redirect_failure(&source.url, text)
         }
     })
 }
 
 async fn find(
-    visit: &PageRequest,
+    request: &PageRequest,
     admin: &Admin,
     (source, selection): (&Source, &Selection),
 ) -> Result<DeadLetterSet, Error> {
     let topic = source.topic.as_deref().unwrap_or_default();
     let choice = selection.to_filter(source.queue.clone(), topic);
-    let mut dead_letters = DeadLetterSet::find(admin, client_configs(visit), topic, choice).await?;
+    let mut dead_letters =
+        DeadLetterSet::find(admin, client_configs(request), topic, choice).await?;
     dead_letters.force(selection.force);
     Ok(dead_letters)
 }
