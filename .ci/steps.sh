@@ -8,6 +8,8 @@ README_TARGET=$PWD/target/readme
 TIDELOG=$README_TARGET/release/tidelog
 TABLE=() FAILURES=() LOG=
 export CARGO_TERM_COLOR=never
+# Without debug information, the backtrace of a test's error only pushes its message out of the summary.
+export RUST_LIB_BACKTRACE=0
 # CI needs neither incremental builds nor debug information, which take a fifth of our crates' compile time.
 # Every command that shares target/debug must use the same settings.
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=none CARGO_PROFILE_DEV_BUILD_OVERRIDE_DEBUG=none

@@ -1,6 +1,6 @@
 //! Feature levels are cluster-wide, persist across restarts and are enforced.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -222,17 +222,26 @@ fn future_command() -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn brokers_stop_at_an_unknown_metadata_command() -> Result<()> {
     let mut cluster = Cluster::start().await?;
-    // Brokers other than the controller ignore the command.
-    let mut connections = Vec::new();
-    for broker in &cluster.brokers {
-        let mut stream = TcpStream::connect(broker.peer).await?;
-        stream.write_all(&future_command()).await?;
-        connections.push(stream);
-    }
     let reason = format!(
         "the cluster's metadata.version is 99, but this build supports 1 to {NEWEST}: start this \
          broker with the build of the other brokers"
     );
+    // Only the controller accepts the command, and it can change. A connection fails if its broker
+    // has already applied the command and stopped.
+    let mut connections = BTreeMap::new();
+    wait::until("the command to be applied", RECOVERY_TIMEOUT, async || {
+        let mut logs = cluster.brokers.iter().map(|broker| broker.log_tail());
+        if logs.any(|log| log.contains(&reason)) {
+            return Ok(Some(()));
+        }
+        for broker in &cluster.brokers {
+            let mut stream = TcpStream::connect(broker.peer).await?;
+            stream.write_all(&future_command()).await?;
+            connections.insert(broker.id, stream);
+        }
+        Ok(None)
+    })
+    .await?;
     // After a restart they exit again. The third broker learns the commit index only while another
     // one is running.
     for _ in 0..2 {
