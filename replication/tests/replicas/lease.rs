@@ -72,6 +72,9 @@ fn a_leader_transfer_ends_the_lease() {
     };
     assert!(members[0].confirm_leader(epoch));
     members[0].begin_lost_transfer(2);
+    // The transfer is only queued if another thread runs the Raft core. The core rejects this write
+    // after it has started the transfer.
+    members[0].write(9);
     assert!(!members[0].confirm_leader(epoch));
     // The transferee need not keep leadership: it returns to the preferred replica at any moment.
     let leads_later = |m: &Member| matches!(m.replica.role(), Role::Leader { epoch: later, ready: true } if later > epoch);
