@@ -1,6 +1,6 @@
 //! Fenced batches, which take effect only at one offset and epoch.
 
-use super::harness::{Member, leader, seeds, until, write};
+use super::harness::{Member, seeds, until, write};
 use bytes::Bytes;
 use tidelog_replication::{ProposeError, Role};
 use tidelog_storage::batch::BatchBuilder;
@@ -19,7 +19,9 @@ fn a_fenced_batch_is_appended_only_at_its_offset_and_epoch() {
         .map(|id| Member::start(dir.path(), id, &seeds))
         .collect();
     assert_eq!(write(&members), 0);
-    let leading = leader(&members);
+    // Any other leader would soon transfer leadership to the preferred replica.
+    until("the preferred replica leads", || members[0].leads());
+    let leading = &members[0];
     let Role::Leader { epoch, .. } = leading.replica.role() else {
         panic!("expected the leader");
     };

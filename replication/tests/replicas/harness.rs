@@ -25,6 +25,8 @@ const OTHER_GROUP: GroupId = GroupId(1001);
 const EXTRA_GROUPS_BASE: GroupId = GroupId(2000);
 const TIMEOUT: Duration = Duration::from_secs(30);
 const IDLE_AFTER_MS: u64 = 400;
+/// Longer than a stall on a busy machine, which must not cause an election.
+const SUSPICION_TIMEOUT_MS: u64 = 5_000;
 /// Worker threads of each node's runtime.
 const THREADS: usize = 2;
 
@@ -209,7 +211,7 @@ impl Member {
             journal_direct_io: false,
             journal_reference_bytes: 1,
             heartbeat_interval_ms: 50,
-            suspicion_timeout_ms: 2_000,
+            suspicion_timeout_ms: SUSPICION_TIMEOUT_MS,
             propose_timeout_ms: 10_000,
             rebalance_after_ms: Some(3_000),
             idle_after_ms: Some(IDLE_AFTER_MS),

@@ -1,6 +1,6 @@
 //! Idle replicas.
 
-use super::harness::{Member, leader, seeds, until, write};
+use super::harness::{Member, seeds, until, write};
 use std::path::Path;
 use tidelog_replication::{PeerAddress, Role};
 
@@ -87,8 +87,10 @@ fn leadership_can_be_transferred_to_an_idle_replica() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let members = start(dir.path(), &seeds(3));
     assert_eq!(write(&members), 0);
+    // Any other leader would soon transfer leadership to the preferred replica.
+    until("the preferred replica leads", || members[0].leads());
     until_all_idle(&members);
-    let current_leader = leader(&members);
+    let current_leader = &members[0];
     let transferee = members.iter().position(|m| !m.leads()).expect("a follower");
     let leader_epoch = epoch(current_leader);
     current_leader.transfer_to(transferee as i32 + 1);
