@@ -76,6 +76,8 @@ fn name(text: impl Into<String>) -> TopicName {
 async fn a_forwarded_request_is_authorized_as_the_client() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
     let [one, two] = brokers(dir.path(), &[]).await?;
+    // Until then the broker rejects all requests of ordinary users.
+    assert!(two.broker.cluster.wait_for_metadata(LIMIT).await);
     let cluster = &one.broker.cluster;
     let at_two = CreatableReplicaAssignment::default().with_broker_ids(vec![2.into()]);
     let topic = CreatableTopic::default()
