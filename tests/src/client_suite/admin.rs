@@ -1,12 +1,12 @@
 //! Admin operations other than topic management: config resources, leader elections, removing group
 //! members and aborting transactions.
 
-use super::ground::{client, fresh, member, topic, write};
+use super::ground::{client, fresh, static_member, topic, write};
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
 use tidelog_client::{
     Admin, ConfigChange, ConfigResource, Consumer, ConsumerConfig, Election, Error, ErrorCode,
-    GroupConfig, Isolation, NewTopic, PartitionProducer, Producer, ProducerConfig, Record,
+    Isolation, NewTopic, PartitionProducer, Producer, ProducerConfig, Record,
     StartPosition, TopicPartition,
 };
 
@@ -183,9 +183,7 @@ pub async fn members_are_removed_from_a_group(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "taken-out", 2).await?;
     write(bootstrap, &topic, 2, 0..2).await?;
     let admin = Admin::new(client(bootstrap)).await?;
-    let mut config = GroupConfig::new(&topic);
-    config.instance_id = Some("first".to_owned());
-    let mut reader = member(bootstrap, config).await?;
+    let mut reader = static_member(bootstrap, &topic, "first").await?;
     reader.subscribe([topic.as_str()]).await?;
     reader.next_record().await?;
     let members = admin.describe_group(&topic).await?.members;

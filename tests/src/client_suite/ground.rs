@@ -87,7 +87,20 @@ pub async fn write(
 /// # Errors
 /// Fails if the cluster is unreachable.
 pub async fn member(bootstrap: &str, group: GroupConfig) -> Result<Consumer> {
-    let group = group.with_session_timeout(Duration::from_secs(6));
+    consumer_in(bootstrap, group.with_session_timeout(Duration::from_secs(6))).await
+}
+
+/// Creates a static member of `group`, whose session outlasts a restart on a busy machine.
+///
+/// # Errors
+/// Fails if the cluster is unreachable.
+pub async fn static_member(bootstrap: &str, group: &str, instance: &str) -> Result<Consumer> {
+    let mut group = GroupConfig::new(group).with_session_timeout(Duration::from_secs(20));
+    group.heartbeat_interval = Duration::from_secs(2);
+    consumer_in(bootstrap, group.with_instance_id(instance)).await
+}
+
+async fn consumer_in(bootstrap: &str, group: GroupConfig) -> Result<Consumer> {
     let config = ConsumerConfig::group(group).with_wait_max(Duration::from_millis(100));
     Ok(Consumer::new(client(bootstrap), config).await?)
 }

@@ -1,6 +1,6 @@
 //! Consumer groups.
 
-use super::ground::{Seen, create, fresh, member, read_until, topic, write};
+use super::ground::{Seen, create, fresh, member, read_until, static_member, topic, write};
 use anyhow::{Result, ensure};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -180,12 +180,8 @@ pub async fn commits_cover_only_processed_records(bootstrap: &str) -> Result<()>
 pub async fn a_static_member_rejoins_without_a_rebalance(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "static", 4).await?;
     write(bootstrap, &topic, 4, 0..40).await?;
-    let config = |instance: &str| {
-        let group = GroupConfig::new(&topic).with_session_timeout(Duration::from_secs(20));
-        group.with_instance_id(instance)
-    };
-    let mut a = member(bootstrap, config("a")).await?;
-    let mut b = member(bootstrap, config("b")).await?;
+    let mut a = static_member(bootstrap, &topic, "a").await?;
+    let mut b = static_member(bootstrap, &topic, "b").await?;
     a.subscribe([topic.as_str()]).await?;
     b.subscribe([topic.as_str()]).await?;
     let mut seen = Seen::new();
@@ -197,7 +193,7 @@ pub async fn a_static_member_rejoins_without_a_rebalance(bootstrap: &str) -> Res
     let calls = HookCalls::default();
     b.set_rebalance_hook(calls.clone());
     a.close().await?;
-    let mut a = member(bootstrap, config("a")).await?;
+    let mut a = static_member(bootstrap, &topic, "a").await?;
     a.subscribe([topic.as_str()]).await?;
     read_until(&mut [&mut a, &mut b], &mut seen, |_, m| {
         m.iter().all(|m| m.assignment().len() == 2)
@@ -224,7 +220,7 @@ pub async fn a_member_that_stops_polling_loses_its_partitions(bootstrap: &str) -
     let topic = topic(bootstrap, "idle", 2).await?;
     write(bootstrap, &topic, 2, 0..20).await?;
     let config = || {
-        let mut group = GroupConfig::new(&topic).with_max_poll_interval(Duration::from_secs(2));
+        let mut group = GroupConfig::new(&topic).with_max_poll_interval(Duration::from_secs(5));
         group.heartbeat_interval = Duration::from_millis(300);
         group
     };
@@ -407,8 +403,11 @@ pub async fn seeking_by_offset_and_time(bootstrap: &str) -> Result<()> {
         "{found:?}"
     );
     consumer.seek(&topic_partition, StartPosition::Latest)?;
-    let waiting = tokio::time::timeout(Duration::from_millis(500), consumer.next_record());
-    ensure!(waiting.await.is_err(), "a record after the end");
+    // The consumer looks up the end while it is polled, and must find it before the next write.
+    while consumer.position(&topic_partition).is_none() {
+        let waiting = tokio::time::timeout(Duration::from_millis(500), consumer.next_record());
+        ensure!(waiting.await.is_err(), "a record after the end");
+    }
     write(bootstrap, &topic, 1, 20..21).await?;
     ensure!(consumer.next_record().await?.offset == 20);
     let other = TopicPartition::new(topic.as_str(), 1);

@@ -1,6 +1,6 @@
 //! Share groups: topics as queues.
 
-use super::ground::{client, topic, write};
+use super::ground::{client, create, fresh, write};
 use anyhow::{Result, ensure};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,13 +10,20 @@ use tidelog_client::{
 };
 use tokio::sync::Notify;
 
-/// Creates a member of a share group that is named after the topic and starts at the earliest
-/// offset.
-async fn member(bootstrap: &str, topic: &str) -> Result<ShareConsumer> {
+/// Creates a topic whose share group of the same name starts at the earliest offset. The group is
+/// configured first, so that every broker that knows the topic also knows the setting.
+async fn topic(bootstrap: &str, prefix: &str, partitions: i32) -> Result<String> {
+    let name = fresh(prefix);
     let admin = Admin::new(client(bootstrap)).await?;
     let all = ConfigChange::Set("share.auto.offset.reset".into(), "earliest".into());
-    let group = ConfigResource::Group(topic.to_owned());
+    let group = ConfigResource::Group(name.clone());
     admin.alter_configs(&group, &[all], false).await?;
+    create(bootstrap, &name, partitions).await?;
+    Ok(name)
+}
+
+/// Creates a member of the share group that is named after the topic.
+async fn member(bootstrap: &str, topic: &str) -> Result<ShareConsumer> {
     Ok(ShareConsumer::new(client(bootstrap), ShareConfig::new(topic), [topic]).await?)
 }
 
