@@ -257,7 +257,7 @@ mod tests {
         assert!(!state.has_expired());
         assert_eq!(lifetime(Some(5000), None), Some(5000));
         assert_eq!(lifetime(Some(5000), Some(3000)), Some(2000));
-        assert_eq!(lifetime(Some(500), Some(3000)), Some(500));
+        assert_eq!(lifetime(Some(50_000), Some(300_000)), Some(50_000));
         assert!(!state.has_expired());
         assert_eq!(lifetime(None, Some(900)), Some(0));
         std::thread::sleep(Duration::from_millis(2));

@@ -207,7 +207,9 @@ fn replicated(fixture: &Fixture) -> (i64, u64) {
     (progress.start, progress.version.changes)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// The runtime has one thread, so that the timer cannot write a deferred acknowledgement before the
+/// test's next step.
+#[tokio::test]
 async fn acknowledgements_are_written_with_the_next_acquisition() {
     let fixture = Fixture::start(&[]).await;
     let queue = fixture.queue().await;

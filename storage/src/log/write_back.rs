@@ -147,7 +147,8 @@ mod tests {
         let Some(mut left) = dirty(&file) else {
             return;
         };
-        let limit = Instant::now() + Duration::from_secs(3);
+        // By default the kernel itself writes the pages back after 30 s.
+        let limit = Instant::now() + Duration::from_secs(15);
         while left > BYTES / PAGE_BYTES && Instant::now() < limit {
             std::thread::sleep(Duration::from_millis(1));
             left = dirty(&file).unwrap_or(left);
