@@ -120,16 +120,18 @@ async fn retention_is_changed_at_run_time_and_all_replicas_follow() -> Result<()
     // Retention by size: 24 records, slightly fewer than four per segment.
     alter(&cluster, topic, "retention.bytes", "3000000").await?;
     let start = wait_for_log_start(&cluster, topic, |s| s > 0).await?;
-    ensure!((9..=15).contains(&start), "{start}");
+    // A write that timed out and was retried may have been appended twice.
+    let end = writer.end;
+    ensure!((end - 15..=end - 9).contains(&start), "{start} of {end}");
     for broker in &cluster.brokers {
         wait_for_segment_count(broker, topic, |count| count <= 5).await?;
     }
     // Retention by time, which also covers the active segment.
     alter(&cluster, topic, "retention.ms", "1").await?;
-    wait_for_log_start(&cluster, topic, |s| s == 24).await?;
+    wait_for_log_start(&cluster, topic, |s| s == end).await?;
     alter(&cluster, topic, "retention.ms", "-1").await?;
     write(&cluster, &mut writer, 1, now_ms()).await?;
-    wait_for_log_start(&cluster, topic, |s| s == 24).await?;
+    wait_for_log_start(&cluster, topic, |s| s == end).await?;
     Ok(())
 }
 
@@ -140,6 +142,7 @@ async fn records_are_deleted_up_to_the_high_watermark_everywhere() -> Result<()>
     topics::create(&cluster, topic, 1, 3).await?;
     let mut writer = Writer::new(topic);
     write(&cluster, &mut writer, 3, now_ms()).await?;
+    let end = writer.end;
     let leader = topics::leader_of(&cluster, topic, 0).await?;
     let partition = DeleteRecordsPartition::default().with_offset(-1);
     let request = DeleteRecordsRequest::default()
@@ -156,10 +159,10 @@ async fn records_are_deleted_up_to_the_high_watermark_everywhere() -> Result<()>
         .first()
         .context("no partition in the response")?;
     ensure!(
-        (result.error_code, result.low_watermark) == (0, 12),
+        (result.error_code, result.low_watermark) == (0, end),
         "{result:?}"
     );
-    wait_for_log_start(&cluster, topic, |s| s == 12).await?;
+    wait_for_log_start(&cluster, topic, |s| s == end).await?;
     for broker in &cluster.brokers {
         wait_for_segment_count(broker, topic, |count| count == 0).await?;
     }
@@ -167,7 +170,7 @@ async fn records_are_deleted_up_to_the_high_watermark_everywhere() -> Result<()>
     cluster.broker_mut(leader).kill()?;
     write(&cluster, &mut writer, 1, now_ms()).await?;
     cluster.restart(leader).await?;
-    wait_for_log_start(&cluster, topic, |s| s == 12).await?;
+    wait_for_log_start(&cluster, topic, |s| s == end).await?;
     Ok(())
 }
 
@@ -252,6 +255,7 @@ async fn a_reassignment_completes_although_retention_overtakes_its_snapshot() ->
     topics::create(&cluster, topic, 1, 1).await?;
     let mut writer = Writer::new(topic);
     write(&cluster, &mut writer, 24, now_ms()).await?;
+    let end_before = writer.end;
     let source = topics::leader_of(&cluster, topic, 0).await?;
     let target = 1 + source % 3;
     // After a clean stop the Raft log is empty, so a new replica needs a snapshot.
@@ -278,12 +282,12 @@ async fn a_reassignment_completes_although_retention_overtakes_its_snapshot() ->
     wait_for_reassignments(&cluster, target).await?;
     write(&cluster, &mut writer, 1, now_ms()).await?;
     let mut wire = Wire::connect(cluster.broker(target).kafka).await?;
-    let data = fetch(&mut wire, topic, 0, 95).await?;
+    let data = fetch(&mut wire, topic, 0, writer.end - 5).await?;
     ensure!(
-        data.error_code == 0 && data.log_start_offset >= 88,
+        data.error_code == 0 && data.log_start_offset >= end_before - 8,
         "{}",
         data.error_code
     );
-    ensure!(data.high_watermark >= 100 && data.records.is_some_and(|r| !r.is_empty()));
+    ensure!(data.high_watermark >= writer.end && data.records.is_some_and(|r| !r.is_empty()));
     Ok(())
 }
