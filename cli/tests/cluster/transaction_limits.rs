@@ -32,10 +32,13 @@ async fn create_topic_not_led_by(
 /// coordinator completes the transaction, so consumers advance.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_coordinator_that_hangs_does_not_hold_the_last_stable_offset() -> Result<()> {
-    let cluster = Cluster::start().await?;
     for decided in [false, true] {
+        // Each case has its own cluster, because leadership moves back to a resumed broker.
+        let cluster = Cluster::start().await?;
         let id = format!("hangs-{decided}");
-        let mut producer = TxnProducer::init(&cluster, &id, 3_000, false).await?;
+        // Only the open transaction must time out, and not before it has been observed.
+        let timeout_ms = if decided { 60_000 } else { 8_000 };
+        let mut producer = TxnProducer::init(&cluster, &id, timeout_ms, false).await?;
         let coordinator = txn::coordinator(&cluster, &id).await?;
         let topic = create_topic_not_led_by(&cluster, &id, coordinator.id).await?;
         let topic = topic.as_str();
@@ -83,14 +86,13 @@ async fn a_coordinator_that_hangs_does_not_hold_the_last_stable_offset() -> Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_transactional_ids_expire() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
-        settings: vec![("transactional.id.expiration.ms".into(), "3000".into())],
+        settings: vec![("transactional.id.expiration.ms".into(), "8000".into())],
         ..ClusterOptions::default()
     })
     .await?;
     topics::create(&cluster, "idle", 1, 3).await?;
     let mut producer = TxnProducer::init(&cluster, "idle", 60_000, false).await?;
     ensure!(producer.produce(&cluster, "idle", 0, &["x"]).await?.0 == 0);
-    ensure!(producer.end(&cluster, true).await? == 0);
     // An ID with an open transaction outlives the expiration time.
     let mut open = TxnProducer::init(&cluster, "open", 60_000, false).await?;
     ensure!(open.produce(&cluster, "idle", 0, &["y"]).await?.0 == 0);
@@ -100,6 +102,7 @@ async fn idle_transactional_ids_expire() -> Result<()> {
         let listed = admin.list_transactions(&all).await?;
         Ok(listed.into_iter().map(|t| t.transactional_id).collect())
     };
+    ensure!(producer.end(&cluster, true).await? == 0);
     ensure!(
         listed().await?.contains(&"idle".to_owned()),
         "the ID expired immediately"

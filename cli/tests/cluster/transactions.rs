@@ -12,6 +12,8 @@ use tidelog_tests::{Cluster, topics, wait};
 use super::RECOVERY_TIMEOUT;
 
 const TIMEOUT_MS: i32 = 60_000;
+/// A timeout that a test waits for. It still lets a transaction commit on a busy machine.
+const SHORT_TIMEOUT_MS: i32 = 5_000;
 
 pub(super) fn code(error: ResponseError) -> i16 {
     error.code()
@@ -161,7 +163,7 @@ async fn zombies_are_fenced_and_transactions_time_out() -> Result<()> {
     for old in [true, false] {
         let mut zombie = TxnProducer::init(&cluster, "fenced", TIMEOUT_MS, old).await?;
         ensure!(zombie.produce(&cluster, "fenced", 0, &["z"]).await?.0 == 0);
-        let mut successor = TxnProducer::init(&cluster, "fenced", 1_000, old).await?;
+        let mut successor = TxnProducer::init(&cluster, "fenced", SHORT_TIMEOUT_MS, old).await?;
         let read = wait_until_stable(&cluster, "fenced", 0).await?;
         ensure!(read.values.is_empty(), "{read:?}");
         ensure!(successor.produce(&cluster, "fenced", 0, &["h"]).await?.0 == 0);
