@@ -313,6 +313,10 @@ async fn unacknowledged_records_are_redelivered_to_another_member() -> Result<()
     // Lock expiry.
     let mut first = Member::connect(address, TOPIC, "short", "first").await?;
     ensure_acquired(&first.fetch(Vec::new()).await?, &[(0, 2, 1)])?;
+    // The second member's lock must not expire before the broker has committed and sent its records.
+    let longer = [("share.record.lock.duration.ms", SET, Some("30000"))];
+    let altered = alter(&mut wire, GROUP_RESOURCE, "short", &longer).await?;
+    ensure!(altered.0 == 0, "{altered:?}");
     let mut second = Member::connect(address, TOPIC, "short", "second").await?;
     let started = Instant::now();
     ensure_acquired(&second.fetch_within(20_000).await?, &[(0, 2, 2)])?;
