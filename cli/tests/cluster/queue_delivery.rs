@@ -5,6 +5,7 @@ use super::operator_commands::json;
 use super::protocol::share_groups::member;
 use super::record_responses::append;
 use super::share_fetch::member::{ACCEPT, FINAL_EPOCH, Member, ack_batch};
+use super::tool_requests::wait_for_group_config;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use std::time::{Duration, Instant};
@@ -194,6 +195,7 @@ async fn brokers_stagger_the_final_deliveries_after_a_crash() -> Result<()> {
     let cluster = Cluster::start().await?;
     create(&cluster, 3).await?;
     set_group_config(&cluster, "share.delivery.count.limit=2")?;
+    wait_for_group_config(&cluster, GROUP, "share.delivery.count.limit", "2").await?;
     for partition in 0..3 {
         write(&cluster, partition, 1).await?;
         let leader = topics::leader_of(&cluster, TOPIC, partition).await?;

@@ -104,7 +104,11 @@ async fn commands_reassign_partitions_and_unregister_a_broker() -> Result<()> {
     })
     .await?;
     for (partition, leader) in [1, 2, 3, 4].iter().enumerate() {
-        ensure!(described(&bootstrap, partition)?["leader"] == json!(leader));
+        // The broker that describes the topic may not have heard from the new leader yet.
+        wait::until("the preferred leader", RECOVERY_TIMEOUT, async || {
+            Ok((described(&bootstrap, partition)?["leader"] == json!(leader)).then_some(()))
+        })
+        .await?;
     }
 
     // A broker can be unregistered once it has no replicas.

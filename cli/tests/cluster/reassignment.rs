@@ -262,10 +262,12 @@ async fn reassignments_survive_crashes_and_can_be_cancelled() -> Result<()> {
     ensure!(reassign(&cluster, 1, &queried).await? == [0, 0]);
     ensure!(list_reassignments(&cluster, 1).await?[&0] == (vec![4], vec![1]));
     load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
-    ensure!(
-        list_reassignments(&cluster, 2).await?.len() == 2,
-        "a reassignment to a dead broker completed"
-    );
+    // Broker 2 may apply the reassignments later than broker 1.
+    let what = "both reassignments to the dead broker to be in progress";
+    wait::until(what, RECOVERY_TIMEOUT, async || {
+        Ok((list_reassignments(&cluster, 2).await?.len() == 2).then_some(()))
+    })
+    .await?;
     ensure!(reassign(&cluster, 1, &[(0, None)]).await? == [0]);
     wait::until("the cancellation completes", RECOVERY_TIMEOUT, async || {
         Ok((list_reassignments(&cluster, 1)
@@ -306,7 +308,7 @@ async fn reassignments_survive_crashes_and_can_be_cancelled() -> Result<()> {
         ensure!(replicas(&cluster, 2).await?[&2] == target);
     }
     let written = load.finish().await?;
-    check_history(&cluster, 4, written.history).await
+    check_history(&cluster, 2, written.history).await
 }
 
 /// Found by `tidelog-jepsen run --seed 11 --faults move,...`. If a reassignment starts before any

@@ -129,7 +129,11 @@ async fn stale_metadata_does_not_recreate_a_reassigned_replica() -> Result<()> {
     // Topics are opened in name order, so this large topic delays the opening of the other.
     topics::create(&cluster, "before", 300, 3).await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 1).await?;
-    let assignment = reassignment::replicas(&cluster, 3).await?;
+    let assignment = wait::until("the topic at broker 3", RECOVERY_TIMEOUT, async || {
+        let assignment = reassignment::replicas(&cluster, 3).await?;
+        Ok((!assignment.is_empty()).then_some(assignment))
+    })
+    .await?;
     let alone = assignment
         .into_iter()
         .find(|(_, replicas)| replicas == &[3]);

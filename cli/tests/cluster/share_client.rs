@@ -12,6 +12,7 @@ use tidelog_tests::client_suite::ground::client;
 use tidelog_tests::{Cluster, topics, wait};
 
 use super::RECOVERY_TIMEOUT;
+use super::tool_requests::wait_for_group_config;
 
 const TOPIC: &str = "jobs";
 const GROUP: &str = "workers";
@@ -92,6 +93,7 @@ async fn start() -> Result<Cluster> {
     let all = ConfigChange::Set("share.auto.offset.reset".into(), "earliest".into());
     let group = ConfigResource::Group(GROUP.into());
     admin.alter_configs(&group, &[all], false).await?;
+    wait_for_group_config(&cluster, GROUP, "share.auto.offset.reset", "earliest").await?;
     Ok(cluster)
 }
 

@@ -131,6 +131,27 @@ async fn settings(
     Ok(settings.collect())
 }
 
+/// Waits until every broker has applied a group config. The response to a change shows only that one
+/// broker has.
+pub(super) async fn wait_for_group_config(
+    cluster: &Cluster,
+    group: &str,
+    name: &str,
+    value: &str,
+) -> Result<()> {
+    for broker in &cluster.brokers {
+        let what = format!("{name}={value} at broker {}", broker.id);
+        wait::until(&what, RECOVERY_TIMEOUT, async || {
+            let mut wire = Wire::connect(broker.kafka).await?;
+            let found = settings(&mut wire, GROUP_RESOURCE, group).await?;
+            let found = found.get(name).and_then(|(found, _)| found.as_deref());
+            Ok((found == Some(value)).then_some(()))
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 /// MirrorMaker 2 sends a deletion for each config that has its default value at the source, whether
 /// or not Tidelog knows it.
 #[tokio::test(flavor = "multi_thread")]
