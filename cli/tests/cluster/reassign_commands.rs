@@ -115,7 +115,14 @@ async fn commands_reassign_partitions_and_unregister_a_broker() -> Result<()> {
     let in_use = run_failing(&bootstrap, &["broker", "unregister", "4"])?;
     ensure!(in_use.contains("move them first"), "{in_use}");
     let drain = [&all[..], &["1,2,3", "--replicas", "2", "--wait", "60"]].concat();
-    run(&bootstrap, &drain)?;
+    // Brokers 1 and 2 may still be removing the replicas that now return to them.
+    wait::until("the reassignment", RECOVERY_TIMEOUT, async || {
+        Ok(match run(&bootstrap, &drain) {
+            Err(error) if error.to_string().contains("still removing") => None,
+            result => Some(result),
+        })
+    })
+    .await??;
     let unregister = "broker 4 unregistered";
     wait::until(unregister, RECOVERY_TIMEOUT, async || {
         Ok(run(&bootstrap, &["broker", "unregister", "4"]).ok())
