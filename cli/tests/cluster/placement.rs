@@ -9,7 +9,7 @@ use tidelog_tests::{BrokerId, Cluster, ClusterOptions, topics, wait};
 use super::RECOVERY_TIMEOUT;
 
 /// Kills a broker and waits until no other broker lists it.
-async fn kill(cluster: &mut Cluster, dead: BrokerId) -> Result<()> {
+pub(super) async fn kill(cluster: &mut Cluster, dead: BrokerId) -> Result<()> {
     cluster.broker_mut(dead).kill()?;
     for broker in cluster.brokers.iter().filter(|b| b.is_started()) {
         wait::until(

@@ -12,7 +12,7 @@ use tidelog_tests::read::topic_name;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, dev, topics, wait};
 
-use super::RECOVERY_TIMEOUT;
+use super::{RECOVERY_TIMEOUT, placement};
 
 /// Maximum age of the timestamps of a caught-up replica.
 const FRESH_MS: i64 = 15_000;
@@ -111,7 +111,8 @@ async fn every_broker_reports_metadata_voter_progress() -> Result<()> {
     // An unreachable voter falls behind, and its last caught-up timestamp stops advancing.
     let killed = 1 + newest.leader_id.0 % 3;
     let broker_id = 1 + killed % 3;
-    cluster.broker_mut(killed).kill()?;
+    // The leader may read the voter's last response after the process has exited.
+    placement::kill(&mut cluster, killed).await?;
     let killed_ms = now_ms()?;
     topics::create(&cluster, "two", 1, 3).await?;
     let state = wait::until(

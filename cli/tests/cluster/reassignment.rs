@@ -19,7 +19,7 @@ use tidelog_tests::read::{self, topic_name};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
-use super::RECOVERY_TIMEOUT;
+use super::{RECOVERY_TIMEOUT, placement};
 
 pub const TOPIC: &str = "moving";
 pub const PARTITIONS: i32 = 4;
@@ -222,7 +222,8 @@ async fn partitions_are_reassigned_to_new_brokers_under_load() -> Result<()> {
         cluster.broker_mut(1).take_exit_status()
     })
     .await?;
-    cluster.broker_mut(2).kill()?;
+    // Broker 2 may be the controller, and a command that is forwarded to it is not retried.
+    placement::kill(&mut cluster, 2).await?;
     ensure!(unregister(&cluster, 5, 2).await? == 0);
     wait::until("three metadata voters", RECOVERY_TIMEOUT, async || {
         Ok((metadata_voters(&cluster, 4).await? == [3, 4, 5]).then_some(()))
