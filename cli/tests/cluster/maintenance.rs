@@ -54,7 +54,11 @@ async fn a_broker_in_maintenance_leads_nothing_until_it_is_off() -> Result<()> {
     let on = cluster.command(&["broker", "maintenance", "1", "on", "--output", "json"])?;
     let on: Value = serde_json::from_str(&on)?;
     ensure!(on["maintenance"] == true && on["leaders"] == 0, "{on}");
-    ensure!(in_maintenance(&cluster)? == [1]);
+    // `broker list` reports no state for a broker that does not respond within two seconds.
+    wait::until("broker 1 in maintenance", RECOVERY_TIMEOUT, async || {
+        Ok((in_maintenance(&cluster)? == [1]).then_some(()))
+    })
+    .await?;
     let quorum = cluster.command(&["cluster", "quorum", "--output", "json"])?;
     let quorum: Value = serde_json::from_str(&quorum)?;
     ensure!(quorum["leader"] != 1, "{quorum}");

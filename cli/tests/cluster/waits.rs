@@ -164,13 +164,18 @@ async fn completes_names(cluster: &Cluster) -> Result<()> {
              _tidelog {binary}; printf '%s\\n' \"${{COMPREPLY[@]}}\"",
             line.len()
         );
-        let output = Command::new("bash")
-            .args(["-c", &script])
-            .env("TIDELOG_BOOTSTRAP", cluster.bootstrap())
-            .output()
-            .await?;
-        let found = String::from_utf8_lossy(&output.stdout);
-        ensure!(found == expected, "{typed}: {found:?}, {output:?}");
+        // Completion offers nothing if the cluster does not respond within 800 ms.
+        wait::until("the completions", RECOVERY_TIMEOUT, async || {
+            let output = Command::new("bash")
+                .args(["-c", &script])
+                .env("TIDELOG_BOOTSTRAP", cluster.bootstrap())
+                .output()
+                .await?;
+            let found = String::from_utf8_lossy(&output.stdout);
+            ensure!(found == expected, "{typed}: {found:?}, {output:?}");
+            Ok(Some(()))
+        })
+        .await?;
     }
     Ok(())
 }
