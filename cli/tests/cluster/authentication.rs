@@ -1,7 +1,7 @@
 //! SASL listeners: the bootstrap user, successful and failed authentication, and session lifetimes.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tidelog_client::{Admin, ClientConfig, Sasl, ScramCredential, ScramHash};
 use tidelog_tests::broker::http_get;
-use tidelog_tests::cluster::ClusterOptions;
+use tidelog_tests::cluster::{ClusterOptions, free_port};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, wait};
 
@@ -25,9 +25,11 @@ const METADATA_VERSION: i16 = 9;
 const SHORT_MS: i64 = 1500;
 /// A session on the LONG listener can be renewed, and does not expire during a test.
 const LONG_MS: i64 = 3_600_000;
+/// The LONG listener delays a rejection for longer than a password change takes on a busy machine.
+const REJECTION_DELAY_MS: i64 = 5_000;
 
 fn free_address() -> Result<SocketAddr> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
+    Ok(SocketAddr::from(([127, 0, 0, 1], free_port()?)))
 }
 
 /// A broker that started unsecured and has had SASL listeners added.
@@ -65,7 +67,7 @@ impl SaslBroker {
              listener.name.short.connections.max.reauth.ms = {SHORT_MS}\n\
              listener.name.long.connections.max.reauth.ms = {LONG_MS}\n\
              listener.name.impatient.connections.max.idle.ms = 1000\n\
-             listener.name.long.connection.failed.authentication.delay.ms = 1000\n",
+             listener.name.long.connection.failed.authentication.delay.ms = {REJECTION_DELAY_MS}\n",
             broker.kafka
         );
         fs::write(&broker.config_path, file.replace(&before, &after))?;

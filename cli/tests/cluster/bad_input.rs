@@ -25,9 +25,12 @@ use super::RECOVERY_TIMEOUT;
 /// The maximum request size.
 const REQUEST_BYTES_MAX: i32 = 2 << 20;
 const CONNECTIONS_MAX: usize = 60;
+/// For tests that wait for the broker to close their connections.
+const SHORT_IDLE_LIMIT: Duration = Duration::from_secs(3);
 
+/// Starts a cluster that closes no connection as idle, however long the test takes.
 async fn start() -> Result<Cluster> {
-    start_with_idle_limit(Duration::from_secs(3)).await
+    start_with_idle_limit(Duration::from_secs(3600)).await
 }
 
 async fn start_with_idle_limit(idle_limit: Duration) -> Result<Cluster> {
@@ -82,7 +85,7 @@ fn header(api: i16, version: i16) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_frames_close_only_their_connection() -> Result<()> {
-    let cluster = start().await?;
+    let cluster = start_with_idle_limit(SHORT_IDLE_LIMIT).await?;
     let broker = cluster.broker(1).kafka;
     let lengths = [-1, 0, 7, REQUEST_BYTES_MAX + 1, i32::MAX, i32::MIN];
     let mut bad: Vec<(String, Vec<u8>)> = lengths
@@ -449,8 +452,7 @@ async fn out_of_range_offsets_return_an_error() -> Result<()> {
 /// Clients that connect and send nothing use no more resources than the limits allow.
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_clients_are_bounded() -> Result<()> {
-    // No connection is closed as idle during this test, however long it takes.
-    let cluster = start_with_idle_limit(Duration::from_secs(3600)).await?;
+    let cluster = start().await?;
     let broker = cluster.broker(1).kafka;
     // The harness checks readiness over HTTP, so it has no connection that counts here.
     let mut other = Wire::connect(broker).await?;
@@ -472,7 +474,7 @@ async fn slow_clients_are_bounded() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_are_closed_and_free_their_slots() -> Result<()> {
-    let cluster = start().await?;
+    let cluster = start_with_idle_limit(SHORT_IDLE_LIMIT).await?;
     let broker = cluster.broker(1).kafka;
     let mut connections = stalled_connections(broker, CONNECTIONS_MAX).await?;
     for wire in &mut connections {

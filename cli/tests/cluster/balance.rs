@@ -55,6 +55,22 @@ async fn wait_until_even(cluster: &Cluster, via: BrokerId, brokers: &[BrokerId])
     waited.with_context(|| format!("replicas and preferred leaders by broker: {last:?}"))
 }
 
+/// Waits until `via` reports replicas on exactly these brokers. It may apply the end of a
+/// reassignment later than the broker that a command has polled.
+async fn wait_until_hosted_by(
+    cluster: &Cluster,
+    via: BrokerId,
+    brokers: &[BrokerId],
+) -> Result<()> {
+    let what = format!("replicas on brokers {brokers:?}");
+    wait::until(&what, RECOVERY_TIMEOUT, async || {
+        let hosted = distribution(cluster, via).await?;
+        ensure!(hosted.keys().eq(brokers), "{hosted:?}");
+        Ok(Some(()))
+    })
+    .await
+}
+
 /// Two brokers join three and receive their share of replicas. The first two brokers are then
 /// decommissioned and unregistered. Producers see no errors.
 #[tokio::test(flavor = "multi_thread")]
@@ -103,8 +119,7 @@ async fn a_cluster_grows_and_shrinks_automatically_under_load() -> Result<()> {
         finished.contains("tidelog broker unregister 1"),
         "{finished}"
     );
-    let left = distribution(&cluster, 4).await?;
-    ensure!(left.keys().eq(&[3, 4, 5]), "{left:?}");
+    wait_until_hosted_by(&cluster, 4, &[3, 4, 5]).await?;
     for (broker, partition) in [(1, 0), (2, 0), (1, 3), (2, 3)] {
         let what = format!("removal of {TOPIC}-{partition} at broker {broker}");
         wait::until(&what, RECOVERY_TIMEOUT, async || {
@@ -138,7 +153,6 @@ async fn a_cluster_grows_and_shrinks_automatically_under_load() -> Result<()> {
 async fn a_dead_broker_is_replaced_and_a_decommission_can_be_cancelled() -> Result<()> {
     let options = ClusterOptions {
         brokers: 4,
-        settings: vec![("broker.dead.timeout.ms".to_owned(), "4000".to_owned())],
         ..ClusterOptions::default()
     };
     let mut cluster = Cluster::start_with(options).await?;
@@ -148,12 +162,14 @@ async fn a_dead_broker_is_replaced_and_a_decommission_can_be_cancelled() -> Resu
     let before = distribution(&cluster, 1).await?;
     ensure!(before.contains_key(&3), "{before:?}");
 
-    // A broker that returns quickly keeps its replicas.
+    // A broker that returns within `broker.dead.timeout.ms` keeps its replicas.
     cluster.broker_mut(3).kill()?;
     load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
     cluster.restart(3).await?;
     ensure!(distribution(&cluster, 1).await? == before);
 
+    let timeout = "broker.dead.timeout.ms=4000";
+    cluster.command(&["broker", "alter", "all", "--set", timeout])?;
     cluster.broker_mut(3).kill()?;
     wait::until(
         "replicas off the dead broker",
@@ -211,8 +227,7 @@ async fn balancing_can_be_disabled_and_respects_the_throttle() -> Result<()> {
     let took = started.elapsed();
     let least = Duration::from_secs_f64(WRITTEN as f64 / RATE as f64) / 2;
     ensure!(took > least, "6 MiB at 1 MiB/s were moved in {took:?}");
-    let left = distribution(&cluster, 2).await?;
-    ensure!(left.keys().eq(&[2, 3, 4]), "{left:?}");
+    wait_until_hosted_by(&cluster, 2, &[2, 3, 4]).await?;
 
     cluster.command(&["broker", "decommission", "1", "--cancel"])?;
     cluster.command(&["broker", "alter", "all", "--set", "balance.enable=true"])?;

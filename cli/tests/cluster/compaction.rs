@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use tidelog_tests::keyed::{Replica, Update, Writer};
@@ -168,7 +167,7 @@ async fn a_broker_killed_during_compaction_loses_nothing() -> Result<()> {
         let dir = segments::partition_dir(cluster.broker(1), topic, 0);
         // Wait until a compaction is running or has just finished.
         let written = writer.written_bytes;
-        wait::until("a compaction", Duration::from_secs(5), async || {
+        wait::until("a compaction", RECOVERY_TIMEOUT, async || {
             let busy = fs::read_dir(&dir)?.flatten().any(|e| {
                 let path = e.path();
                 path.extension()

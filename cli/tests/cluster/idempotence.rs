@@ -15,7 +15,7 @@ use tidelog_tests::client_suite::ground::client;
 use tidelog_tests::load::connect;
 use tidelog_tests::produce::{Produced, produce, produce_to};
 use tidelog_tests::wire::Wire;
-use tidelog_tests::{BrokerId, Cluster, ClusterOptions, bulk, topics, wait};
+use tidelog_tests::{BrokerId, Cluster, bulk, topics, wait};
 use tokio::time::Instant;
 
 use super::RECOVERY_TIMEOUT;
@@ -145,11 +145,7 @@ async fn duplicates_are_detected_after_failover_snapshot_and_restart() -> Result
 /// know them either.
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_producers_expire_on_all_replicas() -> Result<()> {
-    let mut cluster = Cluster::start_with(ClusterOptions {
-        settings: vec![("producer.id.expiration.ms".into(), "2000".into())],
-        ..ClusterOptions::default()
-    })
-    .await?;
+    let mut cluster = Cluster::start().await?;
     let topic = "forgotten";
     topics::create(&cluster, topic, 1, 3).await?;
     let id = producer_id(&cluster).await?;
@@ -160,11 +156,19 @@ async fn idle_producers_expire_on_all_replicas() -> Result<()> {
         let producers = admin.describe_producers(&topic_partition).await?;
         Ok(producers.iter().any(|p| p.producer_id == id))
     };
+    // The expiration is short only while the test waits for it, so that no other step has to be
+    // faster.
+    let expire_after = |ms: u32| {
+        let setting = format!("producer.id.expiration.ms={ms}");
+        cluster.command(&["broker", "alter", "all", "--set", &setting])
+    };
     ensure!(known(&cluster).await?, "the producer expired immediately");
+    expire_after(2_000)?;
     wait::until("the producer to expire", RECOVERY_TIMEOUT, async || {
         Ok((!known(&cluster).await?).then_some(()))
     })
     .await?;
+    expire_after(3_600_000)?;
     let leader = topics::leader_of(&cluster, topic, 0).await?;
     cluster.broker_mut(leader).kill()?;
     // A sequence gap would be rejected if the producer were still known.
