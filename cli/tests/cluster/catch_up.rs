@@ -137,8 +137,11 @@ fn small_files() -> Vec<(String, String)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lagging_replica_catches_up_without_blocking_producers() -> Result<()> {
+    let mut settings = small_files();
+    // Bulk writes do not follow a leadership that returns to the replica once it has caught up.
+    settings.push(("auto.leader.rebalance.enable".into(), "false".into()));
     let mut cluster = Cluster::start_with(ClusterOptions {
-        settings: small_files(),
+        settings,
         ..ClusterOptions::default()
     })
     .await?;

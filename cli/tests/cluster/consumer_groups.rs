@@ -15,10 +15,11 @@ use tidelog_client::{
     TopicPartition,
 };
 use tidelog_tests::wire::Wire;
-use tidelog_tests::{Cluster, ClusterOptions, group, load, read, topics, wait};
+use tidelog_tests::{Cluster, ClusterOptions, group, load, topics, wait};
 use tokio::task::JoinHandle;
 
 use super::RECOVERY_TIMEOUT;
+use super::groups::end_offset;
 
 const TOPIC: &str = "read-by-next-groups";
 const PARTITIONS: i32 = 6;
@@ -174,10 +175,7 @@ impl Group {
     async fn wait_until_all_read(&self, cluster: &Cluster) -> Result<()> {
         let mut ends = BTreeMap::new();
         for partition in 0..PARTITIONS {
-            let leader = topics::leader_of(cluster, TOPIC, partition).await?;
-            let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
-            let fetched = read::fetch(&mut wire, TOPIC, partition, 0).await?;
-            ends.insert(partition, fetched.high_watermark);
+            ends.insert(partition, end_offset(cluster, TOPIC, partition).await?);
         }
         wait::until("all records read", RECOVERY_TIMEOUT, async || {
             let history = lock(&self.history);

@@ -30,6 +30,29 @@ async fn start() -> Result<Cluster> {
     .await
 }
 
+/// Like [`start`], for tests that keep a connection to a coordinator: it does not move back to its
+/// preferred broker.
+async fn start_without_leader_rebalancing() -> Result<Cluster> {
+    Cluster::start_with(ClusterOptions {
+        settings: vec![
+            ("group.initial.rebalance.delay.ms".into(), "0".into()),
+            ("auto.leader.rebalance.enable".into(), "false".into()),
+        ],
+        ..ClusterOptions::default()
+    })
+    .await
+}
+
+/// The end offset according to the partition's leader, which may be changing.
+pub(super) async fn end_offset(cluster: &Cluster, topic: &str, partition: i32) -> Result<i64> {
+    wait::until("the end of a partition", RECOVERY_TIMEOUT, async || {
+        let leader = topics::leader_of(cluster, topic, partition).await?;
+        let end = read::leader_end_offset(cluster.broker(leader).kafka, topic, partition).await?;
+        Ok(Some(end))
+    })
+    .await
+}
+
 /// Looks up a group's coordinator through one broker and commits an offset there, without retries.
 async fn commit_first(cluster: &Cluster, number: usize) -> Result<()> {
     let group = format!("first-{number}");
@@ -86,7 +109,7 @@ async fn the_offsets_topic_is_created_once_and_protected_from_clients() -> Resul
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_and_generations_outlive_their_coordinator() -> Result<()> {
-    let mut cluster = start().await?;
+    let mut cluster = start_without_leader_rebalancing().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
     let group = "outlives";
     let first = group::coordinator(&cluster, group).await?.id;
@@ -150,6 +173,7 @@ async fn offsets_outlive_the_compaction_of_their_log() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         settings: vec![
             setting("group.initial.rebalance.delay.ms", "0"),
+            setting("auto.leader.rebalance.enable", "false"),
             setting("offsets.topic.segment.bytes", "1048576"),
             setting("log.cleaner.backoff.ms", "100"),
             setting("log.cleaner.min.cleanable.ratio", "0.1"),
@@ -212,7 +236,7 @@ async fn offsets_outlive_the_compaction_of_their_log() -> Result<()> {
 /// A paused coordinator resumes without knowing that it has been replaced.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resumed_coordinator_returns_no_stale_offset() -> Result<()> {
-    let cluster = start().await?;
+    let cluster = start_without_leader_rebalancing().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
     let group = "slept";
     let non_member = Committer::non_member();
@@ -371,10 +395,7 @@ async fn a_group_reads_everything_while_members_and_coordinators_die() -> Result
     let written = writer.finish().await?;
     let mut total = BTreeMap::new();
     for partition in 0..PARTITIONS {
-        let leader = topics::leader_of(&cluster, TOPIC, partition).await?;
-        let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
-        let end = read::fetch(&mut wire, TOPIC, partition, 0).await?;
-        total.insert(partition, end.high_watermark);
+        total.insert(partition, end_offset(&cluster, TOPIC, partition).await?);
     }
     drop(written);
     wait::until("all records read", RECOVERY_TIMEOUT, async || {
