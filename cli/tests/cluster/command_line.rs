@@ -32,6 +32,21 @@ async fn objects(bootstrap: &str, args: &str) -> Result<Vec<Value>> {
         .with_context(|| format!("{args}: {text}"))
 }
 
+/// Repeats a command until its JSON output passes `check`. Changes go to the controller, and the
+/// broker that a later command reads from may not have applied them yet.
+async fn wait_for_objects(
+    bootstrap: &str,
+    args: &str,
+    check: impl Fn(&[Value]) -> Result<()>,
+) -> Result<()> {
+    wait::until(args, RECOVERY_TIMEOUT, async || {
+        let printed = objects(bootstrap, args).await?;
+        check(&printed).with_context(|| format!("{printed:?}"))?;
+        Ok(Some(()))
+    })
+    .await
+}
+
 /// Runs a command that must fail and returns its exit code and error output.
 async fn fails(bootstrap: &str, args: &str) -> Result<(i32, String)> {
     let output = run(bootstrap, args).await?;
@@ -55,10 +70,13 @@ async fn topics_are_created_described_altered_and_deleted() -> Result<()> {
     .await?;
     let checked = "topic create checked --partitions 2 --validate-only";
     succeeds(&bootstrap, checked).await?;
-    let listed = objects(&bootstrap, "topic list").await?;
-    ensure!(listed.len() == 1, "{listed:?}");
-    ensure!(listed[0]["name"] == "orders" && listed[0]["partitions"] == 3);
-    ensure!(listed[0]["replication_factor"] == 3, "{listed:?}");
+    wait_for_objects(&bootstrap, "topic list", |listed| {
+        ensure!(listed.len() == 1);
+        ensure!(listed[0]["name"] == "orders" && listed[0]["partitions"] == 3);
+        ensure!(listed[0]["replication_factor"] == 3);
+        Ok(())
+    })
+    .await?;
 
     succeeds(
         &bootstrap,
@@ -70,18 +88,15 @@ async fn topics_are_created_described_altered_and_deleted() -> Result<()> {
         "topic alter orders --delete-config retention.ms",
     )
     .await?;
-    let reported = objects(&bootstrap, "topic describe orders").await?;
-    let partitions = reported[0]["partitions"].as_array().context("partitions")?;
-    ensure!(partitions.len() == 4, "{reported:?}");
-    ensure!(
-        partitions.iter().all(|p| p["leader"].is_number()),
-        "{reported:?}"
-    );
-    let configs = reported[0]["configs"].as_array().context("configs")?;
-    ensure!(
-        configs.len() == 1 && configs[0]["name"] == "segment.ms",
-        "{reported:?}"
-    );
+    wait_for_objects(&bootstrap, "topic describe orders", |reported| {
+        let partitions = reported[0]["partitions"].as_array().context("partitions")?;
+        ensure!(partitions.len() == 4);
+        ensure!(partitions.iter().all(|p| p["leader"].is_number()));
+        let configs = reported[0]["configs"].as_array().context("configs")?;
+        ensure!(configs.len() == 1 && configs[0]["name"] == "segment.ms");
+        Ok(())
+    })
+    .await?;
     let text = succeeds(&bootstrap, "topic describe orders").await?;
     ensure!(text.contains("segment.ms"), "{text}");
 
@@ -105,8 +120,11 @@ async fn topics_are_created_described_altered_and_deleted() -> Result<()> {
     );
 
     succeeds(&bootstrap, "topic delete orders").await?;
-    ensure!(objects(&bootstrap, "topic list").await?.is_empty());
-    Ok(())
+    wait_for_objects(&bootstrap, "topic list", |listed| {
+        ensure!(listed.is_empty());
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,13 +185,16 @@ async fn the_status_reports_a_dead_broker() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();
     succeeds(&bootstrap, "topic create watched --partitions 6").await?;
-    let status = objects(&bootstrap, "cluster status").await?;
-    ensure!(status[0]["partitions"] == 6, "{status:?}");
-    let brokers = status[0]["brokers"].as_array().context("brokers")?;
-    ensure!(
-        brokers.iter().all(|b| b["leaders"] == 2),
-        "leaders are uneven: {status:?}"
-    );
+    wait_for_objects(&bootstrap, "cluster status", |status| {
+        ensure!(status[0]["partitions"] == 6);
+        let brokers = status[0]["brokers"].as_array().context("brokers")?;
+        ensure!(
+            brokers.iter().all(|b| b["leaders"] == 2),
+            "leaders are uneven"
+        );
+        Ok(())
+    })
+    .await?;
     cluster.broker_mut(3).kill()?;
     wait::until(
         "the status reports the dead broker",

@@ -1,6 +1,7 @@
 //! The console's group and queue pages: their contents and actions.
 
 use super::RECOVERY_TIMEOUT;
+use super::console_stats::wait_for_page;
 use super::operator_commands::{json, run};
 use anyhow::{Result, ensure};
 use tidelog_client::GroupConfig;
@@ -32,12 +33,13 @@ async fn offsets_are_reset_once_the_members_have_stopped() -> Result<()> {
     }
     consumer.commit().await?;
 
-    let listed = browser.get("/ui/groups?find=BILL").await?;
-    listed.has(&["billing", "Stable"])?;
+    // Statistics that take too long to load are omitted.
+    wait_for_page(&mut browser, "/ui/groups?find=BILL", &["billing", "Stable"]).await?;
     let listed = browser.get("/ui/groups?find=x").await?;
     listed.has(&["No group has"])?;
-    let shown = browser.get("/ui/groups/billing").await?;
-    shown.has(&[&topic, "<dt>Lag</dt><dd>6</dd>", "<time datetime="])?;
+    let billing = "/ui/groups/billing";
+    let shown = [&*topic, "<dt>Lag</dt><dd>6</dd>", "<time datetime="];
+    wait_for_page(&mut browser, billing, &shown).await?;
 
     let reset = "/ui/groups/billing/reset";
     let preview = browser.get(&format!("{reset}?to=earliest")).await?;
@@ -51,7 +53,8 @@ async fn offsets_are_reset_once_the_members_have_stopped() -> Result<()> {
     preview.has(&["3 records read again", &format!("value=\"{topic} 0 1")])?;
     let plan = format!("plan={topic}+0+1%0D%0A");
     let changed = browser.post(reset, &plan).await?;
-    changed.has(&["1 partition", "<dt>Lag</dt><dd>9</dd>"])?;
+    changed.has(&["1 partition"])?;
+    wait_for_page(&mut browser, billing, &["<dt>Lag</dt><dd>9</dd>"]).await?;
 
     let form = format!("topic={topic}");
     let deleted = browser.post("/ui/groups/billing/forget", &form).await?;

@@ -10,14 +10,10 @@ use tidelog_tests::client_suite::ground::{create, write};
 use tidelog_tests::wait;
 
 /// Reloads a page until it contains all of `parts`.
-async fn wait_for_page(browser: &mut Browser, path: &str, parts: &[&str]) -> Result<()> {
+pub(super) async fn wait_for_page(browser: &mut Browser, path: &str, parts: &[&str]) -> Result<()> {
     let what = format!("{parts:?} in {path}");
     wait::until(&what, RECOVERY_TIMEOUT, async || {
-        let page = browser.get(path).await?;
-        Ok(parts
-            .iter()
-            .all(|part| page.text.contains(part))
-            .then_some(()))
+        browser.get(path).await?.has(parts).map(Some)
     })
     .await
 }

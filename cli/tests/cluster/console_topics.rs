@@ -1,6 +1,7 @@
 //! The console's topic pages, from creating a topic to deleting it: their contents and actions.
 
 use super::RECOVERY_TIMEOUT;
+use super::console_stats::wait_for_page;
 use super::operator_commands::json;
 use anyhow::{Result, ensure};
 use tidelog_client::GroupConfig;
@@ -42,8 +43,8 @@ async fn a_topic_is_created_altered_and_deleted_in_the_browser() -> Result<()> {
         })
         .await?;
     }
-    let groups = browser.get("/ui/topics/orders/groups").await?;
-    groups.has(&["/ui/groups/billing"])?;
+    let groups = "/ui/topics/orders/groups";
+    wait_for_page(&mut browser, groups, &["/ui/groups/billing"]).await?;
 
     change_settings(&mut browser, bootstrap).await?;
     change_partitions(&mut browser).await?;
@@ -159,7 +160,8 @@ async fn change_partitions(browser: &mut Browser) -> Result<()> {
     let rejected = browser.post(records, "offsets=0:10&name=").await?;
     rejected.has(&["Nothing was changed"])?;
     let deleted = browser.post(records, "offsets=0:10&name=orders").await?;
-    deleted.has(&["1 partition of orders", "20 records"])
+    deleted.has(&["1 partition of orders"])?;
+    wait_for_page(browser, partitions, &["20 records"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -145,7 +145,8 @@ async fn failing_records_are_dead_lettered_across_a_leader_change() -> Result<()
     create(&cluster, "jobs", &[1, 2, 3], &[]).await?;
     // The dead-letter topic has another leader and does not accept dead letters yet.
     create(&cluster, "dlq.jobs", &[2, 3, 1], &[]).await?;
-    let mut wire = Wire::connect(cluster.broker(2).kafka).await?;
+    // The queue's leader must have applied the settings before the first fetch.
+    let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
     let settings = [
         ("share.auto.offset.reset", "earliest"),
         ("share.delivery.count.limit", "2"),

@@ -45,7 +45,13 @@ async fn metrics_count_client_activity() -> Result<()> {
     ] {
         ensure!(value(&metrics, series)? > 0.0, "{series} is 0:\n{metrics}");
     }
-    ensure!(value(&metrics, "tidelog_under_replicated_partitions")? == 0.0);
+    // A majority acknowledges the writes, so the third replica may not be in sync yet.
+    wait::until("all replicas in sync", RECOVERY_TIMEOUT, async || {
+        let (_, metrics) = http_get(http, "/metrics").await?;
+        let count = value(&metrics, "tidelog_under_replicated_partitions")?;
+        Ok((count == 0.0).then_some(()))
+    })
+    .await?;
 
     cluster.broker_mut(3).kill()?;
     wait::until(

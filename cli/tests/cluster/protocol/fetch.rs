@@ -464,6 +464,13 @@ async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
     let batch = Batch::of(&[VALUE]).encode().len();
 
     let fetch = |rack: String| topic.fetch(12, &[(0, 0)]).with_rack_id(rack.into());
+    // The other follower may have completed the majority, and only a replica in sync is preferred.
+    wait::until("the follower is in sync", RECOVERY_TIMEOUT, async || {
+        let response = wire.call(&fetch(format!("rack-{near}")), 12).await?;
+        let partition = &response.responses[0].partitions[0];
+        Ok((partition.preferred_read_replica == near).then_some(()))
+    })
+    .await?;
     for (rack, expected) in [
         (format!("rack-{near}"), near),
         (format!("rack-{leader}"), -1),
