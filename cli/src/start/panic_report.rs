@@ -1,6 +1,6 @@
 //! Reports panics on one line, like log events: a panic message may quote text from a client.
 
-use std::backtrace::{Backtrace, BacktraceStatus};
+use std::backtrace::Backtrace;
 use std::fmt::Display;
 use std::io::Write;
 use tidelog_broker::escape::printable;
@@ -10,9 +10,9 @@ use tidelog_broker::escape::printable;
 pub fn install() {
     std::panic::set_hook(Box::new(|panic| {
         let mut report = line(std::thread::current().name(), panic);
-        let backtrace = Backtrace::capture();
-        if backtrace.status() == BacktraceStatus::Captured {
-            report = format!("{report}\n{backtrace}");
+        // Like the standard hook, and unlike `Backtrace::capture`, this ignores RUST_LIB_BACKTRACE.
+        if std::env::var_os("RUST_BACKTRACE").is_some_and(|value| value != "0") {
+            report = format!("{report}\n{}", Backtrace::force_capture());
         }
         let _ = writeln!(std::io::stderr().lock(), "{report}");
     }));
