@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -29,6 +30,7 @@ pub struct Broker {
     pub config_path: PathBuf,
     pub log_path: PathBuf,
     process: Option<Child>,
+    paused: AtomicBool,
 }
 
 impl Broker {
@@ -45,6 +47,7 @@ impl Broker {
             config_path: dir.join(format!("broker-{id}.toml")),
             log_path: dir.join(format!("broker-{id}.log")),
             process: None,
+            paused: AtomicBool::new(false),
         }
     }
 
@@ -90,6 +93,7 @@ impl Broker {
             .spawn()
             .with_context(|| format!("start {}", binary.display()))?;
         self.process = Some(child);
+        self.paused = AtomicBool::new(false);
         Ok(())
     }
 
@@ -97,6 +101,12 @@ impl Broker {
     #[must_use]
     pub fn is_started(&self) -> bool {
         self.process.is_some()
+    }
+
+    /// Whether the process was paused and not resumed since.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.paused.load(Ordering::Relaxed)
     }
 
     /// The process ID, while the broker runs.
@@ -194,6 +204,7 @@ impl Broker {
     /// # Errors
     /// Fails if the broker is not running.
     pub fn pause(&self) -> Result<()> {
+        self.paused.store(true, Ordering::Relaxed);
         self.signal(Signal::STOP)
     }
 
@@ -202,6 +213,7 @@ impl Broker {
     /// # Errors
     /// Fails if the broker is not running.
     pub fn resume(&self) -> Result<()> {
+        self.paused.store(false, Ordering::Relaxed);
         self.signal(Signal::CONT)
     }
 

@@ -78,7 +78,7 @@ fn request_to(topic: &str, partitions: &[i32], batch: &Bytes) -> ProduceRequest 
         ])
 }
 
-/// Sends one batch to one broker and waits for the response. The request timeout is one second.
+/// Sends one batch to one broker and waits for the response. The request timeout is ten seconds.
 ///
 /// # Errors
 /// Fails if the connection fails or the response has no partition.
@@ -103,7 +103,7 @@ pub async fn produce_to(
     partitions: &[i32],
     batch: &Bytes,
 ) -> Result<Vec<(i32, Produced)>> {
-    let request = request_to(topic, partitions, batch).with_timeout_ms(1_000);
+    let request = request_to(topic, partitions, batch);
     let response = wire.call(&request, PRODUCE_VERSION).await?;
     let topic = response
         .responses

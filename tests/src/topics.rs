@@ -19,7 +19,7 @@ use crate::wire::Wire;
 const METADATA_VERSION: i16 = 9;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Creates a topic and waits until every partition has a leader.
+/// Creates a topic and waits until every running broker reports a leader of every partition.
 ///
 /// # Errors
 /// Fails if the cluster rejects the topic or a partition gets no leader.
@@ -32,8 +32,14 @@ pub async fn create(cluster: &Cluster, topic: &str, partitions: i32, replicas: i
         replicas,
     )
     .await?;
-    for partition in 0..partitions {
-        leader_of(cluster, topic, partition).await?;
+    let brokers = cluster.brokers.iter();
+    for broker in brokers.filter(|broker| broker.is_started() && !broker.is_paused()) {
+        let what = format!("broker {} to know all leaders of {topic}", broker.id);
+        wait::until(&what, LEADER_TIMEOUT, async || {
+            let known = leaders(cluster, broker.id, topic).await?;
+            Ok((i32::try_from(known.len())? == partitions).then_some(()))
+        })
+        .await?;
     }
     Ok(())
 }

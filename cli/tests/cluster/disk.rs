@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use tidelog_jepsen::{History, Kind};
 use tidelog_tests::broker::http_get;
 use tidelog_tests::load::{Load, key_of};
-use tidelog_tests::produce::{batch, produce};
+use tidelog_tests::produce::{PRODUCE_VERSION, batch, request};
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{BrokerId, Cluster, ClusterOptions, bulk, read, topics, wait};
@@ -71,7 +71,10 @@ impl SmallDiskCluster {
         let value = PROBE_VALUES + self.probes.lock().expect(LOCKED).events.len() as u64;
         let mut wire = Wire::connect(self.cluster.broker(broker).kafka).await?;
         let records = batch([value.to_string().into()])?;
-        let response = produce(&mut wire, topic, partition, records).await?;
+        // A write may wait for disk space until it times out, and the callers then try again.
+        let request = request(topic, partition, records).with_timeout_ms(1_000);
+        let response = wire.call(&request, PRODUCE_VERSION).await?;
+        let response = &response.responses[0].partition_responses[0];
         let key = key_of(topic, partition);
         let mut probes = self.probes.lock().expect(LOCKED);
         match response.error_code {

@@ -79,11 +79,7 @@ async fn a_broker_in_maintenance_leads_nothing_until_it_is_off() -> Result<()> {
 
     // It still leads the partitions that no other broker can.
     topics::create(&cluster, "alone", 3, 1).await?;
-    let led = wait::until("broker 3 to know all leaders", RECOVERY_TIMEOUT, async || {
-        let led = topics::leaders(&cluster, 3, "alone").await?;
-        Ok((led.len() == 3).then_some(led))
-    })
-    .await?;
+    let led = topics::leaders(&cluster, 3, "alone").await?;
     ensure!(led.values().any(|leader| *leader == 1), "{led:?}");
 
     wait_until_leading(&cluster, 2).await?;

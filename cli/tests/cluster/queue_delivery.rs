@@ -3,7 +3,6 @@
 use super::RECOVERY_TIMEOUT;
 use super::operator_commands::json;
 use super::protocol::share_groups::member;
-use super::record_responses::append;
 use super::share_fetch::member::{ACCEPT, FINAL_EPOCH, Member, ack_batch};
 use super::tool_requests::wait_for_group_config;
 use anyhow::{Context, Result, ensure};
@@ -13,7 +12,7 @@ use tidelog_client::{Producer, ProducerConfig, Record, ShareConfig, ShareConsume
 use tidelog_proto_kafka::share_fetch::FetchPartition;
 use tidelog_tests::broker::http_get;
 use tidelog_tests::client_suite::ground::{self, client};
-use tidelog_tests::produce::batch;
+use tidelog_tests::produce::{batch, produce};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, group, topics, wait};
 use tokio::time::timeout;
@@ -46,7 +45,7 @@ async fn write(cluster: &Cluster, partition: i32, jobs: usize) -> Result<()> {
     let leader = topics::leader_of(cluster, TOPIC, partition).await?;
     let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
     let jobs = batch(vec![Bytes::from("job"); jobs])?;
-    let response = append(&mut wire, TOPIC, partition, jobs).await?;
+    let response = produce(&mut wire, TOPIC, partition, jobs).await?;
     ensure!(response.error_code == 0, "{response:?}");
     Ok(())
 }

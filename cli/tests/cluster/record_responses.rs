@@ -10,7 +10,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteRecordsRequest, ListOffsetsRequest};
 use kafka_protocol::protocol::StrBytes;
 use tidelog_tests::batch::Batch;
-use tidelog_tests::produce::{PRODUCE_VERSION, Produced, request};
+use tidelog_tests::produce::{PRODUCE_VERSION, produce, request};
 use tidelog_tests::read::{fetch, topic_name};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, wait};
@@ -23,23 +23,6 @@ pub(super) async fn start() -> Result<Cluster> {
         ..ClusterOptions::default()
     })
     .await
-}
-
-/// Sends one batch with a request timeout of ten seconds. The one second of
-/// [`tidelog_tests::produce::produce`] is too short for a test that asserts on the first response.
-pub(super) async fn append(
-    wire: &mut Wire,
-    topic: &str,
-    partition: i32,
-    batch: bytes::Bytes,
-) -> Result<Produced> {
-    let request = request(topic, partition, batch);
-    let response = wire.call(&request, PRODUCE_VERSION).await?;
-    let result = &response.responses[0].partition_responses[0];
-    Ok(Produced {
-        error_code: result.error_code,
-        base_offset: result.base_offset,
-    })
 }
 
 /// Creates a topic with one partition and one replica, waits until the leader serves requests, and
@@ -72,7 +55,7 @@ pub(super) async fn create_and_connect(
     ensure!(result.error_code == 0, "{result:?}");
     wait::until("the leader serves", RECOVERY_TIMEOUT, async || {
         // The broker rejects the empty batch as corrupt only once it leads the partition.
-        let result = append(&mut wire, name, 0, bytes::Bytes::new()).await?;
+        let result = produce(&mut wire, name, 0, bytes::Bytes::new()).await?;
         Ok((result.error_code == ResponseError::CorruptMessage.code()).then_some(()))
     })
     .await?;
@@ -104,7 +87,7 @@ async fn timestamp_lookup_works_without_a_max_timestamp() -> Result<()> {
             let mut batch = Batch::of(&[b"a", b"b"]);
             batch.base_timestamp = FIRST + n * 1_000;
             batch.max_timestamp = -1;
-            let result = append(&mut wire, topic, 0, batch.encode()).await?;
+            let result = produce(&mut wire, topic, 0, batch.encode()).await?;
             ensure!(
                 (result.error_code, result.base_offset) == (0, 2 * n),
                 "{result:?}"
@@ -147,7 +130,7 @@ async fn delete_records_requires_the_delete_cleanup_policy() -> Result<()> {
         let topic = policy.replace(',', "-");
         let mut wire = create_and_connect(&cluster, &topic, &[("cleanup.policy", policy)]).await?;
         let batch = Batch::keyed(&[(Some(b"key"), b"value")]).encode();
-        let result = append(&mut wire, &topic, 0, batch).await?;
+        let result = produce(&mut wire, &topic, 0, batch).await?;
         ensure!(result.error_code == 0, "{result:?}");
         let result = delete_all(&mut wire, &topic).await?;
         ensure!(result == expected, "{policy}: {result:?}");
@@ -187,7 +170,7 @@ async fn an_error_closes_the_connection_with_acks_0() -> Result<()> {
             wire.send_frame(&good).await?;
         }
         // The connection stays open, and this is its first response.
-        let result = append(&mut wire, topic, 0, good.encode()).await?;
+        let result = produce(&mut wire, topic, 0, good.encode()).await?;
         ensure!(result.error_code == 0, "{result:?}");
         let (_, bad) = wire.encode(&no_acks_request(name, &batch), PRODUCE_VERSION)?;
         wire.send_frame(&bad).await?;
@@ -202,7 +185,7 @@ async fn min_insync_replicas_is_capped_at_the_replication_factor() -> Result<()>
     let cluster = start().await?;
     let topic = "alone";
     let mut wire = create_and_connect(&cluster, topic, &[("min.insync.replicas", "2")]).await?;
-    let result = append(&mut wire, topic, 0, Batch::of(&[b"value"]).encode()).await?;
+    let result = produce(&mut wire, topic, 0, Batch::of(&[b"value"]).encode()).await?;
     ensure!(result.error_code == 0, "{result:?}");
     Ok(())
 }
@@ -219,7 +202,7 @@ async fn a_batch_too_large_after_recompression_is_rejected() -> Result<()> {
         let limit = batch.len().to_string();
         let settings = [("compression.type", codec), ("max.message.bytes", &limit)];
         let mut wire = create_and_connect(&cluster, codec, &settings).await?;
-        let result = append(&mut wire, codec, 0, batch.clone()).await?;
+        let result = produce(&mut wire, codec, 0, batch.clone()).await?;
         ensure!(result.error_code == expected, "{codec}: {result:?}");
     }
     Ok(())

@@ -23,14 +23,13 @@ use tidelog_client::{
 };
 use tidelog_tests::batch::Batch;
 use tidelog_tests::client_suite::ground::client;
-use tidelog_tests::produce::Produced;
+use tidelog_tests::produce::{Produced, produce};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, read, wait};
 use tokio::time::timeout;
 
 use super::RECOVERY_TIMEOUT;
 use super::features::{METADATA, NEWEST, level};
-use super::record_responses::append;
 
 /// A topic with one partition per codec, written by idempotent producers.
 const EVENTS: &str = "events";
@@ -325,20 +324,20 @@ async fn resume_producers(cluster: &Cluster) -> Result<usize> {
                 base_offset,
             };
             let again = batch(last.count, last.sequence);
-            let result = append(&mut wire, EVENTS, partition, again).await?;
+            let result = produce(&mut wire, EVENTS, partition, again).await?;
             ensure!(result == at(last.base_offset), "the last batch: {result:?}");
 
             let end = read::end_offset(cluster.broker(1).kafka, EVENTS, partition).await?;
             let next = last.sequence + last.count;
             for sent in ["the next batch", "the next batch again"] {
-                let result = append(&mut wire, EVENTS, partition, batch(1, next)).await?;
+                let result = produce(&mut wire, EVENTS, partition, batch(1, next)).await?;
                 ensure!(
                     result == at(end),
                     "{sent}: {result:?}, expected offset {end}"
                 );
             }
             written += 1;
-            let result = append(&mut wire, EVENTS, partition, batch(1, next + 9)).await?;
+            let result = produce(&mut wire, EVENTS, partition, batch(1, next + 9)).await?;
             let gap = ResponseError::OutOfOrderSequenceNumber.code();
             ensure!(
                 result.error_code == gap,

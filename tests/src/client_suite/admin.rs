@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
 use tidelog_client::{
     Admin, ConfigChange, ConfigResource, Consumer, ConsumerConfig, Election, Error, ErrorCode,
-    Isolation, NewTopic, PartitionProducer, Producer, ProducerConfig, Record,
-    StartPosition, TopicPartition,
+    Isolation, NewTopic, PartitionProducer, Producer, ProducerConfig, Record, StartPosition,
+    TopicPartition,
 };
 
 /// Paces retries until a deadline, because metadata takes a moment to reach every broker.

@@ -87,7 +87,11 @@ pub async fn write(
 /// # Errors
 /// Fails if the cluster is unreachable.
 pub async fn member(bootstrap: &str, group: GroupConfig) -> Result<Consumer> {
-    consumer_in(bootstrap, group.with_session_timeout(Duration::from_secs(6))).await
+    consumer_in(
+        bootstrap,
+        group.with_session_timeout(Duration::from_secs(6)),
+    )
+    .await
 }
 
 /// Creates a static member of `group`, whose session outlasts a restart on a busy machine.
