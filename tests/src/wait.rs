@@ -7,7 +7,8 @@ use anyhow::{Result, bail};
 /// The interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Calls `attempt` until it returns `Some`.
+/// Calls `attempt` until it returns `Some`. An error does not end the wait, so assert on the result
+/// what must hold for every attempt.
 ///
 /// # Errors
 /// Fails after `limit`, with the last error of `attempt`, if any.

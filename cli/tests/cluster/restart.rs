@@ -237,15 +237,13 @@ async fn an_isolated_broker_does_not_report_a_deleted_topic_as_existing() -> Res
     for id in [1, 2] {
         cluster.broker(id).resume()?;
     }
-    wait::until("the new topic", RECOVERY_TIMEOUT, async || {
+    let code = wait::until("the new topic", RECOVERY_TIMEOUT, async || {
         let code = try_create(&cluster).await?;
-        ensure!(
-            code != exists,
-            "broker 3 reports a deleted topic as existing"
-        );
-        Ok((code == 0).then_some(()))
+        Ok([0, exists].contains(&code).then_some(code))
     })
-    .await
+    .await?;
+    ensure!(code == 0, "broker 3 reports a deleted topic as existing");
+    Ok(())
 }
 
 /// A broker with stale metadata must not respond to DeleteTopics with an unknown-topic error if the
