@@ -75,7 +75,7 @@ async fn ensure_users_and_quotas_disabled(broker: &Broker) -> Result<()> {
     let hosts = [("peer.hosts", SET, Some("*.example.com"))];
     let (code, message) = alter(&mut wire, BROKER_RESOURCE, "", &hosts).await?;
     ensure!(code == 0, "{message}");
-    wait_for_log(broker, "as first.user yet: this needs metadata.version 5").await
+    wait_for_log(broker, "first.user yet: this needs metadata.version 5").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
