@@ -18,7 +18,9 @@ TEST = ["cargo", "test", "--locked", "-p", "tidelog-replication", "--lib"]
 # The quick tests come first, so that most faults are caught within a second.
 SUITES = [
     [
-        "rebuild::",
+        "group::guard::",
+        "group::survey::",
+        "registry::rebuild_marker::",
         "raft::model::scripts",
         "raft::tests::leases",
         "raft::tests::campaigning",
