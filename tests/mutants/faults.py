@@ -150,6 +150,18 @@ FAULTS = [
         "let mut required: BTreeSet<BrokerId> = nodes.copied().take(0).collect();",
     ),
     Fault(
+        "rebuild-waits-for-a-removed-replica",
+        "group/survey.rs",
+        "[voters] if voters.len() == 2",
+        "[voters] if voters.is_empty()",
+    ),
+    Fault(
+        "rebuild-asks-only-the-newest-voters",
+        "group/survey.rs",
+        "[voters] if voters.len() == 2",
+        "[voters] if voters.len() >= 2",
+    ),
+    Fault(
         "rebuild-keeps-its-first-bounds",
         "group/survey.rs",
         "chain(other.longest).min()",

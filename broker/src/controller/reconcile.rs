@@ -67,8 +67,9 @@ pub async fn run(
                 // A replica that the journal does not know starts empty. Stale metadata may name
                 // one whose topic has been deleted and whose directory now belongs to a later topic
                 // of the same name. It may also name one that was reassigned away, whose founders
-                // would bootstrap a second Raft group beside the real one.
-                if current || cluster.node.has_group(spec.group) {
+                // would bootstrap a second Raft group beside the real one. A rebuild relies on the
+                // replica list to be current, even for a replica that it has already begun to copy.
+                if current || cluster.node.has_group(spec.group) && !cluster.node.is_rebuilding() {
                     missing.push((spec, config.clone()));
                 } else {
                     failed = true;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use tidelog_jepsen::History;
 use tidelog_jepsen::history::ProcessId;
+use tidelog_tests::broker::http_get;
 use tidelog_tests::load::{Load, key_of};
 use tidelog_tests::{
     Broker, BrokerId, Cluster, ClusterOptions, bulk, dev, read, segments, topics, wait,
@@ -260,6 +261,43 @@ async fn a_rebuild_keeps_the_metadata_that_only_later_voters_have() -> Result<()
         Ok((!marker.exists()).then_some(()))
     })
     .await
+}
+
+/// The stored metadata may lack a replica that the rebuild must hear from, or list one that is
+/// deleted.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_rebuild_opens_partitions_only_with_current_metadata() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    let topic = "interrupted";
+    topics::create(&cluster, topic, 3, 3).await?;
+    let load = Load::start(&cluster.bootstrap(), topic, 3).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
+    let history = load.finish().await?.history;
+    cluster.broker_mut(1).stop().await?;
+    for id in [2, 3] {
+        cluster.broker_mut(id).kill()?;
+    }
+    let marker = cluster.broker(1).data_dir.join("journal.rebuild");
+    fs::write(&marker, "")?;
+    cluster.start_one(1)?;
+    wait::until("the rebuild waits", RECOVERY_TIMEOUT, async || {
+        let log = fs::read_to_string(&cluster.broker(1).log_path)?;
+        Ok(log.contains("still being rebuilt").then_some(()))
+    })
+    .await?;
+    let (_, metrics) = http_get(cluster.broker(1).http, "/metrics").await?;
+    let rebuilding = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix("tidelog_rebuilding_replicas "));
+    assert_eq!(rebuilding, Some("1"), "only the metadata is being rebuilt");
+
+    cluster.start_all().await?;
+    wait::until("the rebuild ends", RECOVERY_TIMEOUT, async || {
+        Ok((!marker.exists()).then_some(()))
+    })
+    .await?;
+    verify_topic_history(&cluster, topic, 3, history).await?;
+    Ok(())
 }
 
 /// With two replicas, a majority needs both. The replica that lost its log votes for the other,

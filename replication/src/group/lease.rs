@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 /// that, also after a restart ([`VoteGuard::no_vote_until`]), so no other leader can exist yet.
 /// Starting a leader transfer ends the lease.
 ///
-/// [`VoteGuard::no_vote_until`]: crate::rebuild::Guard::promised_until
+/// [`VoteGuard::no_vote_until`]: super::guard::VoteGuard::no_vote_until
 pub const LEADER_LEASE: Duration = Duration::from_millis(250);
 const _: () = assert!(LEADER_LEASE.as_millis() < LEASE.as_millis());
 /// Initial delay before a leader resends a heartbeat, which may have been lost. Doubles with each

@@ -144,8 +144,8 @@ pub enum ReplicaSource {
 /// Collects the state of every other member.
 ///
 /// Members are also learned from the responses, because the list that a lost replica starts with may
-/// be outdated. Without a leader, learners must respond too: one of them may have been promoted by an entry that no other
-/// replica has, and be the candidate that this replica voted for.
+/// be outdated. Without a leader, learners must respond too: one of them may have been promoted by an
+/// entry that no other replica has, and be the candidate that this replica voted for.
 ///
 /// Each member responds twice. Its first response ensures that it no longer counts this replica's old
 /// acknowledgements. Until every member has done so, an entry can be committed with their help on
@@ -202,6 +202,20 @@ impl Survey {
         states().any(|state| state.is_established_leader && Some(state.term) == latest)
     }
 
+    /// The voters of the newest membership, if there are exactly two.
+    ///
+    /// No other member needs to respond then. Every election and commit needs both voters, also under
+    /// the joint memberships before and after this one, so the other voter has every entry and
+    /// prevents a second leader in any term. Waiting for more could take forever: a removed replica
+    /// is deleted, and the other voter cannot learn of that commit without this replica's vote.
+    fn voter_pair(&self) -> Option<&BTreeSet<BrokerId>> {
+        let newest = self.memberships().into_iter().max_by_key(|m| m.log_id)?;
+        match &newest.members.configs[..] {
+            [voters] if voters.len() == 2 => Some(voters),
+            _ => None,
+        }
+    }
+
     /// The replicas that must respond. `known` are those listed in the metadata or the settings.
     pub fn required(&self, known: &[BrokerId]) -> BTreeSet<BrokerId> {
         let memberships = self.memberships();
@@ -210,6 +224,9 @@ impl Survey {
         let is_voter = |id: &BrokerId| memberships.iter().any(|m| m.members.is_voter(*id));
         let nodes = nodes.filter(|id| needs_learners || is_voter(id));
         let mut required: BTreeSet<BrokerId> = nodes.copied().collect();
+        if let Some(pair) = self.voter_pair() {
+            required.retain(|id| pair.contains(id));
+        }
         let from_older_build = self.responses.values().any(|s| s.committed.is_none());
         if required.is_empty() {
             required.extend(known.iter().chain(&self.members));
@@ -342,6 +359,22 @@ mod tests {
     fn a_seed_that_has_left_the_group_need_not_respond() {
         let up = [2, 4].map(|id| (id, state(3, 20, 9, &[1, 2, 4])));
         assert_eq!(survey(&up), bounded(3, 20));
+    }
+
+    #[test]
+    fn a_removed_replica_need_not_respond_only_if_two_voters_remain() {
+        let required = |source, remaining: &[i32], known: &[i32]| {
+            let mut survey = Survey::new(BrokerId(1), source);
+            let pending = state(2, 10, 10, remaining).committed;
+            let state = state(2, 10, 9, &[1, 2, 3, 4]);
+            survey.record(BrokerId(2), ReplicaState { pending, ..state });
+            Vec::from_iter(survey.required(&ids(known)))
+        };
+        let (partition, metadata) = (ReplicaSource::Replicas, ReplicaSource::Seeds);
+        assert_eq!(required(partition, &[1, 2], &[1, 2]), ids(&[2]));
+        assert_eq!(required(partition, &[1, 2], &[1, 2, 3]), ids(&[2, 3]));
+        assert_eq!(required(metadata, &[1, 2], &[1, 2, 3]), ids(&[2]));
+        assert_eq!(required(partition, &[1, 2, 3], &[1, 2, 3]), ids(&[2, 3, 4]));
     }
 
     #[test]

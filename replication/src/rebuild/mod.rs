@@ -23,15 +23,13 @@ mod join;
 mod requests;
 
 #[cfg(test)]
-pub use crate::group::guard::{GuardedRequest, Phase};
-#[cfg(test)]
-pub use crate::group::survey::{Conclusion, ReplicaSource, Survey};
-#[cfg(test)]
 pub use barrier::Barrier;
 #[cfg(test)]
 pub use join::floor_of;
 
 use crate::group::RaftGroup;
+use crate::group::guard::Phase;
+use crate::group::survey::{Bounds, Conclusion, ReplicaSource, Survey};
 use crate::ids::METADATA_GROUP;
 use crate::leadership::detector::is_leader_alive;
 use crate::registry::NodeShared;
@@ -50,7 +48,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Takes a new or lost replica through the steps that make it an ordinary member.
 pub async fn run(shared: Arc<NodeShared>, group: Arc<RaftGroup>, mut stop: watch::Receiver<bool>) {
     let steps = async {
-        if group.guard.phase() == crate::group::guard::Phase::New {
+        if group.guard.phase() == Phase::New {
             join::learn_floor(&shared, &group).await;
         }
         if group.guard.is_lost() {
@@ -67,20 +65,20 @@ pub async fn run(shared: Arc<NodeShared>, group: Arc<RaftGroup>, mut stop: watch
 struct Rebuilding<'a> {
     shared: &'a NodeShared,
     group: &'a Arc<RaftGroup>,
-    survey: crate::group::survey::Survey,
+    survey: Survey,
     reporter: Reporter,
 }
 
 impl<'a> Rebuilding<'a> {
     fn new(shared: &'a NodeShared, group: &'a Arc<RaftGroup>) -> Rebuilding<'a> {
         let known = match group.id {
-            METADATA_GROUP => crate::group::survey::ReplicaSource::Seeds,
-            _ => crate::group::survey::ReplicaSource::Replicas,
+            METADATA_GROUP => ReplicaSource::Seeds,
+            _ => ReplicaSource::Replicas,
         };
         Rebuilding {
             shared,
             group,
-            survey: crate::group::survey::Survey::new(shared.transport.identity.broker, known),
+            survey: Survey::new(shared.transport.identity.broker, known),
             reporter: Reporter::new(group, "still being rebuilt"),
         }
     }
@@ -93,11 +91,11 @@ impl<'a> Rebuilding<'a> {
                 refreshed = Instant::now();
             }
             match self.survey_members(refresh).await {
-                Some(crate::group::survey::Conclusion::NotBootstrapped) => return self.bootstrap(),
-                Some(crate::group::survey::Conclusion::Bounded(bounds)) => {
+                Some(Conclusion::NotBootstrapped) => return self.bootstrap(),
+                Some(Conclusion::Bounded(bounds)) => {
                     return self.catch_up(bounds).await;
                 }
-                Some(crate::group::survey::Conclusion::TooFewIntact) => {
+                Some(Conclusion::TooFewIntact) => {
                     self.reporter.report("too few voters have kept their state");
                     sleep(CHECK_INTERVAL).await;
                 }
@@ -108,7 +106,7 @@ impl<'a> Rebuilding<'a> {
 
     /// Requests the state of the members that have not responded in this round, or of all with
     /// `refresh`.
-    async fn survey_members(&mut self, refresh: bool) -> Option<crate::group::survey::Conclusion> {
+    async fn survey_members(&mut self, refresh: bool) -> Option<Conclusion> {
         let known = self.group.replicas();
         for member in self.survey.required(&known) {
             if refresh || !self.survey.has_responded(member) {
@@ -123,28 +121,26 @@ impl<'a> Rebuilding<'a> {
 
     /// Handles a group that was still bootstrapping, so that at most its first entry was lost.
     fn bootstrap(&self) {
-        self.group.guard.enter(crate::group::guard::Phase::Member);
+        self.group.guard.enter(Phase::Member);
         if self.group.bootstrap_broker() == Some(self.shared.transport.identity.broker) {
             self.group.bootstrap();
         }
         self.shared.request_election_check();
     }
 
-    async fn catch_up(&mut self, mut bounds: crate::group::survey::Bounds) {
+    async fn catch_up(&mut self, mut bounds: Bounds) {
         let (shared, group) = (self.shared, self.group);
         let mut barrier = barrier::Barrier::default();
         let mut last_request = Instant::now();
         if let (_, Some(floor)) = group.log.floor() {
             group.log.set_floor(bounds.raise(floor));
         }
-        group
-            .guard
-            .enter(crate::group::guard::Phase::CatchingUp(bounds));
+        group.guard.enter(Phase::CatchingUp(bounds));
         while !group.is_stopping() {
             let (term, applied_end) = (group.term(), group.machine.applied_end());
             // A leader has applied all committed entries when it is ready.
             if barrier.is_passed(bounds, term, applied_end) || group.is_ready_leader() {
-                group.guard.enter(crate::group::guard::Phase::Member);
+                group.guard.enter(Phase::Member);
                 tracing::info!(group = group.id.0, "rebuilt from the other replicas");
                 return shared.request_election_check();
             }
@@ -154,13 +150,10 @@ impl<'a> Rebuilding<'a> {
             }
             if refresh
                 && (term < bounds.term || !is_leader_alive(shared, group))
-                && let Some(crate::group::survey::Conclusion::Bounded(fresh)) =
-                    self.survey_members(false).await
+                && let Some(Conclusion::Bounded(fresh)) = self.survey_members(false).await
             {
                 bounds = bounds.lowest(fresh);
-                group
-                    .guard
-                    .enter(crate::group::guard::Phase::CatchingUp(bounds));
+                group.guard.enter(Phase::CatchingUp(bounds));
             }
             if refresh || !barrier.is_known() {
                 match find_leader(shared, group, &self.possible_leaders()).await {

@@ -214,6 +214,27 @@ fn a_bootstrap_interrupted_by_a_rebuild_is_repeated() {
     }
 }
 
+/// Found by jepsen, seed 48101. After its crash, the second replica does not know that the removal
+/// of the third is committed.
+#[test]
+fn a_rebuild_of_one_of_two_replicas_does_not_wait_for_a_removed_third() {
+    let dir = tempfile::tempdir().expect("a temp dir");
+    let seeds = seeds(3);
+    let members = start(&dir, &seeds);
+    until("the preferred replica leads", || members[0].leads());
+    let acknowledged = write(&members);
+    members[0].move_to(&[1, 2], &[]);
+    for member in members {
+        member.crash();
+    }
+    mark_rebuilding(dir.path(), 1);
+    let members = [1, 2].map(|id| Member::start_with(dir.path(), id, &seeds, &[1, 2]));
+    assert!(write(&members) > acknowledged);
+    for member in members {
+        member.stop();
+    }
+}
+
 /// Found by jepsen, seed 202. Of two replicas, the rebuilt leader has entries that the other lacks,
 /// and a restart repeats its rebuild because another partition's is still in progress. It cannot
 /// vote for the other replica, so it must campaign.

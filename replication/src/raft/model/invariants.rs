@@ -2,12 +2,12 @@
 
 use super::action::Set;
 use super::world::World;
+use crate::group::guard::GuardedRequest;
 use crate::ids::BrokerId;
 use crate::raft::SnapshotMeta;
 use crate::raft::configuration::{GroupMembership, Membership};
 use crate::raft::tests::node::membership_in;
 use crate::raft::types::{Command, LogId, Payload, RaftEntry, end_of};
-use crate::rebuild::GuardedRequest;
 
 /// The global history of the group, which no single replica knows.
 #[derive(Clone, Hash)]

@@ -17,8 +17,8 @@ mod search;
 mod world;
 
 use super::tests::env_number;
+use crate::group::survey::ReplicaSource;
 use crate::ids::BrokerId;
-use crate::rebuild::ReplicaSource;
 use action::{Action, Operation, Scope, Set};
 use search::{Allowance, Exhaustive, Walk};
 use world::{Setup, World};
@@ -176,6 +176,23 @@ fn every_sequence_of_the_move_of_a_single_replica() {
     explore(&world, &allowances, true);
 }
 
+#[test]
+fn every_sequence_of_the_removal_of_a_replica_with_a_corrupt_journal() {
+    let world = with_leader(partition(3, &[1, 2, 3]));
+    let written = [(Set(0), u8::MAX), (Set(0), 3)];
+    let reassign = Operation::Reassign(Set::of(&[1, 2]));
+    let allowances = [
+        allow(in_any_subset(&world, reassign, &written), Some(2)),
+        allow(
+            in_any_subset(&world, Operation::Recover, &written[..1]),
+            bound(2, 4),
+        ),
+        allow([Action::Crash], Some(1)),
+        allow([Action::CorruptJournal], Some(1)),
+    ];
+    explore(&world, &allowances, true);
+}
+
 fn walk(setup: Setup, sizes: &[usize]) {
     let all = Set::first(setup.brokers).subsets();
     let targets: Vec<Set> = all.filter(|s| sizes.contains(&s.iter().count())).collect();
@@ -218,5 +235,5 @@ fn random_walks_of_the_metadata_group() {
         known: ReplicaSource::Seeds,
         ..partition(5, &[1, 2, 3])
     };
-    walk(setup, &[3, 4, 5]);
+    walk(setup, &[2, 3, 4, 5]);
 }

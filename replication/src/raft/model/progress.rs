@@ -2,9 +2,9 @@
 
 use super::action::{Action, Operation, Scope, Set};
 use super::world::World;
+use crate::group::guard::Phase;
 use crate::ids::BrokerId;
 use crate::raft::configuration::Membership;
-use crate::rebuild::Phase;
 
 const ROUNDS_MAX: usize = 12;
 

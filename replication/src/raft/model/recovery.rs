@@ -2,11 +2,12 @@
 
 use super::action::{Scope, Set};
 use super::world::{Replica, World};
-use crate::group::survey::ReplicaState;
+use crate::group::guard::Phase;
+use crate::group::survey::{Conclusion, ReplicaSource, ReplicaState, Survey};
 use crate::ids::BrokerId;
 use crate::raft::tests::node::{Node, membership_in};
 use crate::raft::types::{LogId, end_of};
-use crate::rebuild::{Barrier, Conclusion, Phase, ReplicaSource, Survey, floor_of};
+use crate::rebuild::{Barrier, floor_of};
 use tokio::time::Instant;
 
 /// A replica's state outside the Raft core.
@@ -92,13 +93,17 @@ impl World {
 
     /// A partition's replica is deleted once its removal is committed.
     pub fn may_recreate(&self, id: BrokerId) -> bool {
+        self.setup.known == ReplicaSource::Replicas
+            && self.node(id).raft.end() > 0
+            && self.is_removed(id)
+    }
+
+    fn is_removed(&self, id: BrokerId) -> bool {
         let committed = &self.history.members;
         let logs = self.replicas.iter().flat_map(|r| &r.node.io.log);
         let later = logs.filter(|entry| entry.log_id.index >= end_of(committed.log_id));
         let mut later = later.filter_map(membership_in);
-        self.setup.known == ReplicaSource::Replicas
-            && self.node(id).raft.end() > 0
-            && !committed.members.nodes.contains(&id)
+        !committed.members.nodes.contains(&id)
             && !later.any(|membership| membership.members.nodes.contains(&id))
     }
 
@@ -170,7 +175,8 @@ impl World {
     fn survey(&mut self, id: BrokerId, reachable: Set) {
         let known = self.known();
         for other in self.replica(id).recovery.survey.required(&known) {
-            if reachable.has(other) {
+            let is_deleted = self.setup.known == ReplicaSource::Replicas && self.is_removed(other);
+            if !is_deleted && reachable.has(other) {
                 let state = self.request_state(id, other);
                 self.replica_mut(id).recovery.survey.record(other, state);
             }

@@ -6,12 +6,13 @@ use super::action::{Action, Operation, Scope, Set};
 use super::search::Trace;
 use super::world::{Setup, World};
 use super::{partition, with_leader};
+use crate::group::guard::Phase;
+use crate::group::survey::ReplicaSource;
 use crate::ids::BrokerId;
 use crate::raft::Raft;
 use crate::raft::configuration::Change;
 use crate::raft::leader::ProposalRejection;
 use crate::raft::tests::node::ReplyAddress;
-use crate::rebuild::{Phase, ReplicaSource};
 
 /// The number of hops after which a candidate has won but has replicated nothing.
 const ELECTED: u8 = 4;
@@ -321,6 +322,24 @@ fn a_lost_seed_waits_for_the_voters_that_joined_later() {
     }
     assert_eq!(s.phase(1), Phase::Lost);
     s.assert_progress_without(&[]);
+}
+
+/// Found by jepsen, seed 48101.
+#[test]
+fn a_rebuild_does_not_wait_for_a_replica_whose_removal_is_committed() {
+    for known in [ReplicaSource::Replicas, ReplicaSource::Seeds] {
+        let mut s = Script::new(Setup {
+            known,
+            ..partition(3, &[1, 2, 3])
+        });
+        s.reassign(1, &[1, 2], 2, with(&[2, 3]));
+        assert!(s.raft(1).members_are_committed());
+        s.act(2, Crash);
+        assert_eq!(s.voters(2), [Set::of(&[1, 2])]);
+        assert!(!s.raft(2).members_are_committed());
+        s.act(1, CorruptJournal);
+        s.assert_progress_without(&[3]);
+    }
 }
 
 #[test]

@@ -3,6 +3,8 @@
 use super::action::{Action, Operation, Scope, Set, Step};
 use super::invariants::History;
 use super::recovery::Recovery;
+use crate::group::guard::{GuardedRequest, Phase};
+use crate::group::survey::ReplicaSource;
 use crate::ids::BrokerId;
 use crate::node::membership;
 use crate::node::membership::{Members, ReplicaStatus, TargetMembers, next_step};
@@ -11,7 +13,6 @@ use crate::raft::tests::cluster::Packet;
 use crate::raft::tests::node::{Effect, Node, ReplyAddress};
 use crate::raft::types::{Command, Payload, end_of};
 use crate::raft::{LEASE, Request, Response, SnapshotMeta};
-use crate::rebuild::{GuardedRequest, Phase, ReplicaSource};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
