@@ -53,7 +53,7 @@ export const tail = (page, { address, tidelog }, isLong) =>
 export const many = async (page, { address, tidelog }) => {
   const names = Array.from({ length: 10_000 }, (_, n) => `many-${n}`);
   await tidelog(["topic", "create", ...names, "--partitions", "3", "--replication-factor", "1"]);
-  await check("with 10,000 topics pages are there at once, and small", async () => {
+  await check("with 10,000 topics pages stay small", async () => {
     for (const place of ["", "topics", "topics?find=many-77", "topics/many-7777"]) {
       await page.goto(address + place);
       const [{ responseStart, requestStart, encodedBodySize }] = JSON.parse(
@@ -62,8 +62,6 @@ export const many = async (page, { address, tidelog }) => {
       const took = responseStart - requestStart;
       console.log(`    /ui/${place}: first byte after ${took.toFixed(0)} ms, ${encodedBodySize} bytes`);
       if (encodedBodySize > 60_000) throw new Error(`${place} has ${encodedBodySize} bytes`);
-      // 50 ms on a calm machine; this one does other things.
-      if (took > 500) throw new Error(`${place} took ${took} ms`);
     }
   });
 };

@@ -211,16 +211,13 @@ async fn reassign_to(cluster: &Cluster, topic: &str, target: &[BrokerId]) -> Res
 /// Checks that raising the level is rejected, both by a broker of the current build and by the
 /// controller, which may run the older build.
 async fn ensure_upgrade_rejected(cluster: &Cluster) -> Result<()> {
-    let newest = NEWEST.to_string();
     let bootstrap = cluster.bootstrap();
-    let mut args = vec!["cluster", "feature", "set", METADATA, &newest];
+    let mut args = vec!["cluster", "feature", "set", METADATA, "2"];
     args.extend(["--bootstrap", &bootstrap]);
     let output = dev::run(&args)?;
     let reason = String::from_utf8(output.stderr)?;
     let expected_reasons = [
         "Broker 1 is not running, or its build does not support this level",
-        // The wording of an older controller.
-        "Broker 1 does not run, or its build does not know this level",
         "upgrade the older of the two",
     ];
     ensure!(
