@@ -12,7 +12,7 @@ export CARGO_TERM_COLOR=never
 export RUST_LIB_BACKTRACE=0
 # CI needs neither incremental builds nor debug information, which take a fifth of our crates' compile time.
 # Every command that shares target/debug must use the same settings.
-export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=none CARGO_PROFILE_DEV_BUILD_OVERRIDE_DEBUG=none
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=none CARGO_PROFILE_DEV_BUILD_OVERRIDE_DEBUG=none
 
 # step NAME COMMAND...: runs and counts a step. Continues after a failure, so that one run reports all failures.
 step() {
