@@ -202,16 +202,17 @@ impl Survey {
         states().any(|state| state.is_established_leader && Some(state.term) == latest)
     }
 
-    /// The voters of the newest membership, if there are exactly two.
+    /// The members of the newest membership, if it has exactly two voters.
     ///
-    /// No other member needs to respond then. Every election and commit needs both voters, also under
-    /// the joint memberships before and after this one, so the other voter has every entry and
-    /// prevents a second leader in any term. Waiting for more could take forever: a removed replica
-    /// is deleted, and the other voter cannot learn of that commit without this replica's vote.
-    fn voter_pair(&self) -> Option<&BTreeSet<BrokerId>> {
+    /// The replicas that it removes need not respond. Every election and commit since the joint
+    /// membership before it has needed the other voter, which therefore has every entry and prevents
+    /// a second leader in any term. Waiting for them could take forever: they are deleted, and the
+    /// other voter cannot learn of that commit without this replica's vote. Learners still count,
+    /// because a promoted one could commit with this replica's old acknowledgements.
+    fn members_with_two_voters(&self) -> Option<&BTreeSet<BrokerId>> {
         let newest = self.memberships().into_iter().max_by_key(|m| m.log_id)?;
         match &newest.members.configs[..] {
-            [voters] if voters.len() == 2 => Some(voters),
+            [voters] if voters.len() == 2 => Some(&newest.members.nodes),
             _ => None,
         }
     }
@@ -224,10 +225,11 @@ impl Survey {
         let is_voter = |id: &BrokerId| memberships.iter().any(|m| m.members.is_voter(*id));
         let nodes = nodes.filter(|id| needs_learners || is_voter(id));
         let mut required: BTreeSet<BrokerId> = nodes.copied().collect();
-        if let Some(pair) = self.voter_pair() {
-            required.retain(|id| pair.contains(id));
-        }
+        // An older build may have a later membership than those that were reported.
         let from_older_build = self.responses.values().any(|s| s.committed.is_none());
+        if !from_older_build && let Some(members) = self.members_with_two_voters() {
+            required.retain(|id| members.contains(id));
+        }
         if required.is_empty() {
             required.extend(known.iter().chain(&self.members));
         } else if from_older_build || self.known == ReplicaSource::Replicas {
@@ -375,6 +377,22 @@ mod tests {
         assert_eq!(required(partition, &[1, 2], &[1, 2, 3]), ids(&[2, 3]));
         assert_eq!(required(metadata, &[1, 2], &[1, 2, 3]), ids(&[2]));
         assert_eq!(required(partition, &[1, 2, 3], &[1, 2, 3]), ids(&[2, 3, 4]));
+    }
+
+    #[test]
+    fn two_voters_excuse_no_learner_and_no_replica_of_an_older_builds_group() {
+        let mut reported = state(2, 10, 9, &[1, 2, 4]);
+        reported.pending = state(2, 10, 10, &[1, 2]).committed;
+        let pending = reported.pending.as_mut().expect("reported");
+        std::sync::Arc::make_mut(&mut pending.members)
+            .nodes
+            .insert(BrokerId(3));
+        let mut survey = Survey::new(BrokerId(1), ReplicaSource::Seeds);
+        let required = |survey: &Survey| Vec::from_iter(survey.required(&ids(&[1, 2])));
+        survey.record(BrokerId(3), reported);
+        assert_eq!(required(&survey), ids(&[2, 3]));
+        survey.record(BrokerId(2), ReplicaState::default());
+        assert_eq!(required(&survey), ids(&[2, 3, 4]));
     }
 
     #[test]
