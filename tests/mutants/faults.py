@@ -162,6 +162,12 @@ FAULTS = [
         "[voters] if voters.len() >= 2",
     ),
     Fault(
+        "rebuild-keeps-its-own-term",
+        "group/survey.rs",
+        "term < self.term && last.is_some()",
+        "term < self.term && last.is_none()",
+    ),
+    Fault(
         "rebuild-keeps-its-first-bounds",
         "group/survey.rs",
         "chain(other.longest).min()",

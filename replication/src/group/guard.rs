@@ -27,7 +27,9 @@ pub enum Phase {
 pub enum GuardedRequest {
     /// Entries, a snapshot or a leadership transfer from the leader of `term`.
     Leader { term: u64 },
-    /// A vote or pre-vote for `term`, by a candidate whose log ends with `last`.
+    /// A pre-vote, by a candidate whose log ends with `last`.
+    PreCandidate { last: Option<LogId> },
+    /// A vote for `term`, by a candidate whose log ends with `last`.
     Candidate { term: u64, last: Option<LogId> },
 }
 
@@ -38,12 +40,16 @@ impl Phase {
     pub fn admits(self, request: GuardedRequest) -> bool {
         match (self, request) {
             (Phase::Member, _) => true,
-            (Phase::New | Phase::Lost, _)
-            | (Phase::Joining(_), GuardedRequest::Candidate { .. }) => false,
             (Phase::Joining(floor), GuardedRequest::Leader { term }) => term >= floor.term,
+            (Phase::New | Phase::Lost | Phase::Joining(_), _) => false,
             // This includes transfers. The transferee campaigns only with the leader's whole log,
             // and a leader that is transferring confirms no barrier, which the rebuild waits for.
             (Phase::CatchingUp(bounds), GuardedRequest::Leader { term }) => term >= bounds.term,
+            // A pre-vote promises nothing. It lets the candidate's term pass that of the bounds,
+            // which may be from a replica that the candidate never contacts.
+            (Phase::CatchingUp(bounds), GuardedRequest::PreCandidate { last }) => {
+                bounds.allow_log(last)
+            }
             (Phase::CatchingUp(bounds), GuardedRequest::Candidate { term, last }) => {
                 bounds.allow(term, last)
             }
@@ -175,6 +181,9 @@ impl VoteGuard {
             Body::Vote(vote) if !vote.leadership_transfer && self.is_vote_blocked() => {
                 return false;
             }
+            Body::Vote(vote) if vote.pre_vote => GuardedRequest::PreCandidate {
+                last: vote.last.as_ref().map(log_id_from_proto),
+            },
             Body::Vote(vote) => GuardedRequest::Candidate {
                 term: term(&vote.vote),
                 last: vote.last.as_ref().map(log_id_from_proto),
@@ -279,6 +288,21 @@ mod tests {
             let own = last.map(|(term, index)| log_id(term, index));
             assert_eq!(guard.may_campaign(term - 1, own), allowed);
         }
+    }
+
+    #[test]
+    fn a_rebuilding_replica_grants_a_pre_vote_for_a_term_that_it_may_not_vote_in() {
+        let guard = catching_up(Some(Some(log_id(4, 90))));
+        let pre_vote = |index| {
+            Body::Vote(wire::VoteRequest {
+                vote: in_term(7),
+                last: Some(wire::LogId { term: 4, index }),
+                pre_vote: true,
+                ..Default::default()
+            })
+        };
+        assert!(guard.admits(&pre_vote(90)) && !guard.admits(&pre_vote(89)));
+        assert!(!guard.admits(&vote(7, Some((4, 90)))));
     }
 
     #[test]

@@ -98,7 +98,18 @@ pub struct Bounds {
 impl Bounds {
     /// Whether a candidate for `term` whose log ends with `last` may have the replica's vote.
     pub fn allow(self, term: u64, last: Option<LogId>) -> bool {
-        term > self.term && self.longest.is_some_and(|longest| last >= longest)
+        term > self.term && self.allow_log(last)
+    }
+
+    /// Whether a log that ends with `last` has every entry that the replica helped to commit.
+    pub fn allow_log(self, last: Option<LogId>) -> bool {
+        self.longest.is_some_and(|longest| last >= longest)
+    }
+
+    /// Whether the replica, in `term` and with a log that ends with `last`, must move to the term of
+    /// the bounds. It may be the only one that can be elected, and may campaign only for a later term.
+    pub fn require_term(self, term: u64, last: Option<LogId>) -> bool {
+        term < self.term && last.is_some() && self.allow_log(last)
     }
 
     /// The floor of a new replica that replaces a voter. No marker file restarts its rebuild after a
@@ -246,15 +257,18 @@ impl Survey {
         if !required.iter().all(|id| self.has_responded(*id)) {
             return None;
         }
-        let conclusion = required.is_subset(&self.fenced).then(|| self.conclusion());
+        let is_fenced = required.is_subset(&self.fenced);
+        let conclusion = is_fenced.then(|| self.conclusion(&required));
         self.fenced.extend(self.responses.keys());
         self.responses.clear();
         self.members = required;
         conclusion
     }
 
-    fn conclusion(&self) -> Conclusion {
-        let states = || self.responses.values();
+    /// Only the `required` replicas count. A former member may have seen a term that no leader will
+    /// ever hear of.
+    fn conclusion(&self, required: &BTreeSet<BrokerId>) -> Conclusion {
+        let states = || required.iter().filter_map(|id| self.responses.get(id));
         let voters = || states().filter(|state| !state.is_learner && !state.is_lost);
         if voters().next().is_none() || !self.every_majority_is_intact() {
             return Conclusion::TooFewIntact;
@@ -360,6 +374,13 @@ mod tests {
     #[test]
     fn a_seed_that_has_left_the_group_need_not_respond() {
         let up = [2, 4].map(|id| (id, state(3, 20, 9, &[1, 2, 4])));
+        assert_eq!(survey(&up), bounded(3, 20));
+    }
+
+    #[test]
+    fn the_term_of_a_seed_that_has_left_the_group_does_not_count() {
+        let member = |id| (id, state(3, 20, 9, &[1, 2, 4]));
+        let up = [member(2), (3, state(4, 8, 0, &[1, 2, 3])), member(4)];
         assert_eq!(survey(&up), bounded(3, 20));
     }
 

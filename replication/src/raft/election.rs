@@ -208,6 +208,16 @@ impl<A> Raft<A> {
         }
     }
 
+    /// Moves to `term` if it is higher, without campaigning in it.
+    pub fn advance_term(&mut self, term: u64, out: &mut impl RaftIo<A>) {
+        let vote = Vote {
+            term,
+            node: self.me,
+            committed: false,
+        };
+        self.observe_term(vote, out);
+    }
+
     pub(super) fn count_own_vote(&mut self, now: Instant, term: u64, out: &mut impl RaftIo<A>) {
         if let Role::Candidate(candidate) = &mut self.role
             && let Some(election) = &mut candidate.election

@@ -144,6 +144,10 @@ impl<'a> Rebuilding<'a> {
                 tracing::info!(group = group.id.0, "rebuilt from the other replicas");
                 return shared.request_election_check();
             }
+            if bounds.require_term(term, group.inspect(|raft| raft.last())) {
+                group.with_core(move |raft, io| raft.advance_term(bounds.term, io));
+                shared.request_election_check();
+            }
             let refresh = last_request.elapsed() >= REFRESH_INTERVAL;
             if refresh {
                 last_request = Instant::now();

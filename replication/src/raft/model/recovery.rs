@@ -56,6 +56,12 @@ impl Recovery {
         phase.with_log(stored.last())
     }
 
+    /// The marker remains, as it does while another group of the broker is being rebuilt.
+    pub fn restart_with_marker(&mut self, node: &Node) {
+        self.is_marked = true;
+        self.restart(node);
+    }
+
     pub fn restart(&mut self, node: &Node) {
         self.phase = self.phase_after_crash(node);
         self.floor = self.floor.filter(|_| node.io.durable.vote.is_some());
@@ -152,6 +158,12 @@ impl World {
                 Some((_, index)) => self.replica_mut(id).recovery.barrier.record(index),
                 None => self.survey(id, scope.reachable),
             },
+        }
+        let raft = &self.node(id).raft;
+        if let Phase::CatchingUp(bounds) = self.replica(id).recovery.phase
+            && bounds.require_term(raft.term(), raft.last())
+        {
+            self.with(id, |n, _| n.raft.advance_term(bounds.term, &mut n.io));
         }
     }
 

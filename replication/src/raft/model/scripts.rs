@@ -343,6 +343,31 @@ fn a_rebuild_does_not_wait_for_a_replica_whose_removal_is_committed() {
 }
 
 #[test]
+fn a_candidate_passes_a_term_that_only_a_learner_has_reported() {
+    let mut s = Script::new(partition(3, &[1, 2]));
+    s.reassign(1, &[1, 2, 3], 1, with(&[2, 3]));
+    s.act(1, Crash);
+    s.world.with(BrokerId(3), |node, _| {
+        node.raft.advance_term(3, &mut node.io);
+    });
+    s.act(2, CorruptJournal);
+    s.assert_progress_without(&[]);
+}
+
+#[test]
+fn a_rebuilt_replica_with_the_longest_log_and_an_earlier_term_is_elected() {
+    let mut s = Script::new(partition(2, &[1, 2]));
+    s.run(1, Propose, with(&[]));
+    s.world.with(BrokerId(2), |node, _| {
+        node.raft.advance_term(2, &mut node.io);
+    });
+    s.act(1, Crash);
+    let replica = s.world.replica_mut(BrokerId(1));
+    replica.recovery.restart_with_marker(&replica.node);
+    s.assert_progress_without(&[]);
+}
+
+#[test]
 fn a_lost_replica_votes_although_an_entry_that_it_heard_of_was_never_durable() {
     let mut s = Script::new(partition(2, &[1, 2]));
     s.run(1, Propose, with(&[]).unsynced(&[1]));

@@ -312,7 +312,10 @@ impl World {
             Packet::Snapshot(request, vote, _) => (request, leader(vote.term)),
             Packet::Request(request, Request::Vote(vote_request)) => {
                 let (term, last) = (vote_request.vote.term, vote_request.last);
-                (request, GuardedRequest::Candidate { term, last })
+                match vote_request.is_pre_vote {
+                    true => (request, GuardedRequest::PreCandidate { last }),
+                    false => (request, GuardedRequest::Candidate { term, last }),
+                }
             }
             Packet::Response(..) => unreachable!("responses have their own queue"),
         };
