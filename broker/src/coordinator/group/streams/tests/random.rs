@@ -140,12 +140,14 @@ fn run(events: Vec<Event>, settings: StreamsGroupSettings) {
         }
         check_exclusive(&world, &clients);
         let all_applied = clients.iter().all(|c| c.owned == c.assigned);
-        let alive = |id: &String| clients.iter().any(|client| client.id == *id);
-        let no_dead = world.group.members.keys().all(alive);
+        // Dead members have expired, and fenced clients have joined again.
+        let members = &world.group.members;
+        let all_joined =
+            members.len() == CLIENTS && clients.iter().all(|c| members.contains_key(&c.id));
         // A new coordinator assumes for a while that the topics are unchanged.
         let has_checked_topics = world.group.configured.is_some();
-        if all_applied && no_dead && has_checked_topics && world.group.state() == GroupState::Stable
-        {
+        let is_stable = world.group.state() == GroupState::Stable;
+        if all_applied && all_joined && has_checked_topics && is_stable {
             break;
         }
         world.advance_clock(5_000);
