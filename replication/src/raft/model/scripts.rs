@@ -129,6 +129,21 @@ fn an_entry_of_an_earlier_term_is_not_committed_by_counting_replicas() {
 }
 
 #[test]
+fn a_longer_log_of_an_earlier_term_wins_no_vote() {
+    let mut s = Script::new(partition(3, &[1, 2, 3]));
+    for _ in 0..3 {
+        s.run(1, Propose, with(&[]));
+    }
+    s.act(1, Crash);
+    s.elect(2, with(&[3]));
+    assert!(s.raft(1).end() > s.raft(3).end());
+    for _ in 0..2 {
+        s.run(1, Campaign, with(&[3]));
+    }
+    assert!(!s.raft(1).is_leader());
+}
+
+#[test]
 fn a_joint_membership_needs_the_votes_of_both_majorities() {
     let mut s = Script::new(partition(5, &[1, 2, 3]));
     s.reassign(1, &[1, 4, 5], 1, with(&[2, 3, 4, 5]));
