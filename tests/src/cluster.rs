@@ -163,11 +163,24 @@ impl Cluster {
     /// # Errors
     /// Fails if the binary cannot be started.
     pub fn start_joining(&mut self, id: BrokerId) -> Result<()> {
+        self.start_with_seeds(id, &self.seeds.clone())
+    }
+
+    /// Like [`Cluster::join`], for a broker whose only seed is `seed`.
+    ///
+    /// # Errors
+    /// Fails if the broker does not become ready.
+    pub async fn join_through(&mut self, id: BrokerId, seed: BrokerId) -> Result<()> {
+        self.start_with_seeds(id, &format!("{seed}@{}", self.broker(seed).peer))?;
+        self.broker_mut(id).wait_ready(READY_TIMEOUT).await
+    }
+
+    fn start_with_seeds(&mut self, id: BrokerId, seeds: &str) -> Result<()> {
         let dir = self.dir.as_ref().context("the cluster directory")?;
         let ports = [free_port()?, free_port()?, free_port()?];
         let broker = Broker::new(id, dir.path(), ports);
         let settings = settings_of(id, &self.settings, self.previous);
-        broker.write_config(&self.seeds, &settings)?;
+        broker.write_config(seeds, &settings)?;
         self.brokers.push(broker);
         self.start_one(id)
     }

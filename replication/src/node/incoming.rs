@@ -1,5 +1,6 @@
 //! Handles messages from peers.
 
+use super::metadata_group::FORWARD_TIMEOUT;
 use crate::group::RaftGroup;
 use crate::group::events::Event;
 use crate::group::lease::CONFIRMATION_TIMEOUT;
@@ -11,7 +12,7 @@ use crate::group::survey::ReplicaState;
 use crate::ids::BrokerId;
 use crate::raft::types::*;
 use crate::registry::NodeShared;
-use crate::transport::{Handler, ReplyTo};
+use crate::transport::{Handler, Peer, ReplyTo, RequestError};
 use std::sync::{Arc, Weak};
 use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tidelog_storage::error::StorageError;
@@ -53,7 +54,7 @@ impl Handler for Incoming {
                 let generation = shared.transport.leases.grant(from, Instant::now());
                 to.send(Body::RenewLeaseReply(wire::RenewLeaseReply { generation }));
             }
-            Body::Propose(propose) => metadata_proposal(&shared, propose, to),
+            Body::Propose(propose) => metadata_proposal(&shared, from, propose, to),
             Body::ReadLog(read) => read_log(&shared, GroupId(group), read, to),
             Body::Call(call) => match shared.rpc_handler.get() {
                 Some(handler) => {
@@ -206,12 +207,23 @@ fn barrier(group: &Arc<RaftGroup>, to: ReplyTo) {
 }
 
 /// Handles a metadata command forwarded by a broker that does not lead the metadata group.
-fn metadata_proposal(shared: &Arc<NodeShared>, propose: wire::Propose, to: ReplyTo) {
+fn metadata_proposal(
+    shared: &Arc<NodeShared>,
+    from: BrokerId,
+    propose: wire::Propose,
+    to: ReplyTo,
+) {
     let Some(group) = shared.group(crate::ids::METADATA_GROUP) else {
         return to.reject("the metadata group is not open on this broker");
     };
     if !group.is_leader() {
-        return to.send(Body::ProposeReply(wire::ProposeReply::default()));
+        // A member finds the leader itself, so a proposal is relayed only once.
+        let is_member = group.inspect(|raft| raft.members().nodes.contains(&from));
+        let leader = group.leader().0.filter(|_| !is_member);
+        return match leader.and_then(|leader| shared.transport.peer(leader)) {
+            Some(leader) => to.send_later(relay_proposal(leader, propose)),
+            None => to.send(Body::ProposeReply(wire::ProposeReply::default())),
+        };
     }
     let proposal = group.propose(Command::Metadata {
         command: propose.command,
@@ -235,6 +247,21 @@ fn metadata_proposal(shared: &Arc<NodeShared>, propose: wire::Propose, to: Reply
         };
         Body::ProposeReply(reply)
     });
+}
+
+/// Passes the proposal of a joining broker to the leader, whose address that broker may not know.
+async fn relay_proposal(leader: Arc<Peer>, propose: wire::Propose) -> Body {
+    match leader
+        .request(0, Body::Propose(propose), FORWARD_TIMEOUT)
+        .await
+    {
+        Ok(reply) => reply,
+        Err(RequestError::Disconnected(_)) => Body::ProposeReply(wire::ProposeReply::default()),
+        Err(error) => Body::Refused(wire::Refused {
+            reason: error.to_string(),
+            ..Default::default()
+        }),
+    }
 }
 
 /// Serves committed batches to a replica that is missing them.

@@ -12,6 +12,7 @@ use crate::ids::METADATA_GROUP;
 use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
 use crate::registry::NodeShared;
+use crate::transport::RequestError;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use tokio::time::Instant;
 /// Maximum number of voters in the metadata group.
 const METADATA_VOTERS_MAX: usize = 5;
 const RETRY_BACKOFF: Duration = Duration::from_millis(30);
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
     /// Proposes a metadata command on the leader of the metadata group, and waits until it is
@@ -79,26 +80,45 @@ impl Node {
                     _ => Err(ProposeError::OutcomeUnknown),
                 }
             }
-            Some(leader) => {
-                let peer = self
-                    .shared()
-                    .transport
-                    .peer(leader)
-                    .ok_or(ProposeError::NotLeader { leader: None })?;
-                let request = Body::Propose(wire::Propose { command, versioned });
-                match peer.request(0, request, FORWARD_TIMEOUT).await {
-                    Ok(Body::ProposeReply(reply)) if reply.accepted => {
-                        Ok((reply.index, reply.reply))
-                    }
-                    Ok(Body::ProposeReply(_)) => Err(ProposeError::NotLeader { leader: None }),
-                    // Commands are not idempotent: retry only if the request was never sent.
-                    Err(crate::transport::RequestError::Disconnected(_)) => {
-                        Err(ProposeError::NotLeader { leader: None })
-                    }
-                    _ => Err(ProposeError::OutcomeUnknown),
+            Some(leader) => self.forward_metadata(leader, command, versioned).await,
+            None => self.forward_through_seeds(command, versioned).await,
+        }
+    }
+
+    /// A joining broker is connected only to its seeds. If none of them leads, one relays its
+    /// registration, and the leader then connects to it.
+    async fn forward_through_seeds(
+        &self,
+        command: Bytes,
+        versioned: bool,
+    ) -> Result<(u64, Bytes), ProposeError> {
+        let transport = &self.shared().transport;
+        if transport.has_no_cluster() && transport.cluster_exists() {
+            for seed in &self.config.seeds {
+                let forwarded = self.forward_metadata(seed.broker, command.clone(), versioned);
+                match forwarded.await {
+                    Err(ProposeError::NotLeader { .. }) => {}
+                    result => return result,
                 }
             }
-            None => Err(ProposeError::NotLeader { leader: None }),
+        }
+        Err(ProposeError::NotLeader { leader: None })
+    }
+
+    async fn forward_metadata(
+        &self,
+        to: BrokerId,
+        command: Bytes,
+        versioned: bool,
+    ) -> Result<(u64, Bytes), ProposeError> {
+        let not_leader = || ProposeError::NotLeader { leader: None };
+        let peer = self.shared().transport.peer(to).ok_or_else(not_leader)?;
+        let request = Body::Propose(wire::Propose { command, versioned });
+        match peer.request(0, request, FORWARD_TIMEOUT).await {
+            Ok(Body::ProposeReply(reply)) if reply.accepted => Ok((reply.index, reply.reply)),
+            // Commands are not idempotent: retry only if the request was rejected or never sent.
+            Ok(Body::ProposeReply(_)) | Err(RequestError::Disconnected(_)) => Err(not_leader()),
+            _ => Err(ProposeError::OutcomeUnknown),
         }
     }
 
