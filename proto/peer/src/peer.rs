@@ -314,6 +314,9 @@ pub struct ProposeReply {
     pub leader: i32,
     #[prost(bool, tag = "5")]
     pub leader_known: bool,
+    /// With a rejection: the peer address of `leader`, for a joining broker. Older builds never set it.
+    #[prost(string, tag = "6")]
+    pub leader_address: ::prost::alloc::string::String,
 }
 /// Reads committed batches of a partition as a consumer would, for a replica that lacks them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

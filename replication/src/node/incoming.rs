@@ -1,6 +1,5 @@
 //! Handles messages from peers.
 
-use super::metadata_group::FORWARD_TIMEOUT;
 use crate::group::RaftGroup;
 use crate::group::events::Event;
 use crate::group::lease::CONFIRMATION_TIMEOUT;
@@ -12,7 +11,7 @@ use crate::group::survey::ReplicaState;
 use crate::ids::BrokerId;
 use crate::raft::types::*;
 use crate::registry::NodeShared;
-use crate::transport::{Handler, Peer, ReplyTo, RequestError};
+use crate::transport::{Handler, ReplyTo};
 use std::sync::{Arc, Weak};
 use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tidelog_storage::error::StorageError;
@@ -54,7 +53,7 @@ impl Handler for Incoming {
                 let generation = shared.transport.leases.grant(from, Instant::now());
                 to.send(Body::RenewLeaseReply(wire::RenewLeaseReply { generation }));
             }
-            Body::Propose(propose) => metadata_proposal(&shared, from, propose, to),
+            Body::Propose(propose) => metadata_proposal(&shared, propose, to),
             Body::ReadLog(read) => read_log(&shared, GroupId(group), read, to),
             Body::Call(call) => match shared.rpc_handler.get() {
                 Some(handler) => {
@@ -207,23 +206,19 @@ fn barrier(group: &Arc<RaftGroup>, to: ReplyTo) {
 }
 
 /// Handles a metadata command forwarded by a broker that does not lead the metadata group.
-fn metadata_proposal(
-    shared: &Arc<NodeShared>,
-    from: BrokerId,
-    propose: wire::Propose,
-    to: ReplyTo,
-) {
+fn metadata_proposal(shared: &Arc<NodeShared>, propose: wire::Propose, to: ReplyTo) {
     let Some(group) = shared.group(crate::ids::METADATA_GROUP) else {
         return to.reject("the metadata group is not open on this broker");
     };
     if !group.is_leader() {
-        // A member finds the leader itself, so a proposal is relayed only once.
-        let is_member = group.inspect(|raft| raft.members().nodes.contains(&from));
-        let leader = group.leader().0.filter(|_| !is_member);
-        return match leader.and_then(|leader| shared.transport.peer(leader)) {
-            Some(leader) => to.send_later(relay_proposal(leader, propose)),
-            None => to.send(Body::ProposeReply(wire::ProposeReply::default())),
-        };
+        let leader = group.leader().0;
+        let peer = leader.and_then(|leader| shared.transport.peer(leader));
+        return to.send(Body::ProposeReply(wire::ProposeReply {
+            leader: leader.map_or(0, |leader| leader.0),
+            leader_known: peer.is_some(),
+            leader_address: peer.map(|peer| peer.address()).unwrap_or_default(),
+            ..Default::default()
+        }));
     }
     let proposal = group.propose(Command::Metadata {
         command: propose.command,
@@ -247,21 +242,6 @@ fn metadata_proposal(
         };
         Body::ProposeReply(reply)
     });
-}
-
-/// Passes the proposal of a joining broker to the leader, whose address that broker may not know.
-async fn relay_proposal(leader: Arc<Peer>, propose: wire::Propose) -> Body {
-    match leader
-        .request(0, Body::Propose(propose), FORWARD_TIMEOUT)
-        .await
-    {
-        Ok(reply) => reply,
-        Err(RequestError::Disconnected(_)) => Body::ProposeReply(wire::ProposeReply::default()),
-        Err(error) => Body::Refused(wire::Refused {
-            reason: error.to_string(),
-            ..Default::default()
-        }),
-    }
 }
 
 /// Serves committed batches to a replica that is missing them.

@@ -3,7 +3,7 @@
 
 use super::{Node, malformed, start_group, take_recovered};
 use crate::boxed;
-use crate::config::{MetadataMachine, NodeConfig};
+use crate::config::{MetadataMachine, NodeConfig, PeerAddress};
 use crate::error::{ProposeError, ReplicationError};
 use crate::group::state_machine::{GroupMachine, Machine, leader_epoch};
 use crate::group::{GroupContext, GroupReplicas, RaftGroup};
@@ -25,7 +25,7 @@ use tokio::time::Instant;
 /// Maximum number of voters in the metadata group.
 const METADATA_VOTERS_MAX: usize = 5;
 const RETRY_BACKOFF: Duration = Duration::from_millis(30);
-pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
     /// Proposes a metadata command on the leader of the metadata group, and waits until it is
@@ -85,8 +85,8 @@ impl Node {
         }
     }
 
-    /// A joining broker is connected only to its seeds. If none of them leads, one relays its
-    /// registration, and the leader then connects to it.
+    /// A joining broker is connected only to its seeds. If none of them leads, their rejections name
+    /// the leader.
     async fn forward_through_seeds(
         &self,
         command: Bytes,
@@ -116,9 +116,23 @@ impl Node {
         let request = Body::Propose(wire::Propose { command, versioned });
         match peer.request(0, request, FORWARD_TIMEOUT).await {
             Ok(Body::ProposeReply(reply)) if reply.accepted => Ok((reply.index, reply.reply)),
-            // Commands are not idempotent: retry only if the request was rejected or never sent.
-            Ok(Body::ProposeReply(_)) | Err(RequestError::Disconnected(_)) => Err(not_leader()),
+            Ok(Body::ProposeReply(rejection)) => {
+                self.learn_leader_address(rejection);
+                Err(not_leader())
+            }
+            // Commands are not idempotent: retry only if the request was never sent.
+            Err(RequestError::Disconnected(_)) => Err(not_leader()),
             _ => Err(ProposeError::OutcomeUnknown),
+        }
+    }
+
+    /// Once a broker has joined, addresses come only from the metadata.
+    fn learn_leader_address(&self, rejection: wire::ProposeReply) {
+        let (broker, address) = (BrokerId(rejection.leader), rejection.leader_address);
+        let is_joining = self.shared().transport.has_no_cluster();
+        let is_seed = self.config.seeds.iter().any(|seed| seed.broker == broker);
+        if is_joining && !is_seed && broker != self.broker() && !address.is_empty() {
+            self.set_peer_address(PeerAddress { broker, address });
         }
     }
 
