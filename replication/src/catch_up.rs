@@ -3,6 +3,7 @@
 
 use crate::host::Host;
 use crate::ids::BrokerId;
+use crate::raft::types::{LogId, log_id_to_proto};
 use crate::transport::Transport;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -22,14 +23,15 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// Source of missing batches for a state machine. A trait so that tests can run without a network.
 pub trait CatchUp: Send + Sync + 'static {
-    /// Brings `log` to the state that `manifest` describes. The batches are committed, so any of
-    /// `sources` may be read. Returns only when the transfer is complete or this broker stops. The
-    /// data of a compacted log ends up in closed segments.
+    /// Brings `log` to the state after the entry `last`, which `manifest` describes. The batches are
+    /// committed, so any of `sources` may be read. Returns only when the transfer is complete or
+    /// this broker stops. The data of a compacted log ends up in closed segments.
     fn copy(
         &self,
         group: GroupId,
         log: Arc<PartitionLog>,
         sources: Vec<BrokerId>,
+        last: LogId,
         manifest: Bytes,
     ) -> BoxFuture<'static, io::Result<()>>;
 }
@@ -43,6 +45,7 @@ impl CatchUp for PeerCatchUp {
         group: GroupId,
         log: Arc<PartitionLog>,
         sources: Vec<BrokerId>,
+        last: LogId,
         manifest: Bytes,
     ) -> BoxFuture<'static, io::Result<()>> {
         let transport = self.0.clone();
@@ -54,7 +57,7 @@ impl CatchUp for PeerCatchUp {
             // The source, and its compaction state, that the local data is consistent with.
             let mut source_state = None;
             if log.needs_refresh(&manifest).map_err(io::Error::other)? {
-                source_state = Some(refresh(&transport, group, &log, &mut sources).await?);
+                source_state = Some(refresh(&transport, group, &log, &mut sources, last).await?);
             }
             let (first, end) = {
                 let (log, manifest) = (log.clone(), manifest.clone());
@@ -70,7 +73,7 @@ impl CatchUp for PeerCatchUp {
             let mut needs_refresh = false;
             while offset < end {
                 let from = sources.current()?;
-                let copied = match read(&transport, from, group, offset, end).await {
+                let copied = match read(&transport, from, group, (offset, end), Some(last)).await {
                     Ok(reply) => {
                         let state = Some((from, reply.gone_below));
                         // Local records may be superseded by tombstones that the source has already
@@ -104,7 +107,7 @@ impl CatchUp for PeerCatchUp {
             }
             if needs_refresh {
                 log.close_segment_of(end - 1);
-                refresh(&transport, group, &log, &mut sources).await?;
+                refresh(&transport, group, &log, &mut sources, last).await?;
             }
             on_disk(&transport, group, move || log.finish_catch_up(&manifest)).await
         })
@@ -240,13 +243,14 @@ pub(crate) async fn retry_while_disk_full<T: Send + 'static>(
 }
 
 /// Reads batches from another replica, starting at `from_offset`. The response has at least one
-/// batch, or states that the range is empty.
+/// batch, or states that the range is empty. The source applies the entries up to `committed` if it
+/// has not yet.
 pub(crate) async fn read(
     transport: &Weak<Transport>,
     source: BrokerId,
     group: GroupId,
-    from_offset: i64,
-    end_offset: i64,
+    (from_offset, end_offset): (i64, i64),
+    committed: Option<LogId>,
 ) -> io::Result<wire::ReadLogReply> {
     let peer = transport
         .upgrade()
@@ -261,6 +265,7 @@ pub(crate) async fn read(
         from_offset,
         end_offset,
         max_bytes: READ_BYTES,
+        committed: committed.as_ref().map(log_id_to_proto),
     });
     match peer.request(group.0, request, READ_TIMEOUT).await {
         Ok(Body::ReadLogReply(reply))
@@ -304,7 +309,7 @@ pub(crate) async fn read_range(
         gone_below: 0,
     };
     while from < until && (copy.sparse || copy.batches.len() < target_bytes) {
-        let reply = read(transport, source, group, from, until).await?;
+        let reply = read(transport, source, group, (from, until), None).await?;
         from = reply.next_offset.max(end_of(&reply.batches, from));
         copy.batches.extend_from_slice(&reply.batches);
         copy.sparse |= reply.sparse;
@@ -331,10 +336,11 @@ async fn refresh(
     group: GroupId,
     log: &Arc<PartitionLog>,
     sources: &mut Sources,
+    committed: LogId,
 ) -> io::Result<(BrokerId, i64)> {
     loop {
         let from = sources.current()?;
-        let refreshed = refresh_from(transport, group, log, from).await;
+        let refreshed = refresh_from(transport, group, log, from, committed).await;
         if let Some(start) = refreshed.as_ref().err().and_then(Deleted::start_in) {
             skip(transport, group, log, start.min(log.log_end_offset())).await?;
             continue;
@@ -362,6 +368,7 @@ async fn refresh_from(
     group: GroupId,
     log: &Arc<PartitionLog>,
     from: BrokerId,
+    committed: LogId,
 ) -> io::Result<Option<i64>> {
     let mut states = Vec::new();
     for range in log.closed_segments(i64::MAX) {
@@ -381,7 +388,7 @@ async fn refresh_from(
         };
         let (mut next, until) = bounds;
         while next < until {
-            let reply = read(transport, from, group, next, until).await?;
+            let reply = read(transport, from, group, (next, until), Some(committed)).await?;
             states.push(reply.gone_below);
             next = reply.next_offset.max(end_of(&reply.batches, next));
             let add = move |_: &PartitionLog| refresh.add(&reply.batches).map(|()| refresh);

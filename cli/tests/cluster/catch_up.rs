@@ -201,6 +201,49 @@ async fn a_lagging_replica_catches_up_without_blocking_producers() -> Result<()>
     check_history_on(&cluster, lagging, topic, history).await
 }
 
+/// Found by jepsen, seed 48201. After its restart the source does not know which of its entries are
+/// committed, and of two replicas it cannot commit without the one that is copying.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_transfer_between_two_replicas_survives_a_crash_of_its_source() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    let topic = "pair";
+    topics::create(&cluster, topic, 1, 2).await?;
+    let response = topics::metadata(&cluster, 1, topic).await?;
+    let replicas = &response.topics[0].partitions[0].replica_nodes;
+    let source = topics::leader_of(&cluster, topic, 0).await?;
+    let mut others = replicas.iter().map(|id| id.0).filter(|id| *id != source);
+    let copying = others.next().context("a follower")?;
+    let mut history = History::default();
+    let address = cluster.broker(source).kafka;
+    bulk::write(address, topic, 0, 64 << 20, 0, &mut history).await?;
+
+    cluster.broker_mut(copying).kill()?;
+    let data_dir = &cluster.broker(copying).data_dir;
+    fs::write(data_dir.join("journal.rebuild"), "")?;
+    fs::remove_dir_all(data_dir.join("journal"))?;
+    cluster.start_one(copying)?;
+    wait::until("a snapshot transfer begins", RECOVERY_TIMEOUT, async || {
+        let log = fs::read_to_string(&cluster.broker(copying).log_path)?;
+        Ok(log.contains("copying from peers").then_some(()))
+    })
+    .await?;
+    cluster.broker(copying).pause()?;
+    cluster.broker_mut(source).kill()?;
+    cluster.start_one(source)?;
+    cluster.broker(copying).resume()?;
+
+    let load = Load::start_at(&cluster.bootstrap(), topic, 1, 1_000_000_000).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
+    history.events.extend(load.finish().await?.history.events);
+    let read = read::read_by_client(&cluster.bootstrap(), topic, 1).await?;
+    let key = key_of(topic, 0);
+    history.assign(1_000, &[&key]);
+    history.poll_ok(1_000, &key, read.into_iter().next().context("a partition")?);
+    let report = check::all(&history);
+    ensure!(report.is_valid(), "{report}");
+    Ok(())
+}
+
 /// Checks that all brokers store identical data, at least `bytes` of it.
 async fn assert_replicas_identical(cluster: &Cluster, topic: &str, bytes: u64) -> Result<()> {
     for broker in &cluster.brokers {

@@ -327,6 +327,9 @@ pub struct ReadLog {
     pub end_offset: i64,
     #[prost(uint32, tag = "3")]
     pub max_bytes: u32,
+    /// A committed entry that covers the range: the last of the sender's snapshot. Older builds ignore it.
+    #[prost(message, optional, tag = "4")]
+    pub committed: ::core::option::Option<LogId>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadLogReply {

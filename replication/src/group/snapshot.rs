@@ -37,8 +37,10 @@ impl SnapshotInstaller {
                     }
                 }
                 self.close_for_refresh(log, &manifest.bytes).await?;
-                let bytes = manifest.bytes.clone();
-                let copy = self.catch_up.copy(self.group, log.clone(), sources, bytes);
+                let (last, bytes) = (manifest.last, manifest.bytes.clone());
+                let copy = self
+                    .catch_up
+                    .copy(self.group, log.clone(), sources, last, bytes);
                 self.machine.unless_stopped(copy).await?;
             }
             Machine::Metadata(machine) => {

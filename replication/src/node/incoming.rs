@@ -254,6 +254,13 @@ fn read_log(shared: &Arc<NodeShared>, group: GroupId, read: wire::ReadLog, to: R
             ..Default::default()
         }));
     };
+    if read.end_offset > partition.log().log_end_offset()
+        && let Some(committed) = read.committed.as_ref().map(log_id_from_proto)
+    {
+        // The sender retries until the entries are applied.
+        let group = &partition.group;
+        group.with_core(move |raft, _| raft.learn_commit(committed));
+    }
     let host = shared.transport.host.clone();
     to.send_later(async move {
         let to_repair = partition.clone();

@@ -191,6 +191,16 @@ impl<A> Raft<A> {
         true
     }
 
+    /// Commits up to an entry that another replica knows to be committed, if the log has it.
+    ///
+    /// A restart forgets the commit index. Of two voters, one may be copying a snapshot from the
+    /// other, and acknowledges nothing until it has the data, which the other must apply first.
+    pub fn learn_commit(&mut self, id: LogId) {
+        if self.has_entry(id) {
+            self.commit_to(id.index + 1);
+        }
+    }
+
     /// Called once the snapshot is applied and durable. The log keeps only the entries that follow
     /// it, if any.
     pub fn snapshot_installed(&mut self, snapshot: SnapshotMeta, out: &mut impl RaftIo<A>) {

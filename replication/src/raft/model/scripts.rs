@@ -13,6 +13,7 @@ use crate::raft::Raft;
 use crate::raft::configuration::Change;
 use crate::raft::leader::ProposalRejection;
 use crate::raft::tests::node::ReplyAddress;
+use crate::raft::types::log_id;
 
 /// The number of hops after which a candidate has won but has replicated nothing.
 const ELECTED: u8 = 4;
@@ -265,6 +266,23 @@ fn a_snapshot_keeps_every_membership_after_it() {
         node.raft.truncate(end, &mut node.io);
     });
     assert_eq!(s.voters(3), [Set::of(&[1, 2, 3]), Set::of(&[1, 3, 4])]);
+}
+
+#[test]
+fn a_restarted_replica_applies_only_a_committed_entry_that_it_has() {
+    let mut s = Script::new(partition(2, &[1, 2]));
+    s.run(1, Propose, with(&[2]));
+    let committed = s.raft(1).last().expect("an entry");
+    s.run(1, Propose, with(&[]));
+    s.act(1, Crash);
+    let mut applied_after = |id| {
+        s.world
+            .with(BrokerId(1), |node, _| node.raft.learn_commit(id));
+        s.world.node(BrokerId(1)).io.applied
+    };
+    let of_another_term = log_id(committed.term + 1, committed.index + 1);
+    assert_eq!(applied_after(of_another_term), None);
+    assert_eq!(applied_after(committed), Some(committed));
 }
 
 #[test]
