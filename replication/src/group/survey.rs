@@ -265,15 +265,16 @@ impl Survey {
         conclusion
     }
 
-    /// Only the `required` replicas count. A former member may have seen a term that no leader will
-    /// ever hear of.
+    /// Only the `required` replicas set the bounds. A former member may have seen a term that no
+    /// leader will ever hear of.
     fn conclusion(&self, required: &BTreeSet<BrokerId>) -> Conclusion {
         let states = || required.iter().filter_map(|id| self.responses.get(id));
         let voters = || states().filter(|state| !state.is_learner && !state.is_lost);
         if voters().next().is_none() || !self.every_majority_is_intact() {
             return Conclusion::TooFewIntact;
         }
-        if states().all(|state| state.term == 0 && state.is_empty) {
+        // A former member also proves that the group exists.
+        if self.responses.values().all(|s| s.term == 0 && s.is_empty) {
             return Conclusion::NotBootstrapped;
         }
         let ends: Option<Vec<Option<LogId>>> = voters().map(|state| state.last).collect();
@@ -385,6 +386,18 @@ mod tests {
     }
 
     #[test]
+    fn a_former_member_proves_that_the_group_was_bootstrapped() {
+        let empty = ReplicaState {
+            is_empty: true,
+            last: Some(None),
+            committed: Some(GroupMembership::default()),
+            ..ReplicaState::default()
+        };
+        let conclusion = survey(&[(2, empty), (3, state(2, 10, 9, &[1, 2]))]);
+        assert!(matches!(conclusion, Some(Conclusion::Bounded(_))));
+    }
+
+    #[test]
     fn a_removed_replica_need_not_respond_only_if_two_voters_remain() {
         let required = |source, remaining: &[i32], known: &[i32]| {
             let mut survey = Survey::new(BrokerId(1), source);
@@ -401,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn two_voters_excuse_no_learner_and_no_replica_of_an_older_builds_group() {
+    fn with_two_voters_learners_must_respond_and_beside_an_older_build_all_must() {
         let mut reported = state(2, 10, 9, &[1, 2, 4]);
         reported.pending = state(2, 10, 10, &[1, 2]).committed;
         let pending = reported.pending.as_mut().expect("reported");
