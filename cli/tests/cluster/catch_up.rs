@@ -205,7 +205,12 @@ async fn a_lagging_replica_catches_up_without_blocking_producers() -> Result<()>
 /// committed, and of two replicas it cannot commit without the one that is copying.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_transfer_between_two_replicas_survives_a_crash_of_its_source() -> Result<()> {
-    let mut cluster = Cluster::start().await?;
+    let mut cluster = Cluster::start_with(ClusterOptions {
+        // Bulk writes do not follow a leader change.
+        settings: vec![("auto.leader.rebalance.enable".into(), "false".into())],
+        ..ClusterOptions::default()
+    })
+    .await?;
     let topic = "pair";
     topics::create(&cluster, topic, 1, 2).await?;
     let response = topics::metadata(&cluster, 1, topic).await?;
@@ -231,6 +236,11 @@ async fn a_snapshot_transfer_between_two_replicas_survives_a_crash_of_its_source
     cluster.broker_mut(source).kill()?;
     cluster.start_one(source)?;
     cluster.broker(copying).resume()?;
+    wait::until("the source has restarted", RECOVERY_TIMEOUT, async || {
+        let response = topics::metadata(&cluster, source, topic).await?;
+        Ok((response.controller_id.0 > 0).then_some(()))
+    })
+    .await?;
 
     let load = Load::start_at(&cluster.bootstrap(), topic, 1, 1_000_000_000).await?;
     load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
