@@ -144,7 +144,10 @@ impl Broker {
             if let Some(status) = self.exited()? {
                 return Ok(Some(Err(status)));
             }
-            Ok((http_status(self.http, "/readyz").await? == 200).then_some(Ok(())))
+            match http_get(self.http, "/readyz").await? {
+                (200, _) => Ok(Some(Ok(()))),
+                (status, reasons) => bail!("HTTP {status}: {reasons}"),
+            }
         })
         .await;
         match ready {

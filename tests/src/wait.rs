@@ -11,21 +11,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// what must hold for every attempt.
 ///
 /// # Errors
-/// Fails after `limit`, with the last error of `attempt`, if any.
+/// Fails after `limit`, with the error of the last attempt, if any.
 pub async fn until<T>(
     what: &str,
     limit: Duration,
     mut attempt: impl AsyncFnMut() -> Result<Option<T>>,
 ) -> Result<T> {
     let started = Instant::now();
-    let mut last_error = None;
     loop {
-        match tokio::time::timeout(limit, attempt()).await {
+        let last_error = match tokio::time::timeout(limit, attempt()).await {
             Ok(Ok(Some(value))) => return Ok(value),
-            Ok(Ok(None)) => {}
-            Ok(Err(error)) => last_error = Some(error),
-            Err(_) => last_error = Some(anyhow::anyhow!("the attempt itself timed out")),
-        }
+            Ok(Ok(None)) => None,
+            Ok(Err(error)) => Some(error),
+            Err(_) => Some(anyhow::anyhow!("the attempt itself timed out")),
+        };
         if started.elapsed() >= limit {
             match last_error {
                 Some(error) => {
