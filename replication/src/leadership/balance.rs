@@ -164,13 +164,15 @@ pub fn best_transferee(shared: &NodeShared, group: &RaftGroup) -> Option<BrokerI
 
 /// A follower learns the commit index from the leader's next message, or from a delayed
 /// notification. If that notification is lost and nothing more is written, the follower has to ask
-/// the leader.
+/// the leader. It also has to ask after a restart if the leader runs an older build, which sends
+/// nothing to the followers of an idle partition.
 fn request_commit_indexes(shared: &NodeShared, lagging: &mut HashMap<GroupId, (u64, Instant)>) {
     let now = Instant::now();
     let me = shared.transport.identity.broker;
     let mut still_lagging = HashMap::new();
     let follows = |group: &RaftGroup| group.leader().0.is_some_and(|leader| leader != me);
-    for group in shared.filter_groups(|group| follows(group) && lags(group)) {
+    let followers = shared.filter_groups(follows);
+    for group in followers.iter().filter(|group| lags(shared, group)) {
         let applied = group.machine.applied_index();
         let before = lagging
             .get(&group.id)
@@ -198,9 +200,11 @@ fn request_commit_indexes(shared: &NodeShared, lagging: &mut HashMap<GroupId, (u
     *lagging = still_lagging;
 }
 
-/// Whether this replica has unapplied log entries.
-fn lags(group: &RaftGroup) -> bool {
+/// Whether this follower has unapplied log entries, or has not caught up with its live leader.
+fn lags(shared: &NodeShared, group: &RaftGroup) -> bool {
+    let is_alive = |leader| shared.transport.is_alive(leader);
     group.machine.applied_end() < group.log_end()
+        || group.leader().0.is_some_and(is_alive) && !group.is_caught_up()
 }
 
 pub fn is_caught_up(group: &RaftGroup, replica: BrokerId) -> bool {
