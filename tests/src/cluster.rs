@@ -171,8 +171,16 @@ impl Cluster {
     /// # Errors
     /// Fails if the broker does not become ready.
     pub async fn join_through(&mut self, id: BrokerId, seed: BrokerId) -> Result<()> {
-        self.start_with_seeds(id, &format!("{seed}@{}", self.broker(seed).peer))?;
+        self.start_joining_through(id, seed)?;
         self.broker_mut(id).wait_ready(READY_TIMEOUT).await
+    }
+
+    /// Like [`Cluster::join_through`], without waiting for readiness.
+    ///
+    /// # Errors
+    /// Fails if the broker cannot be started.
+    pub fn start_joining_through(&mut self, id: BrokerId, seed: BrokerId) -> Result<()> {
+        self.start_with_seeds(id, &format!("{seed}@{}", self.broker(seed).peer))
     }
 
     fn start_with_seeds(&mut self, id: BrokerId, seeds: &str) -> Result<()> {

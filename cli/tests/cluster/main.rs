@@ -36,6 +36,7 @@ mod health;
 mod http;
 mod idempotence;
 mod in_sync;
+mod joining;
 mod leaders;
 mod listener_limits;
 mod listeners;

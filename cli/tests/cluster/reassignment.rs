@@ -348,17 +348,3 @@ async fn a_partition_reassigned_before_bootstrap_still_bootstraps() -> Result<()
     load.finish().await?;
     Ok(())
 }
-
-/// Found by the simulation, seed 38.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_broker_joins_although_the_controller_is_not_among_its_seeds() -> Result<()> {
-    let mut cluster = start().await?;
-    let controller = topics::metadata(&cluster, 1, TOPIC).await?.controller_id.0;
-    cluster
-        .join_through(4, if controller == 3 { 2 } else { 3 })
-        .await?;
-    wait::until("four voters", RECOVERY_TIMEOUT, async || {
-        Ok((metadata_voters(&cluster, 4).await?.len() == 4).then_some(()))
-    })
-    .await
-}

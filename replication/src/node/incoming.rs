@@ -53,7 +53,7 @@ impl Handler for Incoming {
                 let generation = shared.transport.leases.grant(from, Instant::now());
                 to.send(Body::RenewLeaseReply(wire::RenewLeaseReply { generation }));
             }
-            Body::Propose(propose) => metadata_proposal(&shared, propose, to),
+            Body::Propose(propose) => metadata_proposal(&shared, from, propose, to),
             Body::ReadLog(read) => read_log(&shared, GroupId(group), read, to),
             Body::Call(call) => match shared.rpc_handler.get() {
                 Some(handler) => {
@@ -206,7 +206,12 @@ fn barrier(group: &Arc<RaftGroup>, to: ReplyTo) {
 }
 
 /// Handles a metadata command forwarded by a broker that does not lead the metadata group.
-fn metadata_proposal(shared: &Arc<NodeShared>, propose: wire::Propose, to: ReplyTo) {
+fn metadata_proposal(
+    shared: &Arc<NodeShared>,
+    from: BrokerId,
+    propose: wire::Propose,
+    to: ReplyTo,
+) {
     let Some(group) = shared.group(crate::ids::METADATA_GROUP) else {
         return to.reject("the metadata group is not open on this broker");
     };
@@ -219,6 +224,10 @@ fn metadata_proposal(shared: &Arc<NodeShared>, propose: wire::Propose, to: Reply
             leader_address: peer.map(|peer| peer.address()).unwrap_or_default(),
             ..Default::default()
         }));
+    }
+    // The first registration sets the cluster's `metadata.version`, which only a seed broker knows.
+    if shared.transport.has_no_cluster() && !group.is_voter(from) {
+        return to.send(Body::ProposeReply(wire::ProposeReply::default()));
     }
     let proposal = group.propose(Command::Metadata {
         command: propose.command,

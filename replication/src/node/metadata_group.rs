@@ -93,7 +93,9 @@ impl Node {
         versioned: bool,
     ) -> Result<(u64, Bytes), ProposeError> {
         let transport = &self.shared().transport;
-        if transport.has_no_cluster() && transport.cluster_exists() {
+        // A connection that was opened before the cluster formed does not reveal that it exists.
+        let is_seed = self.is_seed(self.broker());
+        if transport.has_no_cluster() && (transport.cluster_exists() || !is_seed) {
             for seed in &self.config.seeds {
                 let forwarded = self.forward_metadata(seed.broker, command.clone(), versioned);
                 match forwarded.await {
@@ -129,11 +131,17 @@ impl Node {
     /// Once a broker has joined, addresses come only from the metadata.
     fn learn_leader_address(&self, rejection: wire::ProposeReply) {
         let (broker, address) = (BrokerId(rejection.leader), rejection.leader_address);
-        let is_joining = self.shared().transport.has_no_cluster();
-        let is_seed = self.config.seeds.iter().any(|seed| seed.broker == broker);
-        if is_joining && !is_seed && broker != self.broker() && !address.is_empty() {
+        let transport = &self.shared().transport;
+        let is_known = broker == self.broker()
+            || self.is_seed(broker)
+            || transport.peer(broker).is_some_and(|p| p.is_connected());
+        if transport.has_no_cluster() && !is_known && !address.is_empty() {
             self.set_peer_address(PeerAddress { broker, address });
         }
+    }
+
+    fn is_seed(&self, broker: BrokerId) -> bool {
+        self.config.seeds.iter().any(|seed| seed.broker == broker)
     }
 
     /// Waits until `index`, which was committed after this process started, is applied locally.
