@@ -98,3 +98,28 @@ fn batch_flush_starts_writeback_in_chunks() {
         assert!(attempts.any(|sent| sent.is_none_or(|sent| sent == expected)));
     }
 }
+
+#[test]
+fn opening_a_log_reads_only_the_tail_of_a_closed_segment() {
+    let Some(dir) = on_disk() else { return };
+    let config = LogConfig {
+        segment_bytes: 1 << 20,
+        ..LogConfig::default()
+    };
+    let log = open_with(dir.path(), config.clone(), None).expect("the log opens");
+    let batch = Sample::of(1, 10_000, 1).build();
+    for index in 1..=120 {
+        apply_entry(&log, index, &batch);
+    }
+    let state = flush(&log);
+    let file = File::open(&log.segments()[0].path).expect("the segment");
+    drop(log);
+    file.sync_all().expect("synced");
+    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).expect("dropped");
+
+    let log = open_with(dir.path(), config, Some(&state)).expect("the log opens");
+    let Some(read) = pages(&log, 0..1 << 20) else {
+        return;
+    };
+    assert!((1..=16).contains(&read), "{read} pages");
+}
