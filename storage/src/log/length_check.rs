@@ -8,8 +8,6 @@ use super::segment::Segment;
 use crate::batch::{BatchHeader, batch_crc};
 use crate::error::StorageError;
 use crate::ids::Offset;
-use rustix::fs::{Advice, fadvise};
-use std::num::NonZeroU64;
 use std::sync::Arc;
 
 /// Checks that each segment ends where the next one starts, and the last one at `end`.
@@ -17,26 +15,12 @@ use std::sync::Arc;
 /// # Errors
 /// Returns [`StorageError::Corrupt`] if a segment is truncated, or an I/O error.
 pub fn check(segments: &[Arc<Segment>], end: Offset) -> Result<(), StorageError> {
-    for segment in segments {
-        prefetch_tail(segment)?;
-    }
     let next = segments.iter().skip(1).map(|s| s.base_offset).chain([end]);
     for (segment, next) in segments.iter().zip(next) {
         check_segment(segment, next)?;
         // There are no readers yet. The first call clears the usage flag and the second unmaps.
         segment.windows.release_idle();
         segment.windows.release_idle();
-        segment.close_file();
-    }
-    Ok(())
-}
-
-/// Starts reading the batches that are checked. Page faults would read one segment at a time, and
-/// each of them the device's whole read-ahead window.
-fn prefetch_tail(segment: &Segment) -> Result<(), StorageError> {
-    let from = segment.index.read().last_position();
-    if let Some(length) = NonZeroU64::new(segment.bytes().saturating_sub(from)) {
-        let _ = fadvise(segment.file()?, from, Some(length), Advice::WillNeed);
         segment.close_file();
     }
     Ok(())

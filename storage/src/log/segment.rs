@@ -17,6 +17,7 @@ use crate::ids::Offset;
 use parking_lot::{Mutex, RwLock};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
+use std::num::NonZeroU64;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -161,6 +162,12 @@ impl Segment {
             created_ms,
             written_ms: AtomicI64::new(created_ms),
         };
+        // Opening a log checks the tail of each segment. Page faults would read one segment at a
+        // time, and of each the device's whole read-ahead window.
+        let tail = segment.index.read().last_position();
+        if let Some(length) = NonZeroU64::new(bytes.saturating_sub(tail)) {
+            let _ = rustix::fs::fadvise(&file, tail, Some(length), rustix::fs::Advice::WillNeed);
+        }
         if !closed || !intact {
             segment.reindex(interval)?;
         }

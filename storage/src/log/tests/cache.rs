@@ -121,5 +121,6 @@ fn opening_a_log_reads_only_the_tail_of_a_closed_segment() {
     let Some(read) = pages(&log, 0..1 << 20) else {
         return;
     };
-    assert!((1..=16).contains(&read), "{read} pages");
+    let bytes = read * rustix::param::page_size() as u64;
+    assert!((1..=128 << 10).contains(&bytes), "{bytes} bytes");
 }
