@@ -7,6 +7,7 @@
 //	load produce as fast as it goes, -records in all from -clients
 //	load consume -records from the start of -topic
 //	load offer   -rate records a second for -seconds from -clients, whatever becomes of them
+//	load sync    -clients producers that each wait for one record, for -seconds, while -groups consumer groups read
 //	load login   -clients log in at once
 //	load put     -records jobs into the queue -topic
 //	load take    -records jobs out of it, done by -clients workers
@@ -43,6 +44,7 @@ type settings struct {
 	compression string
 	buffer      int
 	clients     int
+	groups      int
 	rate        float64
 	seconds     float64
 	limit       time.Duration
@@ -65,6 +67,7 @@ var modes = map[string]func(context.Context, *settings) (told, error){
 	"produce": produce,
 	"consume": consume,
 	"offer":   offer,
+	"sync":    produceSync,
 	"first":   first,
 	"led":     led,
 	"login":   login,
@@ -93,15 +96,16 @@ func parse() (string, *settings) {
 	flags.StringVar(&s.compression, "compression", "none", "codec of batches: none, gzip, snappy, lz4 or zstd")
 	flags.IntVar(&s.buffer, "buffer", 32<<20, "bytes that each client of `offer` buffers at most")
 	flags.IntVar(&s.clients, "clients", 1, "producing clients, or workers of a queue")
+	flags.IntVar(&s.groups, "groups", 0, "consumer groups that read during `sync`")
 	flags.Float64Var(&s.rate, "rate", 1000, "records a second of all clients of `offer`")
-	flags.Float64Var(&s.seconds, "seconds", 10, "how long `offer` goes on")
+	flags.Float64Var(&s.seconds, "seconds", 10, "how long `offer` or `sync` goes on")
 	flags.DurationVar(&s.limit, "limit", 10*time.Minute, "give up after this time")
 	flags.BoolVar(&s.read, "read", false, "`offer` also reads, and tells when records were seen")
 	flags.BoolVar(&s.windows, "windows", false, "`offer` tells each second apart")
 	flags.BoolVar(&s.create, "create", false, "`first` creates the topic")
 	flags.StringVar(&s.config, "config", "", "settings of a topic that is created: NAME=VALUE,...")
 	if len(os.Args) < 2 || modes[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "load: the first word is one of wait, create, delete, produce, consume, offer, first, login, put, take, pass, jobs")
+		fmt.Fprintln(os.Stderr, "load: the first word is one of wait, create, delete, produce, consume, offer, sync, first, login, put, take, pass, jobs")
 		flags.PrintDefaults()
 		os.Exit(2)
 	}
@@ -111,6 +115,9 @@ func parse() (string, *settings) {
 	}
 	if s.size < stampBytes || s.clients < 1 || s.partitions < 1 || s.rate <= 0 {
 		fail(fmt.Errorf("-size is at least %d, -clients and -partitions 1, -rate more than 0", stampBytes))
+	}
+	if s.groups < 0 {
+		fail(fmt.Errorf("-groups must not be negative, but is %d", s.groups))
 	}
 	if _, known := codecs[s.compression]; !known {
 		fail(fmt.Errorf("unknown codec %q", s.compression))
