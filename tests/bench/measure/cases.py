@@ -14,6 +14,8 @@ MANY = 1000
 RECOVERY_PARTITIONS = 12
 WORKERS = 6
 IDLE_SECONDS = 10
+# A Kafka follower adds a new partition only after its pending fetch for other topics returns, within 500 ms.
+FOLLOWER_START_SECONDS = 0.6
 MB, GB = 1e-6, 1e-9
 
 
@@ -78,6 +80,7 @@ def new_topic(cluster, purpose, partitions):
     """Creates a topic that is deleted after the sample, and returns its name."""
     topic = cluster.topics.name(purpose)
     create(cluster, topic, partitions)
+    time.sleep(FOLLOWER_START_SECONDS)
     return topic
 
 

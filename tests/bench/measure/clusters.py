@@ -178,6 +178,10 @@ class Kafka(Cluster):
             "share.coordinator.state.topic.replication.factor": self.nodes,
             "share.coordinator.state.topic.min.isr": majority,
             "group.initial.rebalance.delay.ms": 0,
+            # These topics outlive the loads that use groups. With 50 partitions each, the default, they would add
+            # work to every follower fetch of the other loads.
+            "offsets.topic.num.partitions": self.nodes,
+            "share.coordinator.state.topic.num.partitions": self.nodes,
             # With Kafka's fixed socket buffers, small batches stall on loopback: the kernel sizes them instead.
             "socket.send.buffer.bytes": -1,
             "socket.receive.buffer.bytes": -1,
