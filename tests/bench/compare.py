@@ -6,14 +6,17 @@ three consecutive samples agree within 10 %. Other systems run the loads once. T
 so that a slow period of the machine affects all of them, and topics are deleted between samples. The cases idle_empty,
 idle_many, start and recovery measure brokers that have just started, so each of their samples gets a new cluster.
 
-The load is one franz-go client (tests/bench/load), idempotent with acks=all. CPU and memory are those of all brokers
-together, from /proc. The data stays below 20 GB on a disk and 8 GB on tmpfs.
+The load is one franz-go client (tests/bench/load), idempotent with acks=all; small_batches_java uses Kafka's own
+producer (tests/bench/java). CPU and memory are those of all brokers together, from /proc. The data stays below 20 GB on
+a disk and 8 GB on tmpfs.
 
 Prints a Markdown table with the median and the range of all rounds, and keeps the samples as JSON.
 
-  compare.py                                     all cases; about two hours
+  compare.py                                     all cases; two to three hours
+  compare.py --cases common                      the common loads, after one warm-up per JVM; up to an hour
   compare.py --cases produce1k,latency           some of them
   compare.py --systems tidelog,kafka,kafka-fsync also beside Kafka that syncs before it acknowledges
+  compare.py --cases produce1k --work /dev/shm/b with all systems' data on tmpfs
   compare.py --cases queue                       share groups, and RabbitMQ's quorum queues beside them
   compare.py --scale 0.01 --samples 1 --warm-up 0 --warm-up-limit 0 --settle 2 --recovery-gb 0.1 --waiting 10000
                                                  to try the program
@@ -21,14 +24,15 @@ Prints a Markdown table with the median and the range of all rounds, and keeps t
 import pathlib
 import sys
 
-from measure import cases, load, options, processes, rounds, space
+from measure import cases, catalog, load, options, processes, rounds, space
 from measure.report import Samples, table
 
 
 def parse():
     parser = options.parser(__doc__)
-    parser.add_argument("--cases", type=options.named(cases.names()), default=cases.names(), metavar="NAME,...",
-                        help=f"of {', '.join(cases.names())}; default all")
+    parser.add_argument("--cases", type=options.named([*catalog.names(), "common"]), default=catalog.names(),
+                        metavar="NAME,...", help=f"of {', '.join(catalog.names())}; default all. common stands for "
+                                                 f"{', '.join(catalog.COMMON)}")
     parser.add_argument("--samples", type=options.number(int, 1), default=3, help="rounds; default 3")
     parser.add_argument("--scale", type=options.number(float, 0.0001, 100), default=1, metavar="FACTOR",
                         help="of how many records are written and read; default 1")
@@ -45,6 +49,7 @@ def parse():
     parser.add_argument("--json", type=pathlib.Path, default=load.BUILT / "compare.json", metavar="FILE",
                         help="default target/bench/compare.json")
     arguments = parser.parse_args()
+    arguments.cases = catalog.expand(arguments.cases)
     if arguments.warm_up_limit < arguments.warm_up:
         parser.error("--warm-up-limit must not be less than --warm-up")
     if arguments.recovery_gb is None:
@@ -56,8 +61,9 @@ def main():
     arguments = parse()
     processes.end_on_signals()
     options.install(arguments)
+    catalog.install(arguments)
     systems = options.systems(arguments)
-    scenes = [scene for scene in cases.SCENES if set(scene.cases) & set(arguments.cases)]
+    scenes = catalog.scenes(arguments.cases)
     guests = [guest for scene in scenes if isinstance(scene, cases.WarmScene) for guest in scene.beside]
     for guest in guests:
         guest.install(arguments)
@@ -68,7 +74,7 @@ def main():
             warm_ups += rounds.on_warm_clusters(scene, [*systems, *scene.beside], arguments, samples)
         else:
             rounds.on_fresh_clusters(scene, systems, arguments, samples)
-    print(table(cases.ROWS, samples, [(system.name, system.title) for system in [*systems, *guests]]))
+    print(table(catalog.ROWS, samples, [(system.name, system.title) for system in [*systems, *guests]]))
     for summary in warm_ups:
         print(f"\n{summary}")
 

@@ -176,13 +176,6 @@ LOADED = {"produce1k": produce1k, "consume": consume, "produce100": produce100, 
 CONTINUING = {"consume": {"produce1k"}, "many_written": {"many_new"}, "idle_written": {"many_new", "many_written"}}
 
 
-def sample_loaded(cluster, options, chosen):
-    for before, case in zip([None, *chosen], chosen):
-        if before not in CONTINUING.get(case, ()):
-            cluster.topics.delete_all()
-        yield LOADED[case](cluster, options)
-
-
 def play_idle(system, options, chosen):
     with system(options) as cluster:
         cluster.exec()
@@ -309,10 +302,8 @@ def sample_queue(cluster, options, _chosen):
     yield spent("take", some, run("take", topic, records=some), before)
 
 
-SCENES = [
-    WarmScene(tuple(LOADED), sample_loaded, stable=("produce1k.bytes", "consume.bytes", "produce100.records",
-                                                    "latency.p50", "beside.p50", "many_new.records",
-                                                    "many_written.records")),
+# The scene of LOADED is in catalog.py, which adds the loads of other modules to it.
+SCENES: list[WarmScene | FreshScene] = [
     FreshScene(("idle_empty", "idle_many"), play_idle),
     FreshScene(("start",), play_start),
     WarmScene(("produce_single",), sample_single, stable=("produce_single.bytes", "produce_one.bytes"),
@@ -325,10 +316,6 @@ SCENES = [
     WarmScene(("queue",), sample_queue, stable=("queue.pass", "queue.take", "queue.p50"), beside=(QuorumQueues,)),
     FreshScene(("recovery",), play_recovery),
 ]
-
-
-def names():
-    return [case for scene in SCENES for case in scene.cases]
 
 
 ROWS = [

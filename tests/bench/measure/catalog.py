@@ -1,0 +1,110 @@
+"""The cases that compare.py offers: their order, the clusters that they share, and their rows."""
+
+from argparse import Namespace
+from collections.abc import Callable, Collection, Iterator
+
+from . import (
+    after_bulk,
+    cases,
+    disk_limits,
+    java_producer,
+    share_group,
+    small_batches,
+    sync_producers,
+    variants,
+)
+from .cases import FreshScene, WarmScene
+from .clusters import Cluster
+from .warmup import Sample
+
+Load = Callable[[Cluster, Namespace], Sample]
+
+# `--cases common` selects these. They share one cluster per system, so each JVM is warmed up only once.
+COMMON: dict[str, Load] = {
+    "produce1k": cases.produce1k,
+    "consume": cases.consume,
+    "disk_rate": disk_limits.rate,
+    "produce1k_rf1": variants.one_replica,
+    "produce1k_tls": variants.tls,
+    "produce1k_zstd": variants.zstd,
+    "small_batches": small_batches.with_franz_go,
+    "small_batches_java": small_batches.with_java,
+    "produce100": cases.produce100,
+    "sync_many": sync_producers.many,
+    "sync_one": sync_producers.one,
+    "share": share_group.throughput,
+    "disk_latency": disk_limits.latency,
+    "latency": cases.latency,
+    "latency_after_bulk": after_bulk.latency,
+}
+LOADS: dict[str, Load] = {**COMMON, **cases.LOADED}
+STABLE = (
+    "produce1k.bytes",
+    "consume.bytes",
+    "produce1k_rf1.bytes",
+    "produce1k_tls.bytes",
+    "produce1k_zstd.cpu_per_gb",
+    "small_batches.bytes",
+    "small_batches_java.bytes",
+    "produce100.records",
+    "sync_many.records",
+    "sync_one.records",
+    "share.records",
+    "latency.p50",
+    "latency_after_bulk.p50",
+    "beside.p50",
+    "many_new.records",
+    "many_written.records",
+)
+ROWS = [
+    *cases.ROWS,
+    *small_batches.ROWS,
+    *variants.ROWS,
+    *sync_producers.ROWS,
+    *share_group.ROWS,
+    *after_bulk.ROWS,
+    *disk_limits.ROWS,
+]
+
+
+def sample_loads(
+    cluster: Cluster, options: Namespace, chosen: list[str]
+) -> Iterator[Sample]:
+    sample: Sample = {}
+    for before, case in zip([None, *chosen], chosen):
+        if before not in cases.CONTINUING.get(case, ()):
+            cluster.topics.delete_all()
+        values = LOADS[case](cluster, options)
+        sample |= values
+        yield values
+    if utilization := disk_limits.utilization(sample):
+        yield utilization
+
+
+def all_scenes(chosen: Collection[str]) -> list[WarmScene | FreshScene]:
+    # The brokers get a TLS listener only if a load uses it.
+    cluster = {"tls": "SSL"} if "produce1k_tls" in chosen else {}
+    main = WarmScene(tuple(LOADS), sample_loads, stable=STABLE, cluster=cluster)
+    return [main, *cases.SCENES]
+
+
+def scenes(chosen: Collection[str]) -> list[WarmScene | FreshScene]:
+    """The scenes that measure at least one of the `chosen` cases."""
+    return [scene for scene in all_scenes(chosen) if set(scene.cases) & set(chosen)]
+
+
+def names() -> list[str]:
+    return [case for scene in all_scenes([]) for case in scene.cases]
+
+
+def expand(chosen: Collection[str]) -> list[str]:
+    """Replaces `common` with its cases."""
+    return [
+        case for name in chosen for case in (COMMON if name == "common" else [name])
+    ]
+
+
+def install(options: Namespace) -> None:
+    """Builds the additional clients that the chosen cases need."""
+    if "small_batches_java" in options.cases:
+        java_producer.install(options.kafka_version)
