@@ -19,7 +19,6 @@ import typing
 
 from measure import clusters, load, options, processes, report
 
-IDLE_SECONDS = 10
 SIZED_PARTITIONS = 6
 # More would take minutes with small records.
 MOST_RECORDS = 5_000_000
@@ -37,6 +36,8 @@ def parse():
     parser.add_argument("--samples", type=options.number(int, 1), default=3, help="rounds; default 3")
     parser.add_argument("--settle", type=options.number(float, 0), default=30, metavar="SECONDS",
                         help="before idle brokers are looked at; default 30")
+    parser.add_argument("--idle", type=options.number(float, 1), default=10, metavar="SECONDS",
+                        help="how long idle brokers are measured; default 10")
     parser.add_argument("--warm-up", type=options.number(float, 0), default=30, metavar="SECONDS",
                         help="of load before anything counts; default 30")
     parser.add_argument("--writes", type=options.number(int, 0), default=0,
@@ -71,9 +72,9 @@ def with_partitions(system, arguments, count):
         created = load.run("create", cluster.bootstrap, topic="curve", partitions=count, rf=cluster.nodes)
         time.sleep(arguments.settle)
         before = cluster.cpu_seconds()
-        time.sleep(IDLE_SECONDS)
+        time.sleep(arguments.idle)
         point = {"create": created["seconds"], "idle_memory": cluster.resident_mib(),
-                 "idle_cpu_percent": (cluster.cpu_seconds() - before) / IDLE_SECONDS * 100}
+                 "idle_cpu_percent": (cluster.cpu_seconds() - before) / arguments.idle * 100}
         point |= produce(cluster, arguments.records, PARTITION_RECORD_BYTES, topic="curve", linger="20ms")
         point["memory"] = cluster.resident_mib()
         point["small_records"] = produce(cluster, arguments.records, 200, topic="curve", linger="20ms")["records"]
