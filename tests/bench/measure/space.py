@@ -4,6 +4,7 @@ import contextlib
 import os
 import shutil
 import sys
+from collections.abc import Iterable
 from pathlib import Path
 
 DISK_LIMIT_BYTES = 20 * 10**9
@@ -30,6 +31,20 @@ def used_bytes(directory: Path) -> int:
             with contextlib.suppress(FileNotFoundError):
                 blocks += Path(parent, name).stat().st_blocks
     return blocks * BLOCK_BYTES
+
+
+def unlinked_bytes(pids: Iterable[int]) -> int:
+    """The space still allocated to deleted files that the processes hold open."""
+    blocks = {}
+    for pid in pids:
+        # A process may end, or close a file, at any time.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            for descriptor in Path(f"/proc/{pid}/fd").iterdir():
+                with contextlib.suppress(FileNotFoundError):
+                    file = descriptor.stat()
+                    if file.st_nlink == 0:
+                        blocks[file.st_dev, file.st_ino] = file.st_blocks
+    return sum(blocks.values()) * BLOCK_BYTES
 
 
 def require(directory: Path, case: str, record_bytes: float) -> None:

@@ -8,7 +8,9 @@ from typing import Any
 from . import load, space
 
 DELETE_TIMEOUT_SECONDS = 120
-POLL_SECONDS = 0.2
+POLL_SECONDS = 0.1
+# Tidelog pauses between two holes for four times as long as the first took, which can be a second on a busy disk.
+STALL_SECONDS = 3
 
 
 class Topics:
@@ -26,7 +28,7 @@ class Topics:
         return name
 
     def delete_all(self) -> None:
-        """Deletes the topics, and waits until the brokers have removed their files."""
+        """Deletes the topics, and waits until the brokers have removed their files and freed the blocks."""
         for name in sorted(self.names):
             load.run("delete", self.cluster.bootstrap, topic=name)
         deadline = time.monotonic() + DELETE_TIMEOUT_SECONDS
@@ -38,10 +40,32 @@ class Topics:
                     f"{DELETE_TIMEOUT_SECONDS} s; {self.cluster.folder} holds {used / 1e9:.1f} GB"
                 )
             time.sleep(POLL_SECONDS)
+        if self.names:
+            self.await_freed_blocks()
         self.names.clear()
         self.generation += 1
         # Otherwise the file system would finish the deletion during the next sample.
         os.sync()
+
+    def await_freed_blocks(self) -> None:
+        """Waits until the brokers hold no blocks of deleted files, or have stopped freeing them.
+
+        Tidelog keeps a deleted file open while it frees the blocks gradually. Kafka frees them as it removes the file.
+        """
+        began = progressed = time.monotonic()
+        before = 0
+        while held := space.unlinked_bytes(self.cluster.pids):
+            now = time.monotonic()
+            if held != before:
+                before, progressed = held, now
+            if now - progressed > STALL_SECONDS or now - began > DELETE_TIMEOUT_SECONDS:
+                print(
+                    f"{self.cluster.title} still holds {held / 1e6:.1f} MB of deleted files after "
+                    f"{now - began:.0f} s; freeing them may slow down the next case",
+                    file=sys.stderr,
+                )
+                return
+            time.sleep(POLL_SECONDS)
 
     def has_files(self) -> bool:
         """Both Tidelog and Kafka begin the name of a partition's directory with its topic."""
