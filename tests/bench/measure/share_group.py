@@ -28,6 +28,7 @@ def throughput(cluster: Cluster, options: Namespace) -> Sample:
     return values | {
         "share.records": result["records_per_second"],
         "share.cpu_per_million": values["share.cpu"] / count * 1e6,
+        "share.load_cpu_per_million": result["client_cpu_seconds"] / count * 1e6,
     }
 
 
@@ -38,4 +39,5 @@ ROWS = [
         "{:,.0f}",
     ),
     Row("share.cpu_per_million", "– CPU of all brokers, s per million"),
+    Row("share.load_cpu_per_million", "– CPU of the load program, s per million"),
 ]

@@ -56,11 +56,13 @@ def measure(
         records=max_records,
         seconds=max(1, seconds * options.scale),
     )
+    load_cpu = result["client_cpu_seconds"]
     return values | {
         f"{case}.records": result["records_per_second"],
         f"{case}.p50": result["ack_ms"]["p50"],
         f"{case}.p99": result["ack_ms"]["p99"],
         f"{case}.cpu_per_million": values[f"{case}.cpu"] / result["acked"] * 1e6,
+        f"{case}.load_cpu_per_million": load_cpu / result["acked"] * 1e6,
     }
 
 
@@ -70,6 +72,11 @@ def rows(case: str, title: str) -> list[Row]:
         Row(f"{case}.p50", "– acknowledged: p50, ms", "{:.2f}"),
         Row(f"{case}.p99", "– p99, ms", "{:.2f}"),
         Row(f"{case}.cpu_per_million", "– CPU of all brokers, s per million", "{:.0f}"),
+        Row(
+            f"{case}.load_cpu_per_million",
+            "– CPU of the load program, s per million",
+            "{:.0f}",
+        ),
     ]
 
 

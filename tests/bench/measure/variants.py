@@ -46,6 +46,7 @@ def rows(case: str, title: str) -> list[Row]:
     return [
         Row(f"{case}.bytes", title, "{:.0f}", cases.MB),
         Row(f"{case}.cpu_per_gb", "– CPU of all brokers, s per GB"),
+        Row(f"{case}.load_cpu_per_gb", "– CPU of the load program, s per GB"),
     ]
 
 
