@@ -9,6 +9,7 @@
 
 use super::log_bytes::LogBytes;
 use super::state_machine::leader_epoch;
+use crate::group::speculative_writes::SpeculativeWrites;
 use crate::raft::Terms;
 use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
@@ -57,16 +58,6 @@ struct SegmentReferences {
     references: Vec<Option<EntryReference>>,
 }
 
-/// When a broker writes batches speculatively.
-#[derive(Debug, Default)]
-pub struct SpeculativeWrites {
-    /// Whether every broker version that may be started on this data supports references.
-    pub allowed: AtomicBool,
-    /// Minimum bytes of a partition that must be waiting for the disk; 0 disables speculative
-    /// writes.
-    pub bytes_min: usize,
-}
-
 /// Shared by the group, its state machine and the checkpointer.
 pub struct GroupLog {
     group: GroupId,
@@ -79,6 +70,8 @@ pub struct GroupLog {
     write_speculatively: Arc<SpeculativeWrites>,
     /// Bytes of batches that are not durable yet.
     unsynced_bytes: Arc<AtomicUsize>,
+    /// Whether the latest batches were worth a speculative write.
+    prefers_segment: AtomicBool,
 }
 
 impl Entries {
@@ -142,6 +135,7 @@ impl GroupLog {
             partition,
             write_speculatively: speculative_writes,
             unsynced_bytes: Arc::default(),
+            prefers_segment: AtomicBool::new(false),
         }))
     }
 
@@ -287,13 +281,15 @@ impl GroupLog {
         new: &[RaftEntry],
         new_bytes: usize,
     ) -> Option<SegmentReferences> {
-        let partition = self.partition.as_ref()?;
-        let bytes_min = self.write_speculatively.bytes_min;
-        let unsynced_bytes = self.unsynced_bytes.load(Ordering::Relaxed) + new_bytes;
-        if new_bytes == 0 || bytes_min == 0 || unsynced_bytes < bytes_min {
-            return None;
-        }
-        if !self.write_speculatively.allowed.load(Ordering::Relaxed)
+        let partition = self.partition.as_ref().filter(|_| new_bytes > 0)?;
+        let is_worthwhile = self.write_speculatively.is_worthwhile(
+            new_bytes,
+            self.unsynced_bytes.load(Ordering::Relaxed),
+            self.prefers_segment.load(Ordering::Relaxed),
+        );
+        self.prefers_segment.store(is_worthwhile, Ordering::Relaxed);
+        if !is_worthwhile
+            || !self.write_speculatively.allowed.load(Ordering::Relaxed)
             || self.journal.is_sync_queue_full()
         {
             return None;

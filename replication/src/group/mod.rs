@@ -3,7 +3,8 @@
 //! - Execution: [`events`] queues and handles the group's events, [`workers`] runs longer work, and
 //!   [`timers`] delayed actions. [`messages`] converts Raft messages to and from the wire format.
 //! - Log: [`log_store`] holds the entries, [`log_bytes`] counts their memory, and [`checkpoint`]
-//!   lets the journal release them. [`snapshot`] installs a snapshot from the leader.
+//!   lets the journal release them. [`speculative_writes`] decides which batches bypass the
+//!   journal. [`snapshot`] installs a snapshot from the leader.
 //! - Writes: [`proposals`] wait for their outcome, and [`offset_prediction`] predicts their
 //!   offsets. [`apply`] passes committed entries to the [`state_machine`].
 //! - Leadership: [`lease`] is the leader lease, and [`leaders`] the cluster-wide leader table.
@@ -25,6 +26,7 @@ pub mod messages;
 pub mod offset_prediction;
 pub mod proposals;
 pub mod snapshot;
+pub mod speculative_writes;
 pub mod state_machine;
 pub(crate) mod survey;
 pub mod timers;

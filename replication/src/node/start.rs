@@ -12,7 +12,7 @@ use crate::config::{MetadataMachine, NodeConfig, PeerAddress};
 use crate::error::ReplicationError;
 use crate::group::GroupContext;
 use crate::group::leaders::LeaderTable;
-use crate::group::log_store::SpeculativeWrites;
+use crate::group::speculative_writes::SpeculativeWrites;
 use crate::group::workers::Workers;
 use crate::host::Host;
 use crate::leadership::{balance, detector, elections};
