@@ -8,8 +8,8 @@
 //! halves the bytes written.
 
 use super::log_bytes::LogBytes;
+use super::speculative_writes::SpeculativeWrites;
 use super::state_machine::leader_epoch;
-use crate::group::speculative_writes::SpeculativeWrites;
 use crate::raft::Terms;
 use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;

@@ -14,6 +14,9 @@ pub struct ReplyTo {
 impl ReplyTo {
     /// `request` is 0 where no reply is expected.
     pub(super) fn new(outbox: &Arc<Outbox>, group: u64, request: u64) -> ReplyTo {
+        if request > 0 {
+            outbox.expect_reply();
+        }
         ReplyTo {
             outbox: (request > 0).then(|| outbox.clone()),
             group,
@@ -57,7 +60,7 @@ impl ReplyTo {
 
     fn push(&mut self, body: Body) {
         if let Some(outbox) = self.outbox.take() {
-            outbox.push(Message {
+            outbox.reply(Message {
                 group: self.group,
                 request: self.request,
                 body: Some(body),
