@@ -321,7 +321,8 @@ settings! {
     journal_file_bytes: u64 = 67108864, Kind::Int(65536, 1 << 34), "journal.file.bytes";
 
     /// when this many bytes of a partition are waiting to be written, its batches go only to the
-    /// segment, and the journal stores references to them; 0: never
+    /// segment, and the journal stores references to them; smaller batches first need a backlog of
+    /// four times this size; 0: never
     journal_reference_bytes: usize = 65536, Kind::Int(0, 1 << 34), "journal.reference.bytes";
 
     /// leadership moves back to the preferred replicas once no broker has joined or left for this
