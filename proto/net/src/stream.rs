@@ -3,7 +3,6 @@
 use crate::SimulatedStream;
 use rustix::net::sockopt;
 use std::io::{self, IoSlice};
-use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -87,18 +86,6 @@ impl Stream {
             Stream::Simulated(stream) => stream.peek().await,
             Stream::Tls(stream) => Ok(stream.fill_buf().await?.first().copied()),
         }
-    }
-}
-
-impl ReadHalf {
-    /// A second, non-blocking handle of a plain TCP connection, for threads outside the runtime.
-    /// `None` for other connections, and if no file descriptor is free.
-    pub fn duplicate_socket(&self) -> Option<std::net::TcpStream> {
-        let ReadHalf::Tcp(read) = self else {
-            return None;
-        };
-        let socket: &TcpStream = read.as_ref();
-        socket.as_fd().try_clone_to_owned().ok().map(Into::into)
     }
 }
 

@@ -11,13 +11,12 @@
 //! Numbers are little-endian. A connection begins with [`MAGIC`] and a frame with the caller's
 //! hello; the response is a hello or a rejection.
 
-use super::outbox::{DirectWrite, Outbox};
+use super::outbox::Outbox;
 use super::{MESSAGE_BYTES_MAX, Transport};
 use crate::slices::detach_if_small;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message as _;
-use std::io::{self, IoSlice, Write as _};
-use std::net::TcpStream;
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 use tidelog_proto_peer::peer::{Envelope, Message, message::Body};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -107,8 +106,13 @@ fn malformed(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
-/// Encodes a frame up to its bodies.
-fn encode_head(envelope: &Envelope, bodies_bytes: usize) -> io::Result<Bytes> {
+/// Writes one frame without copying the bodies, and returns its size in bytes.
+pub async fn write_frame(
+    to: &mut (impl AsyncWrite + Unpin),
+    mut envelope: Envelope,
+) -> io::Result<usize> {
+    let bodies = take_bodies(&mut envelope);
+    let bodies_bytes: usize = bodies.iter().map(Bytes::len).sum();
     let envelope_bytes = envelope.encoded_len();
     let too_large = |_| malformed("a frame is too large");
     let mut head = BytesMut::with_capacity(FRAME_HEAD_BYTES + envelope_bytes);
@@ -117,36 +121,8 @@ fn encode_head(envelope: &Envelope, bodies_bytes: usize) -> io::Result<Bytes> {
     envelope
         .encode(&mut head)
         .map_err(|e| malformed(&e.to_string()))?;
-    Ok(head.freeze())
-}
-
-/// Encodes a whole frame, with the bodies inside the envelope.
-fn encode_reply(message: Message) -> Bytes {
-    let messages = vec![message];
-    encode_head(&Envelope { messages }, 0).expect("a reply is smaller than 4 GiB")
-}
-
-/// Writes messages as frames to a non-blocking `socket`.
-pub fn direct_write(socket: TcpStream, transport: Arc<Transport>) -> Arc<DirectWrite> {
-    Arc::new(move |message| {
-        let mut frame = encode_reply(message);
-        transport.count_out(frame.len());
-        // After an error, `send_all` tries again, and waits or closes the connection.
-        frame.advance((&socket).write(&frame).unwrap_or(0));
-        frame
-    })
-}
-
-/// Writes one frame without copying the bodies, and returns its size in bytes.
-pub async fn write_frame(
-    to: &mut (impl AsyncWrite + Unpin),
-    mut envelope: Envelope,
-) -> io::Result<usize> {
-    let bodies = take_bodies(&mut envelope);
-    let bodies_bytes: usize = bodies.iter().map(Bytes::len).sum();
-    let head = encode_head(&envelope, bodies_bytes)?;
     let bytes = head.len() + bodies_bytes;
-    let mut parts: Vec<Bytes> = std::iter::once(head).chain(bodies).collect();
+    let mut parts: Vec<Bytes> = std::iter::once(head.freeze()).chain(bodies).collect();
     let mut first = 0;
     while first < parts.len() {
         let slices: Vec<IoSlice<'_>> = parts[first..]
@@ -225,7 +201,6 @@ pub async fn send_all(
         if !groups.is_empty() {
             on_queue_space(groups);
         }
-        to.write_all(&outbox.take_unwritten()).await?;
         let bytes = write_frame(to, envelope).await?;
         transport.count_out(bytes);
     }
@@ -329,14 +304,6 @@ mod tests {
             let frame = written(&envelope);
             let (back, bytes) = read(&frame).expect("read").expect("a frame");
             prop_assert_eq!(back, envelope);
-            prop_assert_eq!(bytes, frame.len());
-        }
-
-        #[test]
-        fn a_direct_reply_is_read_like_any_frame(message in message()) {
-            let frame = encode_reply(message.clone());
-            let (back, bytes) = read(&frame).expect("read").expect("a frame");
-            prop_assert_eq!(back.messages, [message]);
             prop_assert_eq!(bytes, frame.len());
         }
 

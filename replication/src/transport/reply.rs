@@ -14,9 +14,6 @@ pub struct ReplyTo {
 impl ReplyTo {
     /// `request` is 0 where no reply is expected.
     pub(super) fn new(outbox: &Arc<Outbox>, group: u64, request: u64) -> ReplyTo {
-        if request > 0 {
-            outbox.expect_reply();
-        }
         ReplyTo {
             outbox: (request > 0).then(|| outbox.clone()),
             group,
@@ -60,7 +57,7 @@ impl ReplyTo {
 
     fn push(&mut self, body: Body) {
         if let Some(outbox) = self.outbox.take() {
-            outbox.reply(Message {
+            outbox.push(Message {
                 group: self.group,
                 request: self.request,
                 body: Some(body),

@@ -183,8 +183,6 @@ impl Service {
                 }
             });
         }
-        // Ends with this future, because its socket keeps the connection open.
-        let mut _direct_write = None;
         loop {
             let frame = tokio::select! {
                 frame = bulk::read_frame(&mut from) => frame,
@@ -193,21 +191,11 @@ impl Service {
             match frame {
                 Ok(Some((envelope, bytes))) => {
                     self.transport.count_in(bytes);
-                    let was_anonymous = session.from.is_none();
                     if !session.receive_all(envelope) {
                         // Flush the rejection before closing.
                         outbox.finish();
                         replies.join_next().await;
                         return;
-                    }
-                    // Only an accepted peer gets a second file descriptor.
-                    if was_anonymous
-                        && session.from.is_some()
-                        && let Some(socket) = from.get_ref().duplicate_socket()
-                    {
-                        let write = bulk::direct_write(socket, self.transport.clone());
-                        outbox.set_direct_write(&write);
-                        _direct_write = Some(write);
                     }
                 }
                 Ok(None) => break,
