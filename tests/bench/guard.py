@@ -2,13 +2,14 @@
 """Guards the rows for 10,000 partitions of docs/reference/benchmarks.md against regressions.
 
 Measures two Tidelog programs alternately, each sample on a new cluster, and prints a Markdown table. Exits with 1 if
-the median of a row is worse than the baseline's by more than the tolerance and the two ranges do not overlap.
+the median of a row is worse than the baseline's by more than the tolerance. Single samples can vary twofold, so a
+noisy machine needs more --samples.
 
 The loads are those of the documented curves.py command. The idle periods are shorter, so the idle rows may differ from
 the documented ones; --settle 30 --idle 10 restores them.
 
-  guard.py --tidelog NEW --baseline OLD                  all rows; four to five minutes
-  guard.py --tidelog NEW --baseline OLD --no-failover    without the last two rows; about a minute less
+  guard.py --tidelog NEW --baseline OLD                  all rows; about eight minutes
+  guard.py --tidelog NEW --baseline OLD --no-failover    without the last two rows; about six minutes
 """
 
 import argparse
@@ -45,11 +46,11 @@ def has_regressed(
     tolerance: float,
     higher_is_better: bool,
 ) -> bool:
-    """`tolerance` is a fraction of the baseline's median. Ranges that touch count as overlapping."""
+    """`tolerance` is a fraction of the baseline's median."""
     ours, theirs = statistics.median(new), statistics.median(baseline)
     if higher_is_better:
-        return ours < theirs * (1 - tolerance) and max(new) < min(baseline)
-    return ours > theirs * (1 + tolerance) and min(new) > max(baseline)
+        return ours < theirs * (1 - tolerance)
+    return ours > theirs * (1 + tolerance)
 
 
 def regressions(samples: Samples, tolerance: float) -> list[Row]:
@@ -81,9 +82,9 @@ def parse() -> argparse.Namespace:
     parser.add_argument(
         "--tolerance",
         type=options.number(float, 0, 100),
-        default=25,
+        default=20,
         metavar="PERCENT",
-        help="of the baseline's median; default 25",
+        help="of the baseline's median; default 20",
     )
     parser.add_argument(
         "--no-failover",
@@ -149,9 +150,7 @@ def main() -> int:
     samples = take_samples(arguments)
     print(table(ROWS, samples, [("new", "new"), ("baseline", "baseline")]))
     worse = regressions(samples, arguments.tolerance / 100)
-    criterion = (
-        f"worse by more than {arguments.tolerance:g} % with ranges that do not overlap"
-    )
+    criterion = f"worse by more than {arguments.tolerance:g} %"
     print(f"\nRows that are {criterion}: {len(worse) or 'none'}")
     for row in worse:
         print(f"- {row.title}")
