@@ -9,6 +9,8 @@ use proptest::sample::{Index, select};
 mod journal_reader;
 #[path = "../../tests/fuzz/checks/record_batch.rs"]
 mod record_batch;
+#[path = "../../tests/fuzz/checks/remote_object.rs"]
+pub(crate) mod remote_object;
 
 /// One mutation of an input.
 #[derive(Debug, Clone)]
@@ -80,5 +82,10 @@ proptest! {
     #[test]
     fn any_bytes_can_be_checked_as_a_batch(bytes in any_input("record_batch")) {
         record_batch::run(&bytes);
+    }
+
+    #[test]
+    fn any_bytes_can_be_read_as_a_remote_object(bytes in any_input("remote_object")) {
+        remote_object::run(&bytes);
     }
 }

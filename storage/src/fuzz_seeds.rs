@@ -4,10 +4,12 @@
 use crate::batch::samples::{Sample, compress_xerial};
 use crate::batch::{HEADER_BYTES, for_each_record, validate_produced};
 use crate::compression::Compression;
+use crate::fuzz_checks::remote_object;
 use crate::ids::GroupId;
 use crate::journal::{
     EntryRecord, Journal, JournalConfig, Record, read_journal_bytes, record_bytes_of,
 };
+use crate::log::{AbortedTransaction, Adoption, ObjectWriter, RemoteChange, RemoteRange};
 use crate::test_disk::scratch;
 use bytes::Bytes;
 use std::path::{Path, PathBuf};
@@ -102,12 +104,50 @@ fn batch_seeds() -> Seeds {
     ]
 }
 
+/// An object of three chunks with two batches each, from offset `base` on.
+fn object(base: i64) -> (RemoteRange, Vec<u8>) {
+    let mut bytes = Vec::new();
+    for n in 0..6 {
+        let batch = Sample::of(3, 4, 1_000 + n).by_producer(7, 1, 3 * n as i32);
+        bytes.extend((base + 3 * n).to_be_bytes());
+        bytes.extend(&batch.build()[8..]);
+    }
+    let mut writer = ObjectWriter::new(bytes.len() as u64 / 3);
+    writer.push(&bytes).expect("contiguous batches");
+    let aborted = AbortedTransaction {
+        producer_id: 7,
+        first_offset: base + 3,
+        last_offset: base + 9,
+        last_stable_offset: base + 10,
+    };
+    let (range, footer) = writer.finish((2, 5), &[aborted], 0, 0).expect("a footer");
+    bytes.extend(footer);
+    (range, bytes)
+}
+
+/// Objects, one of them with the highest offsets, and changes to their list.
+fn remote_seeds() -> Seeds {
+    let (range, bytes) = object(100);
+    let adoption = Adoption {
+        start_offset: 101,
+        ranges: vec![range, object(range.end).0],
+    };
+    let encoded = |change: RemoteChange| change.to_bytes().to_vec();
+    vec![
+        ("object", bytes),
+        ("object-at-limit", object(i64::MAX - 18).1),
+        ("change-added", encoded(RemoteChange::Added(range))),
+        ("change-adopted", encoded(RemoteChange::Adopted(adoption))),
+    ]
+}
+
 #[test]
 #[ignore = "writes tests/fuzz/corpus"]
 fn write_seeds() {
     for (target, seeds) in [
         ("journal_reader", journal_seeds()),
         ("record_batch", batch_seeds()),
+        ("remote_object", remote_seeds()),
     ] {
         std::fs::create_dir_all(corpus(target)).expect("the corpus directory");
         for (name, bytes) in seeds {
@@ -129,6 +169,13 @@ fn seeds_match_the_current_formats() {
         })
         .expect(name);
         assert_eq!(count, 3, "{name}");
+    }
+    for (name, expected) in remote_seeds() {
+        let bytes = std::fs::read(corpus("remote_object").join(name)).expect("the seed");
+        assert_eq!(bytes, expected, "{name}");
+        // Each chunk is checked as it is, with new checksums, and as an adopted one.
+        let chunks = if name.starts_with("object") { 3 * 3 } else { 0 };
+        assert_eq!(remote_object::run(&bytes), chunks, "{name}");
     }
     let records = std::fs::read(corpus("journal_reader").join("records")).expect("the seed");
     assert_eq!(records, record_bytes_of(&self::records()));
