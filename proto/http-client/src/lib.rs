@@ -3,16 +3,18 @@
 //! A [`Fetcher`] limits time and response size, so that a hanging server or an endless response
 //! does no harm, and verifies `https:` servers against its [`TrustRoots`]. It follows redirects of
 //! a GET on the same host, and uses the proxy in `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY` unless
-//! `NO_PROXY` lists the host.
+//! `NO_PROXY` lists the host. [`connect`] opens a connection for other HTTP clients.
 //!
 //! This crate may depend only on other crates in `proto`.
 
 #![warn(missing_docs)]
 
+mod connection;
 mod proxy;
 mod tls;
 mod url;
 
+pub use connection::{Stream, connect};
 pub use tls::TrustRoots;
 
 use bytes::Bytes;
@@ -30,8 +32,8 @@ use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncRead, AsyncWrite};
 use url::Url;
 
-/// Web application firewalls reject requests without one.
-const USER_AGENT: HeaderValue =
+/// The `User-Agent` header. Web application firewalls reject requests without one.
+pub const USER_AGENT: HeaderValue =
     HeaderValue::from_static(concat!("tidelog/", env!("CARGO_PKG_VERSION")));
 const REDIRECTS: [u16; 5] = [301, 302, 303, 307, 308];
 const REDIRECTS_MAX: usize = 5;
