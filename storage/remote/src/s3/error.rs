@@ -1,0 +1,141 @@
+//! Explains failed requests. A message quotes nothing of a response but its status, S3's error code
+//! and the bucket's region.
+
+use crate::{StoreError, config};
+use hyper::{HeaderMap, StatusCode};
+use object_store::client::{HttpError, HttpErrorKind};
+use std::error::Error;
+use std::fmt;
+
+const WORD_BYTES_MAX: usize = 64;
+
+/// The error of the transport, which `object_store` wraps in its own.
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    #[error("refused to contact {origin}, which the settings do not name")]
+    ForbiddenServer { origin: String },
+    #[error("{request}: {reason}")]
+    Connection { request: String, reason: String },
+    #[error("{request}: {rejection}")]
+    Rejected {
+        request: String,
+        rejection: Rejection,
+    },
+}
+
+impl Failure {
+    /// hyper reports the details of a failure only in the innermost source.
+    pub fn connection(request: &str, error: &(dyn Error + 'static)) -> Failure {
+        Failure::Connection {
+            request: request.to_owned(),
+            reason: sources(error).last().unwrap_or(error).to_string(),
+        }
+    }
+
+    /// Whether the same request may succeed at once.
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Failure::ForbiddenServer { .. } => false,
+            Failure::Connection { .. } => true,
+            Failure::Rejected { rejection, .. } => {
+                rejection.status.is_server_error()
+                    || rejection.status == StatusCode::REQUEST_TIMEOUT
+                    || rejection.status == StatusCode::TOO_MANY_REQUESTS
+            }
+        }
+    }
+}
+
+/// `object_store` does not retry a request that fails with this kind.
+impl From<Failure> for HttpError {
+    fn from(failure: Failure) -> HttpError {
+        HttpError::new(HttpErrorKind::Unknown, failure)
+    }
+}
+
+/// A response with a status other than 2xx.
+#[derive(Debug)]
+pub struct Rejection {
+    status: StatusCode,
+    code: Option<String>,
+    /// The region of the bucket.
+    region: Option<String>,
+}
+
+impl Rejection {
+    pub fn new(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Rejection {
+        let body = String::from_utf8_lossy(body);
+        let element = |name: &str| {
+            let (_, rest) = body.split_once(&format!("<{name}>"))?;
+            word(rest.split_once('<')?.0)
+        };
+        let region = headers.get("x-amz-bucket-region");
+        let region = region.and_then(|region| word(region.to_str().ok()?));
+        Rejection {
+            status,
+            code: element("Code"),
+            region: region.or_else(|| element("Region")),
+        }
+    }
+
+    fn remedy(&self) -> Option<String> {
+        Some(match self.code.as_deref()? {
+            "NoSuchBucket" => format!("create the bucket, or correct {}", config::URL),
+            "InvalidAccessKeyId" => format!("check {}", config::ACCESS_KEY_ID),
+            "SignatureDoesNotMatch" => format!("check {}", config::SECRET_ACCESS_KEY),
+            "AccessDenied" => "check the credentials and their permissions".to_owned(),
+            "RequestTimeTooSkewed" => "check this broker's clock".to_owned(),
+            "PermanentRedirect" | "AuthorizationHeaderMalformed" => match &self.region {
+                Some(region) => format!("set {}={region}", config::REGION),
+                None => format!("check {}", config::REGION),
+            },
+            _ => return None,
+        })
+    }
+}
+
+impl fmt::Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "HTTP status {}", self.status)?;
+        if let Some(code) = &self.code {
+            write!(f, " ({code})")?;
+        }
+        match self.remedy() {
+            Some(remedy) => write!(f, ": {remedy}"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns `text` if it has the form of an error code or a region.
+fn word(text: &str) -> Option<String> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".-".contains(c);
+    let is_word = (1..=WORD_BYTES_MAX).contains(&text.len()) && text.chars().all(is_allowed);
+    is_word.then(|| text.to_owned())
+}
+
+/// `error` and its sources, outermost first.
+fn sources<'a>(
+    error: &'a (dyn Error + 'static),
+) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&error| error.source())
+}
+
+/// The broker reports a missing object as lost data, so only the code `NoSuchKey` means that. A
+/// missing bucket, or a server that is not S3, also responds with 404.
+pub fn store_error(error: object_store::Error) -> StoreError {
+    let Some(failure) = sources(&error).find_map(|error| error.downcast_ref::<Failure>()) else {
+        return StoreError::Unavailable(error.to_string());
+    };
+    if let Failure::Rejected { rejection, .. } = failure {
+        match (rejection.status, rejection.code.as_deref()) {
+            (StatusCode::NOT_FOUND, Some("NoSuchKey")) => return StoreError::NotFound,
+            // Only `create` has a precondition.
+            (StatusCode::PRECONDITION_FAILED | StatusCode::NOT_MODIFIED, _) => {
+                return StoreError::AlreadyExists;
+            }
+            _ => {}
+        }
+    }
+    StoreError::Unavailable(failure.to_string())
+}

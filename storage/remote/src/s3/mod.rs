@@ -1,0 +1,154 @@
+//! A store in a bucket of S3. `object_store` speaks the protocol and signs the requests.
+//!
+//! `setup` chooses the servers and the credentials. `transport` sends the requests over pooled
+//! `connection`s, and `error` explains their failures.
+
+mod connection;
+mod error;
+mod setup;
+mod transport;
+
+#[cfg(test)]
+mod tests;
+
+use crate::config::S3Config;
+use crate::{Listing, ObjectInfo, ObjectStore, Request, StoreError, Upload};
+use bytes::Bytes;
+use connection::Timeouts;
+use error::store_error;
+use futures_util::FutureExt as _;
+use object_store::aws::AmazonS3;
+use object_store::path::Path;
+use object_store::{
+    GetOptions, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, PutMode, PutPayload,
+};
+use setup::Servers;
+use std::ops::Range;
+use tidelog_http_client::TrustRoots;
+use transport::Transport;
+
+pub struct S3Store {
+    client: AmazonS3,
+    prefix: String,
+}
+
+impl S3Store {
+    pub fn open(config: &S3Config) -> Result<S3Store, String> {
+        S3Store::new(config, &Servers::of(config)?, Timeouts::DEFAULT)
+    }
+
+    fn new(config: &S3Config, servers: &Servers, timeouts: Timeouts) -> Result<S3Store, String> {
+        let ca_file = config.ca_file.clone();
+        let trust_roots = ca_file.map_or(TrustRoots::System, TrustRoots::File);
+        let transport = Transport::new(servers.origins(), trust_roots, timeouts);
+        let builder = setup::builder(config, servers).with_http_connector(transport);
+        Ok(S3Store {
+            client: builder.build().map_err(|error| error.to_string())?,
+            prefix: config.prefix.clone(),
+        })
+    }
+
+    fn path(&self, key: &str) -> Result<Path, StoreError> {
+        let path = format!("{}/{key}", self.prefix);
+        Path::parse(path.trim_matches('/')).map_err(|error| store_error(error.into()))
+    }
+
+    async fn write(&self, key: &str, content: PutPayload, mode: PutMode) -> Result<(), StoreError> {
+        let (client, path) = (self.client.clone(), self.path(key)?);
+        let put = async move { client.put_opts(&path, content, mode.into()).await.map(drop) };
+        send_content(put).await
+    }
+}
+
+/// Runs a request with a large body. Its first poll may hash the body for the signature, which takes
+/// too long for an async worker.
+async fn send_content(
+    request: impl Future<Output = object_store::Result<()>> + Send + 'static,
+) -> Result<(), StoreError> {
+    let mut request = Box::pin(request);
+    let started = tokio::task::spawn_blocking(move || (request.as_mut().now_or_never(), request));
+    match started.await {
+        Ok((Some(result), _)) => result.map_err(store_error),
+        Ok((None, request)) => request.await.map_err(store_error),
+        Err(error) => Err(StoreError::Unavailable(error.to_string())),
+    }
+}
+
+impl ObjectStore for S3Store {
+    fn put<'a>(&'a self, key: &'a str, content: Vec<Bytes>) -> Request<'a, ()> {
+        Box::pin(self.write(key, PutPayload::from_iter(content), PutMode::Overwrite))
+    }
+
+    fn create<'a>(&'a self, key: &'a str, content: Bytes) -> Request<'a, ()> {
+        Box::pin(self.write(key, content.into(), PutMode::Create))
+    }
+
+    fn begin_upload<'a>(&'a self, key: &'a str) -> Request<'a, Box<dyn Upload>> {
+        Box::pin(async move {
+            let path = self.path(key)?;
+            let upload = self.client.put_multipart(&path).await;
+            Ok(Box::new(S3Upload(upload.map_err(store_error)?)) as Box<dyn Upload>)
+        })
+    }
+
+    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> Request<'a, Bytes> {
+        Box::pin(async move {
+            let (path, options) = (self.path(key)?, GetOptions::default().with_range(range));
+            let response = self.client.get_opts(&path, options).await;
+            let bytes = response.map_err(store_error)?.bytes().await;
+            bytes.map_err(store_error)
+        })
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str) -> Request<'a, Listing> {
+        Box::pin(async move {
+            let parent = self.path(prefix)?;
+            let found = self.client.list_with_delimiter(Some(&parent)).await;
+            let found = found.map_err(store_error)?;
+            // Consoles represent a folder by an empty object whose key is the prefix itself.
+            let name = |path: &Path| Some(path.filename().filter(|_| *path != parent)?.to_owned());
+            let objects = found.objects.iter().filter_map(|object| {
+                Some(ObjectInfo {
+                    name: name(&object.location)?,
+                    bytes: object.size,
+                    modified_ms: object.last_modified.timestamp_millis(),
+                })
+            });
+            let mut listing = Listing {
+                objects: objects.collect(),
+                prefixes: found.common_prefixes.iter().filter_map(name).collect(),
+            };
+            listing.objects.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+            listing.prefixes.sort_unstable();
+            Ok(listing)
+        })
+    }
+
+    fn delete<'a>(&'a self, key: &'a str) -> Request<'a, ()> {
+        Box::pin(async move {
+            let path = self.path(key)?;
+            match self.client.delete(&path).await.map_err(store_error) {
+                // Amazon S3 reports success, but other servers do not.
+                Err(StoreError::NotFound) => Ok(()),
+                deleted => deleted,
+            }
+        })
+    }
+}
+
+struct S3Upload(Box<dyn MultipartUpload>);
+
+impl Upload for S3Upload {
+    fn put_part(&mut self, content: Vec<Bytes>) -> Request<'_, ()> {
+        let part = self.0.put_part(PutPayload::from_iter(content));
+        Box::pin(send_content(part))
+    }
+
+    fn complete(&mut self) -> Request<'_, ()> {
+        Box::pin(async move { self.0.complete().await.map(drop).map_err(store_error) })
+    }
+
+    fn abort(&mut self) -> Request<'_, ()> {
+        Box::pin(async move { self.0.abort().await.map_err(store_error) })
+    }
+}

@@ -1,0 +1,182 @@
+//! Chooses the servers and the credentials. These are pure functions of the settings: nothing comes
+//! from the environment.
+
+use crate::config::{self, Credentials, S3Config};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::{BackoffConfig, RetryConfig};
+use std::time::Duration;
+use url::Url;
+
+const INSTANCE_METADATA_ORIGIN: &str = "http://169.254.169.254";
+
+/// Applies to downloads that break off, and to errors in the body of a 200 response. The transport
+/// retries other failures.
+const RETRY: RetryConfig = RetryConfig {
+    backoff: BackoffConfig {
+        init_backoff: Duration::from_millis(50),
+        max_backoff: Duration::from_millis(500),
+        base: 4.0,
+    },
+    max_retries: 2,
+    retry_timeout: Duration::from_secs(30),
+};
+
+/// The only servers that the store may contact. An origin is `SCHEME://HOST[:PORT]`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Servers {
+    pub bucket_origin: String,
+    /// `/BUCKET`, or empty if the host name includes the bucket.
+    pub bucket_path: String,
+    /// The issuer of temporary credentials.
+    pub credentials_origin: Option<String>,
+}
+
+impl Servers {
+    pub fn of(config: &S3Config) -> Result<Servers, String> {
+        let S3Config { bucket, region, .. } = config;
+        // Amazon's certificates cover only one label before `s3`.
+        let is_label = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+        let (bucket_origin, bucket_path) = match &config.endpoint {
+            Some(endpoint) => (origin(config::ENDPOINT, endpoint)?, format!("/{bucket}")),
+            None if bucket.chars().all(is_label) => {
+                let url = format!("https://{bucket}.s3.{region}.amazonaws.com");
+                (origin(config::URL, &url)?, String::new())
+            }
+            None => {
+                let url = format!("https://s3.{region}.amazonaws.com");
+                (origin(config::REGION, &url)?, format!("/{bucket}"))
+            }
+        };
+        let credentials_origin = match config.credentials {
+            Credentials::Static { .. } => None,
+            Credentials::WebIdentity { .. } => {
+                let url = format!("https://sts.{region}.amazonaws.com");
+                Some(origin(config::REGION, &url)?)
+            }
+            Credentials::Instance => Some(INSTANCE_METADATA_ORIGIN.to_owned()),
+        };
+        Ok(Servers {
+            bucket_origin,
+            bucket_path,
+            credentials_origin,
+        })
+    }
+
+    pub fn origins(&self) -> Vec<String> {
+        let origins = std::iter::once(&self.bucket_origin).chain(&self.credentials_origin);
+        origins.cloned().collect()
+    }
+}
+
+/// `object_store` signs the normalized host name, and panics if there is none.
+fn origin(setting: &str, url: &str) -> Result<String, String> {
+    let parsed = Url::parse(url).map_err(|error| format!("{setting}: {url}: {error}"))?;
+    Ok(parsed.origin().ascii_serialization())
+}
+
+/// Configures a client, except for its transport.
+pub fn builder(config: &S3Config, servers: &Servers) -> AmazonS3Builder {
+    let builder = AmazonS3Builder::new()
+        .with_bucket_name(&config.bucket)
+        .with_region(&config.region)
+        // With this option, the endpoint is the URL of the bucket in either style.
+        .with_virtual_hosted_style_request(true)
+        .with_endpoint(format!("{}{}", servers.bucket_origin, servers.bucket_path))
+        // TLS protects the body, which saves hashing it.
+        .with_unsigned_payload(servers.bucket_origin.starts_with("https:"))
+        // Not every server has DeleteObjects, and the broker deletes one object at a time.
+        .with_disable_bulk_delete(true)
+        .with_retry(RETRY);
+    let issuer = servers.credentials_origin.clone().unwrap_or_default();
+    match &config.credentials {
+        Credentials::Static { key_id, secret } => builder
+            .with_access_key_id(key_id)
+            .with_secret_access_key(secret),
+        Credentials::WebIdentity {
+            role_arn,
+            token_file,
+        } => builder
+            .with_config(Key::RoleArn, role_arn)
+            .with_config(Key::WebIdentityTokenFile, token_file.to_string_lossy())
+            .with_config(Key::RoleSessionName, "tidelog")
+            .with_config(Key::StsEndpoint, issuer),
+        Credentials::Instance => builder.with_metadata_endpoint(issuer),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(bucket: &str, endpoint: Option<&str>) -> S3Config {
+        S3Config {
+            bucket: bucket.to_owned(),
+            prefix: String::new(),
+            endpoint: endpoint.map(str::to_owned),
+            region: "eu-west-1".to_owned(),
+            credentials: Credentials::Static {
+                key_id: "id".to_owned(),
+                secret: "secret".to_owned(),
+            },
+            ca_file: None,
+        }
+    }
+
+    #[test]
+    fn the_url_of_the_bucket_is_normalized() {
+        for (bucket, endpoint, url) in [
+            ("logs-1", None, "https://logs-1.s3.eu-west-1.amazonaws.com"),
+            ("a.b", None, "https://s3.eu-west-1.amazonaws.com/a.b"),
+            ("b", Some("https://S3.Example:443"), "https://s3.example/b"),
+            ("b", Some("http://[::1]:9000"), "http://[::1]:9000/b"),
+        ] {
+            let config = config(bucket, endpoint);
+            let builder = builder(&config, &Servers::of(&config).unwrap());
+            assert_eq!(builder.get_config_value(&Key::Endpoint).unwrap(), url);
+        }
+        let error = Servers::of(&config("b", Some("http://1.2.3.999"))).unwrap_err();
+        assert!(error.starts_with(config::ENDPOINT), "{error}");
+    }
+
+    /// No client is built. `object_store` uses the metadata service unless it has both keys, or both
+    /// a role and a token file.
+    #[test]
+    fn only_instance_credentials_use_the_metadata_service() {
+        let bucket = "http://127.0.0.1:9000";
+        let mut config = config("b", Some(bucket));
+        let web_identity = Credentials::WebIdentity {
+            role_arn: "role".to_owned(),
+            token_file: "/token".into(),
+        };
+        for (credentials, issuer, expected) in [
+            (config.credentials.clone(), None, "id secret"),
+            (
+                web_identity,
+                Some("https://sts.eu-west-1.amazonaws.com"),
+                "role /token",
+            ),
+            (
+                Credentials::Instance,
+                Some(INSTANCE_METADATA_ORIGIN),
+                INSTANCE_METADATA_ORIGIN,
+            ),
+        ] {
+            config.credentials = credentials;
+            let servers = Servers::of(&config).unwrap();
+            let origins: Vec<&str> = std::iter::once(bucket).chain(issuer).collect();
+            assert_eq!(servers.origins(), origins);
+            let builder = builder(&config, &servers);
+            let keys = [
+                Key::AccessKeyId,
+                Key::SecretAccessKey,
+                Key::RoleArn,
+                Key::WebIdentityTokenFile,
+                Key::ContainerCredentialsRelativeUri,
+                Key::ContainerCredentialsFullUri,
+                Key::MetadataEndpoint,
+            ];
+            let values = keys.iter().filter_map(|key| builder.get_config_value(key));
+            assert_eq!(values.collect::<Vec<_>>().join(" "), expected);
+        }
+    }
+}

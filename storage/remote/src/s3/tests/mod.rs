@@ -1,0 +1,262 @@
+//! The S3 store against a server on the loopback interface.
+
+mod server;
+
+use super::S3Store;
+use super::connection::Timeouts;
+use super::setup::Servers;
+use crate::config::{Credentials, S3Config};
+use crate::tests::{check_conformance, check_unavailable};
+use crate::{ObjectStore as _, StoreError};
+use bytes::Bytes;
+use server::{BUCKET, Script, Server};
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_test_certificates::TestCa;
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+const KEY_ID: &str = "TESTKEYID";
+/// The first attempt and the retries.
+const ATTEMPTS: usize = 3;
+/// For tests in which the timeout must expire.
+const SHORT: Duration = Duration::from_millis(100);
+
+fn config(origin: &str) -> S3Config {
+    S3Config {
+        bucket: BUCKET.to_owned(),
+        prefix: String::new(),
+        endpoint: Some(origin.to_owned()),
+        region: "test-1".to_owned(),
+        credentials: Credentials::Static {
+            key_id: KEY_ID.to_owned(),
+            secret: "test-secret".to_owned(),
+        },
+        ca_file: None,
+    }
+}
+
+fn open_with(config: &S3Config, timeouts: Timeouts) -> S3Store {
+    S3Store::new(config, &Servers::of(config).unwrap(), timeouts).unwrap()
+}
+
+/// A server with the object `key`, and its store.
+async fn start() -> (Server, S3Store) {
+    let server = Server::start(None).await;
+    server.objects.insert("key", "0123456789".into());
+    let store = S3Store::open(&config(&server.origin)).unwrap();
+    (server, store)
+}
+
+/// The reason why reading `key` fails.
+async fn read_failure(store: &S3Store) -> String {
+    match store.get("key", None).await {
+        Err(StoreError::Unavailable(reason)) => reason,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn last_header(server: &Server, name: &str) -> String {
+    let state = server.state.lock();
+    let value = &state.requests.last().unwrap().headers[name];
+    value.to_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn the_store_conforms_with_and_without_a_prefix() {
+    for prefix in ["", "clusters/one"] {
+        let server = Server::start(None).await;
+        let mut config = config(&server.origin);
+        config.prefix = prefix.to_owned();
+        if !prefix.is_empty() {
+            server.objects.insert("clusters/one/", Bytes::new());
+            server.objects.insert("clusters/one-more/key", Bytes::new());
+        }
+        let others = server.objects.keys();
+        check_conformance(&S3Store::open(&config).unwrap()).await;
+        assert_eq!(server.objects.keys(), others);
+        let state = server.state.lock();
+        assert!(state.uploads.is_empty());
+        assert!(state.connections < state.requests.len() / 2);
+    }
+}
+
+#[tokio::test]
+async fn a_missing_bucket_is_not_a_missing_object() {
+    let server = Server::start(None).await;
+    let mut config = config(&server.origin);
+    config.bucket = "other".to_owned();
+    let store = S3Store::open(&config).unwrap();
+    check_unavailable(&store, "404 Not Found (NoSuchBucket)").await;
+    server.script(Script::Respond(404, "<h1>Not Found</h1>".to_owned()), 1);
+    assert!(read_failure(&store).await.ends_with("404 Not Found"));
+}
+
+#[tokio::test]
+async fn the_signature_covers_the_body_without_tls() {
+    let (server, store) = start().await;
+    let content = vec!["a".into(), "bc".into()];
+    store.put("key", content).await.unwrap();
+    let authorization = last_header(&server, "authorization");
+    assert!(authorization.starts_with(&format!("AWS4-HMAC-SHA256 Credential={KEY_ID}/")));
+    assert!(authorization.contains("/test-1/s3/aws4_request"));
+    assert_eq!(
+        last_header(&server, "x-amz-content-sha256"),
+        "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
+    );
+    assert_eq!(last_header(&server, "content-length"), "3");
+}
+
+#[tokio::test]
+async fn a_rejection_names_its_code_and_remedy_but_no_secret() {
+    let (server, store) = start().await;
+    for (status, body, expected) in [
+        (
+            403,
+            format!("<Code>SignatureDoesNotMatch</Code><AWSAccessKeyId>{KEY_ID}</AWSAccessKeyId>"),
+            "403 Forbidden (SignatureDoesNotMatch): check remote.storage.secret.access.key",
+        ),
+        (
+            400,
+            "<Code>AuthorizationHeaderMalformed</Code><Region>eu-west-1</Region>".to_owned(),
+            "400 Bad Request (AuthorizationHeaderMalformed): set remote.storage.region=eu-west-1",
+        ),
+        (403, format!("<Code>bad {KEY_ID}</Code>"), "403 Forbidden"),
+        (307, String::new(), "307 Temporary Redirect"),
+    ] {
+        server.script(Script::Respond(status, body), 1);
+        let expected = format!("GET to {}: HTTP status {expected}", server.origin);
+        assert_eq!(read_failure(&store).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_server_error_is_retried_twice() {
+    let (server, store) = start().await;
+    let slow_down = Script::Respond(503, "<Code>SlowDown</Code>".to_owned());
+    server.script(slow_down.clone(), ATTEMPTS - 1);
+    store.put("key", vec!["new".into()]).await.unwrap();
+    assert_eq!(server.objects.take("key").unwrap(), "new");
+    server.script(slow_down, ATTEMPTS);
+    assert!(read_failure(&store).await.ends_with("(SlowDown)"));
+}
+
+#[tokio::test]
+async fn a_cut_body_is_resumed_or_fails() {
+    let (server, store) = start().await;
+    server.script(Script::CutBody, 1);
+    assert_eq!(store.get("key", Some(2..8)).await.unwrap(), "234567");
+    server.script(Script::CutBody, ATTEMPTS);
+    assert!(read_failure(&store).await.contains(&server.origin));
+}
+
+#[tokio::test]
+async fn a_stalled_response_times_out() {
+    for stall in [Script::Stall, Script::StallBody] {
+        let (server, _) = start().await;
+        // A download is resumed, and each of its requests may be retried.
+        server.script(stall, ATTEMPTS * ATTEMPTS);
+        let timeouts = Timeouts {
+            stall: SHORT,
+            ..Timeouts::DEFAULT
+        };
+        let reason = read_failure(&open_with(&config(&server.origin), timeouts)).await;
+        assert!(reason.contains("no progress for 100ms"), "{reason}");
+    }
+}
+
+fn write_ca(ca: &TestCa) -> tempfile::NamedTempFile {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), ca.pem()).unwrap();
+    file
+}
+
+#[tokio::test]
+async fn a_stalled_handshake_times_out() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let ca_file = write_ca(&TestCa::new("ca").unwrap());
+    let mut config = config(&format!("https://{}", listener.local_addr().unwrap()));
+    config.ca_file = Some(ca_file.path().to_owned());
+    let timeouts = Timeouts {
+        connect: SHORT,
+        ..Timeouts::DEFAULT
+    };
+    let reason = read_failure(&open_with(&config, timeouts)).await;
+    let expected = "cannot connect: no response within 100ms";
+    assert!(reason.ends_with(expected), "{reason}");
+}
+
+#[tokio::test]
+async fn an_https_server_is_verified_against_the_ca_file() {
+    let ca = TestCa::new("ca").unwrap();
+    let leaf = ca.certify("s3").unwrap();
+    let chain = vec![CertificateDer::from_pem_slice(leaf.certificate.as_bytes()).unwrap()];
+    let key = PrivateKeyDer::from_pem_slice(leaf.key.as_bytes()).unwrap();
+    let tls = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let tls = tls.with_safe_default_protocol_versions().unwrap();
+    let tls = tls.with_no_client_auth().with_single_cert(chain, key);
+    let server = Server::start(Some(TlsAcceptor::from(Arc::new(tls.unwrap())))).await;
+    let mut config = config(&server.origin);
+
+    let other_file = write_ca(&TestCa::new("other").unwrap());
+    config.ca_file = Some(other_file.path().to_owned());
+    let reason = read_failure(&S3Store::open(&config).unwrap()).await;
+    assert!(reason.contains("certificate"), "{reason}");
+    assert!(server.state.lock().requests.is_empty());
+
+    let ca_file = write_ca(&ca);
+    config.ca_file = Some(ca_file.path().to_owned());
+    check_conformance(&S3Store::open(&config).unwrap()).await;
+}
+
+#[tokio::test]
+async fn a_web_identity_token_is_exchanged_and_never_shown() {
+    let (bucket, _) = start().await;
+    let issuer = Server::start(None).await;
+    let token_file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(token_file.path(), "identity-token").unwrap();
+    let mut config = config(&bucket.origin);
+    config.credentials = Credentials::WebIdentity {
+        role_arn: "role".to_owned(),
+        token_file: token_file.path().to_owned(),
+    };
+    let mut servers = Servers::of(&config).unwrap();
+    servers.credentials_origin = Some(issuer.origin.clone());
+    let store = S3Store::new(&config, &servers, Timeouts::DEFAULT).unwrap();
+
+    let expired = "<Code>ExpiredTokenException</Code><Message>identity-token</Message>";
+    issuer.script(Script::Respond(400, expired.to_owned()), 1);
+    let status = "HTTP status 400 Bad Request (ExpiredTokenException)";
+    let expected = format!("POST to {}: {status}", issuer.origin);
+    assert_eq!(read_failure(&store).await, expected);
+    assert!(bucket.state.lock().requests.is_empty());
+
+    let issued = "<Response><AssumeRoleWithWebIdentityResult><Credentials>\
+                  <AccessKeyId>TEMPORARY</AccessKeyId><SecretAccessKey>s</SecretAccessKey>\
+                  <SessionToken>session</SessionToken><Expiration>2200-01-01T00:00:00Z</Expiration>\
+                  </Credentials></AssumeRoleWithWebIdentityResult></Response>";
+    issuer.script(Script::Respond(200, issued.to_owned()), 1);
+    assert_eq!(store.get("key", None).await.unwrap(), "0123456789");
+    assert!(last_header(&bucket, "authorization").contains("Credential=TEMPORARY/"));
+    assert_eq!(last_header(&bucket, "x-amz-security-token"), "session");
+    let exchange = issuer.state.lock().requests[1].uri.to_string();
+    assert!(exchange.contains("WebIdentityToken=identity-token"));
+}
+
+#[tokio::test]
+async fn the_transport_contacts_only_the_configured_servers() {
+    use object_store::client::{HttpRequest, HttpRequestBody, HttpService as _};
+
+    let (allowed, other) = (Server::start(None).await, Server::start(None).await);
+    let (origins, trust_roots) = (vec![allowed.origin], super::TrustRoots::System);
+    let transport = super::Transport::new(origins, trust_roots, Timeouts::DEFAULT);
+    let mut request = HttpRequest::new(HttpRequestBody::empty());
+    *request.uri_mut() = other.origin.parse().unwrap();
+    let error = transport.call(request).await.unwrap_err().to_string();
+    assert!(error.contains("refused to contact"), "{error}");
+    assert_eq!(other.state.lock().connections, 0);
+}

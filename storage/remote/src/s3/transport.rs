@@ -1,0 +1,96 @@
+//! Sends the requests of `object_store` over a pool of HTTP/1.1 connections. Redirects are not
+//! followed.
+
+use super::connection::{Connector, Timeouts};
+use super::error::{Failure, Rejection};
+use async_trait::async_trait;
+use http_body_util::{BodyExt as _, Limited};
+use hyper::header;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpRequestBody, HttpResponse,
+    HttpResponseBody, HttpService,
+};
+use std::time::Duration;
+use tidelog_http_client::{TrustRoots, USER_AGENT};
+
+/// Less than the 20 s after which Amazon S3 closes an idle connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Enough for a broker's concurrent downloads, uploads and deletions.
+const IDLE_CONNECTIONS_MAX: usize = 48;
+const ERROR_BODY_BYTES_MAX: usize = 64 << 10;
+/// These retries hide a closed pooled connection or a sporadic 5xx, which would restart an upload of
+/// many parts. The broker retries everything else, with its own backoff.
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(200)];
+
+#[derive(Debug, Clone)]
+pub struct Transport {
+    client: Client<Connector, HttpRequestBody>,
+    origins: Vec<String>,
+}
+
+impl Transport {
+    /// The transport refuses requests to other servers than `origins`, so no default of
+    /// `object_store` can reach a metadata service.
+    pub fn new(origins: Vec<String>, trust_roots: TrustRoots, timeouts: Timeouts) -> Transport {
+        let client = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+            .build(Connector {
+                trust_roots,
+                timeouts,
+            });
+        Transport { client, origins }
+    }
+
+    /// Returns every status but 2xx as an error. `object_store` would copy the response into its
+    /// message, and S3 echoes the access key and the session token there.
+    async fn send(&self, request: HttpRequest, name: String) -> Result<HttpResponse, Failure> {
+        let response = self.client.request(request).await;
+        let response = response.map_err(|error| Failure::connection(&name, &error))?;
+        let (head, body) = response.into_parts();
+        if head.status.is_success() {
+            let body = body.map_err(move |error| Failure::connection(&name, &error).into());
+            return Ok(HttpResponse::from_parts(head, HttpResponseBody::new(body)));
+        }
+        let body = Limited::new(body, ERROR_BODY_BYTES_MAX).collect().await;
+        let body = body.map(|body| body.to_bytes()).unwrap_or_default();
+        Err(Failure::Rejected {
+            request: name,
+            rejection: Rejection::new(head.status, &head.headers, &body),
+        })
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl HttpService for Transport {
+    /// Every request of the store may be repeated. `object_store` could do that, but would log each
+    /// retry of each request while the store is down.
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        // Messages omit the query string: it may hold a web identity token.
+        let scheme = request.uri().scheme_str().unwrap_or_default();
+        let authority = request.uri().authority().map_or("", |a| a.as_str());
+        let origin = format!("{scheme}://{authority}");
+        if !self.origins.contains(&origin) {
+            return Err(Failure::ForbiddenServer { origin }.into());
+        }
+        let name = format!("{} to {origin}", request.method());
+        request.headers_mut().insert(header::USER_AGENT, USER_AGENT);
+        for delay in RETRY_DELAYS {
+            match self.send(request.clone(), name.clone()).await {
+                Err(failure) if failure.is_transient() => tokio::time::sleep(delay).await,
+                result => return Ok(result?),
+            }
+        }
+        Ok(self.send(request, name).await?)
+    }
+}
