@@ -73,32 +73,56 @@ func produceShare(ctx context.Context, s *settings, records int, failed *atomic.
 }
 
 func consume(ctx context.Context, s *settings) (told, error) {
-	client, err := client(s,
-		kgo.ConsumeTopics(s.topic),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.FetchMaxBytes(50<<20),
-		kgo.FetchMaxPartitionBytes(4<<20),
-	)
-	if err != nil {
-		return nil, err
+	var records, bytes atomic.Int64
+	var group sync.WaitGroup
+	errs := make(chan error, s.clients)
+	clients := make([]*kgo.Client, s.clients)
+	for number := range clients {
+		client, err := client(s,
+			kgo.ConsumeTopics(s.topic),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+			kgo.FetchMaxBytes(50<<20),
+			kgo.FetchMaxPartitionBytes(4<<20),
+		)
+		if err != nil {
+			return nil, err
+		}
+		defer client.Close()
+		clients[number] = client
 	}
-	defer client.Close()
-	began, spent, records, bytes := time.Now(), cpuSeconds(), 0, 0
-	for records < s.records {
+	began, spent := time.Now(), cpuSeconds()
+	for _, client := range clients {
+		group.Go(func() { errs <- consumeRecords(ctx, client, s.records, &records, &bytes) })
+	}
+	group.Wait()
+	took := time.Since(began).Seconds()
+	for range s.clients {
+		if err := <-errs; err != nil {
+			return nil, err
+		}
+	}
+	return told{
+		"records_per_second": float64(records.Load()) / took,
+		"bytes_per_second":   float64(bytes.Load()) / took,
+		"seconds":            took,
+		"client_cpu_seconds": cpuSeconds() - spent,
+	}, nil
+}
+
+// consumeRecords reads at least `wanted` records, and adds them to the totals.
+func consumeRecords(ctx context.Context, client *kgo.Client, wanted int, totalRecords, totalBytes *atomic.Int64) error {
+	records, bytes := 0, 0
+	for records < wanted {
 		fetches := client.PollFetches(ctx)
 		if err := fetches.Err0(); err != nil {
-			return nil, err
+			return err
 		}
 		fetches.EachRecord(func(record *kgo.Record) {
 			records++
 			bytes += len(record.Value)
 		})
 	}
-	took := time.Since(began).Seconds()
-	return told{
-		"records_per_second": float64(records) / took,
-		"bytes_per_second":   float64(bytes) / took,
-		"seconds":            took,
-		"client_cpu_seconds": cpuSeconds() - spent,
-	}, nil
+	totalRecords.Add(int64(records))
+	totalBytes.Add(int64(bytes))
+	return nil
 }

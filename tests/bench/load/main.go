@@ -5,7 +5,7 @@
 //	load create  makes -topic, and waits until each of its partitions has a leader
 //	load delete  removes -topic
 //	load produce as fast as it goes, -records in all from -clients
-//	load consume -records from the start of -topic
+//	load consume -records from the start of -topic, by each of -clients
 //	load offer   -rate records a second for -seconds from -clients, whatever becomes of them
 //	load sync    -clients producers that each wait for one record, for -seconds, while -groups consumer groups read
 //	load login   -clients log in at once
@@ -15,6 +15,8 @@
 //	load jobs    -rate jobs a second for -seconds, to -clients workers
 //	load led     until others than the broker -without lead all of -partitions of -topic
 //	load first   until the cluster acknowledges a record in every partition of -topic (-create makes it)
+//	load store   serves -directory as an S3 server on -port, with a -delay for each request
+//	load download reads the objects below -directory from that server, -clients ranges at a time
 package main
 
 import (
@@ -55,26 +57,31 @@ type settings struct {
 	ca          string
 	user        string
 	password    string
+	directory   string
+	port        int
+	delay       time.Duration
 }
 
 // told is printed as JSON.
 type told map[string]any
 
 var modes = map[string]func(context.Context, *settings) (told, error){
-	"wait":    wait,
-	"create":  create,
-	"delete":  remove,
-	"produce": produce,
-	"consume": consume,
-	"offer":   offer,
-	"sync":    produceSync,
-	"first":   first,
-	"led":     led,
-	"login":   login,
-	"put":     put,
-	"take":    take,
-	"pass":    pass,
-	"jobs":    jobs,
+	"wait":     wait,
+	"create":   create,
+	"delete":   remove,
+	"produce":  produce,
+	"consume":  consume,
+	"offer":    offer,
+	"sync":     produceSync,
+	"first":    first,
+	"led":      led,
+	"login":    login,
+	"put":      put,
+	"take":     take,
+	"pass":     pass,
+	"jobs":     jobs,
+	"store":    store,
+	"download": download,
 }
 
 func parse() (string, *settings) {
@@ -95,7 +102,7 @@ func parse() (string, *settings) {
 	flags.IntVar(&s.batch, "batch", 128<<10, "bytes of a batch at most")
 	flags.StringVar(&s.compression, "compression", "none", "codec of batches: none, gzip, snappy, lz4 or zstd")
 	flags.IntVar(&s.buffer, "buffer", 32<<20, "bytes that each client of `offer` buffers at most")
-	flags.IntVar(&s.clients, "clients", 1, "producing clients, or workers of a queue")
+	flags.IntVar(&s.clients, "clients", 1, "producing or consuming clients, or workers of a queue")
 	flags.IntVar(&s.groups, "groups", 0, "consumer groups that read during `sync`")
 	flags.Float64Var(&s.rate, "rate", 1000, "records a second of all clients of `offer`")
 	flags.Float64Var(&s.seconds, "seconds", 10, "how long `offer` or `sync` goes on")
@@ -104,8 +111,11 @@ func parse() (string, *settings) {
 	flags.BoolVar(&s.windows, "windows", false, "`offer` tells each second apart")
 	flags.BoolVar(&s.create, "create", false, "`first` creates the topic")
 	flags.StringVar(&s.config, "config", "", "settings of a topic that is created: NAME=VALUE,...")
+	flags.StringVar(&s.directory, "directory", "", "holds the buckets of `store`")
+	flags.IntVar(&s.port, "port", 9000, "of `store`, on 127.0.0.1")
+	flags.DurationVar(&s.delay, "delay", 0, "added to each request to `store`")
 	if len(os.Args) < 2 || modes[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "load: the first word is one of wait, create, delete, produce, consume, offer, sync, first, login, put, take, pass, jobs")
+		fmt.Fprintln(os.Stderr, "load: the first word is one of wait, create, delete, produce, consume, offer, sync, first, login, put, take, pass, jobs, store, download")
 		flags.PrintDefaults()
 		os.Exit(2)
 	}
