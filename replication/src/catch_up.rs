@@ -87,9 +87,10 @@ impl CatchUp for PeerCatchUp {
                         }
                         append(&transport, group, &log, reply, end).await?
                     }
-                    Err(error) => match Deleted::start_in(&error) {
-                        // The deletion is committed, so the copy does not need those records.
-                        Some(start) => Ok(skip(&transport, group, &log, start.min(end)).await?),
+                    Err(error) => match Absent::of(&error) {
+                        // The deletion or upload is committed, so the copy does not need those
+                        // records.
+                        Some(absent) => Ok(skip(&transport, group, &log, absent, end).await?),
                         None => Err(error.to_string()),
                     },
                 };
@@ -146,34 +147,41 @@ impl Sources {
     }
 }
 
-/// The source has deleted the requested offset.
-#[derive(Debug, thiserror::Error)]
-#[error("the records below offset {start} are deleted")]
-struct Deleted {
-    start: i64,
+/// The source does not have the records below an offset any more.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+enum Absent {
+    #[error("the records below offset {0} are deleted")]
+    Deleted(i64),
+    #[error("the records below offset {0} are only in remote storage")]
+    Uploaded(i64),
 }
 
-impl Deleted {
-    /// The source's log start offset, if `error` is of this kind.
-    fn start_in(error: &io::Error) -> Option<i64> {
-        let deleted = error.get_ref()?.downcast_ref::<Deleted>()?;
-        Some(deleted.start)
+impl Absent {
+    fn of(error: &io::Error) -> Option<Absent> {
+        error.get_ref()?.downcast_ref().copied()
     }
 }
 
-/// Deletes the records below `start`, as the source has. Returns the end of the log.
+/// Skips the records that the source lacks, but none from `limit` on. Returns the end of the log.
 async fn skip(
     transport: &Weak<Transport>,
     group: GroupId,
     log: &Arc<PartitionLog>,
-    start: i64,
+    absent: Absent,
+    limit: i64,
 ) -> io::Result<i64> {
+    let (Absent::Deleted(start) | Absent::Uploaded(start)) = absent;
+    let start = start.min(limit);
     tracing::info!(
         group = group.0,
         "retention has overtaken the snapshot transfer; continuing at offset {start}"
     );
     let log = log.clone();
-    on_disk(transport, group, move || log.skip_deleted(start)).await
+    let skip = move || match absent {
+        Absent::Deleted(_) => log.skip_deleted(start),
+        Absent::Uploaded(_) => log.skip_uploaded(start),
+    };
+    on_disk(transport, group, skip).await
 }
 
 /// Appends the batches of `reply` and returns the new log end offset. Waits for free space if the
@@ -279,8 +287,10 @@ pub(crate) async fn read(
             "the source has not reached the requested offset",
         )),
         Ok(Body::ReadLogReply(reply)) if reply.log_start_offset > from_offset => {
-            let start = reply.log_start_offset;
-            Err(io::Error::other(Deleted { start }))
+            Err(io::Error::other(Absent::Deleted(reply.log_start_offset)))
+        }
+        Ok(Body::ReadLogReply(reply)) if reply.local_start_offset > from_offset => {
+            Err(io::Error::other(Absent::Uploaded(reply.local_start_offset)))
         }
         Ok(Body::ReadLogReply(reply)) => Err(io::Error::other(reply.error)),
         Ok(_) => Err(io::Error::other("unexpected response to a ReadLog request")),
@@ -341,9 +351,15 @@ async fn refresh(
     loop {
         let from = sources.current()?;
         let refreshed = refresh_from(transport, group, log, from, committed).await;
-        if let Some(start) = refreshed.as_ref().err().and_then(Deleted::start_in) {
-            skip(transport, group, log, start.min(log.log_end_offset())).await?;
-            continue;
+        match refreshed.as_ref().err().and_then(Absent::of) {
+            Some(deleted @ Absent::Deleted(_)) => {
+                skip(transport, group, log, deleted, log.log_end_offset()).await?;
+                continue;
+            }
+            // A log is tiered only after its compacted records are deleted, so the copy will delete
+            // the stale ones here too.
+            Some(Absent::Uploaded(_)) => return Ok((from, 0)),
+            None => {}
         }
         match refreshed {
             Ok(Some(gone_below)) => return Ok((from, gone_below)),

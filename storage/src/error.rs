@@ -21,6 +21,9 @@ pub enum StorageError {
         start: Offset,
         end: Offset,
     },
+    /// The record at `offset` is in the log, but not on this replica's disk.
+    #[error("offset {offset} is only in remote storage")]
+    Remote { offset: Offset },
     /// The data is intact, but was written by a newer build.
     #[error(
         "{}: {what} is not known to this build: start the broker with the build that wrote it",

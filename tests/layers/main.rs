@@ -14,12 +14,12 @@ const CYCLE_FILES_MAX: usize = 15;
 /// The top-level modules of each crate, lowest first. A module may import only earlier ones.
 const BROKER: &str = "
     background blocking escape log_levels re2 sorted api_error topic_name
-    acl config metadata security data_dir start_error cluster rpc controller
-    quotas listeners audit connections partitions coordinator shares health housekeeping
+    acl config metadata security data_dir start_error remote cluster rpc controller
+    quotas listeners audit connections partitions coordinator shares health housekeeping tiering
     stats metrics telemetry traces produce dead_letters
     broker exposition protocols rpc_handlers frontend http start";
 const REPLICATION: &str = "
-    ids error host open_files slices waiters raft transport config catch_up
+    ids error host open_files slices waiters remote_reader raft transport config catch_up
     group partition registry leadership rebuild node";
 
 /// The folders whose crates the crates of each folder may depend on. The first match applies.

@@ -350,6 +350,9 @@ pub struct ReadLogReply {
     /// With an error: `from_offset` is deleted, and the sender's log starts here. Otherwise 0.
     #[prost(int64, tag = "7")]
     pub log_start_offset: i64,
+    /// With an error: `from_offset` is only in remote storage, and the sender's segments start here. Otherwise 0.
+    #[prost(int64, tag = "8")]
+    pub local_start_offset: i64,
 }
 /// A request from one broker to another that the replication layer only transports. The payload
 /// is opaque to that layer.

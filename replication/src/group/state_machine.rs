@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tidelog_proto_peer::peer;
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{AppendBatch, AppendOutcome, PartitionLog, ShareChange};
+use tidelog_storage::log::{AppendBatch, AppendOutcome, PartitionLog, RemoteChange, ShareChange};
 use tokio::sync::Notify;
 
 const GROUP_STATE_VERSION: u32 = 1;
@@ -235,6 +235,7 @@ impl GroupMachine {
                 Payload::Normal(Command::Share(change)) => {
                     self.apply_share(entry.log_id.index, change)?
                 }
+                Payload::Normal(Command::Remote(change)) => self.apply_remote(change)?,
                 Payload::Normal(Command::Metadata { command, versioned }) => {
                     self.apply_metadata(entry.log_id.index, command, *versioned)?
                 }
@@ -278,6 +279,14 @@ impl GroupMachine {
         };
         let change = ShareChange::from_bytes(change).map_err(io::Error::other)?;
         Ok(Reply::Share(log.apply_share(index, &change)))
+    }
+
+    fn apply_remote(&self, change: &[u8]) -> io::Result<Reply> {
+        let Machine::Partition(log) = &self.machine else {
+            return Ok(Reply::None);
+        };
+        let change = RemoteChange::from_bytes(change).map_err(io::Error::other)?;
+        Ok(Reply::Remote(log.apply_remote(&change)))
     }
 
     fn apply_metadata(&self, index: u64, command: &[u8], versioned: bool) -> io::Result<Reply> {

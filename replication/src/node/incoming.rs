@@ -306,8 +306,13 @@ fn read_log(shared: &Arc<NodeShared>, group: GroupId, read: wire::ReadLog, to: R
                     StorageError::OffsetOutOfRange { offset, start, .. } if offset < start => start,
                     _ => 0,
                 };
+                let local_start_offset = match error {
+                    StorageError::Remote { .. } => to_repair.log().local_start_offset(),
+                    _ => 0,
+                };
                 wire::ReadLogReply {
                     log_start_offset,
+                    local_start_offset,
                     ..failed(error.to_string())
                 }
             }

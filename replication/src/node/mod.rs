@@ -30,6 +30,7 @@ use crate::group::{GroupContext, RaftGroup};
 use crate::host::Host;
 use crate::ids::BrokerId;
 use crate::partition::Partition;
+use crate::remote_reader::RemoteReader;
 use crate::transport::Handler;
 use disk_space::DiskSpace;
 use parking_lot::Mutex;
@@ -169,6 +170,12 @@ impl Node {
     /// means unlimited.
     pub fn set_reassignment_rate(&self, bytes_per_second: Option<u64>) {
         self.shared.transport.throttle.set_rate(bytes_per_second);
+    }
+
+    /// Sets the source of repairs for records that the other replicas have dropped. Only the first
+    /// call has an effect.
+    pub fn set_remote_reader(&self, reader: Arc<dyn RemoteReader>) {
+        let _ = self.shared.transport.remote_reader.set(reader);
     }
 
     /// Sets the unregistered brokers, whose connections are rejected.

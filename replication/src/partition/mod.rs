@@ -2,9 +2,11 @@
 //!
 //! `in_sync` decides which followers are in sync, `log_end` whether the replica may report the end
 //! of its log to a consumer, and `repair` replaces corrupt records with data from another replica.
+//! `remote` has the operations of tiered storage.
 
 pub(crate) mod in_sync;
 pub mod log_end;
+mod remote;
 pub mod repair;
 
 use crate::boxed;
@@ -233,7 +235,7 @@ impl Partition {
                 }),
                 Reply::Rejected(rejection) => Err(ProposeError::Rejected(rejection)),
                 Reply::Fenced => Err(ProposeError::NotLeader { leader: None }),
-                Reply::None | Reply::Share(_) | Reply::Metadata { .. } => {
+                Reply::None | Reply::Share(_) | Reply::Remote(_) | Reply::Metadata { .. } => {
                     Err(ProposeError::OutcomeUnknown)
                 }
             }

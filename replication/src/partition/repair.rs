@@ -1,4 +1,4 @@
-//! Repairs corrupt records with data from another replica.
+//! Repairs corrupt records with data from another replica, or from remote storage.
 
 use crate::boxed;
 use crate::catch_up::{RangeCopy, blocking, read_range};
@@ -39,10 +39,53 @@ pub async fn repair(partition: &Arc<Partition>, offset: i64) {
             }
         }
     }
+    if range.from < log.remote_summary().end {
+        let repaired = async {
+            let copy = read_remote(partition, &range).await?;
+            replace(partition, offset, range.clone(), copy).await
+        };
+        match repaired.await {
+            Ok(()) => {
+                tracing::warn!(
+                    "{name}: corrupt records at offset {offset} repaired from remote storage"
+                );
+                return;
+            }
+            Err(error) => {
+                tracing::warn!("{name}: cannot repair corrupt records from remote storage: {error}")
+            }
+        }
+    }
     tracing::error!(
         "{name}: the records at offset {offset} are corrupt on this disk and no other replica \
          could provide them; the repair is retried on the next read"
     );
+}
+
+/// Reads the uploaded part of `range` from remote storage, and the rest from another replica.
+async fn read_remote(partition: &Partition, range: &ByteRange) -> io::Result<RangeCopy> {
+    let reader = partition.transport.remote_reader.get();
+    let reader = reader.ok_or_else(|| io::Error::other("this broker has no remote storage"))?;
+    let (spec, log) = (&partition.spec, partition.log.clone());
+    let uploaded = range.until.min(log.remote_summary().end);
+    let id = (spec.topic_id, spec.partition);
+    let mut batches = reader.read(id, log, range.from, uploaded).await?;
+    let transport = Arc::downgrade(&partition.transport);
+    for &other in partition.group.replicas().iter() {
+        let missing = range.bytes.saturating_sub(batches.len());
+        if missing == 0 || other == partition.transport.identity.broker {
+            continue;
+        }
+        let rest = (uploaded, range.until);
+        if let Ok(copy) = read_range(&transport, other, spec.group, rest, missing).await {
+            batches.extend(copy.batches);
+        }
+    }
+    Ok(RangeCopy {
+        batches,
+        sparse: false,
+        gone_below: 0,
+    })
 }
 
 /// Repairs in place if both replicas store identical bytes; otherwise rewrites the segment.

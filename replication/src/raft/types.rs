@@ -31,6 +31,8 @@ pub enum Command {
     LogStart(i64),
     /// A change to a share group's state ([`tidelog_storage::log::ShareChange`]).
     Share(Bytes),
+    /// A change to the list of remote ranges ([`tidelog_storage::log::RemoteChange`]).
+    Remote(Bytes),
     /// A metadata command (group 0 only).
     Metadata {
         command: Bytes,
@@ -57,6 +59,7 @@ impl Command {
             Command::LogStart(_)
             | Command::ExpireProducers(_)
             | Command::Share(_)
+            | Command::Remote(_)
             | Command::Metadata { .. } => None,
         }
     }
@@ -76,6 +79,8 @@ pub enum Reply {
     /// The index at which the share group was last taken over; `None` if the change was based on a
     /// stale version of its state.
     Share(Option<u64>),
+    /// Whether the change to the remote ranges was accepted.
+    Remote(bool),
     Metadata {
         index: u64,
         reply: Bytes,
@@ -143,6 +148,7 @@ const KIND_EXPIRE_PRODUCERS: u8 = 9;
 /// therefore use a kind that those builds reject, both from peers and in their journal.
 const KIND_METADATA_VERSIONED: u8 = 10;
 const KIND_SHARE: u8 = 11;
+const KIND_REMOTE: u8 = 12;
 
 /// The display name of a journal entry kind.
 #[must_use]
@@ -160,6 +166,7 @@ pub fn entry_kind_name(kind: u8) -> &'static str {
         KIND_EXPIRE_PRODUCERS => "expire-producers",
         KIND_METADATA_VERSIONED => "metadata-versioned",
         KIND_SHARE => "share",
+        KIND_REMOTE => "remote",
         _ => "unknown",
     }
 }
@@ -214,6 +221,7 @@ pub fn entry_to_record(entry: &RaftEntry) -> EntryRecord {
             Bytes::copy_from_slice(&offset.to_le_bytes()),
         ),
         Payload::Normal(Command::Share(change)) => (KIND_SHARE, change.clone()),
+        Payload::Normal(Command::Remote(change)) => (KIND_REMOTE, change.clone()),
         Payload::Normal(Command::Metadata { command, versioned }) => {
             let kind = if *versioned {
                 KIND_METADATA_VERSIONED
@@ -271,6 +279,7 @@ pub fn entry_from_parts(
             Payload::Normal(Command::LogStart(i64::from_le_bytes(bytes)))
         }
         KIND_SHARE => Payload::Normal(Command::Share(body)),
+        KIND_REMOTE => Payload::Normal(Command::Remote(body)),
         KIND_METADATA | KIND_METADATA_VERSIONED => Payload::Normal(Command::Metadata {
             command: body,
             versioned: kind == KIND_METADATA_VERSIONED,
@@ -291,9 +300,9 @@ pub fn entry_from_parts(
 /// Approximate memory used by an entry, in bytes.
 pub fn entry_bytes(entry: &RaftEntry) -> usize {
     64 + match &entry.payload {
-        Payload::Normal(Command::Metadata { command, .. } | Command::Share(command)) => {
-            command.len()
-        }
+        Payload::Normal(
+            Command::Metadata { command, .. } | Command::Share(command) | Command::Remote(command),
+        ) => command.len(),
         Payload::Normal(command) => command.batch().map_or(0, |(b, _)| b.len()),
         _ => 0,
     }
@@ -429,7 +438,7 @@ mod tests {
 
     #[test]
     fn an_entry_of_an_unknown_kind_is_rejected() {
-        let result = entry_from_parts(9, 3, KIND_SHARE + 1, Bytes::new());
+        let result = entry_from_parts(9, 3, KIND_REMOTE + 1, Bytes::new());
         let message = result.expect_err("an unknown kind").to_string();
         assert!(
             message.contains("a newer build has written it"),

@@ -113,6 +113,8 @@ pub struct Transport {
     security: PeerSecurity,
     /// Limits the replication rate of learners.
     pub throttle: Throttle,
+    /// The last resort of repairs, if the broker has remote storage.
+    pub remote_reader: std::sync::OnceLock<Arc<dyn crate::remote_reader::RemoteReader>>,
     pub leases: BrokerLeases,
     pub interruptions: Interruptions,
     pub bytes_in: AtomicU64,
@@ -154,6 +156,7 @@ impl Transport {
             started: Instant::now(),
             started_at,
             throttle: Throttle::default(),
+            remote_reader: std::sync::OnceLock::new(),
             peers: RwLock::default(),
             expected: RwLock::default(),
             unregistered: RwLock::default(),

@@ -1,6 +1,7 @@
 //! Copies a log from another replica: first its manifest, then the missing batches.
 
 use super::checkpoint::LogState;
+use super::remote::{RemoteChange, RemoteList};
 use super::transactions::OpenTransactions;
 use super::{PartitionLog, Writer};
 use crate::batch::{BatchHeader, batch_crc, rebuild};
@@ -15,8 +16,11 @@ impl PartitionLog {
     pub fn manifest(&self) -> Vec<u8> {
         let gone_below = self.gone_below();
         let writer = self.writer.lock();
+        let remote = self.remote.read().list.clone();
         LogState {
             gone_below,
+            local_start: self.local_start.load(Ordering::Acquire),
+            remote: (remote != RemoteList::default()).then_some(remote),
             ..LogState::new(
                 self.log_start_offset(),
                 self.log_end_offset(),
@@ -37,8 +41,9 @@ impl PartitionLog {
 
     /// Prepares to copy the batches that `manifest` describes, and returns the missing range
     /// `[first, end)`. The local data is committed and therefore a prefix of the source log. If the
-    /// source starts after the local end, the local log restarts there. If
-    /// [`PartitionLog::needs_refresh`] is true, refresh the log first.
+    /// source starts after the local end, the local log restarts there. Records that the source has
+    /// left to remote storage are not copied. If [`PartitionLog::needs_refresh`] is true, refresh the
+    /// log first.
     ///
     /// Until [`PartitionLog::end_catch_up`], checkpoints record the log as it was before the
     /// catch-up. The batches of an incomplete copy correspond to no applied index and would
@@ -56,7 +61,30 @@ impl PartitionLog {
         if self.log_end_offset() < state.start_offset {
             self.restart_at(&mut writer, state.start_offset)?;
         }
+        let is_empty = self.local_start_offset() == self.log_end_offset();
+        let skips_uploaded = is_empty && self.config.read().copies_from_last_tiered_offset;
+        let skipped = state
+            .remote
+            .filter(|list| skips_uploaded && !list.is_disabled);
+        let first = state.local_start.max(skipped.map_or(0, |list| list.end));
+        if self.log_end_offset() < first {
+            self.restart_local_at(&mut writer, first)?;
+        }
         Ok((self.log_end_offset(), state.end_offset))
+    }
+
+    /// Handles records below `offset` that the source left to remote storage during a catch-up.
+    /// Restarts at `offset` if the log ends before it. Returns the log end offset.
+    ///
+    /// # Errors
+    /// Returns an I/O error, or [`StorageError::DiskFull`], after which the call may be retried.
+    pub fn skip_uploaded(&self, offset: Offset) -> Result<Offset, StorageError> {
+        let _guard = self.dir_guard.hold()?;
+        let _swap = self.swap_lock.lock();
+        if offset > self.log_end_offset() {
+            self.restart_local_at(&mut self.writer.lock(), offset)?;
+        }
+        Ok(self.log_end_offset())
     }
 
     /// Handles records below `offset` that retention deleted on the source during a catch-up.
@@ -102,23 +130,33 @@ impl PartitionLog {
     /// Drops all data and restarts the log at `offset`.
     fn restart_at(&self, writer: &mut Writer, offset: Offset) -> Result<(), StorageError> {
         self.mark_start(offset)?;
-        self.dir_sync.mark_dirty();
         if let Some(before) = &mut writer.before_catch_up {
             before.clear_segments();
         }
+        self.discard_all(writer, offset)?;
+        writer.epochs.entries.clear();
+        self.start.store(offset, Ordering::Release);
+        Ok(())
+    }
+
+    /// Removes all segments, and moves the log end to `offset`.
+    pub(super) fn discard_all(
+        &self,
+        writer: &mut Writer,
+        offset: Offset,
+    ) -> Result<(), StorageError> {
+        self.dir_sync.mark_dirty();
         super::compaction::remove_temp_files(&self.dir)?;
         let old = std::mem::take(&mut *self.segments.write());
         for segment in old {
             self.retire_segment(writer, segment)?;
         }
-        writer.epochs.entries.clear();
         // Transactions that began earlier are restored from the manifest when the catch-up
         // finishes.
         writer.producers.replace(Default::default());
         writer.open = Default::default();
         self.publish_open(&writer.open);
         self.end.store(offset, Ordering::Release);
-        self.start.store(offset, Ordering::Release);
         Ok(())
     }
 
@@ -239,6 +277,11 @@ impl PartitionLog {
             // The log may start after the manifest's start: see `skip_deleted`.
             writer.epochs.trim_front(self.log_start_offset());
             writer.shares = shares;
+            let list = state.remote.clone().unwrap_or_default();
+            let mut remote = self.remote.write();
+            if remote.list != list {
+                remote.record(&RemoteChange::Restored(list));
+            }
             writer.epochs_dirty.store(true, Ordering::Release);
         }
         self.set_log_start_offset(state.start_offset)

@@ -2,6 +2,7 @@
 
 use super::epochs::LeaderEpochs;
 use super::producers::{ProducedBatch, ProducerState, Producers};
+use super::remote::{FilePosition, RemoteList};
 use super::shares::{ProgressRecord, Shares};
 use crate::error::StorageError;
 use crate::ids::Offset;
@@ -41,6 +42,16 @@ pub struct LogState {
     /// Share group progress. Present from `metadata.version` 6.
     #[prost(message, repeated, tag = "11")]
     pub shares: Vec<ProgressRecord>,
+    /// Records below this offset are only in remote storage. This field and the next two are
+    /// present from `metadata.version` 7.
+    #[prost(int64, tag = "12")]
+    pub local_start: i64,
+    /// Checkpoints only: the file that lists the remote ranges.
+    #[prost(message, optional, tag = "13")]
+    pub remote_file: Option<FilePosition>,
+    /// Manifests only: the remote ranges.
+    #[prost(message, optional, tag = "14")]
+    pub remote: Option<RemoteList>,
 }
 
 /// The valid length of a closed segment. Data beyond it was written speculatively and is no longer
@@ -125,6 +136,9 @@ impl LogState {
             producers_forgotten_below: producers.expired_below(),
             segment_lengths: Vec::new(),
             shares: shares.to_records(),
+            local_start: 0,
+            remote_file: None,
+            remote: None,
         }
     }
 
@@ -152,6 +166,17 @@ impl LogState {
 
     /// Drops all segments, leaving an empty log at the same end offset.
     pub fn clear_segments(&mut self) {
+        self.start_offset = self.end_offset;
+        self.forget_segments();
+    }
+
+    /// Drops all segments, whose records remain in remote storage.
+    pub fn clear_local_segments(&mut self) {
+        self.local_start = self.end_offset;
+        self.forget_segments();
+    }
+
+    fn forget_segments(&mut self) {
         if self.segment_bytes > 0 {
             // The segment's file may not be removed immediately.
             self.segment_lengths.push(SegmentLength {
@@ -159,7 +184,6 @@ impl LogState {
                 segment_bytes: self.segment_bytes,
             });
         }
-        self.start_offset = self.end_offset;
         self.segment_base = self.end_offset;
         self.segment_bytes = 0;
     }

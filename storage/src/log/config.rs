@@ -21,6 +21,8 @@ pub struct LogConfig {
     pub max_compaction_lag_ms: i64,
     /// `min.cleanable.dirty.ratio`, from 0 to 1.
     pub min_cleanable_dirty_ratio: f64,
+    /// `follower.fetch.last.tiered.offset.enable`: an empty replica copies no uploaded records.
+    pub copies_from_last_tiered_offset: bool,
 }
 
 impl Default for LogConfig {
@@ -35,6 +37,7 @@ impl Default for LogConfig {
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,
             min_cleanable_dirty_ratio: 0.5,
+            copies_from_last_tiered_offset: false,
         }
     }
 }

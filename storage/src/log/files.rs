@@ -74,49 +74,62 @@ pub fn correct_partition_metadata(dir: &Path, topic_id: [u8; 16]) -> Result<(), 
     Ok(())
 }
 
-const LOG_START: &str = "start";
-
-/// Durably records that the log starts at `offset`. Call it before removing the segments below,
-/// which the journal's checkpoint may still reference. The mark is an empty file named after the
-/// offset, so that it can be created on a full disk, where only removing segments frees space.
-pub fn mark_log_start(dir: &Path, offset: Offset) -> Result<(), StorageError> {
-    let path = dir.join(super::segment::file_name(offset, LOG_START));
-    File::create(&path).map_err(|e| StorageError::io(&path, e))?;
-    sync_dir(dir)?;
-    for (older, path) in log_start_marks(dir)? {
-        if older < offset {
-            std::fs::remove_file(&path).map_err(|e| StorageError::io(&path, e))?;
-        }
-    }
-    Ok(())
+/// An offset that is recorded as an empty file named after it. Such a file can be created on a full
+/// disk, where only removing segments frees space.
+#[derive(Debug, Clone, Copy)]
+pub enum Mark {
+    LogStart,
+    LocalStart,
 }
 
-/// Moves the persisted log start offset back to `offset`.
-pub fn lower_log_start(dir: &Path, offset: Offset) -> Result<(), StorageError> {
-    mark_log_start(dir, offset)?;
-    for (later, path) in log_start_marks(dir)? {
-        if later > offset {
-            std::fs::remove_file(&path).map_err(|e| StorageError::io(&path, e))?;
+impl Mark {
+    fn suffix(self) -> &'static str {
+        match self {
+            Mark::LogStart => "start",
+            Mark::LocalStart => "local",
         }
     }
+}
+
+/// Durably records `offset`. Call it before removing the segments below, which the journal's
+/// checkpoint may still reference.
+pub fn mark(dir: &Path, mark: Mark, offset: Offset) -> Result<(), StorageError> {
+    let path = dir.join(super::segment::file_name(offset, mark.suffix()));
+    File::create(&path).map_err(|e| StorageError::io(&path, e))?;
+    sync_dir(dir)?;
+    remove_marks(dir, mark, |older| older < offset)
+}
+
+/// Moves a recorded offset back to `offset`.
+pub fn lower_mark(dir: &Path, kind: Mark, offset: Offset) -> Result<(), StorageError> {
+    mark(dir, kind, offset)?;
+    remove_marks(dir, kind, |later| later > offset)?;
     sync_dir(dir)
 }
 
-/// The offset last recorded by [`mark_log_start`].
-pub fn marked_log_start(dir: &Path) -> Result<Option<Offset>, StorageError> {
-    Ok(log_start_marks(dir)?.into_iter().map(|m| m.0).max())
+/// The offset last recorded by [`mark`].
+pub fn marked(dir: &Path, mark: Mark) -> Result<Option<Offset>, StorageError> {
+    let marks = named_by_offset(dir, mark.suffix())?;
+    Ok(marks.into_iter().map(|m| m.0).max())
 }
 
-/// Removes the log start marks that an earlier log left in the directory.
-pub fn clear_log_start(dir: &Path) -> Result<(), StorageError> {
-    for (_, path) in log_start_marks(dir)? {
-        std::fs::remove_file(&path).map_err(|e| StorageError::io(&path, e))?;
+/// Removes the marks that an earlier log left in the directory.
+pub fn clear_marks(dir: &Path) -> Result<(), StorageError> {
+    remove_marks(dir, Mark::LogStart, |_| true)?;
+    remove_marks(dir, Mark::LocalStart, |_| true)
+}
+
+fn remove_marks(
+    dir: &Path,
+    mark: Mark,
+    which: impl Fn(Offset) -> bool,
+) -> Result<(), StorageError> {
+    for (offset, path) in named_by_offset(dir, mark.suffix())? {
+        if which(offset) {
+            std::fs::remove_file(&path).map_err(|e| StorageError::io(&path, e))?;
+        }
     }
     Ok(())
-}
-
-fn log_start_marks(dir: &Path) -> Result<Vec<(Offset, PathBuf)>, StorageError> {
-    named_by_offset(dir, LOG_START)
 }
 
 /// Lists the files in `dir` that are named `<offset>.<suffix>`, in any order.

@@ -4,6 +4,7 @@ use super::checkpoint::{LogState, SegmentLength};
 use super::dir_guard::DirGuard;
 use super::epochs::LeaderEpochs;
 use super::files::{self, DirSync};
+use super::remote::Unwritten;
 use super::segment::Segment;
 use super::write::Caching;
 use super::{PartitionLog, Writer};
@@ -26,6 +27,7 @@ pub struct FlushTicket {
     is_small: bool,
     /// The leader epochs and their dirty flag, if they changed since they were last written.
     epochs: Option<(LeaderEpochs, Arc<AtomicBool>)>,
+    remote_changes: Option<Unwritten>,
     dir: PathBuf,
     topic_id: [u8; 16],
     dir_guard: Arc<DirGuard>,
@@ -41,14 +43,15 @@ impl PartitionLog {
         self.check_open()?;
         let writer = self.writer.lock();
         let caching = self.caching_for_full_sync();
-        let segments = self.segments.read();
-        let active = segments.last().cloned();
+        let remote_changes = self.remote.read().file.unwritten(&self.dir);
+        let active = self.segments.read().last().cloned();
         // A partial catch-up has no applied index, so a checkpoint records the state from before
         // it.
         let state = writer
             .before_catch_up
             .clone()
             .unwrap_or_else(|| self.state(&writer, active.as_deref()));
+        let segments = self.segments.read();
         Ok(FlushTicket {
             state,
             segments: segments
@@ -63,6 +66,7 @@ impl PartitionLog {
                 .epochs_dirty
                 .swap(false, Ordering::AcqRel)
                 .then(|| (writer.epochs.clone(), writer.epochs_dirty.clone())),
+            remote_changes,
             dir: self.dir.clone(),
             topic_id: self.topic_id,
             dir_guard: self.dir_guard.clone(),
@@ -75,6 +79,7 @@ impl PartitionLog {
     /// The current state of the log, whose last segment is `active`.
     pub(super) fn state(&self, writer: &Writer, active: Option<&Segment>) -> LogState {
         let end = self.log_end_offset();
+        let remote_file = self.remote.read().file.position();
         let segments = self.segments.read_recursive();
         let closed = segments.iter().rev().skip(1);
         let longer = closed.filter(|s| s.written_end() > s.bytes());
@@ -93,6 +98,8 @@ impl PartitionLog {
         );
         LogState {
             segment_lengths,
+            local_start: self.local_start.load(Ordering::Acquire),
+            remote_file,
             ..state
         }
     }
@@ -134,6 +141,9 @@ impl FlushTicket {
                 epochs.write(&self.dir)?;
                 files::write_partition_metadata(&self.dir, self.topic_id)?;
             }
+        }
+        if let Some(changes) = &self.remote_changes {
+            changes.write(&self.dir_sync)?;
         }
         self.dir_sync.sync()
     }

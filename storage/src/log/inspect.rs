@@ -55,6 +55,22 @@ pub fn gaps_below(dir: &Path) -> Result<Offset, StorageError> {
     Ok(super::compaction::CompactionState::read(dir)?.gaps_below)
 }
 
+/// The offset below which the replica last dropped its segments for remote storage, if it has.
+///
+/// # Errors
+/// Returns [`StorageError::Io`] if the directory cannot be read.
+pub fn local_start(dir: &Path) -> Result<Option<Offset>, StorageError> {
+    super::files::marked(dir, super::files::Mark::LocalStart)
+}
+
+/// The ranges in remote storage, as of the replica's last checkpoint.
+///
+/// # Errors
+/// Returns [`StorageError::Io`], or [`StorageError::Corrupt`] if their file is invalid.
+pub fn remote_ranges(dir: &Path) -> Result<Vec<super::RemoteRange>, StorageError> {
+    Ok(super::RangeFile::inspect(dir)?.ranges)
+}
+
 /// Reads the parts of one segment sequentially.
 pub struct SegmentReader {
     file: File,

@@ -1,8 +1,8 @@
-//! Finds offsets by timestamp (ListOffsets).
+//! Finds offsets by timestamp (ListOffsets), in the local segments only.
 
 use super::PartitionLog;
 use super::segment::Segment;
-use crate::batch::{batch_crc, for_each_record};
+use crate::batch::{BatchHeader, batch_crc, for_each_record};
 use crate::error::StorageError;
 use crate::ids::{LeaderEpoch, Offset};
 use std::sync::Arc;
@@ -93,22 +93,8 @@ fn scan(
         let (header, _) = segment.header_at(position)?;
         let end = position + header.size_in_bytes() as u64;
         if batch_filter(header.max_timestamp) {
-            let mut found = None;
             let batch = segment.view(position, end)?.slice(position, end);
-            let mut visit = |timestamp, offset| {
-                if matches(timestamp, offset) {
-                    found = Some((timestamp, offset, header.leader_epoch));
-                }
-                found.is_none()
-            };
-            if let Err(error) = for_each_record(&batch, |r| visit(r.timestamp, r.offset)) {
-                if batch_crc(&batch) != header.crc {
-                    return Err(error.into());
-                }
-                // The producer sent undecodable records. Fall back to the timestamp in the header.
-                let first = from.min(header.last_offset()).max(header.base_offset);
-                visit(header.max_timestamp, first);
-            }
+            let found = find_in_batch(&batch, &header, from, &mut matches)?;
             if found.is_some() {
                 return Ok(found);
             }
@@ -116,4 +102,29 @@ fn scan(
         position = end;
     }
     Ok(None)
+}
+
+/// Finds the first record of a batch for which `matches(timestamp, offset)` holds. If the producer
+/// sent undecodable records, the header's timestamp stands for the record at `from`.
+pub(super) fn find_in_batch(
+    batch: &[u8],
+    header: &BatchHeader,
+    from: Offset,
+    mut matches: impl FnMut(i64, Offset) -> bool,
+) -> Result<Option<TimestampedOffset>, StorageError> {
+    let mut found = None;
+    let mut visit = |timestamp, offset| {
+        if matches(timestamp, offset) {
+            found = Some((timestamp, offset, header.leader_epoch));
+        }
+        found.is_none()
+    };
+    if let Err(error) = for_each_record(batch, |r| visit(r.timestamp, r.offset)) {
+        if batch_crc(batch) != header.crc {
+            return Err(error.into());
+        }
+        let first = from.min(header.last_offset()).max(header.base_offset);
+        visit(header.max_timestamp, first);
+    }
+    Ok(found)
 }

@@ -12,6 +12,8 @@
 //! - Replication: `catch_up` copies the log from another replica and `repair` replaces corrupt
 //!   data.
 //! - Cleanup: `start` deletes old records and `compaction` removes superseded ones.
+//! - Tiered storage: `remote` lists the uploaded ranges and defines their format, and `local_start`
+//!   drops the local copies.
 
 mod append;
 mod batch_flush;
@@ -27,10 +29,12 @@ mod flush;
 mod index;
 pub mod inspect;
 mod length_check;
+mod local_start;
 mod lookup;
 mod producers;
 mod read;
 mod read_activity;
+mod remote;
 mod repair;
 mod roll;
 mod seek;
@@ -55,8 +59,14 @@ pub use compaction::{
 pub use config::LogConfig;
 pub use flush::FlushTicket;
 pub use index::INDEX_STEP_MAX;
+pub use local_start::LocalSegment;
+pub use lookup::TimestampedOffset;
 pub use producers::{BatchOrigin, ProducedBatch, ProducerExpiry, ProducerRejection};
 pub use read::LogRead;
+pub use remote::{
+    Adoption, CHUNK_BYTES, ChunkInfo, Footer, ObjectError, ObjectWriter, RemoteChange, RemoteChunk,
+    RemoteRange, RemoteSummary, TRAILER_BYTES,
+};
 pub use repair::ByteRange;
 pub use shares::{
     ArchiveReason, Run, ShareChange, ShareProgress, ShareState, ShareStep, ShareTotals,
@@ -75,10 +85,11 @@ use checkpoint::LogState;
 use compaction::CompactionState;
 use dir_guard::DirGuard;
 use epochs::LeaderEpochs;
-use files::DirSync;
+use files::{DirSync, Mark};
 use parking_lot::{Mutex, RwLock};
 use producers::Producers;
 use read_activity::ReadActivity;
+use remote::{RangeFile, Remote};
 use segment::Segment;
 use shares::Shares;
 use speculative::SpeculativeState;
@@ -118,6 +129,12 @@ pub struct PartitionLog {
     /// The last log start offset that this process persisted in the directory. Lock it after
     /// `writer`, or alone.
     marked_start: Mutex<Offset>,
+    /// Records below this offset are not on this replica's disk. 0 unless the log is tiered.
+    local_start: AtomicI64,
+    /// Held while local segments are dropped. Lock it after `swap_lock` and before `writer`.
+    marked_local: Mutex<()>,
+    /// Changed under `writer`. Never locked together with `segments`.
+    remote: RwLock<Remote>,
     end: AtomicI64,
     /// First offset of the earliest open transaction, or [`NONE_OPEN`].
     first_open: AtomicI64,
@@ -182,6 +199,7 @@ impl PartitionLog {
             Some(state) => {
                 compaction::recover(dir)?;
                 apply_marked_log_start(dir, state)?;
+                local_start::apply_marked_local_start(dir, state)?;
                 let compaction = CompactionState::read(dir)?;
                 (open_segments(dir, &config, state, &compaction)?, compaction)
             }
@@ -201,6 +219,7 @@ impl PartitionLog {
         let producers = state.as_ref().map(LogState::producers).unwrap_or_default();
         let open = OpenTransactions::of(&producers);
         let shares = state.as_ref().map(|state| state.shares(dir)).transpose()?;
+        let remote = Remote::load(dir, state.as_ref().and_then(|s| s.remote_file))?;
         let log = PartitionLog {
             dir: dir.to_owned(),
             topic_id,
@@ -220,6 +239,9 @@ impl PartitionLog {
             segments: RwLock::new(segments),
             start: AtomicI64::new(start),
             marked_start: Mutex::new(0),
+            local_start: AtomicI64::new(state.as_ref().map_or(0, |s| s.local_start)),
+            marked_local: Mutex::new(()),
+            remote: RwLock::new(remote),
             end: AtomicI64::new(end),
             config: RwLock::new(config),
             dir_guard: Arc::new(DirGuard::new(dir)),
@@ -419,7 +441,8 @@ fn clear(dir: &Path) -> Result<(), StorageError> {
     compaction::remove_temp_files(dir)?;
     CompactionState::clear(dir)?;
     remove_segments(dir, |_| true)?;
-    files::clear_log_start(dir)
+    RangeFile::clear(dir)?;
+    files::clear_marks(dir)
 }
 
 fn remove_segments(dir: &Path, which: impl Fn(Offset) -> bool) -> Result<(), StorageError> {
@@ -434,7 +457,7 @@ fn remove_segments(dir: &Path, which: impl Fn(Offset) -> bool) -> Result<(), Sto
 /// Advances `state` to the persisted log start offset. All data that `state` describes may have
 /// been deleted since. The log is then empty at its end offset, and replay continues from there.
 fn apply_marked_log_start(dir: &Path, state: &mut LogState) -> Result<(), StorageError> {
-    let Some(marked) = files::marked_log_start(dir)? else {
+    let Some(marked) = files::marked(dir, Mark::LogStart)? else {
         return Ok(());
     };
     state.start_offset = state.start_offset.max(marked.min(state.end_offset));
@@ -446,7 +469,7 @@ fn apply_marked_log_start(dir: &Path, state: &mut LogState) -> Result<(), Storag
     if marked > state.end_offset {
         // A catch-up that was to start at the mark was interrupted. New appends lie below the mark
         // and must not be treated as deleted at the next startup.
-        files::lower_log_start(dir, state.end_offset)?;
+        files::lower_mark(dir, Mark::LogStart, state.end_offset)?;
     }
     Ok(())
 }
@@ -463,12 +486,10 @@ fn open_segments(
     let bases = list_segments(dir)?;
     let mut segments = Vec::with_capacity(bases.len() + 1);
     let mut corrupt_indexes = Vec::new();
+    let local_start = state.start_offset.max(state.local_start);
     for (i, base) in bases.iter().copied().enumerate() {
-        // The segment is entirely below the log start offset, so its removal was interrupted.
-        if bases
-            .get(i + 1)
-            .is_some_and(|next| *next <= state.start_offset)
-        {
+        // The segment is entirely below the local start offset, so its removal was interrupted.
+        if bases.get(i + 1).is_some_and(|next| *next <= local_start) {
             remove_segments(dir, |b| b == base)?;
             continue;
         }
@@ -519,17 +540,14 @@ fn open_segments(
         transactions::rebuild_index(&segments, which)?;
     }
     length_check::check(&segments, state.end_offset)?;
-    let start_found = state.start_offset == state.end_offset
+    let start_found = local_start == state.end_offset
         || segments
             .first()
-            .is_some_and(|s| s.base_offset <= state.start_offset);
+            .is_some_and(|s| s.base_offset <= local_start);
     if !start_found {
         return Err(StorageError::corrupt(
             dir,
-            format!(
-                "no segment contains the log start offset {}",
-                state.start_offset
-            ),
+            format!("no segment contains the log start offset {local_start}"),
         ));
     }
     // The active segment gets its file only with its first batch. Without an empty active segment,

@@ -43,7 +43,8 @@ impl PartitionLog {
     /// of its size. As in Kafka, the first batch may start before `from`.
     ///
     /// # Errors
-    /// Returns [`StorageError::OffsetOutOfRange`] unless `start ≤ from ≤ end`.
+    /// Returns [`StorageError::OffsetOutOfRange`] unless `start ≤ from ≤ end`, and
+    /// [`StorageError::Remote`] if `from` is below the local start offset.
     pub fn read(
         &self,
         from: Offset,
@@ -69,6 +70,7 @@ impl PartitionLog {
             return Ok(read);
         }
         let segments = self.segments_from(from);
+        self.check_local(from)?;
         read.is_behind = segments.get(1).is_some_and(|next| next.base_offset < upper);
         for segment in segments {
             let left = max_bytes.saturating_sub(read.bytes);
@@ -124,7 +126,7 @@ impl PartitionLog {
     /// Whether `from` lies before the active segment.
     pub fn is_behind(&self, from: Offset) -> bool {
         let segments = self.segments.read();
-        segments.last().is_some_and(|last| from < last.base_offset)
+        self.is_remote(from) || segments.last().is_some_and(|last| from < last.base_offset)
     }
 
     /// Approximate number of bytes between `from` and the end of the log: a reader's lag.

@@ -25,6 +25,19 @@ impl PartitionLog {
         }
     }
 
+    /// Rolls the active segment if its last write was before `time_ms`, so that it can be uploaded.
+    pub fn roll_if_written_before(&self, time_ms: i64) {
+        let Ok(_guard) = self.dir_guard.hold() else {
+            return;
+        };
+        let _writer = self.writer.lock();
+        let is_idle = |s: &Arc<Segment>| s.is_on_disk() && s.written_ms() < time_ms;
+        let is_idle = self.segments.read().last().is_some_and(is_idle);
+        if is_idle {
+            self.roll(0);
+        }
+    }
+
     /// Returns the segment for the batch of `header`, rolling the active one if it is full.
     pub(super) fn segment_for(&self, header: &BatchHeader) -> Arc<Segment> {
         let size = header.size_in_bytes() as u64;

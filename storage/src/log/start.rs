@@ -1,5 +1,6 @@
 //! The log start offset: retention, and the removal of segments below it.
 
+use super::files::Mark;
 use super::segment::Segment;
 use super::{PartitionLog, Writer, files};
 use crate::error::StorageError;
@@ -35,7 +36,7 @@ impl PartitionLog {
     pub(super) fn mark_start(&self, offset: Offset) -> Result<(), StorageError> {
         let mut marked = self.marked_start.lock();
         if *marked < offset {
-            files::mark_log_start(&self.dir, offset)?;
+            files::mark(&self.dir, Mark::LogStart, offset)?;
             *marked = offset;
         }
         Ok(())
@@ -82,11 +83,20 @@ impl PartitionLog {
     /// Removes the segments entirely below the log start offset. Requires the writer lock.
     pub(super) fn remove_below_start(&self, writer: &mut Writer) -> Result<(), StorageError> {
         let start = self.log_start_offset();
-        let count = self.count_below(start);
-        if count == 0 {
+        if self.count_below(start) == 0 {
             return Ok(());
         }
         self.mark_start(start)?;
+        self.remove_below(writer, start)
+    }
+
+    /// Removes the segments entirely below `offset`, which is marked durably.
+    pub(super) fn remove_below(
+        &self,
+        writer: &mut Writer,
+        offset: Offset,
+    ) -> Result<(), StorageError> {
+        let count = self.count_below(offset);
         self.dir_sync.mark_dirty();
         let removed: Vec<Arc<Segment>> = self.segments.write().drain(..count).collect();
         for segment in removed {
@@ -95,39 +105,69 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// The log start offset that applying retention now would give. Only whole segments are
-    /// deleted; as in Kafka, that includes the active one if it is the only one left. A negative
-    /// limit means unlimited.
+    /// The log start offset that applying retention now would give. Only whole remote ranges and
+    /// segments are deleted; as in Kafka, that includes the active segment if it is the only one
+    /// left. A negative limit means unlimited.
     pub fn retention_candidate(
         &self,
         now_ms: i64,
         retention_ms: i64,
         retention_bytes: i64,
     ) -> Option<Offset> {
-        let segments = self.segments.read();
-        let mut excess = match u64::try_from(retention_bytes) {
-            Ok(limit) => segments
-                .iter()
-                .map(|s| s.bytes())
-                .sum::<u64>()
-                .saturating_sub(limit),
-            Err(_) => 0,
-        };
+        let units = self.retention_units();
+        let total: u64 = units.iter().map(|unit| unit.bytes).sum();
+        let mut excess = u64::try_from(retention_bytes).map_or(0, |max| total.saturating_sub(max));
         let mut start = None;
-        let ends = segments.iter().skip(1).map(|s| s.base_offset);
-        for (segment, end) in segments.iter().zip(ends.chain([self.log_end_offset()])) {
-            let age_ms = now_ms.saturating_sub(segment.retention_timestamp());
-            let too_old = retention_ms >= 0 && age_ms > retention_ms;
-            let over_size = excess >= segment.bytes() && excess > 0;
-            if !segment.is_on_disk() || !(too_old || over_size) {
+        for unit in units {
+            let too_old = retention_ms >= 0 && now_ms.saturating_sub(unit.timestamp) > retention_ms;
+            let over_size = excess >= unit.bytes && excess > 0;
+            if unit.bytes == 0 || !(too_old || over_size) {
                 break;
             }
-            excess = excess.saturating_sub(segment.bytes());
-            start = Some(end);
+            excess = excess.saturating_sub(unit.bytes);
+            start = Some(unit.end);
         }
         // `read_committed` consumers have not seen the records beyond the last stable offset.
         start
             .map(|s| s.min(self.last_stable_offset()))
             .filter(|s| *s > self.log_start_offset())
     }
+
+    /// The remote ranges, and then the segments that they do not cover, so that no byte counts
+    /// twice.
+    fn retention_units(&self) -> Vec<RetentionUnit> {
+        // Segments first: those that are dropped meanwhile are among the ranges.
+        let (segments, log_end) = {
+            let segments = self.segments.read();
+            (segments.clone(), self.log_end_offset())
+        };
+        let ranges = self.remote_ranges(self.log_start_offset(), Offset::MAX);
+        let uploaded = ranges.last().map(|range| range.end);
+        let remote = ranges.iter().map(|range| RetentionUnit {
+            end: range.end,
+            bytes: range.bytes,
+            timestamp: range.retention_timestamp,
+        });
+        let ends = segments.iter().skip(1).map(|s| s.base_offset);
+        let local = segments.iter().zip(ends.chain([log_end]));
+        let local = local.filter(|(_, end)| uploaded.is_none_or(|uploaded| *end > uploaded));
+        let local = local.map(|(segment, end)| {
+            // Another replica with other segment boundaries may have uploaded a part.
+            let inside = uploaded.filter(|uploaded| *uploaded > segment.base_offset);
+            let position = inside.and_then(|offset| segment.position_of(offset).ok()?);
+            RetentionUnit {
+                end,
+                bytes: segment.bytes() - position.unwrap_or(0),
+                timestamp: segment.retention_timestamp(),
+            }
+        });
+        remote.chain(local).collect()
+    }
+}
+
+/// Records that retention deletes together.
+struct RetentionUnit {
+    end: Offset,
+    bytes: u64,
+    timestamp: i64,
 }

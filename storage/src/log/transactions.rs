@@ -124,7 +124,8 @@ impl PartitionLog {
     /// `until` must not exceed a last stable offset read before this call.
     ///
     /// # Errors
-    /// Returns [`StorageError::Corrupt`] if an index is corrupt, or an I/O error.
+    /// Returns [`StorageError::Corrupt`] if an index is corrupt, [`StorageError::Remote`] if `from`
+    /// is below the local start offset, or an I/O error.
     pub fn aborted_transactions(
         &self,
         from: Offset,
@@ -136,6 +137,7 @@ impl PartitionLog {
             let after = segments.partition_point(|s| s.base_offset <= from);
             segments[after.saturating_sub(1)..].to_vec()
         };
+        self.check_local(from)?;
         for segment in segments {
             let entries = segment.txn_index.read().entries()?;
             let first = entries.partition_point(|e| e.last_offset < from);

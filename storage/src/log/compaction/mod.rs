@@ -239,6 +239,10 @@ impl PartitionLog {
         now_ms: i64,
         closed_before: Offset,
     ) -> Option<Plan> {
+        // Removing a tombstone would revive the key's older values in remote storage.
+        if self.remote_summary().count > 0 {
+            return None;
+        }
         let stable = self.last_stable_offset().min(closed_before);
         let young = |segment: &Segment| {
             config.min_compaction_lag_ms > 0

@@ -13,6 +13,7 @@ mod inspect;
 mod lookup;
 mod producers;
 mod read;
+mod remote;
 mod repair;
 mod retention;
 mod shares;

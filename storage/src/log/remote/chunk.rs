@@ -1,0 +1,271 @@
+//! A downloaded chunk of an object, which serves reads as a segment does.
+
+use super::ADOPTED_EPOCH;
+use super::object::{ChunkInfo, Footer, ObjectError, invalid};
+use super::ranges::RemoteRange;
+use crate::batch::{BatchHeader, HEADER_BYTES};
+use crate::deferred_delete::SharedFile;
+use crate::error::StorageError;
+use crate::ids::Offset;
+use crate::log::lookup::{TimestampedOffset, find_in_batch};
+use crate::log::read::LogRead;
+use crate::log::slice::Slice;
+use crate::log::txn_index::AbortedTransaction;
+use crate::log::window::Windows;
+use bytes::Bytes;
+use rustix::fs::{Mode, OFlags};
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The least distance between two indexed batches.
+const INDEX_INTERVAL_BYTES: usize = 16 << 10;
+/// Where the leader epoch lies in a batch. The batch's checksum does not cover it.
+const EPOCH_FIELD: std::ops::Range<usize> = 12..16;
+
+/// The verified batches of one chunk.
+pub struct RemoteChunk {
+    info: ChunkInfo,
+    /// The base offset and position of some batches, including the first.
+    index: Vec<(Offset, usize)>,
+    aborted: Vec<AbortedTransaction>,
+    data: Data,
+}
+
+enum Data {
+    Memory(Bytes),
+    /// A file without a name. Each read maps it anew, so an unused chunk has no resident pages.
+    File(Arc<SharedFile>),
+}
+
+impl RemoteChunk {
+    /// Verifies the downloaded `bytes` of the chunk `info` of an object.
+    ///
+    /// # Errors
+    /// Fails if the bytes differ from those that were uploaded.
+    pub fn verify(
+        range: &RemoteRange,
+        footer: &Footer,
+        info: ChunkInfo,
+        mut bytes: Bytes,
+    ) -> Result<RemoteChunk, ObjectError> {
+        if bytes.len() as u64 != info.bytes || crc32fast::hash(&bytes) != info.crc {
+            let (base, last) = (info.base, info.end - 1);
+            return invalid(format!("checksum mismatch in offsets {base} to {last}"));
+        }
+        let mut index: Vec<(Offset, usize)> = Vec::new();
+        let mut epoch_positions = Vec::new();
+        let (mut next, mut end) = (info.base, 0);
+        for (header, position) in batches(&bytes, 0) {
+            let after = next.checked_add(i64::from(header.last_offset_delta) + 1);
+            let Some(after) = after.filter(|after| *after > next && header.base_offset == next)
+            else {
+                break;
+            };
+            if index
+                .last()
+                .is_none_or(|(_, at)| position - at >= INDEX_INTERVAL_BYTES)
+            {
+                index.push((next, position));
+            }
+            epoch_positions.extend(range.is_adopted.then_some(position));
+            next = after;
+            end = position + header.size_in_bytes();
+        }
+        if (next, end) != (info.end, bytes.len()) {
+            return invalid(format!("the batch at offset {next} is invalid"));
+        }
+        if range.is_adopted {
+            let mut patched = Vec::from(bytes);
+            for position in epoch_positions {
+                patched[position..][EPOCH_FIELD].copy_from_slice(&ADOPTED_EPOCH.to_be_bytes());
+            }
+            bytes = patched.into();
+        }
+        Ok(RemoteChunk {
+            info,
+            index,
+            aborted: footer.aborted_in(&info),
+            data: Data::Memory(bytes),
+        })
+    }
+
+    /// Moves the batches from memory to a file without a name in `dir`, which needs no cleanup.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written. The chunk then stays in memory.
+    pub fn move_to_disk(&mut self, dir: &Path) -> io::Result<()> {
+        if let Data::Memory(bytes) = &self.data {
+            let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+            let mut file = File::from(rustix::fs::open(dir, flags, Mode::RUSR | Mode::WUSR)?);
+            file.write_all(bytes)?;
+            self.data = Data::File(Arc::new(file.into()));
+        }
+        Ok(())
+    }
+
+    pub fn info(&self) -> &ChunkInfo {
+        &self.info
+    }
+
+    fn all(&self) -> Result<Slice, StorageError> {
+        let length = self.info.bytes;
+        match &self.data {
+            Data::Memory(bytes) => Ok(bytes.clone().into()),
+            Data::File(file) => Windows::default()
+                .map(file.clone(), 0, length, length)
+                .map(|view| view.slice_in_file(0, length))
+                .map_err(cache_error),
+        }
+    }
+
+    /// As [`PartitionLog::read`](crate::log::PartitionLog::read), up to the end of the chunk, which
+    /// must hold `from`.
+    ///
+    /// # Errors
+    /// Fails if the chunk's file cannot be read.
+    pub fn read(
+        &self,
+        from: Offset,
+        upper: Offset,
+        max_bytes: usize,
+        min_one_batch: bool,
+    ) -> Result<LogRead, StorageError> {
+        let mut read = LogRead {
+            next_offset: from,
+            is_behind: true,
+            ..LogRead::default()
+        };
+        let after = self.index.partition_point(|(base, _)| *base <= from);
+        let headers = self.headers(after.saturating_sub(1))?;
+        let first = headers.iter().find(|(h, _)| h.last_offset() >= from);
+        let Some(&(first, start)) = first.filter(|_| from < upper) else {
+            return Ok(read);
+        };
+        let required = if min_one_batch {
+            first.size_in_bytes()
+        } else {
+            0
+        };
+        let limit = start.saturating_add(max_bytes.max(required));
+        let is_within = |(base, at): &(Offset, usize)| *base < upper && *at <= limit;
+        let last = self.index.partition_point(is_within).saturating_sub(1);
+        let (mut end, mut headers) = (start, headers);
+        if self.index[last].1 > start {
+            (read.next_offset, end) = self.index[last];
+            headers = self.headers(last)?;
+        }
+        for (header, position) in headers.into_iter().filter(|(_, at)| *at >= start) {
+            if header.base_offset >= upper || position + header.size_in_bytes() > limit {
+                break;
+            }
+            read.next_offset = header.last_offset() + 1;
+            end = position + header.size_in_bytes();
+        }
+        read.bytes = end - start;
+        if end > start {
+            read.slices.push(self.all()?.part(start, end));
+        }
+        Ok(read)
+    }
+
+    /// The headers and positions of the batches from entry `i` of the index up to the next entry.
+    /// They are copied from the file, so that a response that is sent from it touches no mapped page.
+    fn headers(&self, i: usize) -> Result<Vec<(BatchHeader, usize)>, StorageError> {
+        let (from, length) = (self.index[i].1, self.info.bytes as usize);
+        let until = self.index.get(i + 1).map_or(length, |next| next.1);
+        let until = until.min(from + INDEX_INTERVAL_BYTES + HEADER_BYTES);
+        let bytes = match &self.data {
+            Data::Memory(bytes) => bytes.slice(from..until),
+            Data::File(file) => {
+                let mut bytes = vec![0; until - from];
+                file.read_exact_at(&mut bytes, from as u64)
+                    .map_err(cache_error)?;
+                bytes.into()
+            }
+        };
+        let (mut headers, mut at) = (Vec::new(), 0);
+        while let Some(rest) = bytes.get(at..).filter(|rest| !rest.is_empty()) {
+            let header = BatchHeader::parse(rest)?;
+            headers.push((header, from + at));
+            at += header.size_in_bytes();
+        }
+        Ok(headers)
+    }
+
+    /// The aborted transactions with batches in `[from, until)`.
+    pub fn aborted_transactions(&self, from: Offset, until: Offset) -> Vec<AbortedTransaction> {
+        let overlaps = |a: &&AbortedTransaction| a.last_offset >= from && a.first_offset < until;
+        self.aborted.iter().filter(overlaps).copied().collect()
+    }
+
+    /// The first record at or after `start` whose timestamp is at least `timestamp`.
+    ///
+    /// # Errors
+    /// Fails if the batches cannot be read.
+    pub fn offset_for_timestamp(
+        &self,
+        timestamp: i64,
+        start: Offset,
+    ) -> Result<Option<TimestampedOffset>, StorageError> {
+        let all = self.all()?;
+        for (header, position) in self.batches_from(&all, start) {
+            if header.max_timestamp >= timestamp {
+                let batch = &all[position..][..header.size_in_bytes()];
+                let matches = |ts, offset| ts >= timestamp && offset >= start;
+                if let Some(found) = find_in_batch(batch, &header, start, matches)? {
+                    return Ok(Some(found));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// The largest timestamp at or after `start`.
+    ///
+    /// # Errors
+    /// Fails if the batches cannot be read.
+    pub fn max_timestamp_from(&self, start: Offset) -> Result<Option<i64>, StorageError> {
+        let all = self.all()?;
+        let mut max = None;
+        for (header, position) in self.batches_from(&all, start) {
+            if header.base_offset >= start {
+                max = max.max((header.record_count > 0).then_some(header.max_timestamp));
+                continue;
+            }
+            let batch = &all[position..][..header.size_in_bytes()];
+            find_in_batch(batch, &header, start, |timestamp, offset| {
+                max = max.max((offset >= start).then_some(timestamp));
+                false
+            })?;
+        }
+        Ok(max)
+    }
+
+    /// The batches of `all` from the one that holds `offset`, with their positions.
+    fn batches_from<'a>(
+        &self,
+        all: &'a [u8],
+        offset: Offset,
+    ) -> impl Iterator<Item = (BatchHeader, usize)> + use<'a> {
+        let after = self.index.partition_point(|(base, _)| *base <= offset);
+        let position = self.index[..after].last().map_or(0, |(_, at)| *at);
+        batches(all, position).skip_while(move |(header, _)| header.last_offset() < offset)
+    }
+}
+
+fn cache_error(error: io::Error) -> StorageError {
+    StorageError::io(Path::new("the remote storage cache"), error)
+}
+
+/// The whole batches of `bytes` from `position` on, with their positions.
+fn batches(bytes: &[u8], mut position: usize) -> impl Iterator<Item = (BatchHeader, usize)> {
+    std::iter::from_fn(move || {
+        let header = BatchHeader::parse(bytes.get(position..)?).ok()?;
+        let start = position;
+        position += header.size_in_bytes();
+        (position <= bytes.len()).then_some((header, start))
+    })
+}
