@@ -8,6 +8,7 @@ pub use settings::{LiveSettings, Settings};
 use crate::config::BrokerConfig;
 use crate::data_dir::DataDir;
 use crate::metadata::MetadataImage;
+use crate::remote::RemoteStorage;
 use arc_swap::ArcSwap;
 use catch_up::StartupCatchUp;
 use std::path::Path;
@@ -24,6 +25,8 @@ pub struct Cluster {
     pub config: Arc<BrokerConfig>,
     pub(crate) settings: Arc<LiveSettings>,
     pub node: Arc<Node>,
+    /// `None` unless tiered storage is enabled.
+    pub remote: Option<RemoteStorage>,
     /// The newest applied metadata; replaced as a whole by the metadata state machine.
     pub metadata: Arc<ArcSwap<MetadataImage>>,
     /// Metadata index up to which this broker's replicas have been opened; 0 until they are first

@@ -89,6 +89,7 @@ impl Health {
             }
         }
         notes.extend(partitions.notes(detail));
+        notes.extend(remote_storage_notes(cluster, &image, detail));
         Health {
             reasons,
             notes,
@@ -222,6 +223,23 @@ fn unopened_replicas_reason(cluster: &Cluster, image: &MetadataImage, detail: De
         "replicas are not open yet: {}; see the broker log for errors",
         format_names(&closed, detail)
     )
+}
+
+/// The recent failures of remote storage. Local records are served regardless.
+fn remote_storage_notes(cluster: &Cluster, image: &MetadataImage, detail: Detail) -> Vec<String> {
+    if let Some(remote) = &cluster.remote {
+        return remote.status().notes(detail == Detail::Names);
+    }
+    let settings = cluster.settings();
+    let tiered = image.topics.values().filter(|topic| topic.remote.is_some());
+    let tiered = tiered.filter(|topic| settings.topic(topic).tiering.is_enabled);
+    let names: Vec<String> = tiered.map(|topic| topic.name.clone()).collect();
+    let note = format!(
+        "remote.log.storage.system.enable is off, so this broker neither uploads nor reads the \
+         remote records of tiered topics: {}",
+        format_names(&names, detail)
+    );
+    (!names.is_empty()).then_some(note).into_iter().collect()
 }
 
 /// The note for a full disk, with which the broker keeps serving.

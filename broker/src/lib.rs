@@ -6,9 +6,9 @@
 //! | Layer | Modules |
 //! |---|---|
 //! | Plain data | [`acl`], [`config`], and [`metadata`] with its image and state machine |
-//! | This broker | [`security`] authenticates and authorizes; [`data_dir`]; [`cluster`] holds the id, settings, replicas and metadata; [`rpc`] calls other brokers; [`controller`] changes the metadata and acts on it |
+//! | This broker | [`security`] authenticates and authorizes; [`data_dir`]; [`remote`] reads from remote storage; [`cluster`] holds the id, settings, replicas and metadata; [`rpc`] calls other brokers; [`controller`] changes the metadata and acts on it |
 //! | Clients | [`quotas`], [`listeners`], `audit`, and [`connections`] with their memory limits |
-//! | Features | [`partitions`] finds and reads replicas; [`coordinator`] runs groups and transactions; [`shares`] delivers queued records; [`housekeeping`] runs retention, compaction and balancing |
+//! | Features | [`partitions`] finds and reads replicas; [`coordinator`] runs groups and transactions; [`shares`] delivers queued records; [`housekeeping`] runs retention, compaction and balancing; [`tiering`] moves old records to remote storage |
 //! | Observability | [`health`], [`stats`] of the last hour, [`metrics`], client [`telemetry`], [`traces`] |
 //! | Writes | [`produce`] validates and proposes batches; [`dead_letters`] uses it |
 //! | Requests | [`broker`] bundles all of the above for [`exposition`], [`protocols`], [`rpc_handlers`], [`frontend`] and [`http`] |
@@ -42,6 +42,7 @@ pub mod produce;
 pub mod protocols;
 pub mod quotas;
 mod re2;
+pub mod remote;
 pub mod rpc;
 pub mod rpc_handlers;
 pub mod security;
@@ -51,6 +52,7 @@ pub mod start;
 mod start_error;
 pub mod stats;
 pub mod telemetry;
+pub mod tiering;
 pub mod topic_name;
 pub mod traces;
 

@@ -10,6 +10,7 @@ use crate::protocols::kafka::forwarding::{self, PendingResponses};
 use crate::rpc::{PeerCall, PeerReply, PeerRequest};
 use crate::shares::leaders;
 use crate::stats;
+use crate::tiering::delete;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -97,6 +98,12 @@ async fn dispatch(broker: &Arc<Broker>, unfetched: &PendingResponses, call: Peer
         PeerCall::Stats(request) => {
             return PeerReply {
                 stats: Some(stats::report::handle(&broker.stats, request)),
+                ..PeerReply::default()
+            };
+        }
+        PeerCall::FinalLocalStart(request) => {
+            return PeerReply {
+                local_start: delete::final_local_start(&broker.cluster, request).await,
                 ..PeerReply::default()
             };
         }

@@ -33,6 +33,7 @@ use crate::produce::Appender;
 use crate::protocols::kafka::api::records::fetch_session::FetchSessions;
 use crate::protocols::kafka::connection::{self, Clients};
 use crate::quotas::QuotaTracker;
+use crate::remote::RemoteStorage;
 use crate::rpc_handlers::PeerRequestHandler;
 use crate::security::Authorizer;
 use crate::security::sasl::Passwords;
@@ -40,6 +41,7 @@ use crate::shares::Shares;
 use crate::start_error::StartError;
 use crate::stats::{self, Collector, Stats};
 use crate::telemetry::Telemetry;
+use crate::tiering;
 use crate::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use crate::traces::Traces;
 use arc_swap::ArcSwap;
@@ -48,6 +50,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
+use tidelog_remote::ObjectStore;
 use tidelog_replication::host::Host;
 use tidelog_replication::{Node, NodeConfig, PeerAddress, PeerTls};
 use tokio::net::TcpListener;
@@ -99,6 +102,19 @@ impl RunningBroker {
     /// Like [`RunningBroker::start`], but on the given host and without HTTP.
     #[boxed]
     pub async fn start_on(host: Host, config: BrokerConfig) -> Result<RunningBroker, StartError> {
+        let store = config.remote_store().map_err(|(_, reason)| reason);
+        let store = store.and_then(|store| store.as_ref().map(tidelog_remote::open).transpose());
+        let store = store.map_err(StartError::InvalidConfig)?;
+        RunningBroker::start_with_store(host, config, store).await
+    }
+
+    /// Like [`RunningBroker::start_on`], with `store` in place of `remote.storage.url`.
+    #[boxed]
+    pub async fn start_with_store(
+        host: Host,
+        config: BrokerConfig,
+        store: Option<Arc<dyn ObjectStore>>,
+    ) -> Result<RunningBroker, StartError> {
         let (listeners, endpoints) = listener::bind(&host.network(), &config).await?;
         let (ports_tls, peer_tls) = internal_tls(&config)?;
         let data_dir = DataDir::open(Path::new(&config.fixed.data_dir), config.broker_id())?;
@@ -137,6 +153,7 @@ impl RunningBroker {
             id: config.broker_id(),
             config: config.clone(),
             settings,
+            remote: store.map(|store| RemoteStorage::new(store, &config, &node, data_dir.path())),
             node,
             metadata: metadata.clone(),
             opened_index: AtomicU64::new(0),
@@ -229,6 +246,7 @@ impl RunningBroker {
         tokio::spawn(balance::run(cluster.clone(), stopped.clone()));
         tokio::spawn(catch_up::run(cluster.clone(), stopped.clone()));
         tokio::spawn(retention::run(cluster.clone(), stopped.clone()));
+        tokio::spawn(tiering::run(cluster.clone(), stopped.clone()));
         tokio::spawn(producer_expiry::run(cluster.clone(), stopped.clone()));
         tokio::spawn(token_expiry::run(cluster.clone(), stopped.clone()));
         tokio::spawn(fail_if_rejected(

@@ -11,3 +11,6 @@ mod handle;
 pub mod stats;
 
 pub use handle::{BrokerHandle, Caller, TopicListing, User};
+
+/// The client id of the console. Its reads from remote storage do not evict those of consumers.
+pub const CONSOLE_CLIENT_ID: &str = "tidelog-console";

@@ -52,14 +52,15 @@ impl Settings {
     pub fn of(config: &BrokerConfig, image: &MetadataImage) -> Settings {
         let topic_values: TopicValues = broker_defaults(TOPIC, config, &image.broker_configs);
         let group: GroupValues = broker_defaults(GROUP, config, &image.broker_configs);
+        let dynamic = Arc::new(DynamicValues::of(config, image));
         let defaults = Defaults {
             set: BrokerOverrides::of(config, image),
-            topic: Arc::new(TopicConfig::from(&topic_values)),
+            topic: Arc::new(topic_config(&topic_values, &dynamic)),
             topic_values,
             group: Arc::new(clamp_to_bounds(group, &config.fixed)),
         };
         let broker = Settings {
-            broker: Arc::new(DynamicValues::of(config, image)),
+            broker: dynamic,
             defaults: Arc::new(defaults),
             topics: Overrides::default(),
             groups: Overrides::default(),
@@ -92,7 +93,9 @@ impl Settings {
     /// A copy of these settings with the topic and group overrides in `image`.
     fn with_overrides(&self, config: &BrokerConfig, image: &MetadataImage) -> Settings {
         let defaults = &self.defaults;
-        let topic = |own: &RawSettings| TopicConfig::from(&defaults.topic_values.clone().with(own));
+        let topic = |own: &RawSettings| {
+            topic_config(&defaults.topic_values.clone().with(own), &self.broker)
+        };
         let group = |own: &RawSettings| {
             let values = GroupValues::clone(&defaults.group).with(own);
             clamp_to_bounds(values, &config.fixed)
@@ -104,6 +107,13 @@ impl Settings {
             groups: self.groups.updated(&image.group_configs, group),
         }
     }
+}
+
+fn topic_config(values: &TopicValues, broker: &DynamicValues) -> TopicConfig {
+    let mut config = TopicConfig::from(values);
+    config.log.copies_from_last_tiered_offset =
+        config.tiering.is_copying && broker.follower_fetch_last_tiered_offset_enable;
+    config
 }
 
 fn topic_overrides(image: &MetadataImage) -> impl Iterator<Item = (&Uuid, &RawSettings)> {
@@ -255,6 +265,7 @@ mod tests {
             partitions: Vec::new(),
             configs: texts(set),
             first_sequences: true,
+            remote: None,
         });
         image.topics.insert(name.to_owned(), topic.clone());
         topic

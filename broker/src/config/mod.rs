@@ -22,6 +22,7 @@ mod offset_reset;
 mod per_listener;
 pub mod ports;
 mod principal_mapping;
+pub mod remote;
 pub mod sasl;
 mod secret;
 pub mod table;
@@ -266,6 +267,7 @@ impl BrokerConfig {
         tls::check(self)?;
         sasl::check(self)?;
         self.collector().map_err(to_error)?;
+        self.remote_store().map_err(to_error)?;
         // If set in a file, the state would return on every restart, and no command could clear it.
         for (name, command) in [
             (MAINTENANCE, "tidelog broker maintenance N on"),

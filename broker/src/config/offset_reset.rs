@@ -1,9 +1,6 @@
 //! Where a share group starts in a partition that it has not read yet (`share.auto.offset.reset`).
 
 use std::str::FromStr;
-use tidelog_storage::error::StorageError;
-use tidelog_storage::log::PartitionLog;
-use tidelog_values::clock::now_ms;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetReset {
@@ -11,25 +8,6 @@ pub enum OffsetReset {
     Latest,
     /// At the first record that is at most this many milliseconds old.
     ByDuration(i64),
-}
-
-impl OffsetReset {
-    /// Resolves the strategy to an offset. May read from disk.
-    ///
-    /// # Errors
-    /// Fails if the log cannot be read.
-    pub fn resolve(self, log: &PartitionLog) -> Result<i64, StorageError> {
-        // Read the end offset first, so that records appended during the lookup are delivered.
-        let end = log.log_end_offset();
-        match self {
-            OffsetReset::Earliest => Ok(log.log_start_offset()),
-            OffsetReset::Latest => Ok(end),
-            OffsetReset::ByDuration(age_ms) => {
-                let found = log.offset_for_timestamp(now_ms().saturating_sub(age_ms))?;
-                Ok(found.map_or(end, |(_, offset, _)| offset))
-            }
-        }
-    }
 }
 
 impl FromStr for OffsetReset {

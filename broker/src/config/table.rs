@@ -131,10 +131,8 @@ const NO_RECORD_LIMIT: Kind = Kind::Only(
     "2147483639",
     "individual records have no separate size limit",
 );
-const NO_REMOTE_STORAGE: &str = "there is no remote storage";
-const NOT_REMOTE: Kind = Kind::Only(&Kind::Bool, "false", NO_REMOTE_STORAGE);
-/// Kafka's value for "the same as the total retention".
-const ALL_LOCAL: Kind = Kind::Only(&Kind::Int(-2, i64::MAX), "-2", NO_REMOTE_STORAGE);
+/// A retention, or -2 for the same as the total retention.
+const LOCAL_RETENTION: Kind = Kind::Int(-2, i64::MAX);
 /// The class names of Kafka's ACL authorizer, since and before 3.3.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const ACL_AUTHORIZER: &str = "kafka.security.authorizer.AclAuthorizer";

@@ -2,6 +2,7 @@
 
 use super::BrokerConfig;
 use super::BrokerConfigs;
+use super::remote::Tiering;
 use super::table::{TOPIC, TopicSetting, TopicValues, coarser_synonyms};
 use super::validate::{check, nearest, topic_setting};
 use super::value::{TimestampType, Values};
@@ -28,6 +29,7 @@ pub struct TopicConfig {
     pub delay_ms: i64,
     /// Whether share groups may use the topic as their dead-letter topic.
     pub accepts_dead_letters: bool,
+    pub tiering: Tiering,
     pub log: LogConfig,
 }
 
@@ -46,6 +48,7 @@ impl From<&TopicValues> for TopicConfig {
             min_insync_replicas: values.min_insync_replicas,
             delay_ms: values.message_delay_ms,
             accepts_dead_letters: values.errors_deadletterqueue_group_enable,
+            tiering: Tiering::from(values),
             log: LogConfig {
                 segment_bytes: values.segment_bytes,
                 segment_ms: values.segment_ms,
@@ -56,6 +59,8 @@ impl From<&TopicValues> for TopicConfig {
                 min_compaction_lag_ms: values.min_compaction_lag_ms,
                 max_compaction_lag_ms: values.max_compaction_lag_ms,
                 min_cleanable_dirty_ratio: values.min_cleanable_dirty_ratio,
+                // A broker setting; see `Settings`.
+                copies_from_last_tiered_offset: false,
             },
         }
     }

@@ -228,9 +228,7 @@ mod tests {
         }
         for (name, value, reason) in [
             ("preallocate", "yes", "true or false"),
-            ("remote.storage.enable", "TRUE", "no remote storage"),
             ("remote.storage.enable", "no", "true or false"),
-            ("local.retention.ms", "1000", "no remote storage"),
             ("local.retention.ms", "-3", "between -2"),
             ("compression.gzip.level", "0", "between 1 and 9, or -1"),
             ("compression.lz4.level", "0", "between 1 and 17"),

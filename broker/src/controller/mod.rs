@@ -9,3 +9,4 @@ pub mod members;
 pub mod quorum;
 pub mod reconcile;
 pub mod registration;
+pub mod tiering;

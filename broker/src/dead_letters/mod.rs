@@ -15,7 +15,9 @@ use crate::config::table::GroupValues;
 use crate::dead_letters::record::{BatchParams, DeadLetterBatch, Origin};
 use crate::metadata::Topic;
 use crate::partitions::find::find_leader;
+use crate::partitions::reader::{LogReader, ReadFailure, ReadRange};
 use crate::produce::Appender;
+use crate::remote::ReaderKind;
 use crate::shares::dead_letters::{DeadLetterError, Source, topic};
 use crate::shares::{DeadRecord, ShareError};
 use kafka_protocol::error::ResponseError;
@@ -229,9 +231,13 @@ impl Writer {
         self.too_large
             .retain(|_, since| since.elapsed() < RETRY_MAX);
         let fits = |dead: &DeadRecord| !self.too_large.contains_key(&dead.offset);
-        let dead: Vec<DeadRecord> = dead.into_iter().filter(fits).collect();
+        let mut dead: Vec<DeadRecord> = dead.into_iter().filter(fits).collect();
         if dead.is_empty() {
             return Err((DeadLetterError::TooLarge(to.name.clone()), count));
+        }
+        if group.errors_deadletterqueue_copy_record_enable {
+            let downloaded = download_first(cluster, topic, &source, &mut dead).await;
+            downloaded.map_err(|error| (error, count))?;
         }
         let sending = self.sending.clone();
         let _permit = sending.acquire().await;
@@ -274,6 +280,27 @@ fn archive_outcome(
     })
 }
 
+/// Waits for the first of the `dead` records that is in remote storage, and keeps only those that
+/// can then be read.
+async fn download_first(
+    cluster: &Cluster,
+    from: &Topic,
+    source: &Source,
+    dead: &mut Vec<DeadRecord>,
+) -> Result<(), DeadLetterError> {
+    let Ok(found) = find_leader(cluster, from, source.partition, -1) else {
+        return Ok(());
+    };
+    let reader = LogReader::new(cluster, &found.partition, Some(ReaderKind::Lookup));
+    let mut offsets = dead.iter().map(|dead| dead.offset);
+    if let Some(first) = offsets.find(|offset| reader.log.is_remote(*offset)) {
+        let end = reader.wait_for(first).await;
+        let end = end.map_err(|_| DeadLetterError::Unreadable)?;
+        dead.retain(|dead| end.is_none_or(|end| dead.offset < end));
+    }
+    Ok(())
+}
+
 /// Returns `None` if this broker no longer leads the partition.
 fn build_batch(
     cluster: &Cluster,
@@ -300,7 +327,7 @@ fn build_batch(
     let write = || {
         crate::dead_letters::record::write(origin, dead, params, |offset| {
             if copies {
-                batch_at(&found.partition, offset)
+                batch_at(cluster, &found.partition, offset)
             } else {
                 Ok(None)
             }
@@ -315,13 +342,17 @@ fn build_batch(
 }
 
 /// The batch that contains `offset`, if the log still has it.
-fn batch_at(partition: &Arc<Partition>, offset: i64) -> Result<Option<Slice>, StorageError> {
-    let read = partition.log().read(offset, i64::MAX, 1, true);
-    let read = match read {
-        Ok(read) => read,
-        Err(StorageError::OffsetOutOfRange { .. }) => return Ok(None),
+fn batch_at(
+    cluster: &Cluster,
+    partition: &Arc<Partition>,
+    offset: i64,
+) -> Result<Option<Slice>, ReadFailure> {
+    let reader = LogReader::new(cluster, partition, Some(ReaderKind::Lookup));
+    let read = match reader.read(ReadRange::one_batch(offset)) {
+        Ok(records) => records.batches,
+        Err(ReadFailure::Storage(StorageError::OffsetOutOfRange { .. })) => return Ok(None),
         Err(error) => {
-            if matches!(error, StorageError::Corrupt { .. }) {
+            if matches!(error, ReadFailure::Storage(StorageError::Corrupt { .. })) {
                 partition.repair(offset);
             }
             return Err(error);

@@ -1,6 +1,6 @@
 //! Renders the response of `/metrics`.
 
-use super::{authentication, process, quotas, records, renamed, scalars, shares, tls};
+use super::{authentication, process, quotas, records, remote, renamed, scalars, shares, tls};
 use crate::broker::Broker;
 use std::fmt::Write as _;
 use tidelog_storage::journal::JournalMetrics;
@@ -29,6 +29,9 @@ pub fn render(broker: &Broker) -> String {
         &broker.stats.history,
         &broker.cluster.metadata.load(),
     );
+    if let Some(storage) = &broker.cluster.remote {
+        remote::render(&mut text, storage);
+    }
     process::render(&mut text);
     renamed::append_former_names(&mut text);
     broker.telemetry.render(&mut text);

@@ -209,6 +209,7 @@ mod tests {
             )],
             configs: BTreeMap::new(),
             first_sequences: false,
+            remote: None,
         };
         image.topics.insert("t".to_owned(), Arc::new(topic));
         let leader = leader.map(BrokerId);

@@ -69,7 +69,7 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
 }
 
 /// Whether free space is below twice `disk.reserve.bytes`.
-fn is_nearly_full(cluster: &Cluster) -> bool {
+pub(crate) fn is_nearly_full(cluster: &Cluster) -> bool {
     let reserve = cluster.config.fixed.disk_reserve_bytes;
     cluster.node.disk_free_bytes() < reserve.saturating_mul(2)
 }

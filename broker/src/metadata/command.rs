@@ -7,6 +7,7 @@ use super::access::tokens::AlterTokens;
 use super::access::users::AlterUsers;
 use super::features::supported_levels;
 use super::image::{BrokerMeta, Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
+use super::remote::{FinishPurge, RemoteUse};
 use crate::config::{Address, Endpoint};
 use crate::sorted::SortedMap;
 use prost::{Message, Oneof};
@@ -22,7 +23,7 @@ pub struct Envelope {
     pub version: u32,
     #[prost(
         oneof = "Command",
-        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29"
+        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30"
     )]
     pub command: Option<Command>,
 }
@@ -72,6 +73,8 @@ pub enum Command {
     AlterQuotas(AlterQuotas),
     #[prost(message, tag = "29")]
     AlterTokens(AlterTokens),
+    #[prost(message, tag = "30")]
+    FinishPurge(FinishPurge),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -182,6 +185,9 @@ pub struct TopicRecord {
     /// Decided when the topic is created.
     #[prost(bool, tag = "5")]
     pub first_sequences: bool,
+    /// In a proposal, set only for a recovered topic.
+    #[prost(message, optional, tag = "6")]
+    pub remote: Option<RemoteUse>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -381,6 +387,9 @@ pub struct Snapshot {
     pub features_epoch: i64,
     #[prost(message, optional, tag = "26")]
     pub access: Option<AccessRecord>,
+    /// Topic ids.
+    #[prost(bytes = "vec", repeated, tag = "27")]
+    pub unpurged: Vec<Vec<u8>>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -440,6 +449,7 @@ impl TopicRecord {
             partitions: self.partitions.iter().map(Replicas::partition).collect(),
             configs: self.configs.clone(),
             first_sequences: self.first_sequences,
+            remote: self.remote,
         }
     }
 
@@ -450,6 +460,7 @@ impl TopicRecord {
             partitions: topic.partitions.iter().map(Replicas::of).collect(),
             configs: topic.configs.clone(),
             first_sequences: topic.first_sequences,
+            remote: topic.remote,
         }
     }
 }
@@ -621,6 +632,11 @@ impl Snapshot {
             retired: image.retired.iter().map(|b| b.0).collect(),
             spread: image.spread,
             access: AccessRecord::of(&image.access),
+            unpurged: image
+                .unpurged
+                .iter()
+                .map(|id| id.as_bytes().to_vec())
+                .collect(),
         }
     }
 
@@ -676,6 +692,7 @@ impl Snapshot {
                 .collect(),
             retired: self.retired.iter().copied().map(BrokerId).collect(),
             spread: self.spread,
+            unpurged: Arc::new(self.unpurged.iter().map(|id| uuid_of(id)).collect()),
             access: self
                 .access
                 .as_ref()

@@ -3,6 +3,7 @@
 use super::access::Access;
 use super::deleted::Deleted;
 use super::features::SupportedLevels;
+use super::remote::RemoteUse;
 use super::version::FIRST_WITH_SPREADING;
 use crate::config::{BrokerConfigs, DECOMMISSION, Endpoint, MAINTENANCE};
 use crate::sorted::SortedMap;
@@ -124,6 +125,8 @@ pub struct Topic {
     /// Whether a producer's first write to a partition must have sequence 0. False if an earlier
     /// topic had the same name, because that topic's producers continue their sequences.
     pub first_sequences: bool,
+    /// Set if the topic may have objects in remote storage.
+    pub remote: Option<RemoteUse>,
 }
 
 /// One version of the cluster's metadata.
@@ -160,6 +163,8 @@ pub struct MetadataImage {
     /// The id of the pending request to spread replicas evenly over the brokers, if any.
     pub spread: Option<u64>,
     pub access: Access,
+    /// Deleted topics whose objects have yet to be removed from remote storage.
+    pub unpurged: Arc<BTreeSet<Uuid>>,
 }
 
 /// A replica that its broker must remove.
@@ -227,6 +232,20 @@ impl MetadataImage {
     /// The name of the topic with this id. Empty if there is none.
     pub fn topic_name(&self, id: Uuid) -> &str {
         self.topic_names.get(&id).map_or("", String::as_str)
+    }
+
+    /// Checks that a recovered topic can have this id.
+    ///
+    /// # Errors
+    /// Fails if a topic has the id, or had it and is being removed from remote storage.
+    pub fn check_unused_topic_id(&self, id: Uuid) -> Result<(), String> {
+        match self.topic_names.get(&id) {
+            Some(name) => Err(format!("The topic already exists here as '{name}'.")),
+            None if self.unpurged.contains(&id) => {
+                Err("The topic was deleted, and its objects are being removed.".to_owned())
+            }
+            None => Ok(()),
+        }
     }
 
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Arc<Topic>> {

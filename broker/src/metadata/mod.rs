@@ -17,6 +17,7 @@ pub mod features;
 pub mod image;
 pub mod placement;
 pub mod reassign;
+pub mod remote;
 pub mod state_machine;
 pub mod version;
 

@@ -10,6 +10,7 @@ use super::deleted::Deleted;
 use super::features;
 use super::image::{MetadataImage, Topic};
 use super::reassign;
+use super::remote::{self, FinishPurge};
 use super::version::{self, Decoded};
 use crate::config::DECOMMISSION;
 use crate::config::table::broker_name;
@@ -144,6 +145,7 @@ pub fn apply(image: &mut MetadataImage, envelope: Envelope) -> Reply {
         Some(Command::AlterAcls(c)) => acls::alter(&mut image.access, &c),
         Some(Command::AlterQuotas(c)) => quotas::alter(&mut image.access, &c),
         Some(Command::AlterTokens(c)) => tokens::alter(&mut image.access, c),
+        Some(Command::FinishPurge(c)) => finish_purge(image, &c),
         None => rejected(Rejection::UnsupportedVersion, "unknown metadata command"),
     }
 }
@@ -261,7 +263,14 @@ fn create_topic(image: &mut MetadataImage, command: &TopicRecord) -> Reply {
     }
     let mut topic = command.topic();
     topic.first_sequences = image.metadata_version() >= version::FIRST_WITH_FIRST_SEQUENCES
-        && !had_topic(image, &topic.name);
+        && !had_topic(image, &topic.name)
+        && topic.remote.is_none();
+    if topic.remote.is_some()
+        && let Err(reason) = image.check_unused_topic_id(topic.id)
+    {
+        return rejected(Rejection::TopicAlreadyExists, reason);
+    }
+    remote::mark_if_enabled(image, &mut topic);
     for partition in &mut topic.partitions {
         partition.group = next_group(image);
     }
@@ -299,6 +308,9 @@ fn delete_topic(image: &mut MetadataImage, command: &DeleteTopic) -> Reply {
     };
     image.topics.remove(&topic.name);
     image.topic_names.remove(&topic.id);
+    if topic.remote.is_some() {
+        Arc::make_mut(&mut image.unpurged).insert(topic.id);
+    }
     for (index, partition) in topic.partitions.iter().enumerate() {
         let dir_name = MetadataImage::partition_dir_name(&topic.name, index);
         image
@@ -308,6 +320,13 @@ fn delete_topic(image: &mut MetadataImage, command: &DeleteTopic) -> Reply {
     }
     while image.deleted.len() > Deleted::MAX {
         image.deleted.evict_first();
+    }
+    Reply::default()
+}
+
+fn finish_purge(image: &mut MetadataImage, command: &FinishPurge) -> Reply {
+    if let Ok(id) = Uuid::from_slice(&command.topic_id) {
+        Arc::make_mut(&mut image.unpurged).remove(&id);
     }
     Reply::default()
 }
@@ -340,6 +359,7 @@ fn alter_configs(image: &mut MetadataImage, command: AlterConfigs) -> Reply {
             };
             let mut changed = (**topic).clone();
             change(&mut changed.configs, command.changes);
+            remote::mark_if_enabled(image, &mut changed);
             image.topics.insert(name.clone(), Arc::new(changed));
         }
         None => {

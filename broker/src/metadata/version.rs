@@ -8,6 +8,7 @@
 //! | 4 | a journal that refers to segments |
 //! | 5 | broker addresses per listener; users, ACLs, quotas and delegation tokens |
 //! | 6 | share group state in partition logs |
+//! | 7 | tiered storage: remote ranges in partition logs; tiered, recovered and unpurged topics |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -34,7 +35,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// The version of clusters that predate versioning.
 pub const FIRST: u32 = 1;
 /// The newest version that this build supports.
-pub const NEWEST: u32 = 6;
+pub const NEWEST: u32 = 7;
 /// The first version that stores feature levels.
 pub const FIRST_WITH_FEATURES: u32 = 2;
 /// The first version with requests to spread replicas.
@@ -49,6 +50,8 @@ pub const FIRST_WITH_ENDPOINTS: u32 = 5;
 pub const FIRST_WITH_ACCESS: u32 = 5;
 /// The first version with share groups.
 pub const FIRST_WITH_SHARES: u32 = 6;
+/// The first version with tiered storage.
+pub const FIRST_WITH_TIERING: u32 = 7;
 
 impl MetadataImage {
     /// The `metadata.version` in use.
@@ -64,6 +67,8 @@ impl Command {
     /// The first `metadata.version` with this command.
     pub fn version(&self) -> u32 {
         match self {
+            Command::CreateTopic(topic) if topic.remote.is_some() => FIRST_WITH_TIERING,
+            Command::FinishPurge(_) => FIRST_WITH_TIERING,
             Command::RegisterBroker(_)
             | Command::CreateTopic(_)
             | Command::DeleteTopic(_)
@@ -90,9 +95,20 @@ impl Command {
 /// # Errors
 /// Names the required version and how to raise it.
 pub fn check(image: &MetadataImage, command: &Command) -> Result<(), String> {
-    let (needed, present) = (command.version(), image.metadata_version());
     // The command that raises the version has checks of its own.
-    if needed <= present || matches!(command, Command::UpdateFeatures(_)) {
+    match command {
+        Command::UpdateFeatures(_) => Ok(()),
+        command => require(image, command.version()),
+    }
+}
+
+/// Checks that the version of `image` is at least `needed`.
+///
+/// # Errors
+/// Names the required version and how to raise it.
+pub fn require(image: &MetadataImage, needed: u32) -> Result<(), String> {
+    let present = image.metadata_version();
+    if needed <= present {
         return Ok(());
     }
     Err(format!(

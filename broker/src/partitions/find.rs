@@ -53,9 +53,14 @@ pub fn find_replica(
         .ok()
         .and_then(|i| topic.partitions.get(i))
         .ok_or(PartitionError::Unknown)?;
+    // A recovered partition must not be read or written before it knows its offsets.
+    let has_offsets = |replica: &Arc<Partition>| {
+        !topic.is_recovered(index) || replica.log().remote_summary().is_adopted
+    };
     cluster
         .node
         .partition(partition.group)
+        .filter(has_offsets)
         .ok_or(PartitionError::NotLeaderOrFollower)
 }
 

@@ -4,22 +4,26 @@
 //! has to be clamped to a high watermark. However, an empty response tells the consumer that it has
 //! reached the end. A leader gives that response only while it holds a lease, and a follower only
 //! when it has caught up with its leader.
+//!
+//! A fetch waits for remote records as it waits for new ones, so it blocks no worker and delays no
+//! other partition.
 
 use super::find::{LocalReplica, PartitionError, find_partition, find_topic};
-use crate::blocking::blocking;
+use super::reader::{LogReader, ReadFailure, ReadRange};
 use crate::cluster::Cluster;
 use crate::metadata::{MetadataImage, Topic};
+use crate::remote::{Activity, Miss, ReaderKind, RemoteError};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_replication::{BrokerId, Partition};
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{INDEX_STEP_MAX, LogRead, PartitionLog, Slice};
+use tidelog_storage::log::{PartitionLog, Slice};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// A consumer further behind than this reads pages that may not be in the page cache.
-const COLD_BYTES: u64 = 64 * 1024 * 1024;
+/// The most partitions of one fetch that wait for a download at a time.
+const DOWNLOADS_MAX: usize = 8;
 
 /// A fetch with at least this minimum size is not read again until enough data may be available.
 /// Otherwise every new batch would cause all earlier ones to be read again.
@@ -43,6 +47,8 @@ pub struct FetchParams<'a> {
     pub rack: &'a str,
     /// The consumer's listener. It cannot reach brokers without a listener of that name.
     pub listener: &'a str,
+    /// Decides where downloaded records are cached.
+    pub reader: ReaderKind,
 }
 
 /// The part of a fetch for one partition.
@@ -108,7 +114,8 @@ pub async fn read(
     requested: &[PartitionRequest<'_>],
     params: FetchParams<'_>,
 ) -> (Vec<PartitionRead>, Duration) {
-    let deadline = Instant::now() + params.wait;
+    let started = Instant::now();
+    let mut deadline = started + params.wait;
     let mut waited = Duration::ZERO;
     let mut waiter = Arc::new(Notify::new());
     let mut is_first = true;
@@ -122,14 +129,20 @@ pub async fn read(
             available: 0,
             cold_read_time: Duration::ZERO,
             respond_now: false,
+            downloads: 0,
             unconfirmed: Vec::new(),
         };
-        let is_late = || Instant::now() >= deadline;
-        if is_first || is_late() || pass.may_complete(requested, &waiter) {
+        if is_first || Instant::now() >= deadline || pass.may_complete(requested, &waiter) {
             is_first = false;
             let mut read = pass.read_all(requested, &waiter);
             let enough = pass.available >= pass.bytes_min(requested) || requested.is_empty();
-            if enough || pass.respond_now || is_late() {
+            if pass.downloads > 0 && pass.bytes == 0 {
+                // Some clients would take an empty response for the end of the log.
+                let wait_ms = cluster.settings().broker.remote_fetch_max_wait_ms;
+                deadline = deadline.max(started + Duration::from_millis(wait_ms.unsigned_abs()));
+            }
+            let enough = enough && (pass.bytes > 0 || pass.downloads == 0);
+            if enough || pass.respond_now || Instant::now() >= deadline {
                 pass.confirm_ends(requested, &mut read).await;
                 sleep_unless_negligible(cold_fetch_delay(
                     pass.cold_read_time,
@@ -161,6 +174,8 @@ struct Pass<'a> {
     /// Respond without waiting: there is an error, a preferred replica, or a consumer that is
     /// behind the active segment.
     respond_now: bool,
+    /// The number of partitions whose records are not in the cache of remote storage.
+    downloads: usize,
     /// Partitions that this broker leads and that have no records for the consumer.
     unconfirmed: Vec<UnconfirmedEnd>,
 }
@@ -270,8 +285,10 @@ impl Pass<'_> {
         }
         // Also checked before reading, so that it holds for the data that is read.
         let knows_end = found.is_leader || found.partition.is_caught_up_follower();
-        let read = self.read_log(requested, &found);
-        if !knows_end && read.error.is_none() && read.records.is_empty() {
+        let read = self.read_log(requested, &found, waiter);
+        let is_empty = read.records.is_empty();
+        let is_unreadable = is_empty && found.partition.log().is_remote(requested.offset);
+        if !knows_end && (read.error.is_none() && is_empty || is_unreadable) {
             return self.redirect(
                 topic,
                 requested.partition,
@@ -340,6 +357,7 @@ impl Pass<'_> {
         &mut self,
         requested: &PartitionRequest<'_>,
         found: &LocalReplica,
+        waiter: &Arc<Notify>,
     ) -> PartitionRead {
         let log = found.partition.log();
         let ends = ends(log);
@@ -371,18 +389,28 @@ impl Pass<'_> {
             // A consumer reads from this follower and will read new records soon.
             log.record_follower_fetch();
         }
-        let (batches, elapsed) = read_batches(log, requested.offset, upper, bytes_max, first);
-        self.cold_read_time += elapsed;
-        let batches = batches.and_then(|batches| {
-            if self.params.committed {
-                let aborted = log.aborted_transactions(requested.offset, batches.next_offset)?;
-                let listed = aborted.iter().map(|a| (a.producer_id, a.first_offset));
-                read.aborted = Some(listed.collect());
-            }
-            Ok(batches)
+        // Register before reading, so that the end of a download is not missed.
+        if let Some(remote) = &self.cluster.remote
+            && log.is_behind(requested.offset)
+        {
+            remote.cache.notify_on_change(waiter);
+        }
+        let may_download = self.downloads < DOWNLOADS_MAX && (first || bytes_max > 0);
+        let kind = may_download.then_some(self.params.reader);
+        let records = LogReader::new(self.cluster, &found.partition, kind).read(ReadRange {
+            from: requested.offset,
+            upper,
+            bytes_max,
+            at_least_one: first,
+            committed: self.params.committed,
         });
-        match batches {
-            Ok(batches) => {
+        match records {
+            Ok(records) => {
+                let aborted = records.aborted.iter();
+                let aborted = aborted.map(|a| (a.producer_id, a.first_offset));
+                read.aborted = self.params.committed.then(|| aborted.collect());
+                self.cold_read_time += records.cold_time;
+                let batches = records.batches;
                 self.bytes += batches.bytes;
                 // The read may be empty, because compaction leaves gaps.
                 if self.bytes > 0 {
@@ -395,7 +423,16 @@ impl Pass<'_> {
                     .unsigned_abs();
                 read.records = batches.slices;
             }
-            Err(error) => {
+            // The error waits with the fetch, because clients repeat it without a pause.
+            Err(ReadFailure::Remote { miss, .. }) => {
+                self.downloads += usize::from(miss == Miss::Pending);
+                read.aborted = self.params.committed.then(Vec::new);
+                if let Miss::Failed { error, .. } = miss {
+                    read.error = Some(ReadError::Storage);
+                    self.report_gap(found, &error);
+                }
+            }
+            Err(ReadFailure::Storage(error)) => {
                 self.respond_now = true;
                 read.error = Some(match error {
                     StorageError::OffsetOutOfRange { .. }
@@ -415,6 +452,16 @@ impl Pass<'_> {
             }
         }
         read
+    }
+
+    /// Reports offsets that no object holds. The cache reports failed downloads itself, and a
+    /// follower may only be behind.
+    fn report_gap(&self, found: &LocalReplica, error: &RemoteError) {
+        if let (Some(remote), RemoteError::Unlisted { .. }) = (&self.cluster.remote, error)
+            && found.is_leader
+        {
+            remote.status().record_failure(Activity::Read, error);
+        }
     }
 
     /// Returns a replica in the consumer's rack, if this broker is the leader and is in another
@@ -464,42 +511,6 @@ async fn sleep_unless_negligible(delay: Duration) {
     if delay >= Duration::from_millis(1) {
         tokio::time::sleep(delay).await;
     }
-}
-
-/// As [`PartitionLog::read`]. Also returns the read time if the consumer is far behind.
-///
-/// The checksum touches every byte, and pages that come from the disk must not block an async
-/// worker.
-pub fn read_batches(
-    log: &PartitionLog,
-    from: i64,
-    upper: i64,
-    bytes_max: usize,
-    at_least_one: bool,
-) -> (Result<LogRead, StorageError>, Duration) {
-    let batches = || log.read(from, upper, bytes_max, at_least_one);
-    if !is_far_behind(log, from, upper) {
-        return (batches(), Duration::ZERO);
-    }
-    let began = Instant::now();
-    let range_bytes = log
-        .bytes_behind(from)
-        .saturating_sub(log.bytes_behind(upper));
-    let bytes = bytes_max.min((range_bytes + INDEX_STEP_MAX) as usize);
-    let batches = if log.is_in_page_cache(from, bytes as u64) {
-        batches()
-    } else {
-        blocking(|| {
-            log.prefetch(from, bytes);
-            batches()
-        })
-    };
-    (batches, began.elapsed())
-}
-
-/// Whether the range may have left the page cache.
-fn is_far_behind(log: &PartitionLog, from: i64, upper: i64) -> bool {
-    from < upper && (log.bytes_behind(from) > COLD_BYTES || log.may_have_left_cache(from))
 }
 
 #[cfg(test)]

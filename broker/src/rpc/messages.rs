@@ -8,7 +8,10 @@ use bytes::Bytes;
 /// A request to another broker.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PeerRequest {
-    #[prost(oneof = "PeerCall", tags = "1, 2, 3, 16, 17, 18, 19, 20, 21, 30, 31")]
+    #[prost(
+        oneof = "PeerCall",
+        tags = "1, 2, 3, 16, 17, 18, 19, 20, 21, 30, 31, 32"
+    )]
     pub call: Option<PeerCall>,
 }
 
@@ -36,6 +39,16 @@ pub enum PeerCall {
     AppendDeadLetters(AppendDeadLetters),
     #[prost(message, tag = "31")]
     Stats(StatsRequest),
+    #[prost(message, tag = "32")]
+    FinalLocalStart(FinalLocalStart),
+}
+
+/// To a replica of a partition whose tiering is being turned off: requests its local start offset.
+/// The reply has none until that offset can no longer advance.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct FinalLocalStart {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
 }
 
 /// To the transaction coordinator: adds partitions to a transaction, or verifies that they are part
@@ -185,6 +198,8 @@ pub struct PeerReply {
     /// For [`AskFigures`].
     #[prost(message, optional, tag = "31")]
     pub stats: Option<StatsResponse>,
+    #[prost(int64, optional, tag = "32")]
+    pub local_start: Option<i64>,
 }
 
 /// The wire form of [`Quorum`].

@@ -12,9 +12,9 @@ mod queues;
 mod stats;
 
 pub use messages::{
-    AddPartitions, AppendDeadLetters, DescribeQuorum, ElectPreferred, ForwardRequest,
-    ForwardResponse, GroupSize, NextPartRequest, PeerCall, PeerReply, PeerRequest, QuorumRecord,
-    ReplicaRecord, ReplicaSizes, TopicIndex, WriteMarkers,
+    AddPartitions, AppendDeadLetters, DescribeQuorum, ElectPreferred, FinalLocalStart,
+    ForwardRequest, ForwardResponse, GroupSize, NextPartRequest, PeerCall, PeerReply, PeerRequest,
+    QuorumRecord, ReplicaRecord, ReplicaSizes, TopicIndex, WriteMarkers,
 };
 pub use queues::{
     Offsets, QueueOperation, SharePartitionRequest, SharePartitionResponse, SharePartitionsRequest,

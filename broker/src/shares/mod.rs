@@ -46,6 +46,8 @@ use crate::metadata::Topic;
 use crate::metadata::features::SHARE_VERSION;
 use crate::metadata::version::FIRST_WITH_SHARES;
 use crate::partitions::find::{LocalReplica, PartitionError, find_leader};
+use crate::remote::RemoteError;
+use crate::remote::lookup::{self, Target};
 use crate::topic_name::CONSUMER_OFFSETS;
 use cache::Slot;
 use dead_letters::{DeadLetters, Source};
@@ -56,6 +58,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tidelog_replication::{GroupId, Partition, ProposeError};
 use tidelog_storage::log::{ShareChange, ShareProgress, ShareVersion};
+use tidelog_values::clock::now_ms;
 
 /// Why a share partition operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -303,10 +306,29 @@ impl Shares {
             }
             Err(_) => return Err(ShareError::Lost),
         };
-        blocking(|| reset.resolve(partition.log())).map_err(|error| {
+        self.resolve(reset, partition).await.map_err(|error| {
             tracing::error!("share group {group}: {error}");
             ShareError::Storage
         })
+    }
+
+    /// The offset that `reset` selects. May read from disk or from remote storage.
+    async fn resolve(&self, reset: OffsetReset, partition: &Partition) -> Result<i64, RemoteError> {
+        let log = partition.log();
+        // Read the end offset first, so that records appended during the lookup are delivered.
+        let end = log.log_end_offset();
+        let target = match reset {
+            OffsetReset::Earliest => return Ok(log.log_start_offset()),
+            OffsetReset::Latest => return Ok(end),
+            OffsetReset::ByDuration(age_ms) => Target::AtOrAfter(now_ms().saturating_sub(age_ms)),
+        };
+        let find_local = || {
+            let found = blocking(|| target.find_local(log));
+            std::future::ready(found.map_err(RemoteError::local))
+        };
+        let storage = (self.cluster.remote.as_ref(), self.cluster.node.host());
+        let found = lookup::find(storage, partition, target, find_local).await?;
+        Ok(found.map_or(end, |(_, offset, _)| offset))
     }
 }
 

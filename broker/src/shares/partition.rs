@@ -3,7 +3,8 @@
 //! `state` is the state machine, parameterized by `config`. `batches` reads records from the log,
 //! `committed` waits for replication, `deferred_acks` buffers acknowledgements for the next change,
 //! `waiters` queues waiting members, `early_acquire` serves them batches that are still being
-//! replicated, and `timers` expires locks and backoffs.
+//! replicated, `remote` waits for records in remote storage, and `timers` expires locks and
+//! backoffs.
 //!
 //! This module ties them together. Each change is applied and proposed under the state lock, so
 //! changes reach the log in the order in which they were made. A change does not wait for the
@@ -15,6 +16,7 @@ mod committed;
 mod config;
 mod deferred_acks;
 mod early_acquire;
+mod remote;
 mod state;
 mod status;
 mod timers;
@@ -36,6 +38,8 @@ use super::{ShareError, Shares};
 use crate::cluster::Cluster;
 use crate::metadata::features::SHARE_VERSION;
 use crate::partitions::find::LocalReplica;
+use crate::partitions::reader::ReadFailure;
+use crate::remote::ReaderKind;
 use batches::{Batches, ReadOptions};
 use config::SharePartitionConfig;
 use deferred_acks::DeferredAcks;
@@ -75,6 +79,8 @@ pub struct SharePartition {
     read_lock: tokio::sync::Mutex<()>,
     /// Whether this instance has been discarded.
     is_discarded: AtomicBool,
+    /// Whether a task waits for a download from remote storage.
+    is_downloading: AtomicBool,
     /// Members that wait for records. `waiters` holds those that are notified of every change.
     wait_queue: WaitQueue,
     waiters: Waiters,
@@ -121,6 +127,7 @@ impl SharePartition {
             deferred_acks: DeferredAcks::default(),
             read_lock: tokio::sync::Mutex::default(),
             is_discarded: AtomicBool::new(is_discarded),
+            is_downloading: AtomicBool::new(false),
             wait_queue: WaitQueue::default(),
             waiters: Waiters::default(),
             timer_wakeup: Arc::default(),
@@ -168,6 +175,7 @@ impl SharePartition {
     ) -> Result<Option<(Acquired, Committed)>, ShareError> {
         let config = self.begin_use()?;
         let log = self.context.partition.log();
+        let reader = self.reader(Some(ReaderKind::Consumer));
         let delay_ms = self.delay_ms();
         let mut read_ahead = 0;
         loop {
@@ -187,11 +195,16 @@ impl SharePartition {
                 max_bytes: limits.bytes,
                 at_least_one: limits.at_least_one,
             };
-            let batches = match Batches::read(log, &offset_ranges, options) {
+            let batches = match Batches::read(reader, &offset_ranges, options) {
                 Ok(batches) => batches,
                 // The records were deleted from the log a moment ago.
-                Err(StorageError::OffsetOutOfRange { offset, start, .. }) if offset < start => {
+                Err(ReadFailure::Storage(StorageError::OffsetOutOfRange {
+                    offset, start, ..
+                })) if offset < start => {
                     continue;
+                }
+                Err(ReadFailure::Remote { offset, miss }) => {
+                    return self.await_download(offset, &miss).map(|()| None);
                 }
                 Err(error) => return Err(self.read_error(&error, &offset_ranges)),
             };
@@ -257,9 +270,7 @@ impl SharePartition {
         let mut offsets = offsets.to_vec();
         offsets.sort_unstable();
         offsets.dedup();
-        let log = queue.context.partition.log();
-        let present = crate::blocking::blocking(|| batches::existing_offsets(log, &offsets));
-        let present = present.map_err(|error| queue.read_error(&error, &[]))?;
+        let present = queue.find_existing(&offsets).await?;
         let redelivered = queue.change(|state, _, _| Ok(state.redeliver(&present)));
         redelivered.await?;
         offsets.retain(|offset| present.binary_search(offset).is_err());
@@ -495,9 +506,11 @@ impl SharePartition {
         }
     }
 
-    fn read_error(&self, error: &StorageError, offset_ranges: &[(i64, i64)]) -> ShareError {
+    fn read_error(&self, error: &ReadFailure, offset_ranges: &[(i64, i64)]) -> ShareError {
         tracing::error!("cannot read records for a share group: {error}");
-        if let (StorageError::Corrupt { .. }, Some((first, _))) = (error, offset_ranges.first()) {
+        if let (ReadFailure::Storage(StorageError::Corrupt { .. }), Some((first, _))) =
+            (error, offset_ranges.first())
+        {
             self.context.partition.repair(*first);
         }
         ShareError::Storage

@@ -40,6 +40,7 @@ fn topic() -> Topic {
         partitions: Vec::new(),
         configs: BTreeMap::new(),
         first_sequences: true,
+        remote: None,
     }
 }
 

@@ -1,5 +1,5 @@
 //! DescribeLogDirs: version 5 reports whether a log directory is cordoned, and so accepts no new
-//! partitions.
+//! partitions. Tidelog adds tagged fields for the partitions of tiered topics.
 
 use kafka_protocol::protocol::StrBytes;
 
@@ -41,5 +41,13 @@ tables! {
         partition_size: i64, 0+;
         offset_lag: i64, 0+;
         is_future_key: bool, 0+;
+        /// The size in remote storage, or −1 if the topic is not tiered.
+        remote_bytes: i64 = -1, 2+, tag 10000;
+        /// The size of the closed segments that have yet to be uploaded.
+        upload_lag_bytes: i64, 2+, tag 10001;
+        /// The first offset on this broker's disk.
+        local_start_offset: i64, 2+, tag 10002;
+        /// The first offset that has yet to be uploaded.
+        pending_upload_offset: i64, 2+, tag 10003;
     }
 }

@@ -31,6 +31,7 @@ pub mod share_acknowledge;
 pub mod share_fetch;
 pub mod streams_group_describe;
 pub mod streams_group_heartbeat;
+pub mod topic_recovery;
 pub mod txn_offset_commit;
 pub mod write_txn_markers;
 

@@ -92,12 +92,12 @@ const NAMES: &[(&str, Counterpart)] = &[
         Unsupported(&["", UNLIMITED], NO_QUOTA),
     ),
     (
-        "remote.log.storage.system.enable",
-        Unsupported(
-            &["", "false"],
-            "tiered storage is not supported: records stay on the brokers' disks, so make sure \
-             that these are large enough, and remove this setting",
-        ),
+        "remote.log.metadata.manager.class.name",
+        Always("each partition's Raft group lists its remote objects"),
+    ),
+    (
+        "remote.log.storage.manager.class.name",
+        Always("the store needs no plug-in; remote.storage.url names it"),
     ),
     ("sasl.mechanism.controller.protocol", Always(NO_PEER_SASL)),
     ("sasl.mechanism.inter.broker.protocol", Always(NO_PEER_SASL)),

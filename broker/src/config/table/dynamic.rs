@@ -2,8 +2,8 @@
 
 use super::entries::{dynamic, settings};
 use super::{
-    ALL_LOCAL, BUFFER_BYTES, CLEANUP, CODECS, COUNT, GZIP_LEVEL, I32, Kind, LZ4_LEVEL,
-    NEVER_UNCLEAN, NOT_NEGATIVE, NOT_REMOTE, OR_NONE, POSITIVE, Setting, TIMESTAMPS, ZSTD_LEVEL,
+    BUFFER_BYTES, CLEANUP, CODECS, COUNT, GZIP_LEVEL, I32, Kind, LOCAL_RETENTION, LZ4_LEVEL,
+    NEVER_UNCLEAN, NOT_NEGATIVE, OR_NONE, POSITIVE, Setting, TIMESTAMPS, ZSTD_LEVEL,
 };
 use crate::config::value::{Cleanup, Counts, TimestampType};
 use tidelog_storage::compression::Compression;
@@ -52,8 +52,9 @@ settings! {
     errors_deadletterqueue_topic_name_prefix: String = "dlq.", Kind::Text,
         "errors.deadletterqueue.topic.name.prefix";
 
-    /// only the default is accepted: there is no remote storage
-    follower_fetch_last_tiered_offset_enable: bool = false, NOT_REMOTE,
+    /// a new replica of a tiered partition copies only the records that are not uploaded, instead
+    /// of all local ones
+    follower_fetch_last_tiered_offset_enable: bool = false, Kind::Bool,
         "follower.fetch.last.tiered.offset.enable";
 
     /// Kafka's name for replication.throttled.rate, set by kafka-reassign-partitions; the lowest of
@@ -148,11 +149,11 @@ settings! {
     /// default for the topic setting segment.index.bytes
     log_index_size_max_bytes: i64 = 10485760, I32, "log.index.size.max.bytes";
 
-    /// only the default is accepted: there is no remote storage
-    log_local_retention_bytes: i64 = -2, ALL_LOCAL, "log.local.retention.bytes";
+    /// default for the topic setting local.retention.bytes
+    log_local_retention_bytes: i64 = -2, LOCAL_RETENTION, "log.local.retention.bytes";
 
-    /// only the default is accepted: there is no remote storage
-    log_local_retention_ms: i64 = -2, ALL_LOCAL, "log.local.retention.ms";
+    /// default for the topic setting local.retention.ms
+    log_local_retention_ms: i64 = -2, LOCAL_RETENTION, "log.local.retention.ms";
 
     /// default for the topic setting message.timestamp.after.max.ms
     log_message_timestamp_after_max_ms: i64 = 3600000, NOT_NEGATIVE,
@@ -169,10 +170,10 @@ settings! {
     /// accepted for compatibility
     log_preallocate: bool = false, Kind::Bool, "log.preallocate";
 
-    /// accepted for compatibility: there is no remote storage
+    /// default for the topic setting remote.copy.lag.bytes
     log_remote_copy_lag_bytes: i64 = -1, OR_NONE, "log.remote.copy.lag.bytes";
 
-    /// accepted for compatibility: there is no remote storage
+    /// default for the topic setting remote.copy.lag.ms
     log_remote_copy_lag_ms: i64 = 0, OR_NONE, "log.remote.copy.lag.ms";
 
     /// default for the topic setting retention.bytes
@@ -190,7 +191,8 @@ settings! {
     /// default for the topic setting segment.bytes
     log_segment_bytes: u64 = 1073741824, Kind::Int(1048576, i32::MAX as i64), "log.segment.bytes";
 
-    /// accepted for compatibility: files are deleted immediately
+    /// default for the topic setting file.delete.delay.ms; also the delay before a deleted topic is
+    /// removed from remote storage
     log_segment_delete_delay_ms: i64 = 60000, NOT_NEGATIVE, "log.segment.delete.delay.ms";
 
     /// maximum number of new client connections per second; further connections wait to be accepted
@@ -239,38 +241,39 @@ settings! {
     /// the state of an idempotent producer may expire after it has been inactive for this long
     producer_id_expiration_ms: i64 = 86400000, POSITIVE, "producer.id.expiration.ms";
 
-    /// accepted for compatibility: there is no remote storage
+    /// how long a fetch with nothing else to return waits for a download, if that is longer than
+    /// the wait that it requests
     remote_fetch_max_wait_ms: i64 = 500, COUNT, "remote.fetch.max.wait.ms";
 
-    /// accepted for compatibility: there is no remote storage
+    /// how long a look-up by timestamp may take in remote storage, unless the request has a timeout
     remote_list_offsets_request_timeout_ms: i64 = 30000, POSITIVE,
         "remote.list.offsets.request.timeout.ms";
 
-    /// accepted for compatibility: there is no remote storage
+    /// accepted for compatibility: the indexes of remote objects take up to 32 MiB of memory
     remote_log_index_file_cache_total_size_bytes: i64 = 1073741824, POSITIVE,
         "remote.log.index.file.cache.total.size.bytes";
 
-    /// accepted for compatibility: there is no remote storage
+    /// maximum concurrent uploads; each maps 32 MiB
     remote_log_manager_copier_thread_pool_size: i64 = 10, COUNT,
         "remote.log.manager.copier.thread.pool.size";
 
-    /// accepted for compatibility: there is no remote storage
+    /// limit on this broker's uploads to remote storage
     remote_log_manager_copy_max_bytes_per_second: i64 = 9223372036854775807, POSITIVE,
         "remote.log.manager.copy.max.bytes.per.second";
 
-    /// accepted for compatibility: there is no remote storage
+    /// maximum number of partitions whose objects or local segments are deleted at a time
     remote_log_manager_expiration_thread_pool_size: i64 = 10, COUNT,
         "remote.log.manager.expiration.thread.pool.size";
 
-    /// accepted for compatibility: there is no remote storage
+    /// limit on this broker's downloads from remote storage
     remote_log_manager_fetch_max_bytes_per_second: i64 = 9223372036854775807, POSITIVE,
         "remote.log.manager.fetch.max.bytes.per.second";
 
-    /// accepted for compatibility: there is no remote storage
+    /// accepted for compatibility: followers learn of uploads through Raft
     remote_log_manager_follower_thread_pool_size: i64 = 2, COUNT,
         "remote.log.manager.follower.thread.pool.size";
 
-    /// accepted for compatibility: there is no remote storage
+    /// accepted for compatibility: up to 16 downloads run at a time
     remote_log_reader_threads: i64 = 10, COUNT, "remote.log.reader.threads";
 
     /// accepted for compatibility: a broker has one data directory

@@ -440,6 +440,56 @@ settings! {
     /// duration of each quota sample
     quota_window_size_seconds: u64 = 1, COUNT, "quota.window.size.seconds";
 
+    /// disk space for chunks that were downloaded from remote storage; allow 40 MiB for each
+    /// partition that is read from there at a time
+    remote_cache_bytes: u64 = 2147483648, Kind::Int(16 << 20, 1 << 40), "remote.cache.bytes";
+
+    /// how long less than 16 MiB of closed segments wait for more before they are uploaded; also
+    /// the interval between checks that the store is available
+    remote_log_manager_task_interval_ms: i64 = 30000, Kind::Int(10, 86_400_000),
+        "remote.log.manager.task.interval.ms";
+
+    /// enables [tiered storage](../guides/tiered-storage.md); set it on all brokers, with
+    /// remote.storage.url
+    remote_log_storage_system_enable: bool = false, Kind::Bool, "remote.log.storage.system.enable";
+
+    /// the access key for remote.storage.credentials=static
+    remote_storage_access_key_id: Secret = "", Kind::Secret, "remote.storage.access.key.id";
+
+    /// the source of S3 credentials, required for S3: static, web-identity, or instance (the
+    /// metadata service of EC2)
+    remote_storage_credentials: String = "", Kind::Text, "remote.storage.credentials";
+
+    /// URL of an S3 server other than Amazon's
+    remote_storage_endpoint: String = "", Kind::Text, "remote.storage.endpoint";
+
+    /// the region of the S3 bucket
+    remote_storage_region: String = "us-east-1", Kind::Text, "remote.storage.region";
+
+    /// deadline of a request to remote storage, per 8 MiB
+    remote_storage_request_timeout_ms: u64 = 30000, Kind::Int(100, 3_600_000),
+        "remote.storage.request.timeout.ms";
+
+    /// the role for remote.storage.credentials=web-identity
+    remote_storage_role_arn: String = "", Kind::Text, "remote.storage.role.arn";
+
+    /// the secret key for remote.storage.credentials=static
+    remote_storage_secret_access_key: Secret = "", Kind::Secret,
+        "remote.storage.secret.access.key";
+
+    /// how often a leader compares its objects with the store, and the age at which it deletes
+    /// those of interrupted uploads; keep it well above the duration of an upload
+    remote_storage_sweep_interval_ms: u64 = 86400000, Kind::Int(1000, 31_536_000_000),
+        "remote.storage.sweep.interval.ms";
+
+    /// the store of tiered storage, the same on all brokers: s3://BUCKET/PREFIX, or file:///PATH of
+    /// a directory that they share
+    remote_storage_url: String = "", Kind::Text, "remote.storage.url";
+
+    /// file with the token for remote.storage.credentials=web-identity
+    remote_storage_web_identity_token_file: String = "", Kind::Text,
+        "remote.storage.web.identity.token.file";
+
     /// a replica that has been idle for this long releases its buffers and closes its files; -1:
     /// only when file descriptors are scarce
     replica_idle_after_ms: Option<u64> = 10000, OR_NONE, "replica.idle.after.ms";

@@ -2,9 +2,8 @@
 
 use super::entries::{settings, topic};
 use super::{
-    ALL_LOCAL, CLEANUP, CODECS, COUNT, GZIP_LEVEL, I32, Kind, LZ4_LEVEL, NEVER_UNCLEAN,
-    NO_RECORD_LIMIT, NOT_NEGATIVE, NOT_REMOTE, OR_NONE, POSITIVE, TIMESTAMPS, TopicSetting,
-    ZSTD_LEVEL,
+    CLEANUP, CODECS, COUNT, GZIP_LEVEL, I32, Kind, LOCAL_RETENTION, LZ4_LEVEL, NEVER_UNCLEAN,
+    NO_RECORD_LIMIT, NOT_NEGATIVE, OR_NONE, POSITIVE, TIMESTAMPS, TopicSetting, ZSTD_LEVEL,
 };
 use crate::config::value::{Cleanup, TimestampType};
 use tidelog_storage::compression::Compression;
@@ -38,7 +37,8 @@ settings! {
     errors_deadletterqueue_group_enable: bool = false, Kind::Bool,
         "errors.deadletterqueue.group.enable";
 
-    /// accepted for compatibility: files are deleted immediately
+    /// delay before an expired object is deleted from remote storage; local files are deleted
+    /// immediately
     file_delete_delay_ms: i64 = 60000, NOT_NEGATIVE,
         "file.delete.delay.ms", "log.segment.delete.delay.ms";
 
@@ -63,12 +63,13 @@ settings! {
     leader_replication_throttled_replicas: String = "", Kind::Replicas,
         "leader.replication.throttled.replicas";
 
-    /// only -2 (same as retention.bytes) is accepted: there is no remote storage
-    local_retention_bytes: i64 = -2, ALL_LOCAL,
+    /// size of a tiered replica above which its oldest uploaded segments are dropped; -2: the same as
+    /// retention.bytes; -1: no limit
+    local_retention_bytes: i64 = -2, LOCAL_RETENTION,
         "local.retention.bytes", "log.local.retention.bytes";
 
-    /// only -2 (same as retention.ms) is accepted: there is no remote storage
-    local_retention_ms: i64 = -2, ALL_LOCAL, "local.retention.ms", "log.local.retention.ms";
+    /// age at which an uploaded segment is dropped; -2: the same as retention.ms; -1: no limit
+    local_retention_ms: i64 = -2, LOCAL_RETENTION, "local.retention.ms", "log.local.retention.ms";
 
     /// maximum time that a record stays uncompacted
     max_compaction_lag_ms: i64 = 9223372036854775807, POSITIVE,
@@ -113,20 +114,22 @@ settings! {
     /// accepted for compatibility
     preallocate: bool = false, Kind::Bool, "preallocate", "log.preallocate";
 
-    /// accepted for compatibility: there is no remote storage
+    /// a closed segment is uploaded once this many bytes follow it, or after remote.copy.lag.ms; -1:
+    /// the local retention
     remote_copy_lag_bytes: i64 = -1, OR_NONE, "remote.copy.lag.bytes", "log.remote.copy.lag.bytes";
 
-    /// accepted for compatibility: there is no remote storage
+    /// a closed segment is uploaded at this age, or after remote.copy.lag.bytes; -1: the local
+    /// retention
     remote_copy_lag_ms: i64 = 0, OR_NONE, "remote.copy.lag.ms", "log.remote.copy.lag.ms";
 
-    /// only false is accepted: there is no remote storage
-    remote_log_copy_disable: bool = false, NOT_REMOTE, "remote.log.copy.disable";
+    /// stops uploading and dropping segments; the remote records stay readable
+    remote_log_copy_disable: bool = false, Kind::Bool, "remote.log.copy.disable";
 
-    /// only false is accepted: there is no remote storage
-    remote_log_delete_on_disable: bool = false, NOT_REMOTE, "remote.log.delete.on.disable";
+    /// must be true to turn remote.storage.enable off, which deletes the remote records
+    remote_log_delete_on_disable: bool = false, Kind::Bool, "remote.log.delete.on.disable";
 
-    /// only false is accepted: there is no remote storage
-    remote_storage_enable: bool = false, NOT_REMOTE, "remote.storage.enable";
+    /// uploads closed segments to [remote storage](../guides/tiered-storage.md)
+    remote_storage_enable: bool = false, Kind::Bool, "remote.storage.enable";
 
     /// partition size above which the oldest segments are deleted; -1: no limit
     retention_bytes: i64 = -1, OR_NONE, "retention.bytes", "log.retention.bytes";

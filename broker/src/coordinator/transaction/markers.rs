@@ -11,6 +11,7 @@ use crate::cluster::Cluster;
 use crate::coordinator::Coordinator;
 use crate::coordinator::group::GroupShard;
 use crate::coordinator::{Marker, group};
+use crate::partitions::find::{PartitionError, find_replica};
 use crate::rpc::{self, Outcome, PeerCall, TopicIndex, WriteMarkers};
 use crate::topic_name::CONSUMER_OFFSETS;
 use futures_util::future::join_all;
@@ -249,15 +250,10 @@ async fn write_one(
         let topic = image
             .topic(topic)
             .ok_or(ResponseError::UnknownTopicOrPartition)?;
-        let meta = usize::try_from(partition)
-            .ok()
-            .and_then(|i| topic.partitions.get(i))
-            .ok_or(ResponseError::UnknownTopicOrPartition)?;
-        writer
-            .cluster
-            .node
-            .partition(meta.group)
-            .ok_or(ResponseError::NotLeaderOrFollower)?
+        find_replica(&writer.cluster, topic, partition).map_err(|error| match error {
+            PartitionError::Unknown => ResponseError::UnknownTopicOrPartition,
+            _ => ResponseError::NotLeaderOrFollower,
+        })?
     };
     let end = EndTxnMarker {
         commit: marker.commit,

@@ -36,6 +36,7 @@ fn cluster() -> MetadataImage {
         }],
         configs: Default::default(),
         first_sequences: false,
+        remote: None,
     };
     run(&mut image, Command::CreateTopic(record));
     image

@@ -19,6 +19,7 @@ fn topic(name: &str, partitions: usize) -> TopicRecord {
         ],
         configs: Default::default(),
         first_sequences: false,
+        remote: None,
     }
 }
 
@@ -468,4 +469,51 @@ fn replicas_are_spread_when_an_empty_broker_joins_or_on_request() {
     let reply = apply(&mut older, envelope(finish(1)));
     assert_eq!(reply.refusal(), Rejection::UnsupportedVersion);
     assert!(reply.message.contains("feature set metadata.version 2"));
+}
+
+#[test]
+fn a_topic_that_was_ever_tiered_is_marked_until_it_is_purged() {
+    use crate::metadata::remote::RemoteUse;
+    let mut image = MetadataImage::default();
+    apply(&mut image, at(version::NEWEST, Some(registration())));
+    let mut run = |command| {
+        let rejection = apply(&mut image, envelope(command)).refusal();
+        let restored = Snapshot::decode(&Snapshot::of(&image).encode_to_vec()[..]);
+        assert_eq!(restored.expect("own bytes").image(), image);
+        (rejection, image.unpurged.len())
+    };
+    let (plain, tiered) = (topic("plain", 1), topic("tiered", 1));
+    run(Command::CreateTopic(plain.clone()));
+    run(Command::CreateTopic(tiered.clone()));
+    for value in ["true", "false"] {
+        run(Command::AlterConfigs(AlterConfigs {
+            topic: Some(tiered.name.clone()),
+            broker: None,
+            changes: vec![ConfigChange {
+                name: "remote.storage.enable".to_owned(),
+                value: Some(value.to_owned()),
+            }],
+        }));
+    }
+    let recover = Command::CreateTopic(TopicRecord {
+        name: "recovered".to_owned(),
+        remote: Some(RemoteUse {
+            recovered_partitions: 1,
+        }),
+        ..tiered.clone()
+    });
+    let delete = |topic: &TopicRecord| {
+        Command::DeleteTopic(DeleteTopic {
+            id: topic.id.clone(),
+        })
+    };
+    assert_eq!(run(recover.clone()), (Rejection::TopicAlreadyExists, 0));
+    assert_eq!(run(delete(&plain)), (Rejection::None, 0));
+    assert_eq!(run(delete(&tiered)), (Rejection::None, 1));
+    assert_eq!(run(recover), (Rejection::TopicAlreadyExists, 1));
+    let topic_id = tiered.id;
+    assert_eq!(
+        run(Command::FinishPurge(FinishPurge { topic_id })),
+        (Rejection::None, 0)
+    );
 }

@@ -26,7 +26,8 @@ impl SharePartition {
     /// Inspects the offsets from `from` up to `end`. Offsets that cannot be read count as
     /// deliverable: the fetch that reaches them reports the error.
     pub(super) fn backlog(&self, from: i64, end: i64) -> Backlog {
-        let log = self.context.partition.log();
+        // Every metrics scrape comes here, so nothing is downloaded.
+        let reader = self.reader(None);
         let options = ReadOptions {
             group: &self.context.source.group,
             read_committed: self.config().read_committed,
@@ -39,7 +40,7 @@ impl SharePartition {
         };
         for _ in 0..MAX_SCANS {
             let from = backlog.first_offset;
-            let batches = Batches::read(log, &[(from, end - 1)], options).unwrap_or_default();
+            let batches = Batches::read(reader, &[(from, end - 1)], options).unwrap_or_default();
             for part in &batches.found {
                 let offsets = part.last + 1 - part.first.max(from);
                 match part.batch {

@@ -1,11 +1,11 @@
 //! Reads the batches that a share partition can acquire from the log.
 
 use super::state::FoundRange;
-use crate::partitions::read::read_batches;
+use crate::partitions::reader::{LogReader, ReadFailure, ReadRange, Records};
 use crate::shares::dead_letters::is_for_other_group;
 use tidelog_storage::batch::{BatchHeader, for_each_record};
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{AbortedTransaction, LogRead, PartitionLog, Slice};
+use tidelog_storage::log::{AbortedTransaction, LogRead, Slice};
 
 /// The result of a read.
 #[derive(Debug, Default)]
@@ -38,12 +38,12 @@ impl Batches {
     /// # Errors
     /// Fails only if nothing was read before the error.
     pub fn read(
-        log: &PartitionLog,
+        reader: LogReader<'_>,
         selection: &[(i64, i64)],
         options: ReadOptions<'_>,
-    ) -> Result<Batches, StorageError> {
+    ) -> Result<Batches, ReadFailure> {
         let mut batches = Batches::default();
-        let ends = log.watermarks();
+        let ends = reader.log.watermarks();
         let upper = match options.read_committed {
             true => ends.last_stable_offset,
             false => ends.high_watermark,
@@ -53,16 +53,19 @@ impl Batches {
             if from >= until {
                 continue;
             }
-            let left = options.max_bytes.saturating_sub(batches.size);
-            let at_least_one = options.at_least_one && batches.size == 0;
-            let read = match read_batches(log, from, until, left, at_least_one).0 {
-                Ok(read) => read,
+            let range = ReadRange {
+                from,
+                upper: until,
+                bytes_max: options.max_bytes.saturating_sub(batches.size),
+                at_least_one: options.at_least_one && batches.size == 0,
+                committed: options.read_committed,
+            };
+            let (read, aborted) = match reader.read(range) {
+                Ok(Records {
+                    batches, aborted, ..
+                }) => (batches, aborted),
                 Err(_) if batches.size > 0 => break,
                 Err(error) => return Err(error),
-            };
-            let aborted = match options.read_committed {
-                true => log.aborted_transactions(from, read.next_offset.min(upper))?,
-                false => Vec::new(),
             };
             let is_full = read.next_offset < until;
             batches.add(from, read, &aborted, options.group);
@@ -144,13 +147,13 @@ impl Batches {
 ///
 /// # Errors
 /// Fails if the log cannot be read.
-pub fn existing_offsets(log: &PartitionLog, offsets: &[i64]) -> Result<Vec<i64>, StorageError> {
+pub fn existing_offsets(reader: LogReader<'_>, offsets: &[i64]) -> Result<Vec<i64>, ReadFailure> {
     let mut existing = Vec::new();
     let mut left = offsets;
     while let Some(first) = left.first() {
-        let read = match log.read(*first, first.saturating_add(1), 0, true) {
-            Ok(read) => read,
-            Err(StorageError::OffsetOutOfRange { .. }) => {
+        let read = match reader.read(ReadRange::one_batch(*first)) {
+            Ok(records) => records.batches,
+            Err(ReadFailure::Storage(StorageError::OffsetOutOfRange { .. })) => {
                 left = &left[1..];
                 continue;
             }

@@ -123,7 +123,7 @@ impl SharePartition {
             max_bytes: usize::MAX,
             at_least_one: true,
         };
-        let batches = Batches::read(self.context.partition.log(), &offset_ranges, options);
+        let batches = Batches::read(self.reader(None), &offset_ranges, options);
         let batches = batches.map_err(|error| self.read_error(&error, &offset_ranges))?;
         let is_in_log = |range: &(i64, i64)| {
             let mut found = batches.found.iter().filter(|found| found.batch.is_some());

@@ -1,9 +1,9 @@
 //! The status report of a share partition.
 
 use super::{OffsetRun, SharePartition, SharePartitionStatus};
-use crate::partitions::read::read_batches;
+use crate::partitions::reader::{LogReader, ReadRange};
 use tidelog_storage::batch::BatchHeader;
-use tidelog_storage::log::{PartitionLog, ShareState};
+use tidelog_storage::log::ShareState;
 
 /// Maximum number of runs in a status.
 const MAX_RUNS: usize = 100;
@@ -18,10 +18,18 @@ impl SharePartition {
         status.lag = (status.lag - backlog.undeliverable).max(0);
         let oldest = status.start.max(log_start);
         status.oldest_ms = if oldest < status.next.min(log_end) {
-            written_ms(log, oldest)
+            written_ms(self.reader(None), oldest)
         } else {
-            backlog.first_timestamp_ms.filter(|ms| *ms >= 0)
+            backlog.first_timestamp_ms
         };
+        // Of records that are not downloaded, only the beginning of their object is known.
+        let remote = log
+            .remote_range_of(oldest)
+            .filter(|_| log.is_remote(oldest));
+        let oldest_ms = status
+            .oldest_ms
+            .or(remote.map(|range| range.first_timestamp));
+        status.oldest_ms = oldest_ms.filter(|ms| *ms >= 0);
         status
     }
 
@@ -90,8 +98,7 @@ impl SharePartition {
 }
 
 /// The maximum timestamp of the batch that contains `offset`.
-fn written_ms(log: &PartitionLog, offset: i64) -> Option<i64> {
-    let read = read_batches(log, offset, offset + 1, 0, true).0.ok()?;
-    let header = BatchHeader::parse(read.slices.first()?).ok()?;
-    (header.max_timestamp >= 0).then_some(header.max_timestamp)
+fn written_ms(reader: LogReader<'_>, offset: i64) -> Option<i64> {
+    let read = reader.read(ReadRange::one_batch(offset)).ok()?.batches;
+    Some(BatchHeader::parse(read.slices.first()?).ok()?.max_timestamp)
 }

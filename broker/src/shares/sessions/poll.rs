@@ -2,7 +2,7 @@
 
 use super::{ShareSession, TopicIdPartition};
 use crate::partitions::find::{PartitionError, find_leader};
-use crate::partitions::read::read_batches;
+use crate::partitions::reader::{LogReader, ReadRange};
 use crate::quotas::RequestUsage;
 use crate::shares::isolation::blocked_until;
 use crate::shares::{
@@ -208,15 +208,19 @@ impl Shares {
                 continue;
             };
             let (log, (has_released, next)) = (found.partition.log(), queue.fetch_position());
-            if has_released {
+            if has_released || log.is_remote(next) {
                 return true;
             }
             let end = log.log_end_offset();
             if next < end {
                 let left = min_bytes - bytes;
-                let (read, _) = read_batches(log, next, end, left, true);
+                let read = LogReader::new(&self.cluster, &found.partition, None).read(ReadRange {
+                    upper: end,
+                    bytes_max: left,
+                    ..ReadRange::one_batch(next)
+                });
                 // On an error, proceed: the acquisition will report it.
-                bytes += read.map_or(left, |read| read.bytes);
+                bytes += read.map_or(left, |records| records.batches.bytes);
             }
             if bytes >= min_bytes {
                 return true;

@@ -96,6 +96,7 @@ fn only_the_offsets_of_deleted_topics_are_removed() {
                 partitions: Vec::new(),
                 configs: BTreeMap::new(),
                 first_sequences: false,
+                remote: None,
             };
             image.topics.insert((*name).to_owned(), Arc::new(topic));
             image.topic_names.insert(id, (*name).to_owned());

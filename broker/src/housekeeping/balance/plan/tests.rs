@@ -35,6 +35,7 @@ fn image(racks: &[Option<&str>], replicas: &[Vec<BrokerId>]) -> MetadataImage {
         partitions: partitions.collect(),
         configs: BTreeMap::new(),
         first_sequences: false,
+        remote: None,
     };
     image.topic_names.insert(topic.id, topic.name.clone());
     image.topics.insert(topic.name.clone(), Arc::new(topic));

@@ -1,7 +1,7 @@
 use super::*;
 use bytes::Bytes;
 use tidelog_storage::batch::{BatchBuilder, EndTxnMarker, TransactionMark};
-use tidelog_storage::log::{AppendBatch, BatchOrigin, LogConfig};
+use tidelog_storage::log::{AppendBatch, BatchOrigin, LogConfig, PartitionLog};
 
 fn batch(count: usize, producer_id: Option<i64>) -> Bytes {
     let mark = producer_id.map(|producer_id| TransactionMark {
@@ -57,7 +57,7 @@ const OPTIONS: ReadOptions<'_> = ReadOptions {
 };
 
 fn read(log: &PartitionLog, selection: &[(i64, i64)], options: ReadOptions<'_>) -> Batches {
-    Batches::read(log, selection, options).expect("a read")
+    Batches::read(LogReader::local(log), selection, options).expect("a read")
 }
 
 /// The offset ranges that were found, and whether each is deliverable.
@@ -145,6 +145,6 @@ fn deleted_offsets_are_not_reported_as_existing() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let log = log(&dir);
     log.set_log_start_offset(2).expect("moved");
-    let existing = existing_offsets(&log, &[0, 1, 2, 4, 5, 10, 11, 50]);
+    let existing = existing_offsets(LogReader::local(&log), &[0, 1, 2, 4, 5, 10, 11, 50]);
     assert_eq!(existing.expect("a read"), [2, 4, 10]);
 }

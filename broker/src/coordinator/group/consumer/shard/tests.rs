@@ -54,6 +54,7 @@ impl World {
             partitions: vec![meta; 4],
             configs: Default::default(),
             first_sequences: false,
+            remote: None,
         };
         let image = MetadataImage {
             applied_index: 5,

@@ -75,6 +75,7 @@ impl World {
                 partitions: vec![meta; partitions],
                 configs: Default::default(),
                 first_sequences: false,
+                remote: None,
             };
             image.topic_names.insert(id, name.to_owned());
             image.topics.insert(name.to_owned(), Arc::new(topic));

@@ -46,6 +46,7 @@ pub(in crate::coordinator::group) fn with_topic(
             partitions: vec![meta; partitions],
             configs: Default::default(),
             first_sequences: false,
+            remote: None,
         };
         image.topic_names.insert(id, name.to_owned());
         image.topics.insert(name.to_owned(), Arc::new(topic));

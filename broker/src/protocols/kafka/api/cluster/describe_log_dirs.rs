@@ -2,6 +2,7 @@
 //! space.
 
 use crate::acl::Operation;
+use crate::config::remote::Tiering;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
@@ -11,6 +12,7 @@ use tidelog_proto_kafka::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use tidelog_proto_kafka::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use tidelog_replication::Partition;
 
 impl Layout for DescribeLogDirsRequest {
     const LAYOUT: Shape = Self::TABLE.shape;
@@ -42,14 +44,13 @@ pub async fn handle(
         })
     };
     let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    let (image, settings) = (cluster.metadata.load(), cluster.settings());
     for replica in cluster.node.partitions() {
         let spec = replica.spec();
         if is_requested(&spec.topic, spec.partition) {
-            let described = DescribeLogDirsPartition {
-                partition_index: spec.partition,
-                partition_size: replica.log().size_bytes() as i64,
-                ..DescribeLogDirsPartition::default()
-            };
+            let topic = image.topic(&spec.topic).filter(|t| t.remote.is_some());
+            let tiering = topic.map(|topic| settings.topic(topic).tiering);
+            let described = describe(&replica, tiering);
             let topic_partitions = topics.entry(spec.topic.clone()).or_default();
             topic_partitions.push(described);
         }
@@ -68,15 +69,34 @@ pub async fn handle(
         total_bytes: total as i64,
         usable_bytes: usable as i64,
         // A broker that is being decommissioned gets no new partitions.
-        is_cordoned: cluster
-            .metadata
-            .load()
-            .decommissioning()
-            .contains(&cluster.id),
+        is_cordoned: image.decommissioning().contains(&cluster.id),
         ..DescribeLogDirsResult::default()
     };
     DescribeLogDirsResponse {
         results: vec![log_dir],
         ..DescribeLogDirsResponse::default()
+    }
+}
+
+/// `tiering` is `None` for a topic that has never been tiered.
+fn describe(replica: &Partition, tiering: Option<Tiering>) -> DescribeLogDirsPartition {
+    let log = replica.log();
+    let local = DescribeLogDirsPartition {
+        partition_index: replica.spec().partition,
+        partition_size: log.size_bytes() as i64,
+        ..DescribeLogDirsPartition::default()
+    };
+    let Some(tiering) = tiering.filter(|t| t.is_enabled || log.remote_summary().count > 0) else {
+        return local;
+    };
+    DescribeLogDirsPartition {
+        remote_bytes: log.remote_summary().bytes as i64,
+        upload_lag_bytes: match tiering.is_copying {
+            true => log.upload_lag_bytes() as i64,
+            false => 0,
+        },
+        local_start_offset: log.local_start_offset(),
+        pending_upload_offset: log.pending_upload_offset(),
+        ..local
     }
 }

@@ -260,11 +260,15 @@ fn check_topic(context: &RequestContext, name: &str, changes: &Changes) -> Resul
     let set = changes.iter();
     let set = set.filter_map(|(name, value)| Some((name.clone(), value.clone()?)));
     let mut checked = check_topic_settings(&set.collect());
+    let (cluster, own) = (
+        &context.broker.cluster,
+        changed(Some(&topic.configs), changes),
+    );
     if checked.is_ok() && affects_lags(changes) {
-        let own = changed(Some(&topic.configs), changes);
-        checked =
-            check_compaction_lags(&own, &context.broker.cluster.config, &image.broker_configs);
+        checked = check_compaction_lags(&own, &cluster.config, &image.broker_configs);
     }
+    let checked = checked
+        .and_then(|()| controller::tiering::check(cluster, name, &own, Some(&topic.configs)));
     checked.map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))
 }
 

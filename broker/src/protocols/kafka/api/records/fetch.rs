@@ -13,10 +13,12 @@ use crate::protocols::kafka::wire::layout::{
     INT8, INT32, INT32S, INT64, Layout, STRING, Shape, UUID, nested, shape, structs,
 };
 use crate::protocols::kafka::wire::response::{EncodedResponse, Head, ResponseFuture};
+use crate::remote::ReaderKind;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+use tidelog_broker_api::CONSOLE_CLIENT_ID;
 use tidelog_replication::BrokerId;
 
 /// The longest that a fetch waits, regardless of the request.
@@ -96,6 +98,10 @@ async fn serve(
             _ => "",
         },
         listener: &context.session.listener.name,
+        reader: match context.client_id.as_deref() {
+            Some(CONSOLE_CLIENT_ID) => ReaderKind::Scan,
+            _ => ReaderKind::Consumer,
+        },
     };
     let rejected = fetch_authorization::check(&context, head.version, &request, &mut fetch);
     let requested = fetch.requested.clone();

@@ -1,6 +1,7 @@
 //! ListOffsets (versions 1 to 11): offsets by time, and the special timestamps.
 
 use crate::acl::{Operation, ResourceType};
+use crate::cluster::Cluster;
 use crate::partitions::find::{find_leader, find_topic};
 use crate::produce::decompression::Slot;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -9,16 +10,19 @@ use crate::protocols::kafka::api::repeated::take_repeated;
 use crate::protocols::kafka::wire::layout::{
     INT8, INT32, INT64, Layout, STRING, Shape, shape, structs,
 };
+use crate::remote::RemoteError;
+use crate::remote::lookup::{self, Target};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
-use std::sync::Arc;
-use tidelog_replication::host::Host;
-use tidelog_storage::log::PartitionLog;
+use std::time::Duration;
+use tidelog_replication::Partition;
+use tidelog_storage::log::{PartitionLog, TimestampedOffset};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -88,7 +92,23 @@ pub async fn handle(
     }
     // Look up concurrently, because an idle leader must confirm its leadership with its followers,
     // and a partitioned one waits for them.
-    let (isolation, searches) = (request.isolation_level, &Semaphore::new(SEARCHES_MAX));
+    let timeout_ms = match request.timeout_ms {
+        ..=0 => {
+            context
+                .broker
+                .cluster
+                .settings()
+                .broker
+                .remote_list_offsets_request_timeout_ms
+        }
+        timeout_ms => timeout_ms.into(),
+    };
+    let searches = &Searches {
+        slots: Semaphore::new(SEARCHES_MAX),
+        remote_deadline: Instant::now()
+            + Duration::from_millis(timeout_ms.min(i32::MAX.into()).unsigned_abs()),
+    };
+    let isolation = request.isolation_level;
     let look_up = |(position, name, requested): (usize, TopicName, ListOffsetsPartition)| async move {
         let found = find(context, searches, &name, &requested, isolation, version).await;
         let mut response = found.unwrap_or_else(|error| failed(requested.partition_index, error));
@@ -107,6 +127,13 @@ pub async fn handle(
     ListOffsetsResponse::default().with_topics(topics)
 }
 
+/// The limits on the searches by timestamp of one request.
+struct Searches {
+    slots: Semaphore,
+    /// Applies to partitions with records in remote storage.
+    remote_deadline: Instant,
+}
+
 fn failed(index: i32, error: ResponseError) -> ListOffsetsPartitionResponse {
     ListOffsetsPartitionResponse::default()
         .with_partition_index(index)
@@ -118,7 +145,7 @@ fn failed(index: i32, error: ResponseError) -> ListOffsetsPartitionResponse {
 
 async fn find(
     context: &RequestContext,
-    searches: &Semaphore,
+    searches: &Searches,
     name: &str,
     requested: &ListOffsetsPartition,
     isolation_level: i8,
@@ -131,16 +158,10 @@ async fn find(
     if !known {
         return Err(ResponseError::UnsupportedVersion);
     }
-    let found = {
-        let image = context.broker.cluster.metadata.load();
-        let topic = find_topic(&image, name, None)?;
-        find_leader(
-            &context.broker.cluster,
-            &topic,
-            requested.partition_index,
-            requested.current_leader_epoch,
-        )?
-    };
+    let cluster = &context.broker.cluster;
+    let topic = find_topic(&cluster.metadata.load(), name, None)?;
+    let (index, epoch) = (requested.partition_index, requested.current_leader_epoch);
+    let found = find_leader(cluster, &topic, index, epoch)?;
     // Another broker may have become the leader and acknowledged records that this one lacks.
     let needs_end =
         requested.timestamp >= 0 || [LATEST, MAX_TIMESTAMP].contains(&requested.timestamp);
@@ -148,23 +169,27 @@ async fn find(
         return Err(ResponseError::NotLeaderOrFollower);
     }
     let log = found.partition.log().clone();
-    let epoch_of = |log: &PartitionLog, offset| log.epoch_at(offset).unwrap_or(found.epoch);
+    let at = |offset| (-1, offset, log.epoch_at(offset).unwrap_or(found.epoch));
+    let is_tiered = || cluster.settings().topic(&topic).tiering.is_enabled;
+    let uploaded_end = log.remote_summary().end;
     let (timestamp, offset, epoch) = match requested.timestamp {
         LATEST => {
             let end = readable_end(&log, isolation_level);
             (-1, end, found.epoch)
         }
-        EARLIEST | EARLIEST_LOCAL => {
-            let start = log.log_start_offset();
-            (-1, start, epoch_of(&log, start))
-        }
-        // There is no tiered storage, so no offset is tiered or pending upload.
+        EARLIEST => at(log.log_start_offset()),
+        EARLIEST_LOCAL => at(log.local_start_offset()),
+        LATEST_TIERED if is_tiered() && uploaded_end > 0 => at(uploaded_end - 1),
+        EARLIEST_PENDING_UPLOAD if is_tiered() => at(log.pending_upload_offset()),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => (-1, -1, -1),
-        at => {
+        timestamp => {
             let end = readable_end(&log, isolation_level);
-            let at = (at != MAX_TIMESTAMP).then_some(at);
-            let _search = searches.acquire().await;
-            by_time(context.broker.cluster.node.host(), log, at)
+            let target = match timestamp {
+                MAX_TIMESTAMP => Target::MaxTimestamp,
+                timestamp => Target::AtOrAfter(timestamp),
+            };
+            let _slot = searches.slots.acquire().await;
+            by_time(cluster, &found.partition, target, searches.remote_deadline)
                 .await?
                 .filter(|(_, offset, _)| *offset < end)
                 .unwrap_or((-1, -1, -1))
@@ -186,22 +211,41 @@ fn readable_end(log: &PartitionLog, isolation_level: i8) -> i64 {
     }
 }
 
-/// Searches inside batches, which may have to be read from disk.
+/// Searches inside batches, which may have to be read from disk or downloaded.
 async fn by_time(
-    host: &Host,
-    log: Arc<PartitionLog>,
-    timestamp: Option<i64>,
-) -> Result<Option<(i64, i64, i32)>, ResponseError> {
-    let search = Slot::Lookup.run(host, move || match timestamp {
-        Some(timestamp) => log.offset_for_timestamp(timestamp),
-        None => log.offset_of_max_timestamp(),
-    });
-    match search.await {
-        Some(Ok(found)) => Ok(found),
-        Some(Err(error)) => {
-            tracing::error!("cannot look up offset by timestamp: {error}");
-            Err(ResponseError::KafkaStorageError)
+    cluster: &Cluster,
+    partition: &Partition,
+    target: Target,
+    remote_deadline: Instant,
+) -> Result<Option<TimestampedOffset>, ResponseError> {
+    let (host, log) = (cluster.node.host(), partition.log());
+    let find_local = || {
+        let log = log.clone();
+        async move {
+            let found = Slot::Lookup
+                .run(host, move || target.find_local(&log))
+                .await;
+            let found = found.ok_or_else(|| RemoteError::local("internal error (panic)"))?;
+            found.map_err(RemoteError::local)
         }
-        None => Err(ResponseError::KafkaStorageError),
-    }
+    };
+    let search = lookup::find(
+        (cluster.remote.as_ref(), host),
+        partition,
+        target,
+        find_local,
+    );
+    let found = match log.is_remote(log.log_start_offset()) {
+        true => tokio::time::timeout_at(remote_deadline, search).await,
+        false => Ok(search.await),
+    };
+    found
+        .map_err(|_| ResponseError::RequestTimedOut)?
+        .map_err(|error| {
+            // Failed downloads are logged where they happen.
+            if matches!(error, RemoteError::Local(_)) {
+                tracing::error!("cannot look up offset by timestamp: {error}");
+            }
+            ResponseError::KafkaStorageError
+        })
 }

@@ -1,6 +1,7 @@
 //! CreateTopics (versions 2 to 7).
 
 use super::mutation_quota::charge_topic;
+use super::recover_topic;
 use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::api_error::ApiError;
 use crate::config::table::TOPIC;
@@ -141,6 +142,12 @@ async fn create(
     authorize_create(context, &requested.name)?;
     let cluster = &context.broker.cluster;
     let new = new_topic(requested)?;
+    if recover_topic::is_requested(&new) {
+        let result = recover_topic::handle(context, new, (validate_only, version)).await?;
+        let image = cluster.metadata.load();
+        let topic = image.topic_by_id(result.topic_id).cloned();
+        return Ok((result.with_name(requested.name.clone()), topic));
+    }
     charge_topic(context, &new, version >= FIRST_WITH_QUOTA_ERROR).await?;
     let (topic, id, partitions, factor) = if validate_only {
         let plan =

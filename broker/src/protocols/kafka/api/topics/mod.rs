@@ -9,6 +9,7 @@ mod elect_leaders;
 mod list_partition_reassignments;
 mod metadata;
 pub mod mutation_quota;
+mod recover_topic;
 pub mod view;
 
 use super::table::apis;
@@ -16,7 +17,7 @@ use kafka_protocol::messages::*;
 
 apis! {
     MetadataRequest, 13, metadata, [Describe Topic, Create Cluster, Create Topic];
-    CreateTopicsRequest, 7, create_topics, [Create Cluster, Create Topic, DescribeConfigs Topic];
+    CreateTopicsRequest, 7, create_topics, [Create Cluster, Create Topic, DescribeConfigs Topic, Alter Cluster];
     DeleteTopicsRequest, 6, delete_topics, [Delete Topic, Delete Cluster, Describe Topic];
     CreatePartitionsRequest, 3, create_partitions, [Alter Topic];
     ElectLeadersRequest, 2, elect_leaders, [Alter Cluster];

@@ -1,0 +1,85 @@
+//! The entries of a CreateTopics request that recover a topic from remote storage
+//! ([`tidelog_proto_kafka::topic_recovery`]).
+
+use super::mutation_quota::charge;
+use crate::acl::{CLUSTER, Operation, ResourceType};
+use crate::api_error::ApiError;
+use crate::controller::changes::NewTopic;
+use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::wire::text::text;
+use crate::tiering::adopt::Contents;
+use crate::tiering::recover::{Recovery, Request, recover};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
+use kafka_protocol::protocol::Encodable as _;
+use tidelog_proto_kafka::topic_recovery::{
+    MissingRange, REPORT_TAG, RecoveredPartition, RecoveryReport, SOURCE, TAKE_OVER,
+};
+use uuid::Uuid;
+
+/// The first version with tagged fields.
+const FIRST_WITH_REPORT: i16 = 5;
+
+/// Whether the entry asks for a recovery.
+pub fn is_requested(new: &NewTopic) -> bool {
+    new.configs.contains_key(SOURCE)
+}
+
+/// Recovers the topic. The result lacks the topic's name.
+pub async fn handle(
+    context: &RequestContext,
+    mut new: NewTopic,
+    (validate_only, version): (bool, i16),
+) -> Result<CreatableTopicResult, ApiError> {
+    // The store has the records of topics that the client may not read.
+    context.authorize(Operation::Alter, ResourceType::Cluster, CLUSTER)?;
+    if version < FIRST_WITH_REPORT {
+        let message = format!("{SOURCE} needs CreateTopics version {FIRST_WITH_REPORT}.");
+        return Err(ApiError::new(ResponseError::InvalidConfig, message));
+    }
+    let source = new.configs.remove(SOURCE).unwrap_or_default();
+    let takes_over = new.configs.remove(TAKE_OVER).is_some_and(|v| v == "true");
+    let request = Request {
+        source: &source,
+        new: &new,
+        takes_over,
+        validate_only,
+    };
+    let report = report(recover(&context.broker.cluster, request).await?);
+    charge(context, report.partitions.len(), false)?;
+    let mut encoded = Vec::new();
+    let failed = |e: anyhow::Error| ApiError::new(ResponseError::UnknownServerError, e.to_string());
+    report.encode(&mut encoded, 0).map_err(failed)?;
+    Ok(CreatableTopicResult::default()
+        .with_error_message(None)
+        .with_topic_id(report.topic_id)
+        .with_num_partitions(report.partitions.len() as i32)
+        .with_replication_factor(report.replication_factor)
+        .with_configs(Some(Vec::new()))
+        .with_unknown_tagged_field(REPORT_TAG, encoded.into()))
+}
+
+fn report(recovery: Recovery) -> RecoveryReport {
+    let partition = |contents: &Contents| {
+        let missing = contents.gaps().into_iter().map(|gap| MissingRange {
+            first_offset: gap.start,
+            last_offset: gap.end - 1,
+        });
+        RecoveredPartition {
+            start_offset: contents.start_offset,
+            end_offset: contents.end_offset(),
+            uploaded_start_offset: contents.uploaded_start,
+            bytes: contents.ranges.iter().map(|range| range.bytes as i64).sum(),
+            objects: contents.ranges.len() as i32,
+            missing: missing.collect(),
+        }
+    };
+    let first = recovery.topic.partitions.first();
+    RecoveryReport {
+        topic_id: Uuid::from_slice(&recovery.topic.id).unwrap_or_default(),
+        replication_factor: first.map_or(0, |replicas| replicas.brokers.len() as i16),
+        former_owner: recovery.former_owner.map(text),
+        ignored_settings: recovery.ignored_settings.into_iter().map(text).collect(),
+        partitions: recovery.partitions.iter().map(partition).collect(),
+    }
+}

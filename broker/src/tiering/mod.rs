@@ -1,0 +1,20 @@
+//! Tiered storage: moves the old records of partitions to remote storage.
+//!
+//! `scheduler` scans the tiered replicas and runs the tasks that `plan` and `policy` select. A leader
+//! [`upload`]s closed segments, lists the objects in the partition's Raft group, and [`delete`]s
+//! them again. Every replica drops its own `local` copies. [`recover`] creates a topic from its
+//! `description` in the store, and its leaders [`adopt`] the objects. Reads are in
+//! [`crate::remote`].
+
+pub mod adopt;
+pub mod delete;
+mod description;
+mod local;
+mod plan;
+mod policy;
+pub mod recover;
+mod replica;
+mod scheduler;
+mod upload;
+
+pub use scheduler::run;
