@@ -75,6 +75,7 @@ mod share_groups;
 mod stale_replicas;
 mod streams_groups;
 mod text_files;
+mod tiering;
 mod tls;
 mod token_commands;
 mod tokens;

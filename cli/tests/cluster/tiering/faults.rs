@@ -1,0 +1,216 @@
+//! A store that is down or has lost data causes errors, and never a skipped record.
+
+use std::os::unix::fs::FileExt as _;
+
+use tidelog_tests::small_disk::SmallDisk;
+
+use super::*;
+
+const TOPIC: &str = "events";
+
+/// Waits until a fetch fails, and checks that it does so with a storage error.
+async fn expect_storage_error(broker: &Broker, offset: i64) -> Result<()> {
+    let data = wait::until("a response", RECOVERY_TIMEOUT, async || {
+        let data = fetch(&mut Wire::connect(broker.kafka).await?, TOPIC, 0, offset).await?;
+        let is_empty = data.records.as_ref().is_none_or(|bytes| bytes.is_empty());
+        Ok((data.error_code != 0 || !is_empty).then_some(data.error_code))
+    });
+    let error = data.await?;
+    ensure!(error == KAFKA_STORAGE_ERROR, "offset {offset}: {error}");
+    Ok(())
+}
+
+fn flip_byte(path: &Path, position: u64) -> Result<()> {
+    let file = fs::File::options().read(true).write(true).open(path)?;
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, position)?;
+    Ok(file.write_all_at(&[!byte[0]], position)?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_dropped_or_skipped_while_the_store_is_down() -> Result<()> {
+    let tiered = Tiered::start(1).await?;
+    let broker = tiered.cluster.broker(1);
+    tiered.create(TOPIC, 1).await?;
+    tiered.write(TOPIC, 0..11).await?;
+    tiered.wait_until_dropped(TOPIC, 10).await?;
+    tiered.set_store_down(true)?;
+    tiered.write(TOPIC, 11..31).await?;
+    wait_for_metric(broker, "remote_upload_errors_total", |count| count > 0).await?;
+    wait_for_metric(broker, "remote_upload_lag_bytes", |bytes| bytes > 2_000_000).await?;
+    wait_for_metric(broker, "remote_storage_unavailable", |is_set| is_set == 1).await?;
+    let (status, health) = http_get(broker.http, "/readyz").await?;
+    ensure!(
+        status == 200 && health.contains("cannot use remote storage"),
+        "{health}"
+    );
+    expect_storage_error(broker, 0).await?;
+    ensure!(tiered.try_list_offset(TOPIC, 0).await?.0 == KAFKA_STORAGE_ERROR);
+    ensure!(first_segment(broker, TOPIC)? == Some(10));
+    verify(broker, TOPIC, 10..31).await?;
+    ensure!(metric(broker, "remote_lost_object_errors_total").await? == 0);
+
+    tiered.set_store_down(false)?;
+    tiered.wait_until_dropped(TOPIC, 30).await?;
+    verify(broker, TOPIC, 0..31).await?;
+    wait_for_metric(broker, "remote_storage_unavailable", |is_set| is_set == 0).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_and_corrupt_objects_are_errors() -> Result<()> {
+    let tiered = Tiered::start(1).await?;
+    let broker = tiered.cluster.broker(1);
+    tiered.create(TOPIC, 1).await?;
+    tiered.write(TOPIC, 0..1).await?;
+    for end in [10, 20, 30] {
+        tiered.write(TOPIC, end - 9..end + 1).await?;
+        tiered.wait_until_dropped(TOPIC, end).await?;
+    }
+    let objects = tiered.objects()?;
+    let hidden = tiered.dir.path().join("hidden");
+    fs::rename(&objects[0], &hidden)?;
+    flip_byte(&objects[1], 500_000)?;
+    expect_storage_error(broker, 0).await?;
+    expect_storage_error(broker, 19).await?;
+    verify(broker, TOPIC, 20..31).await?;
+    ensure!(metric(broker, "remote_lost_object_errors_total").await? >= 2);
+    fs::rename(&hidden, &objects[0])?;
+    flip_byte(&objects[1], 500_000)?;
+    verify(broker, TOPIC, 0..31).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_object_is_uploaded_again_before_its_segment_is_dropped() -> Result<()> {
+    let tiered = Tiered::start(3).await?;
+    tiered.create(TOPIC, 3).await?;
+    tiered
+        .set(TOPIC, &[("local.retention.bytes", "-1")])
+        .await?;
+    tiered.write(TOPIC, 0..21).await?;
+    tiered.wait_for_offset(TOPIC, LATEST_TIERED, 19).await?;
+    fs::remove_file(&tiered.objects()?[0])?;
+    tiered.set(TOPIC, &[("local.retention.bytes", "0")]).await?;
+    tiered.wait_until_dropped(TOPIC, 20).await?;
+    for broker in &tiered.cluster.brokers {
+        verify(broker, TOPIC, 0..21).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leaders_that_are_killed_while_uploading_lose_nothing() -> Result<()> {
+    let mut tiered = Tiered::start(3).await?;
+    tiered.create(TOPIC, 3).await?;
+    tiered.write(TOPIC, 0..1).await?;
+    for end in [10, 20, 30] {
+        // The last record closes a segment, which starts its upload.
+        tiered.write(TOPIC, end - 9..end + 1).await?;
+        let leader = tiered.leader(TOPIC).await?.id;
+        tiered.cluster.broker_mut(leader).kill()?;
+        tiered.cluster.restart(leader).await?;
+    }
+    // After a crash, replicas may roll at different offsets.
+    tiered.write(TOPIC, 31..52).await?;
+    tiered.wait_until_dropped(TOPIC, 31).await?;
+    for broker in &tiered.cluster.brokers {
+        verify(broker, TOPIC, 0..52).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_segment_is_repaired_from_the_store() -> Result<()> {
+    let mut tiered = Tiered::start(1).await?;
+    tiered.create(TOPIC, 1).await?;
+    tiered
+        .set(TOPIC, &[("local.retention.bytes", "-1")])
+        .await?;
+    tiered.write(TOPIC, 0..11).await?;
+    tiered.wait_for_offset(TOPIC, LATEST_TIERED, 9).await?;
+    // A clean stop leaves nothing in the journal that would restore the segment.
+    tiered.cluster.broker_mut(1).stop().await?;
+    let dir = segments::partition_dir(tiered.cluster.broker(1), TOPIC, 0);
+    let segment = segments::files(&dir)?.remove(0);
+    let intact = fs::read(&segment)?;
+    tiered.cluster.restart(1).await?;
+    verify(tiered.cluster.broker(1), TOPIC, 0..11).await?;
+    flip_byte(&segment, 450_000)?;
+    verify(tiered.cluster.broker(1), TOPIC, 0..11).await?;
+    ensure!(fs::read(&segment)? == intact);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_nearly_full_disk_drops_uploaded_segments_and_serves_them() -> Result<()> {
+    let Some(disk) = SmallDisk::mount(48)? else {
+        eprintln!("SKIPPED: this test needs permission to mount a small disk");
+        return Ok(());
+    };
+    let dir = tempfile::tempdir()?;
+    fs::create_dir(dir.path().join("store"))?;
+    let settings = [
+        ("journal.file.bytes", "262144"),
+        ("disk.reserve.bytes", "4194304"),
+    ];
+    let options = ClusterOptions {
+        data_dirs: vec![(1, disk.data_dir())],
+        ..Tiered::options(&dir.path().join("store"), 1, &settings)
+    };
+    let cluster = Cluster::start_with(options).await?;
+    let tiered = Tiered { cluster, dir };
+    tiered.create(TOPIC, 1).await?;
+    tiered
+        .set(TOPIC, &[("local.retention.bytes", "-1")])
+        .await?;
+    tiered.write(TOPIC, 0..21).await?;
+    tiered.wait_for_offset(TOPIC, LATEST_TIERED, 19).await?;
+    ensure!(tiered.list_offset(TOPIC, EARLIEST_LOCAL).await? == 0);
+    disk.fill_except(3 << 20)?;
+    tiered.wait_until_dropped(TOPIC, 20).await?;
+    verify(tiered.cluster.broker(1), TOPIC, 0..21).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_cluster_does_not_write_to_the_store() -> Result<()> {
+    let first = Tiered::start(1).await?;
+    first.create(TOPIC, 1).await?;
+    first.write(TOPIC, 0..11).await?;
+    first.wait_until_dropped(TOPIC, 10).await?;
+    let objects = first.objects()?;
+    let second = first.replace_cluster(1).await?;
+    let broker = second.cluster.broker(1);
+    second.create(TOPIC, 1).await?;
+    second.write(TOPIC, 0..11).await?;
+    wait_for_metric(broker, "remote_maintenance_errors_total", |count| count > 0).await?;
+    ensure!(broker.log_tail().contains("the store belongs to cluster"));
+    ensure!(second.objects()? == objects);
+    ensure!(first_segment(broker, TOPIC)? == Some(0));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovered_topic_continues_after_its_leader_is_killed() -> Result<()> {
+    let old = Tiered::start(1).await?;
+    old.create(TOPIC, 1).await?;
+    old.write(TOPIC, 0..11).await?;
+    old.wait_until_dropped(TOPIC, 10).await?;
+    let mut tiered = old.replace_cluster(3).await?;
+    let recover = [
+        "topic",
+        "recover",
+        TOPIC,
+        "--take-over",
+        "--replication-factor",
+        "3",
+    ];
+    tiered.cluster.command(&recover)?;
+    let leader = tiered.leader(TOPIC).await?.id;
+    tiered.cluster.broker_mut(leader).kill()?;
+    tiered.write(TOPIC, 10..22).await?;
+    tiered.cluster.restart(leader).await?;
+    tiered.wait_until_dropped(TOPIC, 20).await?;
+    for broker in &tiered.cluster.brokers {
+        verify(broker, TOPIC, 0..22).await?;
+    }
+    Ok(())
+}

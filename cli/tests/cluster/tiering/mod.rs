@@ -1,0 +1,285 @@
+//! Tiered storage, with a directory as the store. `tests/interop/run tiered` uses an S3 server.
+
+mod commands;
+mod faults;
+mod lifecycle;
+mod queues;
+mod reads;
+
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
+use kafka_protocol::records::RecordBatchDecoder;
+use tempfile::TempDir;
+use tidelog_tests::batch::Batch;
+use tidelog_tests::broker::http_get;
+use tidelog_tests::produce::produce;
+use tidelog_tests::read::{fetch, topic_name};
+use tidelog_tests::wire::Wire;
+use tidelog_tests::{Broker, Cluster, ClusterOptions, segments, topics, wait};
+
+use super::RECOVERY_TIMEOUT;
+use super::tool_requests::{SET, TOPIC_RESOURCE, alter};
+
+const OFFSET_OUT_OF_RANGE: i16 = 1;
+const KAFKA_STORAGE_ERROR: i16 = 56;
+
+/// The special timestamps of ListOffsets.
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
+/// A segment holds ten records of [`Tiered::write`].
+const RECORD_BYTES: usize = 100_000;
+
+/// The value that [`Tiered::write`] gives the record at `offset`.
+fn value_of(offset: i64) -> String {
+    let mut value = format!("record-{offset} ");
+    value.push_str(&" ".repeat(RECORD_BYTES - value.len()));
+    value
+}
+
+fn timestamp_of(offset: i64) -> i64 {
+    1_700_000_000_000 + offset * 10
+}
+
+/// A cluster and its store. The helpers use partition 0. Fields drop in order: the brokers first.
+struct Tiered {
+    cluster: Cluster,
+    dir: TempDir,
+}
+
+impl Tiered {
+    async fn start(brokers: i32) -> Result<Tiered> {
+        Tiered::start_with(brokers, &[]).await
+    }
+
+    /// `settings` have values in TOML.
+    async fn start_with(brokers: i32, settings: &[(&str, &str)]) -> Result<Tiered> {
+        let dir = tempfile::tempdir()?;
+        fs::create_dir(dir.path().join("store"))?;
+        let options = Tiered::options(&dir.path().join("store"), brokers, settings);
+        let cluster = Cluster::start_with(options).await?;
+        Ok(Tiered { cluster, dir })
+    }
+
+    fn options(store: &Path, brokers: i32, settings: &[(&str, &str)]) -> ClusterOptions {
+        let url = format!("\"file://{}\"", store.display());
+        let own = [
+            ("remote.log.storage.system.enable", "true"),
+            ("remote.storage.url", &url),
+            ("remote.log.manager.task.interval.ms", "50"),
+            ("log.retention.check.interval.ms", "100"),
+            ("log.segment.delete.delay.ms", "0"),
+            ("log.segment.bytes", "1048576"),
+        ];
+        let all = own.iter().chain(settings);
+        ClusterOptions {
+            brokers,
+            settings: all.map(|(n, v)| ((*n).into(), (*v).into())).collect(),
+            ..ClusterOptions::default()
+        }
+    }
+
+    /// Kills the cluster, and starts a new one with the same store.
+    async fn replace_cluster(self, brokers: i32) -> Result<Tiered> {
+        let options = Tiered::options(&self.store(), brokers, &[]);
+        let Tiered { cluster, dir } = self;
+        drop(cluster);
+        let cluster = Cluster::start_with(options).await?;
+        Ok(Tiered { cluster, dir })
+    }
+
+    fn store(&self) -> PathBuf {
+        self.dir.path().join("store")
+    }
+
+    /// Makes every request to the store fail, or succeed again.
+    fn set_store_down(&self, is_down: bool) -> Result<()> {
+        let (up, down) = (self.store(), self.dir.path().join("down"));
+        let (from, to) = if is_down { (up, down) } else { (down, up) };
+        Ok(fs::rename(from, to)?)
+    }
+
+    /// The complete objects with records, by topic, partition and offset.
+    fn objects(&self) -> Result<Vec<PathBuf>> {
+        let (mut found, mut dirs) = (Vec::new(), vec![self.store()]);
+        while let Some(dir) = dirs.pop() {
+            for entry in fs::read_dir(dir)? {
+                let path = entry?.path();
+                if path.is_dir() {
+                    dirs.push(path);
+                } else if path.extension().is_some_and(|e| e == "seg") {
+                    found.push(path);
+                }
+            }
+        }
+        found.sort();
+        Ok(found)
+    }
+
+    /// Creates a topic of one partition that keeps its records forever, and no uploaded segment.
+    async fn create(&self, topic: &str, replicas: i16) -> Result<()> {
+        topics::create(&self.cluster, topic, 1, replicas).await?;
+        let settings = [
+            ("remote.storage.enable", "true"),
+            ("retention.ms", "-1"),
+            ("local.retention.bytes", "0"),
+        ];
+        self.set(topic, &settings).await
+    }
+
+    async fn set(&self, topic: &str, settings: &[(&str, &str)]) -> Result<()> {
+        let result = self.try_set(topic, settings).await?;
+        ensure!(result.0 == 0, "{settings:?}: {result:?}");
+        Ok(())
+    }
+
+    /// Returns the error code and message.
+    async fn try_set(&self, topic: &str, settings: &[(&str, &str)]) -> Result<(i16, String)> {
+        let changes: Vec<_> = settings.iter().map(|(n, v)| (*n, SET, Some(*v))).collect();
+        alter(&mut self.leader_wire(topic).await?, TOPIC_RESOURCE, topic, &changes).await
+    }
+
+    async fn leader(&self, topic: &str) -> Result<&Broker> {
+        let leader = topics::leader_of(&self.cluster, topic, 0).await?;
+        Ok(self.cluster.broker(leader))
+    }
+
+    async fn leader_wire(&self, topic: &str) -> Result<Wire> {
+        Wire::connect(self.leader(topic).await?.kafka).await
+    }
+
+    /// Appends one batch for each of `offsets`, which must continue the log.
+    async fn write(&self, topic: &str, offsets: Range<i64>) -> Result<()> {
+        for offset in offsets {
+            let batch = Batch {
+                base_timestamp: timestamp_of(offset),
+                max_timestamp: timestamp_of(offset),
+                ..Batch::of(&[value_of(offset).as_bytes()]).with_producer(7, 0, offset as i32)
+            };
+            let batch = batch.encode();
+            let written = wait::until("the record is written", RECOVERY_TIMEOUT, async || {
+                let mut wire = self.leader_wire(topic).await?;
+                let result = produce(&mut wire, topic, 0, batch.clone()).await?;
+                ensure!(result.error_code == 0, "{result:?}");
+                Ok(Some(result.base_offset))
+            });
+            ensure!(written.await? == offset);
+        }
+        Ok(())
+    }
+
+    /// The error code and offset of a ListOffsets request to the leader.
+    async fn try_list_offset(&self, topic: &str, timestamp: i64) -> Result<(i16, i64)> {
+        let partition = ListOffsetsPartition::default()
+            .with_current_leader_epoch(-1)
+            .with_timestamp(timestamp);
+        let requested = ListOffsetsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(vec![partition]);
+        let request = ListOffsetsRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_topics(vec![requested]);
+        let response = self.leader_wire(topic).await?.call(&request, 11).await?;
+        let found = &response.topics[0].partitions[0];
+        Ok((found.error_code, found.offset))
+    }
+
+    async fn list_offset(&self, topic: &str, timestamp: i64) -> Result<i64> {
+        wait::until("an offset", RECOVERY_TIMEOUT, async || {
+            let (error, offset) = self.try_list_offset(topic, timestamp).await?;
+            ensure!(error == 0, "error {error}");
+            Ok(Some(offset))
+        })
+        .await
+    }
+
+    /// Waits until ListOffsets returns at least `offset` for `timestamp`.
+    async fn wait_for_offset(&self, topic: &str, timestamp: i64, offset: i64) -> Result<()> {
+        let what = format!("offset {offset} for timestamp {timestamp}");
+        wait::until(&what, RECOVERY_TIMEOUT, async || {
+            let found = self.list_offset(topic, timestamp).await?;
+            ensure!(found >= offset, "it is {found}");
+            Ok(Some(()))
+        })
+        .await
+    }
+
+    /// Waits until no running broker has a segment with records below `offset`.
+    async fn wait_until_dropped(&self, topic: &str, offset: i64) -> Result<()> {
+        self.wait_for_offset(topic, EARLIEST_LOCAL, offset).await?;
+        for broker in self.cluster.brokers.iter().filter(|b| b.is_started()) {
+            wait::until("the segments are dropped", RECOVERY_TIMEOUT, async || {
+                let first = first_segment(broker, topic)?;
+                ensure!(first.is_none_or(|base| base >= offset), "{first:?}");
+                Ok(Some(()))
+            })
+            .await?;
+        }
+        Ok(())
+    }
+}
+
+/// The base offset of a replica's first segment file.
+fn first_segment(broker: &Broker, topic: &str) -> Result<Option<i64>> {
+    let dir = segments::partition_dir(broker, topic, 0);
+    let files = if dir.exists() { segments::files(&dir)? } else { Vec::new() };
+    let name = files.first().and_then(|file| file.file_stem()?.to_str());
+    Ok(name.map(str::parse).transpose()?)
+}
+
+/// The offsets in an object's name.
+fn offsets_of(object: &Path) -> Result<Range<i64>> {
+    let name = object.file_name().and_then(|name| name.to_str());
+    let mut fields = name.context("a name")?.split('-');
+    let mut next = || Ok::<i64, anyhow::Error>(fields.next().context("a field")?.parse()?);
+    Ok(next()?..next()?)
+}
+
+/// Reads `offsets` from one replica, and compares them with what [`Tiered::write`] wrote. It
+/// retries errors, except the one on which a consumer would skip records.
+async fn verify(broker: &Broker, topic: &str, offsets: Range<i64>) -> Result<()> {
+    let mut next = offsets.start;
+    while next < offsets.end {
+        let what = format!("offset {next} on broker {}", broker.id);
+        let data = wait::until(&what, RECOVERY_TIMEOUT, async || {
+            let data = fetch(&mut Wire::connect(broker.kafka).await?, topic, 0, next).await?;
+            ensure!(matches!(data.error_code, 0 | OFFSET_OUT_OF_RANGE), "{data:?}");
+            let is_empty = data.records.as_ref().is_none_or(|bytes| bytes.is_empty());
+            Ok((data.error_code != 0 || !is_empty).then_some(data))
+        });
+        let data = data.await?;
+        ensure!(data.error_code == 0, "{what}: {data:?}");
+        let batches = RecordBatchDecoder::decode_all(&mut data.records.unwrap_or_default())?;
+        for record in batches.into_iter().flat_map(|batch| batch.records) {
+            ensure!(record.offset == next, "{} instead of {next}", record.offset);
+            ensure!(record.value.is_some_and(|value| value == value_of(next)));
+            next += 1;
+        }
+    }
+    Ok(())
+}
+
+/// The value of the series `tidelog_NAME`.
+async fn metric(broker: &Broker, name: &str) -> Result<u64> {
+    let (_, page) = http_get(broker.http, "/metrics").await?;
+    let prefix = format!("tidelog_{name} ");
+    let value = page.lines().find_map(|line| line.strip_prefix(&prefix));
+    Ok(value.with_context(|| format!("no metric {name}"))?.parse()?)
+}
+
+async fn wait_for_metric(broker: &Broker, name: &str, expected: impl Fn(u64) -> bool) -> Result<()> {
+    wait::until(name, RECOVERY_TIMEOUT, async || {
+        let value = metric(broker, name).await?;
+        ensure!(expected(value), "it is {value}");
+        Ok(Some(()))
+    })
+    .await
+}
