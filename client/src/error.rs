@@ -189,6 +189,8 @@ pub enum Error {
 }
 
 const NO_ANSWER: &str = "no response";
+const UNREADABLE: &str =
+    "the broker cannot read the records from its disk or from remote storage; see the broker's log";
 
 fn describe(code: &ErrorCode, message: &Option<String>) -> String {
     match message.as_deref() {
@@ -280,6 +282,17 @@ impl Error {
                 message: message.map(str::to_owned),
             }),
         }
+    }
+
+    /// Like [`Error::check`], for a request that reads the log and whose response has no message.
+    pub(crate) fn check_read(what: impl Into<String>, code: i16) -> Result<(), Error> {
+        let is_unreadable = code == ErrorCode::KAFKA_STORAGE_ERROR.0;
+        Error::check(what, code, is_unreadable.then_some(UNREADABLE))
+    }
+
+    /// Whether the broker's disk or remote storage has failed.
+    pub(crate) fn is_storage_error(&self) -> bool {
+        self.code() == Some(ErrorCode::KAFKA_STORAGE_ERROR)
     }
 }
 

@@ -57,7 +57,7 @@ codes! {
     TRANSACTIONAL_ID_AUTHORIZATION_FAILED = 53 "The client is not authorized to use the transactional ID.",
     SECURITY_DISABLED = 54 "Authorization is disabled on the cluster.",
     OPERATION_NOT_ATTEMPTED = 55 "Nothing was done, because another part of the request failed.",
-    KAFKA_STORAGE_ERROR = 56 "The broker's disk is full or has failed.",
+    KAFKA_STORAGE_ERROR = 56 "The broker's disk is full or has failed, or its remote storage cannot be read.",
     SASL_AUTHENTICATION_FAILED = 58 "The credentials are invalid.",
     UNKNOWN_PRODUCER_ID = 59 "The broker has no state for this producer.",
     DELEGATION_TOKEN_AUTH_DISABLED = 61 "Delegation tokens are disabled on the cluster.",

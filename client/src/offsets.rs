@@ -187,7 +187,7 @@ async fn list_offsets(
         for partition in topic.partitions {
             let index = partition.partition_index;
             let operation = format!("offsets of {name}-{index}");
-            let checked = Error::check(operation, partition.error_code, None);
+            let checked = Error::check_read(operation, partition.error_code);
             results.push(((name.clone(), index), checked.map(|()| partition.offset)));
         }
     }

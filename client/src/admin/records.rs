@@ -9,8 +9,9 @@ use crate::consumer::fetch::{self, FetchDone, PartitionResponse, Target};
 use crate::consumer::{ConsumerConfig, Isolation};
 use crate::error::{Error, Result};
 use crate::record::ConsumerRecord;
+use crate::retry::Backoff;
 use futures_util::future::join_all;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_records::Compression;
@@ -24,6 +25,10 @@ const BATCH_BYTES_MAX: usize = 64 << 20;
 const READ_INLINE_BYTES_MAX: usize = 16 << 10;
 /// The number of attempts for a partition whose leader is unknown or has changed.
 const ATTEMPTS_MAX: u32 = 4;
+/// The number of attempts after a storage error. A broker repeats a failed download after a second,
+/// which the default backoff outlasts.
+const STORAGE_ATTEMPTS_MAX: u32 = 8;
+const ISOLATION: Isolation = Isolation::ReadCommitted;
 
 /// A record batch as stored.
 #[derive(Debug, Clone)]
@@ -40,7 +45,7 @@ pub struct StoredBatch {
 /// Consecutive batches of a partition.
 #[derive(Debug, Clone)]
 pub struct RecordPage {
-    /// The batches; empty at the end of the partition. The first may start before the requested
+    /// The batches; empty only at the end of the partition. The first may start before the requested
     /// offset.
     pub batches: Vec<StoredBatch>,
     /// The offset of the first record, counting control records and records of aborted
@@ -55,9 +60,75 @@ pub struct RecordPage {
 /// A partition that currently has no known leader, and the reason.
 type Leaderless = (i32, Error);
 
+/// The state of one call of [`Admin::read`], by partition.
+#[derive(Default)]
+struct Reads {
+    /// The offsets that have yet to be read.
+    pending: BTreeMap<i32, i64>,
+    /// The number of failed attempts, and the last error.
+    failures: HashMap<i32, (u32, Error)>,
+    /// The partitions that have received an empty response below their end.
+    deferred: HashSet<i32>,
+    done: BTreeMap<i32, Result<RecordPage>>,
+}
+
+impl Reads {
+    fn new(from: &[(i32, i64)]) -> Reads {
+        Reads {
+            pending: from.iter().copied().collect(),
+            ..Reads::default()
+        }
+    }
+
+    fn defer(&mut self, partition: i32) {
+        self.deferred.insert(partition);
+    }
+
+    fn finish(&mut self, partition: i32, result: Result<RecordPage>) {
+        self.pending.remove(&partition);
+        self.done.insert(partition, result);
+    }
+
+    /// Records a failed attempt. The partition stays pending if another one may help.
+    fn fail(&mut self, partition: i32, error: Error) {
+        let attempts = self.failures.get(&partition).map_or(0, |(n, _)| *n) + 1;
+        let attempts_max = match error.is_storage_error() {
+            true => STORAGE_ATTEMPTS_MAX,
+            false => ATTEMPTS_MAX,
+        };
+        if attempts >= attempts_max || !error.needs_metadata_refresh() {
+            self.finish(partition, Err(error));
+        } else {
+            self.failures.insert(partition, (attempts, error));
+        }
+    }
+
+    /// Fails all pending partitions.
+    fn time_out(&mut self, waited: Duration) {
+        for partition in std::mem::take(&mut self.pending).into_keys() {
+            let last = match self.failures.get(&partition) {
+                Some((_, error)) => error.to_string(),
+                None if self.deferred.contains(&partition) => {
+                    "the leader has not returned the records yet; it may be downloading them from \
+                     remote storage"
+                        .to_owned()
+                }
+                None => "the leader is not responding or is throttling the client".to_owned(),
+            };
+            let error = Error::Timeout {
+                what: "read records".to_owned(),
+                waited_ms: waited.as_millis() as u64,
+                last,
+            };
+            self.done.insert(partition, Err(error));
+        }
+    }
+}
+
 impl Admin {
     /// Reads committed records from partitions of a topic, each from the given offset. Returns a
     /// result per partition with at least one batch and at most about `bytes_max` bytes as stored.
+    /// Waits up to the call timeout for records that the broker downloads from remote storage.
     ///
     /// # Errors
     /// Fails if the topic does not exist or no broker responds.
@@ -71,17 +142,16 @@ impl Admin {
         self.cluster.topic(topic, false).await?;
         let topic: Arc<str> = topic.into();
         let mut config = ConsumerConfig::default()
-            .with_isolation(Isolation::ReadCommitted)
+            .with_isolation(ISOLATION)
             .with_wait_max(Duration::ZERO)
             .with_bytes_max(RESPONSE_BYTES_MAX);
         config.partition_bytes_max = bytes_max;
-        let mut pending: BTreeMap<i32, i64> = from.iter().copied().collect();
-        let mut read = Vec::with_capacity(pending.len());
-        let mut pauses = self.cluster.config().retry.pauses();
-        let mut attempts = 0;
-        let deadline = Instant::now() + self.cluster.config().call_timeout;
-        while !pending.is_empty() {
-            let (targets, mut failed) = self.leaders(&topic, &pending);
+        let mut reads = Reads::new(from);
+        let mut backoff = Backoff::new(self.cluster.config());
+        let timeout = self.cluster.config().call_timeout;
+        let deadline = Instant::now() + timeout;
+        while !reads.pending.is_empty() {
+            let (targets, mut failed) = self.leaders(&topic, &reads.pending);
             let fetches = targets.into_iter().map(|(leader, targets)| {
                 let cluster = self.cluster.clone();
                 let fetch =
@@ -89,46 +159,33 @@ impl Admin {
                 timeout_at(deadline, fetch)
             });
             let done = join_all(fetches).await.into_iter().flatten();
-            for (partition, from, response) in done.flat_map(final_results) {
+            let mut has_progress = false;
+            for (partition, from, response) in done.flat_map(results) {
                 match response {
+                    Ok(response) if response.is_deferred(from, ISOLATION) => reads.defer(partition),
                     Ok(response) => {
-                        pending.remove(&partition);
+                        has_progress = true;
                         let topic_partition = TopicPartition::new(topic.clone(), partition);
-                        read.push((partition, page(topic_partition, from, response).await));
+                        reads.finish(partition, page(topic_partition, from, response).await);
                     }
                     Err(error) => failed.push((partition, error)),
                 }
             }
-            if Instant::now() >= deadline {
-                let timeout_error = || Error::Timeout {
-                    what: "read records".to_owned(),
-                    waited_ms: self.cluster.config().call_timeout.as_millis() as u64,
-                    last: "the leader is not responding or is throttling the client".to_owned(),
-                };
-                failed.extend(
-                    pending
-                        .keys()
-                        .map(|&partition| (partition, timeout_error())),
-                );
-                attempts = ATTEMPTS_MAX;
-            }
-            if failed.is_empty() {
-                continue;
-            }
-            attempts += 1;
+            let has_failures = !failed.is_empty();
             for (partition, error) in failed {
-                let is_final = attempts >= ATTEMPTS_MAX || !error.needs_metadata_refresh();
-                if is_final && pending.remove(&partition).is_some() {
-                    read.push((partition, Err(error)));
+                reads.fail(partition, error);
+            }
+            if Instant::now() >= deadline {
+                reads.time_out(timeout);
+            }
+            if !reads.pending.is_empty() && (has_failures || !has_progress) {
+                tokio::time::sleep(backoff.next()).await;
+                if has_failures {
+                    self.refresh_metadata().await;
                 }
             }
-            if !pending.is_empty() {
-                tokio::time::sleep(pauses.next().unwrap_or_default()).await;
-                self.refresh_metadata().await;
-            }
         }
-        read.sort_by_key(|(partition, _)| *partition);
-        Ok(read)
+        Ok(reads.done.into_iter().collect())
     }
 
     /// Groups the fetch targets by leader, and returns the partitions without a leader separately.
@@ -156,21 +213,15 @@ impl Admin {
     }
 }
 
-/// Returns the results that are final. A partition whose data did not fit into the response must be
-/// fetched again; the first partition with data always gets at least one batch.
-fn final_results(done: FetchDone) -> Vec<(i32, i64, Result<PartitionResponse>)> {
-    let has_any = |response: &PartitionResponse| !response.batches.is_empty();
+/// The results of a fetch, without the batches that were truncated because other partitions filled
+/// the response. The first partition with data always gets at least one batch.
+fn results(done: FetchDone) -> Vec<(i32, i64, Result<PartitionResponse>)> {
     let mut responses = done.responses.iter();
-    let any = responses.any(|(_, _, response)| response.as_ref().is_ok_and(has_any));
-    let is_final = |(_, from, response): &(u64, i64, Result<PartitionResponse>)| match response {
-        Ok(response) => !any || has_any(response) || *from >= response.last_stable_offset,
-        // The batch was truncated because other partitions filled the response.
-        Err(Error::RecordTooLarge { .. }) => !any,
-        Err(_) => true,
-    };
-    let responses = done.responses.into_iter().filter(is_final);
+    let any = responses.any(|(_, _, result)| result.as_ref().is_ok_and(|r| !r.batches.is_empty()));
+    let responses = done.responses.into_iter();
     responses
-        .map(|(id, from, response)| (id as i32, from, response))
+        .filter(|(_, _, result)| !(any && matches!(result, Err(Error::RecordTooLarge { .. }))))
+        .map(|(id, from, result)| (id as i32, from, result))
         .collect()
 }
 
@@ -227,9 +278,10 @@ fn decode(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mock;
+    use crate::{ErrorCode, mock};
     use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
     use kafka_protocol::messages::{FetchRequest, FetchResponse, MetadataRequest};
+    use parking_lot::Mutex;
 
     /// A broker with one record per partition, whose responses have space for only one partition's
     /// record.
@@ -270,5 +322,46 @@ mod tests {
         assert!(matches!(of(2), Err(Error::NoLeader { partition: 2, .. })));
         let end = of(3).unwrap();
         assert_eq!((end.batches.len(), end.first_offset), (0, 1));
+    }
+
+    /// Reads a partition whose leader first responds without records, with each of these codes.
+    async fn read_after(codes: impl Iterator<Item = i16> + Send + 'static) -> Result<RecordPage> {
+        let codes = Mutex::new(codes);
+        let client = mock::client(move |incoming| {
+            let metadata = incoming.with(|_: MetadataRequest| mock::cluster("t", &[Some(1)]));
+            metadata.or_else(|| {
+                incoming.with(|request: FetchRequest| {
+                    let mut response = fetch(request);
+                    if let Some(code) = codes.lock().next() {
+                        let partition = &mut response.responses[0].partitions[0];
+                        (partition.error_code, partition.records) = (code, None);
+                    }
+                    response
+                })
+            })
+        });
+        let admin = Admin::new(client).await.unwrap();
+        let mut read = admin.read("t", &[(0, 0)], 1_000).await.unwrap();
+        read.remove(0).1
+    }
+
+    const STORAGE: i16 = ErrorCode::KAFKA_STORAGE_ERROR.0;
+
+    #[tokio::test(start_paused = true)]
+    async fn empty_responses_below_the_end_and_storage_errors_are_retried() {
+        let codes = [0; 10].into_iter().chain([STORAGE; 5]).chain([0]);
+        let page = read_after(codes).await.unwrap();
+        assert_eq!((page.batches.len(), page.first_offset), (1, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn records_that_never_arrive_are_an_error_and_not_the_end() {
+        let slow = read_after(std::iter::repeat(0)).await.unwrap_err();
+        assert!(matches!(slow, Error::Timeout { .. }), "{slow}");
+        assert!(slow.to_string().contains("downloading"), "{slow}");
+        let failed = read_after([0, STORAGE].into_iter().cycle()).await;
+        let failed = failed.unwrap_err();
+        assert!(failed.is_storage_error(), "{failed}");
+        assert!(failed.to_string().contains("remote storage"), "{failed}");
     }
 }

@@ -40,6 +40,22 @@ pub(crate) struct PartitionResponse {
     pub last_stable_offset: i64,
 }
 
+impl PartitionResponse {
+    /// The offset up to which a consumer with this isolation can read.
+    pub(crate) fn end(&self, isolation: Isolation) -> i64 {
+        match isolation {
+            Isolation::ReadCommitted if self.last_stable_offset >= 0 => self.last_stable_offset,
+            _ => self.high_watermark,
+        }
+    }
+
+    /// Whether the response is empty although `from` is not the end. The records did not fit, or
+    /// the broker is still downloading them from remote storage, so they must be fetched again.
+    pub(crate) fn is_deferred(&self, from: i64, isolation: Isolation) -> bool {
+        self.batches.is_empty() && from < self.end(isolation)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct FetchDone {
     pub broker: i32,
@@ -169,7 +185,7 @@ fn read_partition(
         let (topic, partition) = (&target.topic, target.partition);
         format!("fetch {topic}-{partition} from offset {}", target.offset)
     };
-    Error::check(operation(), data.error_code, None)?;
+    Error::check_read(operation(), data.error_code)?;
     let records = data.records.unwrap_or_default();
     let bytes = records.len();
     let mut batches = split_batches(records).map_err(|corrupt| Error::DamagedBatch {

@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::waits::WaitReporter;
 use tokio::time::Instant;
 
-/// The failure state of a partition since its last successful response.
+/// The failure state of a partition since it last returned records or its end.
 #[derive(Debug)]
 pub(super) struct PartitionFailure {
     since: Instant,

@@ -9,7 +9,7 @@
 
 use super::fetch::{self, FetchDone, PartitionResponse, Target};
 use super::fetch_errors::{Outage, PartitionFailure};
-use super::{ConsumerConfig, Fetched, Isolation, OffsetReset};
+use super::{ConsumerConfig, Fetched, OffsetReset};
 use crate::TopicPartition;
 use crate::batch::{CorruptBatch, FetchedBatch};
 use crate::cluster::Cluster;
@@ -485,7 +485,10 @@ impl Fetcher {
             match response {
                 Ok(response) => {
                     self.failing = None;
-                    partition.failure = None;
+                    // A download that keeps failing may alternate errors with empty responses.
+                    if !response.is_deferred(from, self.config.isolation) {
+                        partition.failure = None;
+                    }
                     self.buffer_response(id, from, response);
                 }
                 Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
@@ -509,12 +512,7 @@ impl Fetcher {
         let Some(partition) = self.partitions.get_mut(&id) else {
             return;
         };
-        let end = match self.config.isolation {
-            Isolation::ReadCommitted if response.last_stable_offset >= 0 => {
-                response.last_stable_offset
-            }
-            _ => response.high_watermark,
-        };
+        let end = response.end(self.config.isolation);
         let next = response.batches.back().map_or(from, |b| b.last_offset + 1);
         partition.fetch_from = Some(next.max(from));
         partition.end = Some(end);

@@ -15,6 +15,8 @@ use tokio::time::timeout;
 
 /// A pseudo error code: the leader never responds to a fetch.
 const HANGS: i16 = i16::MIN;
+/// A pseudo error code: the leader responds without records, as during a download.
+const DOWNLOADS: i16 = i16::MIN + 1;
 
 /// A mock topic in which every readable partition has the same batches.
 #[derive(Debug, Clone)]
@@ -57,7 +59,7 @@ impl Topic {
                 let code = self.codes[p.partition_index as usize];
                 ListOffsetsPartitionResponse::default()
                     .with_partition_index(p.partition_index)
-                    .with_error_code(if code == HANGS { 0 } else { code })
+                    .with_error_code(code.max(0))
                     .with_offset(0)
             });
             ListOffsetsTopicResponse::default()
@@ -77,7 +79,7 @@ impl Topic {
                 let end = self.batches.last().map_or(0, |(last, _)| last + 1);
                 PartitionData::default()
                     .with_partition_index(p.partition)
-                    .with_error_code(code)
+                    .with_error_code(code.max(0))
                     .with_high_watermark(end)
                     .with_last_stable_offset(end)
                     .with_records(Some(left.concat().into()))
@@ -234,4 +236,28 @@ async fn a_persistent_partition_error_is_reported_while_others_continue() {
         consumer.seek(&broken, StartPosition::Offset(0)).unwrap();
         assert_eq!(consumer.next().await.unwrap().partition, 0);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_response_below_the_end_is_neither_the_end_nor_a_gap() {
+    let (mut consumer, topic) = consumer(Topic::new(&[Some(1)], &[DOWNLOADS]), &[0]).await;
+    let nothing = timeout(3 * CALL_TIMEOUT, consumer.next()).await;
+    assert!(nothing.is_err(), "{nothing:?}");
+    topic.lock().codes[0] = 0;
+    assert_eq!(consumer.next_record().await.unwrap().offset, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_storage_error_between_empty_responses_is_reported() {
+    let (mut consumer, topic) = consumer(Topic::new(&[Some(1)], &[DOWNLOADS]), &[0]).await;
+    let codes = [DOWNLOADS, ErrorCode::KAFKA_STORAGE_ERROR.0];
+    for code in codes.into_iter().cycle().take(20) {
+        topic.lock().codes[0] = code;
+        if let Ok(outcome) = timeout(CALL_TIMEOUT / 4, consumer.next()).await {
+            let error = outcome.unwrap_err().to_string();
+            assert!(error.contains("remote storage"), "{error}");
+            return;
+        }
+    }
+    panic!("the storage error was not reported");
 }

@@ -15,6 +15,7 @@ use super::session::{FetchParams, Session};
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::retry::Backoff;
+use crate::waits::WaitReporter;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kafka_protocol::messages::ShareGroupHeartbeatResponse;
@@ -51,6 +52,8 @@ pub(super) struct Engine {
     backoff: Backoff,
     /// When a request last succeeded.
     last_success_at: Instant,
+    /// When a leader first failed to read its log, if no record has arrived since.
+    unreadable_since: Option<Instant>,
 }
 
 /// The completion of a background operation.
@@ -93,6 +96,7 @@ impl Engine {
             refresh_at: None,
             refreshing: false,
             last_success_at: now,
+            unreadable_since: None,
         }
     }
 
@@ -262,6 +266,7 @@ impl Engine {
             return;
         }
         if !outcome.jobs.is_empty() {
+            self.unreadable_since = None;
             self.prefetch.on_records(now);
             self.lock_check_at = self.lock_check_at.min(now + LOCK_CHECK_INTERVAL);
         }
@@ -274,6 +279,11 @@ impl Engine {
         }
         for (key, error) in outcome.partition_errors {
             tracing::debug!("share group {}: {error}", self.config.group_id);
+            // Other requests keep succeeding, so the queue would only appear to be empty.
+            if error.is_storage_error() {
+                let since = *self.unreadable_since.get_or_insert(now);
+                WaitReporter::new(self.cluster.config()).report(since, &error);
+            }
             self.failed_partitions.insert(key);
             self.on_error(error);
         }

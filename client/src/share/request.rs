@@ -210,7 +210,11 @@ impl ShareResponse {
             self.ack_errors.insert(key, error);
         }
         let params = format!("share fetch {named}");
-        let acquired = match Error::check(params, data.error_code, data.error_message.as_deref()) {
+        let checked = match data.error_message.as_deref() {
+            None | Some("") => Error::check_read(params, data.error_code),
+            message => Error::check(params, data.error_code, message),
+        };
+        let acquired = match checked {
             Ok(()) => {
                 let bytes = data.records.unwrap_or_default();
                 let max = config.decompressed_batch_bytes_max;

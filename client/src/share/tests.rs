@@ -1,6 +1,7 @@
 use super::*;
 use crate::ErrorCode;
 use crate::mock::{self, CALL_TIMEOUT, MockRequest};
+use crate::waits::tests::RecordingHook;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -46,6 +47,8 @@ struct MockShareGroup {
     released: Vec<i64>,
     /// The error to return for the next request.
     next_error: Option<ErrorCode>,
+    /// The partition's error code in a fetch.
+    partition_error: i16,
     has_left: bool,
 }
 
@@ -59,6 +62,7 @@ impl MockShareGroup {
             renewals: 0,
             released: Vec::new(),
             next_error: None,
+            partition_error: 0,
             has_left: false,
         }
     }
@@ -173,6 +177,7 @@ impl MockShareGroup {
             responses: vec![ShareFetchableTopicResponse {
                 topic_id: TOPIC,
                 partitions: vec![PartitionData {
+                    error_code: self.partition_error,
                     acknowledge_error_code,
                     records: Some(Bytes::from(bytes)),
                     acquired_records,
@@ -457,4 +462,21 @@ fn handler_results_convert_to_verdicts() {
     assert_eq!(verdict(Ok(Verdict::Reject)), Verdict::Reject);
     assert_eq!(verdict(Err("no")), Verdict::Retry);
     assert_eq!(Verdict::from(Ok::<(), &str>(())), Verdict::Done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_storage_error_is_reported_to_the_wait_hook_and_retried() {
+    let queue = Arc::new(Mutex::new(MockShareGroup::new(0)));
+    queue.lock().partition_error = ErrorCode::KAFKA_STORAGE_ERROR.0;
+    let (shared, hook) = (queue.clone(), RecordingHook::after(CALL_TIMEOUT / 10));
+    let client = mock::client(move |incoming| shared.lock().respond(incoming));
+    let client = client.with_wait_hook(hook.clone());
+    let config = ShareConfig::new("g").with_wait_max(Duration::from_millis(10));
+    let consumer = ShareConsumer::new(client, config, ["t"]).await.unwrap();
+    assert!(timeout(CALL_TIMEOUT / 2, consumer.next()).await.is_err());
+    let cause = hook.causes.lock().pop().expect("a reported cause");
+    assert!(cause.contains("remote storage"), "{cause}");
+    queue.lock().partition_error = 0;
+    queue.lock().records.push((State::Free, 0));
+    assert_eq!(next(&consumer).await.offset, 0);
 }
