@@ -54,9 +54,9 @@ pub use admin::{
     Feature, GroupDescription, GroupListing, GroupMember, GroupSummary, MetadataQuorum, NameFilter,
     NamePattern, NewDelegationToken, NewTopic, Operation, PartitionContents, PartitionProducer,
     QueueRecords, QueueStatus, QuorumReplica, Quota, QuotaEntity, QuotaName, Reassignment,
-    RecordPage, ReplicaOnDisk, ResourceType, ScramCredential, ScramUser, ShareGroupProgress,
-    StoredBatch, StreamsTask, TopicReader, TransactionDescription, TransactionFilters,
-    TransactionListing,
+    RecordPage, RecoveredPartition, RecoveredTopic, ReplicaOnDisk, ResourceType, ScramCredential,
+    ScramUser, ShareGroupProgress, StoredBatch, StreamsTask, TieredSize, TopicReader,
+    TopicRecovery, TransactionDescription, TransactionFilters, TransactionListing,
 };
 pub use config::ClientConfig;
 pub use connector::{ByteStream, Connector};

@@ -22,6 +22,7 @@ mod share_groups;
 mod streams_groups;
 mod tokens;
 mod topic_groups;
+mod topic_recovery;
 mod transactions;
 mod users;
 
@@ -33,7 +34,7 @@ pub use features::Feature;
 pub use group_summaries::GroupSummary;
 pub use groups::{GroupDescription, GroupListing, GroupMember};
 pub use new_topics::NewTopic;
-pub use partition_sizes::PartitionContents;
+pub use partition_sizes::{PartitionContents, TieredSize};
 pub use partitions::{PartitionProducer, ReplicaOnDisk};
 pub use quorum::{MetadataQuorum, QuorumReplica};
 pub use quotas::{Quota, QuotaEntity, QuotaName};
@@ -43,6 +44,7 @@ pub use share_groups::{QueueRecords, QueueStatus, ShareGroupProgress};
 pub use streams_groups::StreamsTask;
 pub use tokens::{DelegationToken, NewDelegationToken};
 pub use topic_groups::TopicReader;
+pub use topic_recovery::{RecoveredPartition, RecoveredTopic, TopicRecovery};
 pub use transactions::{TransactionDescription, TransactionFilters, TransactionListing};
 pub use users::{ScramCredential, ScramUser};
 

@@ -26,7 +26,7 @@ pub struct NewTopic {
 }
 
 impl NewTopic {
-    fn creatable(&self) -> CreatableTopic {
+    pub(super) fn creatable(&self) -> CreatableTopic {
         let assignments = self.assignments.iter().enumerate();
         let assignments = assignments.map(|(index, brokers)| {
             CreatableReplicaAssignment::default()
