@@ -7,6 +7,7 @@ mod peek;
 mod records;
 mod redrive;
 mod status;
+mod storage_errors;
 mod take;
 
 pub use describe::describe;

@@ -2,6 +2,7 @@
 
 use super::records::{PrintOptions, Printer};
 use super::status;
+use super::storage_errors::StorageErrors;
 use crate::color::plain;
 use crate::interrupts::Interrupts;
 use anyhow::{Result, bail};
@@ -46,7 +47,7 @@ pub struct Take {
 }
 
 impl Take {
-    pub async fn run(self, admin: &Admin, client: ClientConfig, json: bool) -> Result<()> {
+    pub async fn run(self, admin: &Admin, mut client: ClientConfig, json: bool) -> Result<()> {
         let Some(topics) = self.topics(admin).await? else {
             self.explain(admin).await;
             return Ok(());
@@ -56,12 +57,15 @@ impl Take {
         let config = ShareConfig::new(&self.group)
             .with_records_max(batch_size)
             .with_strict(true);
+        let storage_errors = StorageErrors::watch(&mut client);
         let consumer = ShareConsumer::new(client, config, topics).await?;
         // Hold the records until the end; released earlier, they would be fetched again and use up
         // another delivery attempt.
         let mut kept: Vec<Job> = Vec::new();
         let printer = Printer::new(&self.printing, json);
-        let taken = self.take((&consumer, admin), printer, &mut kept).await;
+        let taken = self
+            .take((&consumer, admin), &storage_errors, printer, &mut kept)
+            .await;
         consumer.close().await;
         if taken? == 0 {
             self.explain(admin).await;
@@ -127,6 +131,7 @@ impl Take {
     async fn take(
         &self,
         (consumer, admin): (&ShareConsumer, &Admin),
+        storage_errors: &StorageErrors,
         mut printer: Printer,
         kept: &mut Vec<Job>,
     ) -> Result<u64> {
@@ -134,6 +139,7 @@ impl Take {
         let (mut count, mut wait) = (0, FIRST_RECORD_TIMEOUT);
         let mut idle = Duration::ZERO;
         let mut pending_acks: Vec<Acknowledgement> = Vec::new();
+        let mut unreadable = None;
         while count < self.max_records {
             let next = tokio::select! {
                 next = timeout(wait, consumer.next()) => next,
@@ -145,10 +151,12 @@ impl Take {
                 if idle < FIRST_RECORD_TIMEOUT && self.has_more(admin).await {
                     continue;
                 }
+                unreadable = storage_errors.take();
                 break;
             };
             let job = job?;
             idle = Duration::ZERO;
+            storage_errors.take();
             printer.print(job.record())?;
             (count, wait) = (count + 1, NEXT_RECORD_TIMEOUT);
             if self.release {
@@ -161,7 +169,7 @@ impl Take {
             }
         }
         await_acks(&mut pending_acks).await?;
-        Ok(count)
+        unreadable.map_or(Ok(count), |error| Err(error.into()))
     }
 }
 
