@@ -1,4 +1,4 @@
-//! `tidelog topic`: create, list, describe, alter, move and delete topics.
+//! `tidelog topic`: create, list, describe, alter, move, recover and delete topics.
 
 mod create;
 mod delete_records;
@@ -7,6 +7,8 @@ mod elect;
 mod list;
 pub mod names;
 mod reassign;
+mod recover;
+mod tiered_sizes;
 
 pub use reassign::ongoing_reassignments;
 
@@ -69,6 +71,10 @@ enum Command {
     /// Elect the preferred replicas as leaders, or any live replica
     #[command(after_help = "Examples:\n  tidelog topic elect\n  tidelog topic elect orders:0,2")]
     Elect(elect::Elect),
+    /// Recover a tiered topic from remote storage, with its offsets
+    #[command(after_help = "Examples:\n  tidelog topic recover orders --dry-run\n  \
+                      tidelog topic recover orders --take-over --config retention.ms=-1")]
+    Recover(recover::Recover),
     /// Delete topics with all their records
     #[command(after_help = "Example:\n  tidelog topic delete orders")]
     Delete(Delete),
@@ -109,6 +115,7 @@ impl Topic {
                 Command::DeleteRecords(delete) => delete.run(admin, json).await,
                 Command::Move(moves) => moves.run(admin, json).await,
                 Command::Elect(elect) => elect.run(admin, json).await,
+                Command::Recover(recover) => recover.run(admin, json).await,
                 Command::Delete(delete) => delete.run(admin, json).await,
             })
     }

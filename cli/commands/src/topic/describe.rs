@@ -2,6 +2,7 @@
 //! settings.
 
 use super::names::expand;
+use super::tiered_sizes::TieredSizes;
 use super::{ongoing_reassignments, replication_factor};
 use crate::output::{Table, ids, topic_id};
 use anyhow::Result;
@@ -31,6 +32,7 @@ impl Describe {
             let topic = admin.describe_topic(name).await?;
             let resource = ConfigResource::Topic(name.clone());
             let mut configs = admin.describe_configs(&resource).await?;
+            let sizes = TieredSizes::find(admin, &topic, &configs).await;
             configs.retain(|c| self.all_configs || c.source == ConfigSource::Topic);
             let partitions = topic.partitions.iter();
             let partitions = partitions.map(|p| TopicPartition::new(name.as_str(), p.index));
@@ -42,7 +44,7 @@ impl Describe {
                 writeln!(
                     out,
                     "{}",
-                    as_json(&topic, &configs, &bounds, &reassignments)
+                    as_json(&topic, &configs, &bounds, &sizes, &reassignments)
                 )?;
                 continue;
             }
@@ -50,6 +52,7 @@ impl Describe {
                 writeln!(out)?;
             }
             print_text(&mut out, &topic, &configs, &bounds)?;
+            sizes.print(&mut out, &topic)?;
             print_reassignments(&mut out, &reassignments)?;
         }
         Ok(())
@@ -147,13 +150,14 @@ fn as_json(
     topic: &TopicInfo,
     configs: &[ConfigEntry],
     bounds: &Bounds,
+    sizes: &TieredSizes,
     reassignments: &[Reassignment],
 ) -> Value {
     let partitions = topic.partitions.iter().map(|p| {
         let moving = reassignments
             .iter()
             .find(|m| m.partition.partition == p.index);
-        json!({
+        let mut partition = json!({
             "partition": p.index,
             "leader": p.leader,
             "leader_epoch": p.leader_epoch,
@@ -163,7 +167,9 @@ fn as_json(
             "start_offset": bounds.start.get(&p.index),
             "end_offset": bounds.end.get(&p.index),
             "moving_to": moving.map(Reassignment::to),
-        })
+        });
+        sizes.add_to_json(p.index, &mut partition);
+        partition
     });
     let configs = configs.iter().map(|c| {
         json!({
