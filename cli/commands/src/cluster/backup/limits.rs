@@ -26,6 +26,8 @@ const ORDINARY_RECORD_BYTES: u64 = 1_000_000;
 pub struct Limits {
     /// Size of the largest record, if it is above [`ORDINARY_RECORD_BYTES`].
     large_record_bytes: Option<u64>,
+    /// Whether the topic has `remote.log.copy.disable`.
+    is_copy_disabled: bool,
 }
 
 impl Limits {
@@ -40,6 +42,7 @@ impl Limits {
         }
         Ok(Limits {
             large_record_bytes: (largest > ORDINARY_RECORD_BYTES).then_some(largest),
+            is_copy_disabled: topic.is_enabled("remote.log.copy.disable"),
         })
     }
 
@@ -49,6 +52,13 @@ impl Limits {
         if self.large_record_bytes.is_some() {
             // Apache Kafka rejects a batch that is larger than a segment.
             settings.push(("segment.bytes", "1073741824"));
+        }
+        if self.is_copy_disabled {
+            // The local retention of such a topic must equal its total retention.
+            settings.extend([
+                ("local.retention.ms", "-2"),
+                ("local.retention.bytes", "-2"),
+            ]);
         }
         settings
     }

@@ -45,6 +45,14 @@ pub struct TopicEntry {
     pub partitions: Vec<PartitionEntry>,
 }
 
+impl TopicEntry {
+    /// Whether the topic sets this boolean setting to true. Apache Kafka keeps the case of a value.
+    pub fn is_enabled(&self, setting: &str) -> bool {
+        let value = self.configs.get(setting);
+        value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+}
+
 /// The records of a partition with offsets in `[start, end)`.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct PartitionEntry {

@@ -4,8 +4,8 @@
 //! [`manifest`] describes the directory, with a checksum of every file, and [`records`] is the
 //! format of a partition's file. [`take`] writes a backup and [`restore`] loads it into a cluster,
 //! where [`translate`] finds the new offsets. [`access`], [`broker_settings`], [`groups`],
-//! [`queues`] and [`limits`] decide what else a restore writes. Both commands use the Kafka
-//! protocol, so they also work with Apache Kafka, except for users.
+//! [`queues`], [`limits`] and [`tiering`] decide what else a restore writes. Both commands use the
+//! Kafka protocol, so they also work with Apache Kafka, except for users.
 
 mod access;
 mod broker_settings;
@@ -17,6 +17,7 @@ mod queues;
 mod records;
 mod restore;
 mod take;
+mod tiering;
 mod translate;
 
 pub use restore::Restore;

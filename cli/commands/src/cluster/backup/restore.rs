@@ -6,6 +6,7 @@ use super::groups;
 use super::limits::Limits;
 use super::manifest::{Manifest, TopicEntry};
 use super::records::RecordsReader;
+use super::tiering;
 use super::translate::{NewOffsets, Translation};
 use crate::output::Target;
 use crate::progress::ProgressLine;
@@ -51,6 +52,8 @@ struct Summary {
     records: u64,
     broker_settings: Vec<BrokerSetting>,
     access: AccessCounts,
+    /// The tiered topics that are restored as ordinary ones.
+    untiered_topics: Vec<String>,
 }
 
 impl Restore {
@@ -63,6 +66,7 @@ impl Restore {
             broker_settings::copy_defaults_to_topics(&mut manifest);
         }
         self.check_target(&manifest, admin).await?;
+        let untiered_topics = tiering::remove_if_unsupported(&mut manifest, admin).await?;
         let groups = groups::plan(&manifest, admin, &self.skip_group, self.is_partial()).await?;
         let mut access = if self.is_partial() {
             AccessPlan::default()
@@ -95,6 +99,7 @@ impl Restore {
             records,
             broker_settings,
             access: access.counts(),
+            untiered_topics,
         };
         self.report(&summary, target.json())
     }
@@ -237,6 +242,7 @@ impl Restore {
                 "topics": topics, "groups": groups, "records": records, "dry_run": self.dry_run,
                 "broker_settings": summary.broker_settings, "users": access.users,
                 "acls": access.acls, "quotas": access.quotas, "missing": access.missing,
+                "untiered_topics": summary.untiered_topics,
             });
             writeln!(out, "{line}")?;
         } else if self.dry_run {
