@@ -1,6 +1,7 @@
 //! `tidelog log dump`: prints segment batches and records, index entries and aborted transactions.
 
 use super::partition_dirs;
+use super::remote::{range_json, range_text};
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use clap::Args;
@@ -12,7 +13,7 @@ use tidelog_commands::consume::insert_bytes;
 use tidelog_storage::batch::{EndTxnMarker, RecordView, for_each_record};
 use tidelog_storage::log::inspect::{
     AbortedTransaction, SegmentBatch, SegmentPart, SegmentReader, aborted_transactions,
-    offset_index, segments, time_index,
+    local_start, offset_index, remote_ranges, segments, time_index,
 };
 
 /// The number of bytes of a key or value shown in text output.
@@ -20,8 +21,8 @@ const SHOWN_BYTES: usize = 200;
 
 #[derive(Debug, Args)]
 pub struct Dump {
-    /// Segments (.log), indexes (.index, .timeindex), aborted transactions (.txnindex) or partition
-    /// directories
+    /// Segments (.log), indexes (.index, .timeindex), aborted transactions (.txnindex), lists of
+    /// remote ranges (.remote) or partition directories
     #[arg(required = true)]
     pub paths: Vec<PathBuf>,
     /// Also print the records of each batch
@@ -79,9 +80,24 @@ impl Dump {
                 }
                 Ok(())
             }
+            Some("remote") => {
+                for range in remote_ranges(&directory_of(file)?)? {
+                    printer.entry(|| range_text(&range), || range_json(&range))?;
+                }
+                Ok(())
+            }
+            Some("local") => {
+                let Some(offset) = local_start(&directory_of(file)?)? else {
+                    return Ok(());
+                };
+                printer.entry(
+                    || format!("local start {offset}"),
+                    || json!({ "local_start_offset": offset }),
+                )
+            }
             _ => bail!(
-                "{} is not a .log, .index, .timeindex or .txnindex file; use `tidelog log \
-                 journal` for the journal",
+                "{} is not a .log, .index, .timeindex, .txnindex, .remote or .local file; use \
+                 `tidelog log journal` for the journal",
                 file.display()
             ),
         }
@@ -113,6 +129,13 @@ impl Dump {
         }
         Ok(())
     }
+}
+
+/// The directory that holds `file`, which may be given by its name alone.
+fn directory_of(file: &Path) -> Result<PathBuf> {
+    let mut path = std::path::absolute(file)?;
+    path.pop();
+    Ok(path)
 }
 
 /// The file itself, or the segments in a directory.

@@ -7,6 +7,7 @@
 mod dump;
 mod journal;
 mod list;
+mod remote;
 mod verify;
 
 use anyhow::{Context, Error, Result, anyhow, bail};
@@ -15,6 +16,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::slice;
 use tidelog_commands::output::{OutputOptions, is_closed_pipe};
+use tidelog_storage::log::inspect::segments;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  tidelog log list tidelog-data/1\n  \
@@ -29,14 +31,14 @@ pub struct Log {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List the partitions in a data directory with their segments, offsets and sizes
+    /// List the partitions in a data directory with their segments, offsets, sizes and remote ranges
     #[command(after_help = "Example:\n  tidelog log list tidelog-data/1")]
     List {
         /// The broker's data.dir, or the directory of one partition
         #[arg(value_name = "DIR")]
         folder: PathBuf,
     },
-    /// Print the batches of segments, their index entries or their aborted transactions
+    /// Print the batches of segments, index entries, aborted transactions or remote ranges
     #[command(
         after_help = "Examples:\n  tidelog log dump tidelog-data/1/partitions/orders-0\n  \
                       tidelog log dump 00000000000000000000.log --records --output json\n  \
@@ -123,7 +125,9 @@ fn not_a_partition_error(path: &Path) -> Error {
 fn partition_dirs(dir: &Path) -> Result<Vec<PathBuf>> {
     let all = dir.join("partitions");
     if !all.is_dir() {
-        if !dir.is_dir() || tidelog_storage::log::inspect::segments(dir)?.is_empty() {
+        // A tiered partition may have all its records in remote storage.
+        let is_tiered = || !matches!(remote::RemotePart::read(dir), Ok(None));
+        if !dir.is_dir() || segments(dir)?.is_empty() && !is_tiered() {
             return Err(not_a_partition_error(dir));
         }
         return Ok(vec![dir.to_owned()]);

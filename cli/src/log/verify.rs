@@ -14,7 +14,7 @@ use tidelog_commands::progress::ProgressLine;
 use tidelog_storage::journal::inspect::{JournalState, state};
 use tidelog_storage::log::inspect::{
     IndexedOffset, SegmentPart, SegmentReader, aborted_transactions, gaps_below, offset_index,
-    segments, time_index,
+    remote_ranges, segments, time_index,
 };
 
 const REMEDY_REPAIR: &str = "start the broker: reads at this position get a retriable error while the records are \
@@ -27,7 +27,7 @@ const REMEDY_TXN_INDEX: &str =
     "start the broker: it rebuilds this file from the segments; do not delete it";
 const REMEDY_MISSING: &str = "these records are lost on this replica; keep the other replicas running, and restore the \
      whole directory from a backup or see docs/guides/recovery.md";
-const REMEDY_COMPACTION_STATE: &str = "the broker will not open this partition but serves the others; keep the other replicas \
+const REMEDY_NOT_OPENED: &str = "the broker will not open this partition but serves the others; keep the other replicas \
      running and see docs/guides/recovery.md";
 const REMEDY_JOURNAL: &str = "start the broker: it moves the journal aside and rebuilds all its replicas from the other \
      brokers, which must be up. A single-broker cluster will not start; see docs/guides/recovery.md";
@@ -126,10 +126,14 @@ impl Report {
             Ok(offset) => offset,
             Err(error) => {
                 let location = dir.join("compaction").display().to_string();
-                self.add(true, location, error.to_string(), REMEDY_COMPACTION_STATE);
+                self.add(true, location, error.to_string(), REMEDY_NOT_OPENED);
                 i64::MAX
             }
         };
+        if let Err(error) = remote_ranges(dir) {
+            let location = dir.join("*.remote").display().to_string();
+            self.add(true, location, error.to_string(), REMEDY_NOT_OPENED);
+        }
         let segments = segments(dir)?;
         let mut next = None;
         for (i, (_, path)) in segments.iter().enumerate() {
