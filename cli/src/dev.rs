@@ -2,6 +2,7 @@
 
 mod member;
 mod ports;
+mod remote;
 mod secure;
 mod settings;
 pub mod temporary;
@@ -28,7 +29,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  tidelog dev\n  tidelog dev --brokers 1 --base-port 19092 --data /tmp/try\n  \
-                  tidelog dev --brokers 1 --temporary\n  tidelog dev --secure --data /tmp/secure"
+                  tidelog dev --brokers 1 --temporary\n  tidelog dev --secure --data /tmp/secure\n  \
+                  tidelog dev --set remote.log.storage.system.enable=true"
 )]
 pub struct Dev {
     /// Number of brokers
@@ -174,6 +176,9 @@ impl Dev {
         } else {
             (OnParentExit::Stop, Signal::TERM)
         };
+        if let Some(dir) = &prepared.remote_dir {
+            remote::create(dir)?;
+        }
         let run = async {
             for (member, file) in members.iter_mut().zip(&prepared.files) {
                 member.start(file, &self.set, on_parent_exit)?;

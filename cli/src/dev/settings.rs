@@ -2,13 +2,18 @@
 
 use super::member::Member;
 use super::ports::Ports;
+use super::remote;
 use super::secure::SecureSetup;
 use anyhow::{Result, bail};
+use std::path::PathBuf;
 use tidelog_broker::config::{BrokerConfig, cluster};
+use tidelog_remote::config::{StoreConfig, URL};
 
 /// The journal file size of a temporary cluster. A new file is written in full when it is created,
 /// which is wasted work if a test writes little.
 const TEMPORARY_JOURNAL_BYTES: u32 = 8 << 20;
+
+const TIERING: &str = "remote.log.storage.system.enable";
 
 /// The kind of local cluster.
 #[derive(Clone, Copy)]
@@ -26,6 +31,8 @@ pub struct Prepared {
     pub files: Vec<String>,
     /// The console URL of the first broker, unless its console is disabled.
     pub console: Option<String>,
+    /// The directory to create for remote storage, if the brokers use the default one.
+    pub remote_dir: Option<PathBuf>,
 }
 
 /// Builds each member's configuration file. `overrides` are the user's `NAME=VALUE` settings for
@@ -36,8 +43,11 @@ pub struct Prepared {
 /// option.
 pub fn prepare(members: &[Member], overrides: &[String], kind: Kind<'_>) -> Result<Prepared> {
     let (mut files, mut checked) = (Vec::new(), Vec::new());
+    let remote_dir = default_remote_dir(members, overrides);
+    let remote_url = remote_dir.as_deref().map(|dir| (URL, remote::url(dir)));
     for member in members {
         let defaults = defaults(member, members, kind).into_iter();
+        let defaults = defaults.chain(remote_url.clone());
         let defaults = defaults.map(|(name, value)| format!("{name}={value}"));
         let all: Vec<String> = defaults.chain(overrides.iter().cloned()).collect();
         let config = BrokerConfig::load(None, std::iter::empty(), &all)?;
@@ -48,9 +58,21 @@ pub fn prepare(members: &[Member], overrides: &[String], kind: Kind<'_>) -> Resu
     if !disagreements.is_empty() {
         bail!("--set is for all brokers: {}", disagreements.join("\n"));
     }
-    let console = checked.first();
-    let console = console.and_then(|(_, config)| crate::frontends::console_address(config));
-    Ok(Prepared { files, console })
+    let first = checked.first().map(|(_, config)| config);
+    let store = first.and_then(|config| config.remote_store().ok()?);
+    Ok(Prepared {
+        files,
+        console: first.and_then(crate::frontends::console_address),
+        remote_dir: remote_dir.filter(|dir| store == Some(StoreConfig::Directory(dir.clone()))),
+    })
+}
+
+/// The store that the brokers use by default, if `overrides` mention tiered storage.
+fn default_remote_dir(members: &[Member], overrides: &[String]) -> Option<PathBuf> {
+    let mut assignments = overrides.iter().filter_map(|a| a.split_once('='));
+    let is_mentioned = assignments.any(|(name, _)| name.trim() == TIERING);
+    let root = members.first()?.dir.parent()?;
+    is_mentioned.then(|| remote::dir(root))
 }
 
 /// Later assignments win.
@@ -121,6 +143,29 @@ mod tests {
         assert!(files[1].contains("\"1@127.0.0.1:3101,2@127.0.0.1:3102\""));
         assert!(files[0].contains("\"num.partitions\" = \"4\""));
         assert!(files[0].contains("\"default.replication.factor\" = \"1\""));
+    }
+
+    #[test]
+    fn tiered_storage_defaults_to_a_directory_of_the_cluster() {
+        let ports = Ports {
+            kafka: 3001,
+            peer: 3101,
+            http: 3201,
+        };
+        let members = [Member::new(1, ports, "/a b%41/é/1".into())];
+        let remote_dir = |overrides: &[&str]| {
+            let overrides: Vec<String> = overrides.iter().map(|s| (*s).to_owned()).collect();
+            let prepared = prepare(&members, &overrides, Kind::Unsecured);
+            prepared.expect("valid").remote_dir
+        };
+        let on = "remote.log.storage.system.enable=true";
+        assert_eq!(remote_dir(&[on]), Some("/a b%41/é/remote".into()));
+        assert_eq!(remote_dir(&["remote.storage.url=file:///other", on]), None);
+        assert_eq!(
+            remote_dir(&["remote.log.storage.system.enable=false"]),
+            None
+        );
+        assert_eq!(remote_dir(&[]), None);
     }
 
     #[test]

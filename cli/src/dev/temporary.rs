@@ -109,6 +109,7 @@ impl ParentPipe {
         let shown = self.dir.display();
         fs::remove_dir_all(&self.dir).with_context(|| format!("remove {shown}"))?;
         if let Some(cluster) = self.dir.parent() {
+            super::remote::remove_if_unused(cluster);
             // This fails while other brokers' directories remain.
             let _ = fs::remove_dir(cluster);
         }
