@@ -53,7 +53,7 @@ impl PageRequest {
             user: self.user.clone(),
         };
         ClientConfig::new(&self.console.broker.address())
-            .with_client_id("tidelog-console")
+            .with_client_id(tidelog_broker_api::CONSOLE_CLIENT_ID)
             .with_call_timeout(CALL_TIMEOUT)
             .with_unknown_topic_timeout(UNKNOWN_TOPIC_TIMEOUT)
             .with_connector(Arc::new(connector))

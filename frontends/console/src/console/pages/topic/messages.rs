@@ -208,7 +208,7 @@ async fn list(
         })
         .await?;
         if direction == Direction::Forward && !query.has_start_position() {
-            if read.rows.len() < ROWS {
+            if read.rows.len() < ROWS && read.failed.is_empty() {
                 // This is a partial page of the newest messages, so fill it with earlier ones.
                 (selected, direction) = (all.clone(), Direction::Backward);
                 continue;

@@ -23,10 +23,11 @@ pub use size::TopicSize;
 use crate::console::format::counted;
 use crate::console::{Console, PageError, PageRequest, Result, encoded};
 use axum::Router;
+use futures_util::future::join;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_client::{Error, PartitionContents, TopicInfo, TopicPartition};
+use tidelog_client::{Error, PartitionContents, TieredSize, TopicInfo, TopicPartition};
 
 /// Statistics that take longer than this are omitted from a page.
 const STATS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -79,6 +80,8 @@ pub struct TopicHeader {
     /// Offsets and sizes of the partitions whose leaders responded in time.
     pub contents: BTreeMap<TopicPartition, PartitionContents>,
     pub totals: TopicSize,
+    /// The local and remote sizes of those partitions. Empty unless the topic is tiered.
+    pub tiered: BTreeMap<TopicPartition, TieredSize>,
 }
 
 impl TopicHeader {
@@ -105,10 +108,16 @@ impl TopicHeader {
     ) -> Result<TopicHeader> {
         let info = find(request, name).await?;
         let topics = std::slice::from_ref(&info);
-        let contents = request.admin().await?.contents(topics, limit).await;
+        let admin = request.admin().await?;
+        let (contents, tiered) = join(
+            admin.contents(topics, limit),
+            admin.tiered_sizes(topics, limit),
+        )
+        .await;
         Ok(TopicHeader {
             totals: TopicSize::of(&info, &contents),
             contents,
+            tiered,
             info,
             tab,
         })
@@ -134,7 +143,10 @@ impl TopicHeader {
         let partitions = counted(self.info.partitions.len(), "partition");
         let mut summary = vec![partitions, counted(replicas, "replica")];
         summary.extend(self.totals.records.map(|number| counted(number, "record")));
-        summary.extend(self.totals.size_text());
+        summary.extend(match self.tiered.is_empty() {
+            true => self.totals.size_text(),
+            false => size::tiered_text(&self.info, &self.tiered),
+        });
         summary.join(" · ")
     }
 
@@ -150,6 +162,12 @@ impl TopicHeader {
     pub fn contents_of(&self, partition: i32) -> Option<&PartitionContents> {
         let topic_partition = TopicPartition::new(self.name(), partition);
         self.contents.get(&topic_partition)
+    }
+
+    /// The local and remote size of a tiered partition, if its leader reported them.
+    fn tiered_size_of(&self, partition: i32) -> Option<&TieredSize> {
+        let topic_partition = TopicPartition::new(self.name(), partition);
+        self.tiered.get(&topic_partition)
     }
 }
 

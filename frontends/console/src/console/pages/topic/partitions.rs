@@ -37,6 +37,8 @@ struct Row<'a> {
     /// The start offset, end offset and record count.
     offsets: Option<(String, String, String)>,
     size: Option<String>,
+    /// The remote size and the upload lag of a tiered partition.
+    tiered: Option<(String, String)>,
     /// The source and target brokers of a reassignment.
     reassignments: Option<(String, String)>,
 }
@@ -60,6 +62,7 @@ struct Page<'a> {
     unhealthy: Unhealthy,
     only_unhealthy: bool,
     has_sizes: bool,
+    is_tiered: bool,
     may_add: bool,
     may_delete_records: bool,
     pagination: Pagination,
@@ -103,6 +106,7 @@ async fn show(
             .contents
             .values()
             .any(|contents| contents.bytes.is_some()),
+        is_tiered: !topic.tiered.is_empty(),
         may_add: may(Operation::Alter),
         may_delete_records: may(Operation::Delete),
         topic: &topic,
@@ -155,6 +159,7 @@ fn row<'a>(
     reassignments: &Reassignments,
 ) -> Row<'a> {
     let contents = topic.contents_of(partition.index);
+    let tiered = topic.tiered_size_of(partition.index);
     let moving = reassignments.get(&partition.index);
     Row {
         partition,
@@ -163,6 +168,7 @@ fn row<'a>(
             (first, next, count(records(contents)))
         }),
         size: contents.and_then(|contents| contents.bytes).map(size),
+        tiered: tiered.map(|tiered| (size(tiered.remote_bytes), size(tiered.upload_lag_bytes))),
         reassignments: moving.map(|one| (ids(&one.from()), ids(&one.to()))),
     }
 }

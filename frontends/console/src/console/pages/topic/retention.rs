@@ -115,6 +115,19 @@ impl Retention {
     }
 }
 
+/// Describes the records that turning tiering off deletes. A follower may have dropped more
+/// segments than the leader, so everything that was uploaded is at stake.
+pub fn remote_losses(topic: &TopicHeader) -> Option<String> {
+    let is_known = topic.tiered.len() == topic.info.partitions.len();
+    let bytes: i64 = topic.tiered.values().map(|size| size.remote_bytes).sum();
+    let lost = "will be deleted from remote storage, with all records that a replica no longer \
+                has on its disk";
+    match is_known {
+        true => (bytes > 0).then(|| format!("{} {lost}", size(bytes))),
+        false => Some(format!("the topic's objects {lost}")),
+    }
+}
+
 /// Describes the records older than `ms`.
 async fn too_old(request: &PageRequest, topic: &TopicHeader, ms: i64) -> Result<Option<String>> {
     let time = StartPosition::Timestamp((now_ms() - ms).max(0));
@@ -140,7 +153,13 @@ async fn too_old(request: &PageRequest, topic: &TopicHeader, ms: i64) -> Result<
 
 /// Describes the partitions larger than `bytes`.
 fn too_large(topic: &TopicHeader, bytes: i64) -> Option<String> {
-    let sizes = || topic.contents.values().map(|stored| stored.bytes);
+    // Uploaded segments that are still local count twice, so no deletion goes unannounced.
+    let sizes = || {
+        topic.contents.iter().map(|(key, stored)| {
+            let remote = topic.tiered.get(key).map_or(0, |size| size.remote_bytes);
+            Some(stored.bytes? + remote)
+        })
+    };
     let limit = size(bytes);
     if sizes().any(|size| size.is_none()) {
         return Some(format!(

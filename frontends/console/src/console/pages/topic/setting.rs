@@ -1,6 +1,6 @@
 //! Changes or resets one setting of a topic, after previewing the effect.
 
-use super::retention::Retention;
+use super::retention::{Retention, remote_losses};
 use super::settings::{find, retention};
 use super::{Tab, TopicHeader, check_confirmation, error_message, url};
 use crate::console::format::setting_value;
@@ -123,6 +123,11 @@ async fn plan(
         let after = retention(&changed);
         plan.losses = after.losses(&before, request, topic).await?;
         plan.retention = Some(after.describe());
+    }
+    let was_tiered =
+        name == "remote.storage.enable" && setting.entry.value.as_deref() == Some("true");
+    if was_tiered && !plan.value.trim().eq_ignore_ascii_case("true") {
+        plan.losses = remote_losses(topic);
     }
     Ok(Ok(plan))
 }

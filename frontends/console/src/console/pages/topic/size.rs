@@ -2,7 +2,7 @@
 
 use crate::console::format::{count, counted, size};
 use std::collections::BTreeMap;
-use tidelog_client::{PartitionContents, TopicInfo, TopicPartition};
+use tidelog_client::{PartitionContents, TieredSize, TopicInfo, TopicPartition};
 
 /// Totals for a whole topic.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -45,6 +45,22 @@ impl TopicSize {
         let partitions = || counted(self.leaderless, "partition");
         (self.leaderless > 0).then(|| format!("{} without a leader", partitions()))
     }
+}
+
+/// The totals of a tiered topic; `None` if a partition's leader has not reported.
+pub fn tiered_text(
+    topic: &TopicInfo,
+    sizes: &BTreeMap<TopicPartition, TieredSize>,
+) -> Option<String> {
+    let total = |field: fn(&TieredSize) -> i64| size(sizes.values().map(field).sum::<i64>());
+    (sizes.len() == topic.partitions.len()).then(|| {
+        format!(
+            "{} local · {} remote · {} upload lag",
+            total(|size| size.local_bytes),
+            total(|size| size.remote_bytes),
+            total(|size| size.upload_lag_bytes)
+        )
+    })
 }
 
 /// The offset span of a partition. It overcounts records where compaction or transactions left
