@@ -130,6 +130,57 @@ groups:
           summary: "Dead letters of {{ $labels.group }} cannot be written"
           description: "`tidelog queue describe {{ $labels.group }}` shows the reason."
 
+      - alert: TidelogRemoteStorageUnavailable
+        expr: tidelog_remote_storage_unavailable > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use remote storage"
+          description: >-
+            The store is unreachable or belongs to another cluster. Old records cannot be read, and the
+            disk fills until uploads resume. The broker's log has the cause.
+
+      - alert: TidelogRemoteUploadsFail
+        expr: increase(tidelog_remote_upload_errors_total[5m]) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Uploads of {{ $labels.instance }} to remote storage keep failing"
+          description: "The segments stay on its disk until they are uploaded. The broker's log has the cause."
+
+      - alert: TidelogRemoteUploadLagGrows
+        # The lag rises and falls with every segment, so this compares its minimums.
+        expr: >-
+          min_over_time(tidelog_remote_upload_lag_bytes[30m]) > 2 * 1024 ^ 3
+          and min_over_time(tidelog_remote_upload_lag_bytes[30m])
+            > 1.1 * min_over_time(tidelog_remote_upload_lag_bytes[30m] offset 30m)
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has a growing upload lag of {{ $value | humanize1024 }}B"
+          description: >-
+            Check the store's throughput and remote.log.manager.copy.max.bytes.per.second, and look for
+            an open transaction. `tidelog topic describe` shows the lag per partition.
+
+      - alert: TidelogRemoteReadsFail
+        expr: increase(tidelog_remote_read_errors_total[3m]) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read records from remote storage"
+          description: >-
+            Consumers of old records get KAFKA_STORAGE_ERROR and wait; they skip nothing. The broker's
+            log has the cause.
+
+      - alert: TidelogRemoteObjectLost
+        expr: increase(tidelog_remote_lost_object_errors_total[1h]) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} found an object in remote storage missing or corrupt"
+          description: >-
+            The broker's log names the object. Restore it, or delete its records with
+            `tidelog topic delete-records`, and check the bucket's lifecycle rules.
+
       - alert: TidelogCertificateExpires
         expr: tidelog_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: ticket}

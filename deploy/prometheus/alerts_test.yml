@@ -131,3 +131,51 @@ tests:
             value: 1
       - expr: count by (group) (ALERTS{alertname="TidelogQueueJobsLost"})
         eval_time: 140m
+
+  - name: faults of remote storage alert if they last, and a lost object at once
+    interval: 1m
+    input_series:
+      - series: 'tidelog_remote_storage_unavailable{instance="down"}'
+        values: '0x10 1x50'
+      - series: 'tidelog_remote_upload_errors_total{instance="down"}'
+        values: '0x10 6+6x50'
+      - series: 'tidelog_remote_read_errors_total{instance="down"}'
+        values: '0x10 60+60x50'
+      - series: 'tidelog_remote_storage_unavailable{instance="brief"}'
+        values: '0x37 1x2 0x20'
+      - series: 'tidelog_remote_upload_errors_total{instance="brief"}'
+        values: '0x37 3x23'
+      - series: 'tidelog_remote_read_errors_total{instance="brief"}'
+        values: '0x37 3x23'
+      - series: 'tidelog_remote_lost_object_errors_total{instance="lost"}'
+        values: '0x39 1x21'
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 41m
+        exp_samples:
+          - labels: '{alertname="TidelogRemoteStorageUnavailable", instance="down"}'
+            value: 1
+          - labels: '{alertname="TidelogRemoteUploadsFail", instance="down"}'
+            value: 1
+          - labels: '{alertname="TidelogRemoteReadsFail", instance="down"}'
+            value: 1
+          - labels: '{alertname="TidelogRemoteObjectLost", instance="lost"}'
+            value: 1
+
+  - name: only an upload lag that is large and grows is a problem
+    interval: 1m
+    input_series:
+      - series: 'tidelog_remote_upload_lag_bytes{instance="grows"}'
+        values: '0+100000000x120'
+      - series: 'tidelog_remote_upload_lag_bytes{instance="steady"}'
+        values: '9000000000x120'
+      - series: 'tidelog_remote_upload_lag_bytes{instance="shrinks"}'
+        values: '20000000000-100000000x120'
+      - series: 'tidelog_remote_upload_lag_bytes{instance="small"}'
+        values: '0+1000000x120'
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="TidelogRemoteUploadLagGrows", alertstate="firing"})
+        eval_time: 110m
+        exp_samples:
+          - labels: '{instance="grows"}'
+            value: 1
