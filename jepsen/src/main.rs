@@ -43,9 +43,12 @@ struct Run {
     workload: Vec<String>,
     /// Any of kill, pause, restart, partition, slow, lossy, power-loss, disk-error, disk-full,
     /// disk-stall, disk-slow, damage, clock, move, drain, maintenance, join, move-crash,
-    /// join-damage, busy; or none
-    #[arg(long, value_delimiter = ',', default_values = schedule::KINDS)]
+    /// join-damage, busy; with --tiered also store-down, store-loss; or none; default: all
+    #[arg(long, value_delimiter = ',')]
     faults: Vec<String>,
+    /// Tier the topics, with a directory as the store and a small local retention
+    #[arg(long)]
+    tiered: bool,
     /// Brokers to test: tidelog, or kafka from the jars in the directory that KAFKA_LIBS names
     #[arg(long, default_value = "tidelog", value_parser = ["tidelog", "kafka"])]
     peer: String,
@@ -84,6 +87,15 @@ fn validated(names: Vec<String>, all: &[&str], what: &str) -> Result<BTreeSet<St
 }
 
 async fn run(args: Run) -> Result<bool> {
+    let mut kinds = schedule::KINDS.to_vec();
+    if args.tiered {
+        ensure!(args.peer == "tidelog", "--tiered needs --peer tidelog");
+        kinds.extend(schedule::STORE_KINDS);
+    }
+    let faults = match args.faults.is_empty() {
+        true => kinds.iter().map(|kind| (*kind).to_owned()).collect(),
+        false => validated(args.faults, &kinds, "fault")?,
+    };
     let peer = if args.peer == "kafka" {
         Peer::kafka()?
     } else {
@@ -98,8 +110,9 @@ async fn run(args: Run) -> Result<bool> {
     };
     let out = args.out.unwrap_or_else(|| {
         format!(
-            "target/jepsen/{}seed-{}",
+            "target/jepsen/{}{}seed-{}",
             if args.peer == "kafka" { "kafka-" } else { "" },
+            if args.tiered { "tiered-" } else { "" },
             args.seed
         )
         .into()
@@ -112,7 +125,8 @@ async fn run(args: Run) -> Result<bool> {
         seed: args.seed,
         duration: Duration::from_secs_f64(args.minutes * 60.0),
         workloads: validated(args.workload, &WORKLOADS, "workload")?,
-        faults: validated(args.faults, &schedule::KINDS, "fault")?,
+        faults,
+        is_tiered: args.tiered,
         peer,
         dir: out.canonicalize()?,
         partitions: args.partitions,

@@ -19,6 +19,10 @@ fn invalid_arguments_are_rejected_before_anything_starts() {
             ["--faults", "earthquake", "--binary", PROGRAM],
             "earthquake",
         ),
+        (
+            ["--faults", "store-down", "--binary", PROGRAM],
+            "store-down",
+        ),
         (["--workload", "appendix", "--binary", PROGRAM], "appendix"),
         (["--faults", "none", "--binary", "/no/broker"], "/no/broker"),
     ] {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::clients::Client;
 use super::readers::Reader;
 use super::writers::next_value;
-use super::{BROKERS, Run};
+use super::{BROKERS, Run, tiering};
 use crate::history::{Kind, Op};
 
 /// After this long, metadata that still shows a deleted topic is no longer considered merely stale.
@@ -119,6 +119,10 @@ impl Churner {
             name: self.0.topic.clone(),
             partitions: Some(self.0.partitions),
             replication_factor: Some(BROKERS as i16),
+            configs: match self.0.run.is_tiered {
+                true => tiering::topic_settings().into(),
+                false => Vec::new(),
+            },
             ..NewTopic::default()
         };
         while self.0.is_running() {

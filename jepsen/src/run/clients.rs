@@ -122,10 +122,13 @@ impl Clients {
                     clients.readers.spawn(Reader(reader).follow());
                 }
             }
-            let grouped =
-                options.workloads.contains("group") && [APPENDED, TRANSACTED].contains(&topic);
-            if grouped {
+            let has_more_readers = [APPENDED, TRANSACTED].contains(&topic);
+            if has_more_readers && options.workloads.contains("group") {
                 clients.group(topic, partitions);
+            }
+            if has_more_readers && options.is_tiered {
+                let reader = Reader(clients.reader(topic, partitions));
+                clients.readers.spawn(reader.seek());
             }
         }
         if options.workloads.contains("churn") {

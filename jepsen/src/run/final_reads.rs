@@ -14,7 +14,7 @@ use super::recorder::Recorder;
 use super::replicas::{self, Stored};
 use super::retention::RETENTION;
 use super::verdict::Verdict;
-use super::{Options, Run, TRANSFERRED, churn, dead_letters, topics, transfers};
+use super::{Options, Run, TRANSFERRED, churn, dead_letters, tiering, topics, transfers};
 use crate::history::{Kind, Op, ProcessId};
 
 /// The first process id of the final readers.
@@ -24,6 +24,12 @@ const COMPARE_CONCURRENCY: usize = 16;
 
 /// Reads and compares all topics of the run.
 pub async fn read_everything(options: &Options, nemesis: &Nemesis, verdict: &mut Verdict) {
+    if options.is_tiered {
+        match tiering::wait_until_dropped(options, nemesis).await {
+            Ok(summary) => verdict.tiering = Some(summary),
+            Err(error) => verdict.failures.push(format!("tiering: {error:#}")),
+        }
+    }
     let mut failures = read_topics(options, &nemesis.run, &nemesis.recorder).await;
     verdict.failures.append(&mut failures);
     for (topic, partitions) in topics(options) {
@@ -87,6 +93,7 @@ pub async fn read_topics(
 
 /// Returns the partitions whose replicas differ. Replicas are compared byte for byte, except on a
 /// compacted topic. There each replica compacts independently, so only common offsets are compared.
+/// A tiered replica serves the records below its own local start offset from the store.
 async fn compare_replicas(nemesis: &Nemesis, topic: &str, partitions: i32) -> Result<Vec<String>> {
     let admin = Admin::new(nemesis.run.client()).await?;
     let described = admin.describe_topic(topic).await?;

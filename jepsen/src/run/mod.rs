@@ -3,16 +3,17 @@
 //!
 //! - Environment: [`network`] gives each broker a host and partitions them, [`disk`] a disk with
 //!   faults, and [`clock`] a clock. [`corruption`] corrupts files, [`process`] runs a broker, [`peer`]
-//!   selects Tidelog or Apache Kafka, and [`busy`] creates CPU contention.
+//!   selects Tidelog or Apache Kafka, and [`busy`] creates CPU contention. With [`tiering`], the
+//!   brokers share a [`store`] with faults.
 //! - Faults: [`schedule`] derives them from the seed, [`nemesis`] injects them, and [`members`]
 //!   implements those that move replicas.
 //! - Workloads: [`clients`] starts [`writers`], [`plain`], [`readers`], [`transfers`], [`churn`],
 //!   [`queue`] and [`retention`]. [`recorder`] records their results and timing. [`wire`] sends raw
 //!   requests, [`share_session`] those of share group members, and [`dead_letters`] reads the dead
-//!   letters.
+//!   letters. [`seeker`] reads old records of tiered topics.
 //! - Checks: [`calm`] checks stability under CPU contention alone, [`final_reads`] does the final reads,
-//!   [`replicas`] compares the brokers' stored data, [`verdict`] computes the result, and [`html`]
-//!   renders it.
+//!   [`replicas`] compares the brokers' stored data, `logs` finds their errors, [`verdict`] computes
+//!   the result, and [`html`] renders it.
 
 pub mod busy;
 pub mod churn;
@@ -23,6 +24,7 @@ pub mod dead_letters;
 pub mod disk;
 pub mod final_reads;
 pub mod html;
+mod logs;
 pub mod members;
 pub mod nemesis;
 pub mod network;
@@ -36,14 +38,17 @@ pub mod recorder;
 pub mod replicas;
 pub mod retention;
 pub mod schedule;
+pub mod seeker;
 pub mod share_session;
 pub mod stability;
+pub mod store;
+pub mod tiering;
 pub mod transfers;
 pub mod verdict;
 pub mod wire;
 pub mod writers;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,6 +67,7 @@ use queue::{DEAD_LETTERS, QUEUE};
 use recorder::Recorder;
 use retention::RETENTION;
 use stability::Baseline;
+use store::Store;
 use verdict::Verdict;
 
 /// The number of brokers, and the replication factor of the topics.
@@ -93,6 +99,8 @@ pub struct Options {
     pub duration: Duration,
     pub workloads: BTreeSet<String>,
     pub faults: BTreeSet<String>,
+    /// Whether the topics use tiered storage, unless they are compacted.
+    pub is_tiered: bool,
     pub peer: Peer,
     /// The directory for logs, data and reports.
     pub dir: PathBuf,
@@ -136,6 +144,8 @@ pub struct Run {
     /// The comma-separated broker addresses.
     pub bootstrap: String,
     pub large_batches: bool,
+    /// See [`Options::is_tiered`].
+    pub is_tiered: bool,
     /// A custom connector, used instead of TCP.
     pub connector: Option<Arc<dyn Connector>>,
 }
@@ -268,6 +278,8 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
 
 fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemesis> {
     let count = options.brokers();
+    let store = options.is_tiered.then(|| Store::create(&options.dir));
+    let store = store.transpose()?;
     let brokers: Result<Vec<Process>> = (1..=count)
         .map(|id| {
             let name = format!("disk-{id}");
@@ -285,6 +297,9 @@ fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemes
                 clock.transpose()?,
             )?;
             broker.not_joined = id == BROKERS_WITH_MOVES;
+            if let Some(store) = &store {
+                broker.add_settings(&store.broker_settings())?;
+            }
             Ok(broker)
         })
         .collect();
@@ -293,6 +308,7 @@ fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemes
     let run = Run {
         bootstrap: addresses.join(","),
         large_batches: options.workloads.contains("large"),
+        is_tiered: options.is_tiered,
         connector: None,
     };
     Ok(Nemesis {
@@ -300,6 +316,7 @@ fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemes
         recorder: Arc::default(),
         brokers,
         network,
+        store,
         off: BTreeSet::new(),
         busy_loops: options.busy_loops,
         busy: None,
@@ -345,7 +362,7 @@ pub fn topics(options: &Options) -> Vec<(&'static str, i32)> {
 }
 
 /// The settings of a topic. Segments are small, so that they roll during faults.
-fn configs(topic: &str) -> Vec<(String, String)> {
+fn configs(topic: &str, is_tiered: bool) -> Vec<(String, String)> {
     let configs: &[(&str, &str)] = match topic {
         TRANSFERRED => &[
             ("segment.ms", "3000"),
@@ -357,9 +374,13 @@ fn configs(topic: &str) -> Vec<(String, String)> {
         _ => &[("segment.bytes", "1048576"), ("segment.ms", "10000")],
     };
     let configs = configs.iter();
-    configs
+    let mut configs: BTreeMap<String, String> = configs
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-        .collect()
+        .collect();
+    if is_tiered && topic != TRANSFERRED {
+        configs.extend(tiering::topic_settings());
+    }
+    configs.into_iter().collect()
 }
 
 /// Creates the topics, retrying until the brokers are ready, and configures the share group.
@@ -373,7 +394,7 @@ pub async fn create_topics(run: &Run, topics: &[(&str, i32)]) -> Result<()> {
             name: (*topic).to_owned(),
             partitions: Some(*partitions),
             replication_factor: Some(BROKERS as i16),
-            configs: configs(topic),
+            configs: configs(topic, run.is_tiered),
             ..NewTopic::default()
         };
         loop {

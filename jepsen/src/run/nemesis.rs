@@ -22,6 +22,7 @@ use super::process::Process;
 use super::random::Random;
 use super::recorder::{Recorder, Span};
 use super::schedule::{Fault, Step, Target};
+use super::store::Store;
 
 /// A broker whose disk fails must exit within this time.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,6 +41,8 @@ pub struct Nemesis {
     /// Declared before the network, so that they are dropped first.
     pub brokers: Vec<Process>,
     pub network: Network,
+    /// The remote storage of a tiered run.
+    pub store: Option<Store>,
     pub peer: Peer,
     pub topic: String,
     pub members: Members,
@@ -173,6 +176,15 @@ impl Nemesis {
                 self.busy = Some(Busy::start(self.busy_loops)?);
                 return Ok(self.resolve(Target::All).await);
             }
+            Fault::StoreDown => {
+                self.store()?.take_down()?;
+                return Ok(Vec::new());
+            }
+            Fault::StoreLoss(seed) => {
+                let lost = self.store()?.lose_objects(&mut Random::new(seed))?;
+                println!("            hid {lost} objects");
+                return Ok(Vec::new());
+            }
             Fault::Move(seed) => {
                 self.members
                     .move_some(&self.run, seed, &self.present())
@@ -225,6 +237,10 @@ impl Nemesis {
     fn disk(&mut self, id: i32) -> Result<&mut Disk> {
         let disk = self.broker(id).disk.as_mut();
         disk.context("the broker has no dedicated disk")
+    }
+
+    fn store(&mut self) -> Result<&mut Store> {
+        self.store.as_mut().context("the run is not tiered")
     }
 
     async fn restart(&mut self, id: i32) -> Result<()> {
@@ -379,6 +395,9 @@ impl Nemesis {
     pub async fn heal(&mut self) -> Result<()> {
         self.busy = None;
         self.network.heal();
+        if let Some(store) = &mut self.store {
+            store.heal()?;
+        }
         for id in std::mem::take(&mut self.off) {
             self.broker(id).disk_on()?;
         }

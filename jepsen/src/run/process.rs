@@ -1,6 +1,7 @@
 //! One broker's process in its namespace.
 
 use std::fs::{self, File};
+use std::io::Write as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -78,6 +79,18 @@ impl Process {
             config_path,
             child: None,
         })
+    }
+
+    /// Adds settings, with TOML values, to the broker's configuration.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written.
+    pub fn add_settings(&self, settings: &[(&str, String)]) -> Result<()> {
+        let mut file = File::options().append(true).open(&self.config_path)?;
+        for (name, value) in settings {
+            writeln!(file, "{name} = {value}").context("write a broker's configuration")?;
+        }
+        Ok(())
     }
 
     /// Starts the broker unless it is running. It is killed when this process dies.

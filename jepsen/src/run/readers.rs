@@ -70,7 +70,7 @@ pub(super) fn number(value: &[u8]) -> Result<u64> {
 }
 
 impl Reader {
-    fn isolation(&self) -> ConsumerConfig {
+    pub(super) fn isolation(&self) -> ConsumerConfig {
         let mut config = ConsumerConfig::default();
         config.isolation = Isolation::ReadCommitted;
         config
@@ -85,7 +85,12 @@ impl Reader {
     }
 
     /// Records one poll.
-    fn record_poll(&self, began_ms: u64, id: Option<&str>, fetched: &Fetched) -> Result<()> {
+    pub(super) fn record_poll(
+        &self,
+        began_ms: u64,
+        id: Option<&str>,
+        fetched: &Fetched,
+    ) -> Result<()> {
         if fetched.records.is_empty() {
             return Ok(());
         }

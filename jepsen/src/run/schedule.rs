@@ -79,6 +79,10 @@ pub enum Fault {
     Join,
     /// CPU contention on the machine that runs all brokers.
     Busy,
+    /// Every request to remote storage fails.
+    StoreDown,
+    /// Remote storage lacks some objects until healed. The number seeds the choice.
+    StoreLoss(u64),
 }
 
 impl fmt::Display for Fault {
@@ -87,7 +91,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// The fault kinds that a run can select.
+/// The fault kinds that any run can select.
 pub const KINDS: [&str; 20] = [
     "kill",
     "pause",
@@ -110,6 +114,9 @@ pub const KINDS: [&str; 20] = [
     "join-damage",
     BUSY,
 ];
+
+/// The additional fault kinds of a run with tiered storage.
+pub const STORE_KINDS: [&str; 2] = ["store-down", "store-loss"];
 
 /// The only fault that must change nothing, because no broker is killed or cut off.
 pub const BUSY: &str = "busy";
@@ -204,6 +211,8 @@ fn fault(random: &mut Random, kind: &str, brokers: i32, corrupted: i32) -> Fault
         "move-crash" => Fault::MoveCrash(random.number()),
         "join-damage" => Fault::JoinDamage(corrupted),
         BUSY => Fault::Busy,
+        "store-down" => Fault::StoreDown,
+        "store-loss" => Fault::StoreLoss(random.number()),
         _ => Fault::Cut(random.pick(&[
             Cut::Isolate(few),
             Cut::Isolate(few),

@@ -1,7 +1,7 @@
 //! The result of a run.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::fs;
 use std::ops::Range;
@@ -10,6 +10,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::Serialize;
 
+use super::logs::{error_lines, is_explained, is_panic, without_digits};
 use super::nemesis::Nemesis;
 use super::peer::Peer;
 use super::recorder::{Observed, Recorder, Span, TimedOp};
@@ -58,6 +59,8 @@ pub struct Verdict {
     pub disturbances: Vec<String>,
     /// Partitions whose replicas are not equal byte for byte.
     pub differing_replicas: Vec<String>,
+    /// How many records a tiered run has left to the store.
+    pub tiering: Option<String>,
     /// Panics and unexplained error lines in the brokers' logs.
     pub log_surprises: Vec<String>,
     /// Counts of the error lines that an injected fault explains.
@@ -255,42 +258,6 @@ fn fault_free_ms(faults: &[Range<u64>], gap: Range<u64>) -> u64 {
     gap.end - gap.start - faulty_ms
 }
 
-/// The panic and error lines of a log, with their byte offsets.
-fn error_lines(log: &str) -> Vec<(usize, String)> {
-    let mut found = Vec::new();
-    let mut at = 0;
-    for line in log.split_inclusive('\n') {
-        if is_panic(line) || line.contains(" ERROR ") {
-            found.push((at, line.trim_end().chars().take(300).collect()));
-        }
-        at += line.len();
-    }
-    found
-}
-
-fn is_panic(line: &str) -> bool {
-    line.contains("panicked at") || line.contains("assertion")
-}
-
-/// Whether a selected fault explains an error line, such as a full disk or detected corruption. A
-/// panic is never explained.
-fn is_explained(line: &str, faults: &BTreeSet<String>) -> bool {
-    let contains_any = |words: &[&str]| words.iter().any(|word| line.contains(word));
-    let any = |kinds: &[&str]| kinds.iter().any(|kind| faults.contains(*kind));
-    if is_panic(line) {
-        return false;
-    }
-    (any(&["disk-full"]) && contains_any(&["No space left", "no space left", "disk is full"]))
-        || (any(&["damage", "join-damage"]) && contains_any(&["damaged", "corrupt"]))
-}
-
-fn without_digits(line: &str) -> String {
-    let message = line
-        .split_once(" ERROR ")
-        .map_or(line, |(_, message)| message);
-    message.replace(|c: char| c.is_ascii_digit(), "")
-}
-
 impl fmt::Display for Stall {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
@@ -335,6 +302,9 @@ impl fmt::Display for Verdict {
         }
         for stall in &self.long_stalls {
             writeln!(out, "  long stall: {stall}")?;
+        }
+        if let Some(summary) = &self.tiering {
+            writeln!(out, "tiering: {summary}")?;
         }
         for (line, count) in &self.log_expected {
             writeln!(
@@ -482,20 +452,5 @@ mod tests {
         assert!(verdict.is_valid());
         let text = verdict.to_string();
         assert!(text.contains("long stall: 6000 ms fault-free"), "{text}");
-    }
-
-    #[test]
-    fn panics_and_errors_in_logs_are_reported() {
-        let log = "a INFO x\nthread 'main' panicked at y\nb ERROR z\n";
-        let offsets: Vec<usize> = error_lines(log).iter().map(|(at, _)| *at).collect();
-        assert_eq!(offsets, [9, 37]);
-        let line = "t ERROR the journal is corrupt (FILE at byte 4096)";
-        let faults = |kind: &str| BTreeSet::from([kind.to_owned()]);
-        assert!(is_explained(line, &faults("damage")));
-        assert!(!is_explained(line, &faults("kill")));
-        assert!(!is_explained(
-            &format!("panicked at {line}"),
-            &faults("damage")
-        ));
     }
 }
