@@ -5,6 +5,7 @@
 mod access;
 mod commands;
 mod queues;
+pub(crate) mod tiering;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -52,6 +53,8 @@ fn fixtures_dir() -> PathBuf {
 struct Fixture {
     manifest: Value,
     dir: TempDir,
+    /// The remote storage, for the release that directly precedes tiered storage.
+    store: Option<TempDir>,
 }
 
 impl Fixture {
@@ -63,9 +66,11 @@ impl Fixture {
         let unpacked = tar.arg("-C").arg(dir.path()).status()?;
         ensure!(unpacked.success(), "tar exited with {unpacked}");
         let written = fs::read_to_string(data.join(format!("{version}.json")))?;
+        let store = (version == tiering::LAST_WITHOUT).then(TempDir::new);
         Ok(Self {
             manifest: serde_json::from_str(&written)?,
             dir,
+            store: store.transpose()?,
         })
     }
 
@@ -76,9 +81,11 @@ impl Fixture {
         let settings = settings
             .iter()
             .map(|(name, value)| (name.clone(), value.to_string()));
+        let store = self.store.iter();
+        let tiered = store.flat_map(|store| tiering::broker_settings(store.path()));
         Cluster::start_with(ClusterOptions {
             brokers: 1,
-            settings: settings.collect(),
+            settings: settings.chain(tiered).collect(),
             data_dirs: vec![(1, self.dir.path().to_owned())],
             ..ClusterOptions::default()
         })
@@ -377,6 +384,20 @@ async fn resume_groups(cluster: &Cluster, fixture: &Fixture) -> Result<()> {
     Ok(())
 }
 
+/// Moves all records to the store, except those of the compacted topic.
+async fn tier_topics(cluster: &Cluster, fixture: &Fixture) -> Result<()> {
+    let mut partitions = fixture.partitions()?;
+    partitions.retain(|(topic, _)| topic != COMPACTED);
+    for (topic, _) in partitions.iter().filter(|(_, partition)| *partition == 0) {
+        tiering::enable(cluster, topic)?;
+    }
+    for (topic, partition) in &partitions {
+        let end = read::end_offset(cluster.broker(1).kafka, topic, *partition).await?;
+        tiering::wait_until_dropped(cluster, (topic, *partition), end).await?;
+    }
+    Ok(())
+}
+
 async fn check_upgrade(version: u32) -> Result<()> {
     let fixture = Fixture::unpack(version)?;
     let mut cluster = fixture.open().await?;
@@ -401,6 +422,9 @@ async fn check_upgrade(version: u32) -> Result<()> {
     }
     let mut new_records = resume_producers(&cluster).await?;
     resume_groups(&cluster, &fixture).await?;
+    if fixture.store.is_some() {
+        tiering::ensure_rejected(&cluster, EVENTS)?;
+    }
 
     let newest = i16::try_from(NEWEST)?;
     for to in found + 1..=newest {
@@ -415,6 +439,10 @@ async fn check_upgrade(version: u32) -> Result<()> {
     }
     new_records += resume_producers(&cluster).await?;
     check_contents(&cluster, &fixture, new_records).await?;
+    if fixture.store.is_some() {
+        // The checks after the restart then read the old records, and run the queues, from there.
+        tier_topics(&cluster, &fixture).await?;
+    }
     cluster.broker_mut(1).kill()?;
     let access = fixture.manifest.get("access");
     if access.is_some() {

@@ -1,10 +1,13 @@
 //! Rolling upgrade from the latest release under load, with queues, inter-broker TLS, users, ACLs
 //! and quotas. The test applies whether or not the current build has a newer `metadata.version`.
+//! At its end, the records that both builds have written are tiered.
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use tempfile::TempDir;
 use tidelog_client::{
     AclBinding, AclBindingFilter, Admin, ClientConfig, Error, GroupConfig, NamePattern, Operation,
     QuotaEntity, ResourceType, Sasl, ScramCredential, ScramHash,
@@ -22,6 +25,7 @@ use super::{
 };
 use crate::features::{METADATA, NEWEST, level};
 use crate::peer_tls::{keystore, write_tls_config};
+use crate::released::tiering;
 use crate::{RECOVERY_TIMEOUT, verify_topic_history};
 
 /// The `metadata.version` of the latest release, as in `.ci/run`.
@@ -143,10 +147,21 @@ fn acls(user: &str) -> [AclBinding; 3] {
     })
 }
 
+/// Gives a broker remote storage from its next start on. Older builds reject the settings.
+fn add_store(cluster: &Cluster, id: BrokerId, store: &Path) -> Result<()> {
+    let path = &cluster.broker(id).config_path;
+    let lines = tiering::broker_settings(store).map(|(name, value)| format!("{name} = {value}\n"));
+    // Segments of a busy partition are closed by age only at these checks.
+    let checks = "log.retention.check.interval.ms = 200\n";
+    let config = fs::read_to_string(path)?;
+    Ok(fs::write(path, lines.concat() + checks + &config)?)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the latest release: `.ci/run` runs it"]
 async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
     let (old, new) = (previous_binary(LATEST)?, binary()?.to_owned());
+    let store = TempDir::new()?;
     let mut secured = SecuredCluster::start().await?;
     topics::create(&secured.cluster, TOPIC, PARTITIONS, 3).await?;
     queue_load::create(&secured.cluster).await?;
@@ -183,7 +198,9 @@ async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
     secured.cluster.broker_mut(2).kill()?;
     progress().await.context("with one broker of each build")?;
     secured.cluster.use_binary(&new);
+    add_store(&secured.cluster, 2, store.path())?;
     secured.cluster.restart(2).await?;
+    add_store(&secured.cluster, 1, store.path())?;
     rolling_restart(&mut secured.cluster, 1).await?;
 
     let found = level(&secured.cluster, 1, METADATA).await?.0;
@@ -195,8 +212,14 @@ async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
         raise_metadata_version(&secured.cluster).await?;
         ensure_release_rejected(&mut secured.cluster, 3, LATEST).await?;
     }
+    add_store(&secured.cluster, 3, store.path())?;
+    rolling_restart(&mut secured.cluster, 3).await?;
+    tiering::enable(&secured.cluster, TOPIC)?;
     secured.add_user("finished").await?;
     progress().await?;
+    for partition in 0..PARTITIONS {
+        tiering::wait_until_dropped(&secured.cluster, (TOPIC, partition), 1).await?;
+    }
 
     let cluster = &secured.cluster;
     queue.finish(cluster).await?;
