@@ -15,9 +15,10 @@ thread_local! {
     static NOW: Cell<Option<Duration>> = const { Cell::new(None) };
 }
 
-/// The start of a run, in seconds since the Unix epoch (in 2027). Monotonic clocks start at the
-/// same value.
-const BEGIN: Duration = Duration::from_secs(1_800_000_000);
+/// The start of a run, in seconds since the Unix epoch (in 2036). Monotonic clocks start at the
+/// same value. Files get their times from the real clock, so a run depends on the date unless they
+/// are all long ago.
+const BEGIN: Duration = Duration::from_secs(2_100_000_000);
 
 /// Makes all randomness on this thread derive from `seed`. Call it at the start of a new thread.
 pub fn seed_thread(seed: u64) {

@@ -114,14 +114,14 @@ pub fn observe(history: &mut History, broker: usize, node: &Node) {
             continue;
         }
         if let Some((from, end)) = history.record_log_end(group, id(broker), log.log_end_offset()) {
-            for (offset, stored) in read(&partition, from.max(log.log_start_offset()), end) {
+            for (offset, stored) in read(&partition, from.max(log.local_start_offset()), end) {
                 history.record_batch(group, id(broker), offset, stored);
             }
         }
     }
 }
 
-/// A replica's batches from `from` to `end`.
+/// A replica's local batches from `from` to `end`.
 pub fn read(partition: &Partition, from: i64, end: i64) -> Vec<(i64, StoredBatch)> {
     let mut bytes = Vec::new();
     let mut next = from;
@@ -131,7 +131,12 @@ pub fn read(partition: &Partition, from: i64, end: i64) -> Vec<(i64, StoredBatch
         bytes.extend(read.slices.concat());
         next = read.next_offset;
     }
-    let mut rest = &bytes[..];
+    batches_of(&bytes)
+}
+
+/// Summarizes whole batches, each with its base offset.
+pub fn batches_of(bytes: &[u8]) -> Vec<(i64, StoredBatch)> {
+    let mut rest = bytes;
     let mut batches = Vec::new();
     while !rest.is_empty() {
         let header = BatchHeader::parse(rest).expect("a batch");

@@ -34,6 +34,7 @@ pub async fn run(cluster: Arc<Cluster>, links: Arc<Links>) -> turmoil::Result {
     let run = Arc::new(jepsen::Run {
         bootstrap: brokers.join(","),
         large_batches: false,
+        is_tiered: cluster.options.is_tiered,
         connector: Some(Arc::new(Simulated(links))),
     });
     let topics = jepsen::topics(&cluster.options);

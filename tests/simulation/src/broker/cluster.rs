@@ -1,8 +1,9 @@
 //! The brokers of one run, and the state shared by their tasks, the clients and the driver.
 
 use super::clients::Phase;
+use super::tiering;
 use crate::entropy::Random;
-use crate::history::History;
+use crate::history::{History, StoredBatch};
 use crate::machine::{Machine, MachineHost};
 use crate::run;
 use crate::world::{self, Options, id, name, peer_address, read};
@@ -17,6 +18,8 @@ use tidelog_jepsen::check;
 use tidelog_jepsen::run::peer::Peer;
 use tidelog_jepsen::run::recorder::Recorder;
 use tidelog_jepsen::{Kind, run as jepsen};
+use tidelog_remote::ObjectStore;
+use tidelog_remote::memory::MemoryStore;
 use tidelog_replication::host::Host;
 use tidelog_replication::{BrokerId, GroupId, Node, Partition};
 
@@ -32,6 +35,8 @@ const REBUILD_MARKER: &str = "journal.rebuild";
 pub struct Cluster {
     pub brokers: usize,
     pub options: jepsen::Options,
+    /// The remote storage of a tiered run.
+    pub store: Option<MemoryStore>,
     dir: PathBuf,
     keeps_history: bool,
     machines: BTreeMap<usize, Arc<Machine>>,
@@ -87,11 +92,13 @@ impl Cluster {
         machines: BTreeMap<usize, Arc<Machine>>,
         workloads: BTreeSet<String>,
     ) -> Arc<Cluster> {
+        let store = tiering::store(options);
         let options_of_clients = jepsen::Options {
             seed: options.seed,
             duration: Duration::ZERO,
             workloads,
             faults: BTreeSet::new(),
+            is_tiered: store.is_some(),
             peer: Peer::Tidelog {
                 binary: PathBuf::new(),
             },
@@ -105,6 +112,7 @@ impl Cluster {
         Arc::new(Cluster {
             brokers,
             options: options_of_clients,
+            store,
             dir: options.dir.clone(),
             keeps_history: options.keeps_history,
             machines,
@@ -148,6 +156,11 @@ impl Cluster {
         for (setting, value) in settings {
             config.put(setting, &value, Source::Set).expect("a setting");
         }
+        if self.store.is_some() {
+            for (setting, value) in tiering::settings(self.options.seed) {
+                config.put(setting, value, Source::Set).expect("a setting");
+            }
+        }
         config
     }
 }
@@ -163,7 +176,9 @@ pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let host = Host::Simulated(Arc::new(MachineHost(cluster.machines[&broker].clone())));
-    let mut running = RunningBroker::start_on(host, cluster.config(broker)).await?;
+    let store = cluster.store.clone();
+    let store = store.map(|store| Arc::new(store) as Arc<dyn ObjectStore>);
+    let mut running = RunningBroker::start_with_store(host, cluster.config(broker), store).await?;
     cluster
         .running
         .lock()
@@ -261,11 +276,31 @@ impl Cluster {
         (1..=self.brokers).any(|broker| marker(broker).exists())
     }
 
-    /// Whether every assigned replica is open and has the same start and end offsets as the others.
+    /// Whether every open replica of the `append` topic has left records to the store.
+    pub fn has_dropped(&self) -> bool {
+        let all = self.replicas().into_values();
+        let appended = all.filter(|(name, _)| name.starts_with("append-"));
+        let mut open = appended.flat_map(|(_, replicas)| replicas.into_values().flatten());
+        open.all(|replica| replica.log().is_remote(0))
+    }
+
+    /// Whether every assigned replica is open and has the same start and end offsets and remote
+    /// ranges as the others. A tiered one must also have dropped all that it may.
     pub fn is_settled(&self) -> bool {
         let all = self.replicas();
-        let offsets = |r: &Arc<Partition>| r.log().log_start_offset()..r.log().log_end_offset();
+        let offsets = |replica: &Arc<Partition>| {
+            let log = replica.log();
+            let remote = log.remote_ranges(i64::MIN, i64::MAX);
+            (log.log_start_offset(), log.log_end_offset(), remote)
+        };
+        let is_tiered = |replica: &&Arc<Partition>| {
+            let is_internal = replica.spec().topic.starts_with("__");
+            self.store.is_some() && !is_internal && !replica.log().is_compacted()
+        };
+        let open = all.values().flat_map(|(_, r)| r.values().flatten());
+        let mut tiered = open.filter(is_tiered);
         !all.is_empty()
+            && tiered.all(|replica| tiering::is_within_local_retention(replica))
             && !self.is_rebuilding()
             && all.values().all(|(_, replicas)| {
                 let mut ends = replicas.values().map(|r| r.as_ref().map(offsets));
@@ -290,24 +325,44 @@ impl Cluster {
             }
         }
         for (name, replicas) in self.replicas().values() {
-            let whole = |partition: &Arc<Partition>| {
-                let log = partition.log();
-                read(partition, log.log_start_offset(), log.log_end_offset())
-            };
-            let open = replicas.values().flatten();
+            let open = replicas.iter().filter_map(|(b, r)| Some((*b, r.as_ref()?)));
             // Skip compacted logs, because each replica compacts independently.
-            let logs: Vec<_> = open
-                .filter(|p| !p.log().is_compacted())
-                .map(whole)
+            let logs: Result<Vec<_>, String> = open
+                .filter(|(_, replica)| !replica.log().is_compacted())
+                .map(|(broker, replica)| self.whole_log(broker, replica))
                 .collect();
-            if logs.windows(2).any(|two| two[0] != two[1]) {
-                found.push(format!("the replicas of {name} differ"));
+            match logs {
+                Ok(logs) if logs.windows(2).all(|two| two[0] == two[1]) => {}
+                Ok(_) => found.push(format!("the replicas of {name} differ")),
+                Err(error) => found.push(format!("{name}: {error}")),
             }
         }
         let mut history = self.history.lock();
         for violation in found {
             history.fail(violation);
         }
+    }
+
+    /// All batches of a replica. Those in the store must equal what the disks were seen to hold.
+    fn whole_log(
+        &self,
+        broker: BrokerId,
+        replica: &Partition,
+    ) -> Result<Vec<(i64, StoredBatch)>, String> {
+        let (log, mut batches) = (replica.log(), Vec::new());
+        if let Some(store) = &self.store {
+            batches = tiering::read_remote(store, replica, log.local_start_offset())?;
+            let mut history = self.history.lock();
+            for (offset, stored) in &batches {
+                history.record_batch(replica.spec().group, broker, *offset, *stored);
+            }
+        }
+        batches.extend(read(
+            replica,
+            log.local_start_offset(),
+            log.log_end_offset(),
+        ));
+        Ok(batches)
     }
 }
 
@@ -331,7 +386,9 @@ impl run::Cluster for Cluster {
         for (group, (name, replicas)) in self.replicas() {
             let describe = |replica: &Arc<Partition>| {
                 let log = replica.log();
-                format!("{:?}, ends at {}", replica.role(), log.log_end_offset())
+                let local = log.local_start_offset()..log.log_end_offset();
+                let uploaded = log.remote_summary().end;
+                format!("{:?}, has {local:?}, uploaded {uploaded}", replica.role())
             };
             let each = replicas
                 .iter()

@@ -1,10 +1,11 @@
 //! Simulates complete brokers with the clients and checkers of `tidelog-jepsen`, covering
 //! coordinators, transactions, groups, compaction, topic churn and reassignments. A run injects
 //! faults for a while, then heals the cluster, which must converge and contain everything that was
-//! acknowledged.
+//! acknowledged. Half of the seeds also use `tiering`.
 
 mod clients;
 mod cluster;
+mod tiering;
 
 use crate::entropy::Random;
 use crate::faults::Faults;
@@ -13,6 +14,7 @@ use crate::world::{CLIENTS, Options, Report, name};
 use clients::Phase;
 use cluster::Cluster;
 use std::time::Duration;
+use tiering::StoreFaults;
 
 /// The topics must be created within this time.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -57,11 +59,18 @@ impl Run<'_, Cluster> {
         let end = begin + random.millis(3_000, 12_000);
         self.advance_to(begin)?;
         let mut faults = Faults::new(random);
+        let (store, seed) = (self.cluster.store.clone(), self.cluster.options.seed);
+        let mut store_faults = store.map(|store| StoreFaults::new(store, seed));
         while self.hosts.sim.elapsed() < end {
             faults.tick(self);
+            let now = self.hosts.sim.elapsed();
+            if let Some(event) = store_faults.as_mut().and_then(|faults| faults.tick(now)) {
+                self.note(&event);
+            }
             self.step()?;
         }
         faults.end(self);
+        store_faults.iter_mut().for_each(StoreFaults::end);
         self.note("healed");
         self.cluster.heal();
         self.until(
@@ -73,6 +82,10 @@ impl Run<'_, Cluster> {
         self.until("all brokers know the topics", SETTLE_TIMEOUT, |cluster| {
             cluster.all_have_metadata(metadata)
         })?;
+        if self.cluster.store.is_some() {
+            // The final reads then begin in the store.
+            self.until("records are dropped", SETTLE_TIMEOUT, Cluster::has_dropped)?;
+        }
         self.cluster.set_phase(Phase::Ending);
         self.until("clients have read everything", END_TIMEOUT, |cluster| {
             cluster.phase() == Phase::Ended
