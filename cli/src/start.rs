@@ -9,12 +9,16 @@ use crate::frontends;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use std::path::PathBuf;
+use std::time::Duration;
 use tidelog_broker::RunningBroker;
 use tidelog_broker::config::{BrokerConfig, kafka};
 use tidelog_broker::log_levels::{self, LogLevels, with_modules};
 use tidelog_commands::color;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
+
+/// How long a broker that has stopped waits for its remaining threads.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The sources of broker settings.
 #[derive(Debug, Args)]
@@ -59,11 +63,14 @@ impl Start {
             stop_with_parent()?;
         }
         raise_file_limit();
-        tokio::runtime::Builder::new_multi_thread()
+        let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build()
-            .context("start the runtime")?
-            .block_on(serve(config, self.temporary))
+            .context("start the runtime")?;
+        let served = runtime.block_on(serve(config, self.temporary));
+        // A thread may be stuck in the file system of remote storage.
+        runtime.shutdown_timeout(EXIT_TIMEOUT);
+        served
     }
 }
 

@@ -7,7 +7,7 @@ use super::access::tokens::AlterTokens;
 use super::access::users::AlterUsers;
 use super::features::supported_levels;
 use super::image::{BrokerMeta, Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
-use super::remote::{FinishPurge, RemoteUse};
+use super::remote::{ClaimStore, FinishPurge, RemoteUse};
 use crate::config::{Address, Endpoint};
 use crate::sorted::SortedMap;
 use prost::{Message, Oneof};
@@ -23,7 +23,7 @@ pub struct Envelope {
     pub version: u32,
     #[prost(
         oneof = "Command",
-        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30"
+        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31"
     )]
     pub command: Option<Command>,
 }
@@ -75,6 +75,8 @@ pub enum Command {
     AlterTokens(AlterTokens),
     #[prost(message, tag = "30")]
     FinishPurge(FinishPurge),
+    #[prost(message, tag = "31")]
+    ClaimStore(ClaimStore),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -390,6 +392,8 @@ pub struct Snapshot {
     /// Topic ids.
     #[prost(bytes = "vec", repeated, tag = "27")]
     pub unpurged: Vec<Vec<u8>>,
+    #[prost(bool, tag = "28")]
+    pub has_claimed_store: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -631,6 +635,7 @@ impl Snapshot {
                 .collect(),
             retired: image.retired.iter().map(|b| b.0).collect(),
             spread: image.spread,
+            has_claimed_store: image.has_claimed_store,
             access: AccessRecord::of(&image.access),
             unpurged: image
                 .unpurged
@@ -692,6 +697,7 @@ impl Snapshot {
                 .collect(),
             retired: self.retired.iter().copied().map(BrokerId).collect(),
             spread: self.spread,
+            has_claimed_store: self.has_claimed_store,
             unpurged: Arc::new(self.unpurged.iter().map(|id| uuid_of(id)).collect()),
             access: self
                 .access

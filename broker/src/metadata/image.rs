@@ -165,6 +165,8 @@ pub struct MetadataImage {
     pub access: Access,
     /// Deleted topics whose objects have yet to be removed from remote storage.
     pub unpurged: Arc<BTreeSet<Uuid>>,
+    /// Whether the cluster has ever owned a remote store.
+    pub has_claimed_store: bool,
 }
 
 /// A replica that its broker must remove.

@@ -15,6 +15,10 @@ pub struct RemoteUse {
     pub recovered_partitions: u32,
 }
 
+/// The store has this cluster as its owner.
+#[derive(Clone, PartialEq, Message)]
+pub struct ClaimStore {}
+
 /// The objects of a deleted topic are gone.
 #[derive(Clone, PartialEq, Message)]
 pub struct FinishPurge {

@@ -146,6 +146,10 @@ pub fn apply(image: &mut MetadataImage, envelope: Envelope) -> Reply {
         Some(Command::AlterQuotas(c)) => quotas::alter(&mut image.access, &c),
         Some(Command::AlterTokens(c)) => tokens::alter(&mut image.access, c),
         Some(Command::FinishPurge(c)) => finish_purge(image, &c),
+        Some(Command::ClaimStore(_)) => {
+            image.has_claimed_store = true;
+            Reply::default()
+        }
         None => rejected(Rejection::UnsupportedVersion, "unknown metadata command"),
     }
 }

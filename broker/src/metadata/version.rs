@@ -68,7 +68,7 @@ impl Command {
     pub fn version(&self) -> u32 {
         match self {
             Command::CreateTopic(topic) if topic.remote.is_some() => FIRST_WITH_TIERING,
-            Command::FinishPurge(_) => FIRST_WITH_TIERING,
+            Command::FinishPurge(_) | Command::ClaimStore(_) => FIRST_WITH_TIERING,
             Command::RegisterBroker(_)
             | Command::CreateTopic(_)
             | Command::DeleteTopic(_)

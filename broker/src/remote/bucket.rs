@@ -32,6 +32,12 @@ pub enum RemoteError {
          take the store over with `tidelog topic recover --take-over`"
     )]
     OtherOwner { owner: String },
+    #[error(
+        "the store has no cluster.json, so it is not the one that this cluster has used: check \
+         remote.storage.url and that its file system is mounted; to use it anyway, create that \
+         object with the content {{\"cluster_id\":\"{cluster_id}\"}}"
+    )]
+    Unclaimed { cluster_id: String },
     #[error("the topic has records in remote storage, but remote.log.storage.system.enable is off")]
     Disabled,
     /// A failure on this broker.

@@ -2,6 +2,7 @@
 //! upload and deletion, so it stops changing a store that another cluster has taken over.
 
 use super::bucket::{Bucket, RemoteError};
+use crate::escape::printable;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -24,21 +25,24 @@ impl Bucket {
         let Some(bytes) = self.get_document(KEY).await? else {
             return Ok(None);
         };
-        let owner: Owner =
-            serde_json::from_slice(&bytes).map_err(|e| RemoteError::Unavailable {
-                key: KEY.to_owned(),
-                reason: format!("invalid contents: {e}"),
-            })?;
-        Ok(Some(owner.cluster_id))
+        let owner = serde_json::from_slice(&bytes).map(|owner: Owner| printable(&owner.cluster_id));
+        Ok(Some(
+            owner.unwrap_or_else(|_| format!("unknown ({KEY} is invalid)")),
+        ))
     }
 
-    /// Checks that this cluster may write to the store, and claims a store without an owner.
+    /// Checks that this cluster may write to the store, and claims a store without an owner if
+    /// `may_claim` is set.
     ///
     /// # Errors
-    /// Returns [`RemoteError::OtherOwner`], or the error of a request.
-    pub async fn check_owner(&self, cluster_id: &str) -> Result<(), RemoteError> {
+    /// Returns [`RemoteError::OtherOwner`], [`RemoteError::Unclaimed`], or the error of a request.
+    pub async fn check_owner(&self, cluster_id: &str, may_claim: bool) -> Result<(), RemoteError> {
         let owner = match self.owner().await? {
             Some(owner) => owner,
+            None if !may_claim => {
+                let cluster_id = cluster_id.to_owned();
+                return Err(RemoteError::Unclaimed { cluster_id });
+            }
             None => {
                 let create = self.store.create(KEY, document(cluster_id));
                 match self.send(KEY, 0, create).await {

@@ -19,6 +19,8 @@ pub struct Contents {
     /// The log start offset at the last upload. Records from here up to `start_offset` have expired
     /// since, or are lost.
     pub uploaded_start: i64,
+    /// The offsets of the objects that [`Contents::verify`] has found corrupt.
+    corrupt: Vec<Range<i64>>,
 }
 
 impl Contents {
@@ -38,6 +40,7 @@ impl Contents {
             start_offset: first.max(uploaded_start),
             ranges,
             uploaded_start,
+            corrupt: Vec::new(),
         })
     }
 
@@ -45,11 +48,37 @@ impl Contents {
         self.ranges.last().map_or(0, |range| range.end)
     }
 
-    /// The offsets after the start that no object holds.
+    /// Reads the footers of the newest `count` objects, and notes those that are corrupt.
+    pub async fn verify(
+        &mut self,
+        bucket: &Bucket,
+        partition: PartitionKey,
+        count: usize,
+    ) -> Result<(), RemoteError> {
+        let newest = self.ranges[self.ranges.len().saturating_sub(count)..].to_vec();
+        let inspect = |range| async move { (range, bucket.inspect(partition, range).await) };
+        let mut inspected = stream::iter(newest)
+            .map(inspect)
+            .buffered(CONCURRENT_FOOTERS);
+        while let Some((range, result)) = inspected.next().await {
+            match result {
+                Err(error) if error.is_loss() => {
+                    self.corrupt
+                        .push(range.base.max(self.start_offset)..range.end);
+                }
+                other => drop(other?),
+            }
+        }
+        Ok(())
+    }
+
+    /// The offsets after the start that no object holds, or only a corrupt one.
     pub fn gaps(&self) -> Vec<Range<i64>> {
-        let pairs = self.ranges.windows(2);
-        let between = pairs.map(|pair| pair[0].end..pair[1].base);
-        between.filter(|gap| !gap.is_empty()).collect()
+        let between = self.ranges.windows(2).map(|pair| pair[0].end..pair[1].base);
+        let all = between.chain(self.corrupt.iter().cloned());
+        let mut gaps: Vec<_> = all.filter(|gap| !gap.is_empty()).collect();
+        gaps.sort_unstable_by_key(|gap| gap.start);
+        gaps
     }
 }
 

@@ -1,8 +1,8 @@
 //! Deletes objects: expired ones, orphans, and those of a topic whose tiering is turned off or that
 //! is deleted. Every deletion can be repeated after a crash.
 
-use super::description;
 use super::replica::{Replica, TaskError};
+use super::{description, ownership};
 use crate::cluster::Cluster;
 use crate::controller::changes;
 use crate::metadata::Topic;
@@ -28,10 +28,9 @@ async fn delete_all(
     cluster: &Cluster,
     bucket: &Bucket,
     keys: Vec<String>,
-) -> Result<(), RemoteError> {
-    let cluster_id = cluster.metadata.load().cluster_id.clone();
+) -> Result<(), TaskError> {
     for keys in keys.chunks(DELETIONS_PER_CHECK) {
-        bucket.check_owner(&cluster_id).await?;
+        ownership::check(cluster, bucket).await?;
         let deletions = stream::iter(keys.to_vec());
         let deletions = deletions.map(|key| async move { bucket.delete(&key).await });
         let deletions = deletions.buffer_unordered(CONCURRENT_DELETIONS);
@@ -40,7 +39,7 @@ async fn delete_all(
     Ok(())
 }
 
-async fn delete_ranges(replica: &Replica, ranges: &[RemoteRange]) -> Result<(), RemoteError> {
+async fn delete_ranges(replica: &Replica, ranges: &[RemoteRange]) -> Result<(), TaskError> {
     let keys = ranges.iter().map(|range| replica.key().object(range));
     delete_all(&replica.cluster, &replica.bucket, keys.collect()).await
 }
@@ -153,7 +152,7 @@ pub async fn disable(replica: &Replica) -> Result<(), TaskError> {
         replica.name()
     );
     // After a failure, the objects are orphans.
-    Ok(delete_ranges(replica, &ranges).await?)
+    delete_ranges(replica, &ranges).await
 }
 
 /// The topic as the metadata leader knows it.

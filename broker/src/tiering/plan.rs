@@ -12,6 +12,8 @@ use tokio::time::Instant;
 /// A new leader sweeps after at most this long, in case leaders change more often than sweeps are
 /// due.
 const FIRST_SWEEP_DELAY_MAX: Duration = Duration::from_secs(3600);
+/// A partition is not idle between two writes that are closer than this.
+const IDLE_ROLL_MS_MIN: i64 = 1_000;
 
 /// Work on one replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -138,20 +140,7 @@ pub fn next_local_task(replica: &Replica, is_disk_nearly_full: bool) -> Option<T
     if !tiering.is_enabled {
         return None;
     }
-    let retention = match (is_disk_nearly_full, tiering.is_copying) {
-        (true, _) => Limits { ms: 0, bytes: 0 },
-        (false, true) => tiering.local_retention,
-        (false, false) => return None,
-    };
     let (segments, now) = (log.local_segments(), now_ms());
-    let summary = log.remote_summary();
-    let uploaded_end = if summary.is_disabled { 0 } else { summary.end };
-    if let Some(end) = policy::drop_end(&segments, uploaded_end, retention, now) {
-        // A replica that is behind may not know that the objects are being deleted.
-        let is_current =
-            replica.leader_epoch.is_some() || replica.partition.is_caught_up_follower();
-        return is_current.then_some(Task::DropLocal(end));
-    }
     // As in Kafka, an idle partition's last segment is uploaded too, unless it expires anyway.
     let (local_ms, config) = (tiering.local_retention.ms, &replica.config);
     let outlives_local =
@@ -160,9 +149,18 @@ pub fn next_local_task(replica: &Replica, is_disk_nearly_full: bool) -> Option<T
     let is_idle = segments
         .last()
         .is_some_and(|s| !s.is_closed && s.written_ms < before_ms);
-    (tiering.is_copying && local_ms >= 0 && outlives_local && is_idle)
-        .then_some(Task::Roll(before_ms))
+    if tiering.is_copying && local_ms >= 0 && outlives_local && is_idle {
+        return Some(Task::Roll(before_ms));
+    }
+    let retention = match (is_disk_nearly_full, tiering.is_copying) {
+        (true, _) => Limits { ms: 0, bytes: 0 },
+        (false, true) => tiering.local_retention,
+        (false, false) => return None,
+    };
+    let summary = log.remote_summary();
+    let uploaded_end = if summary.is_disabled { 0 } else { summary.end };
+    let end = policy::drop_end(&segments, uploaded_end, retention, now)?;
+    // A replica that is behind may not know that the objects are being deleted.
+    let is_current = replica.leader_epoch.is_some() || replica.partition.is_caught_up_follower();
+    is_current.then_some(Task::DropLocal(end))
 }
-
-/// A partition is not idle between two writes that are closer than this.
-const IDLE_ROLL_MS_MIN: i64 = 1_000;

@@ -8,6 +8,7 @@ use crate::cluster::Cluster;
 use crate::config::remote::REMOTE_STORAGE_ENABLE;
 use crate::config::validate::{check, normalize, topic_setting};
 use crate::controller::changes::{NewTopic, plan_topic, propose, with_current_metadata};
+use crate::escape::printable;
 use crate::metadata::command::{Command, TopicRecord};
 use crate::metadata::placement::PlannedReplicas;
 use crate::metadata::remote::RemoteUse;
@@ -18,6 +19,8 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 const CONCURRENT_REQUESTS: usize = 16;
+/// The report covers the footers of this many objects, so that it arrives within a request timeout.
+const VERIFIED_OBJECTS_MAX: usize = 2_000;
 /// The most topics that an error message lists.
 const LISTED_MAX: usize = 20;
 
@@ -97,14 +100,17 @@ pub async fn recover(cluster: &Cluster, request: Request<'_>) -> Result<Recovery
     };
     let image = cluster.metadata.load_full();
     image.check_unused_topic_id(id).map_err(invalid)?;
-    let read = |partition| {
-        Contents::read(
-            bucket,
-            PartitionKey {
-                topic: id,
-                partition,
-            },
-        )
+    let verified = (VERIFIED_OBJECTS_MAX / count.max(1) as usize).max(1);
+    let read = |partition| async move {
+        let key = PartitionKey {
+            topic: id,
+            partition,
+        };
+        let mut contents = Contents::read(bucket, key).await?;
+        contents
+            .verify(bucket, key, verified)
+            .await
+            .map(|()| contents)
     };
     let partitions = stream::iter(0..count)
         .map(read)
@@ -156,7 +162,16 @@ async fn find(bucket: &Bucket, source: &str) -> Result<(Uuid, Description), ApiE
     let read = |id| async move {
         match Description::read(bucket, id).await {
             // A corrupt description of another topic must not prevent this recovery.
-            Err(error) if error.is_loss() => Ok(None),
+            Err(error) if error.is_loss() => {
+                let name = "an invalid topic.json".to_owned();
+                Ok(Some((
+                    id,
+                    Description {
+                        name,
+                        ..Description::default()
+                    },
+                )))
+            }
             read => read.map(|description| description.map(|d| (id, d))),
         }
     };
@@ -182,7 +197,7 @@ async fn find(bucket: &Bucket, source: &str) -> Result<(Uuid, Description), ApiE
 fn listed(topics: &[(Uuid, Description)]) -> String {
     let mut names: Vec<String> = topics
         .iter()
-        .map(|(id, d)| format!("{} ({id})", d.name))
+        .map(|(id, d)| format!("{} ({id})", printable(&d.name)))
         .collect();
     names.sort_unstable();
     if names.len() > LISTED_MAX {
@@ -201,7 +216,7 @@ fn accepted_settings(stored: BTreeMap<String, String>) -> (BTreeMap<String, Stri
     for (name, value) in stored {
         match topic_setting(&name).filter(|setting| check(setting.kind, &value).is_ok()) {
             Some(setting) => drop(accepted.insert(name, normalize(setting.kind, &value))),
-            None => ignored.push(name),
+            None => ignored.push(printable(&name)),
         }
     }
     (accepted, ignored)

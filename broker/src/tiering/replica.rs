@@ -83,12 +83,6 @@ impl Replica {
         epoch.ok_or_else(|| TaskError::Interrupted("the replica no longer leads".to_owned()))
     }
 
-    /// Checks that this cluster may change the store.
-    pub async fn check_owner(&self) -> Result<(), RemoteError> {
-        let cluster_id = self.cluster.metadata.load().cluster_id.clone();
-        self.bucket.check_owner(&cluster_id).await
-    }
-
     /// Proposes a change, and fails unless it is applied.
     pub async fn propose(&self, change: RemoteChange) -> Result<(), TaskError> {
         let epoch = self.check_leader()?;

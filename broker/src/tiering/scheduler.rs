@@ -6,7 +6,7 @@
 use super::description::Description;
 use super::plan::{Intervals, LeaderState, Task, next_local_task};
 use super::replica::{Replica, TaskError};
-use super::{adopt, delete, local, upload};
+use super::{adopt, delete, local, ownership, upload};
 use crate::cluster::Cluster;
 use crate::housekeeping::retention::is_nearly_full;
 use crate::remote::{Activity, Bucket, RemoteError, RemoteStorage};
@@ -292,14 +292,7 @@ impl Scheduler {
         let (rate, intervals) = (self.upload_rate.clone(), self.intervals);
         let work = async move {
             match work {
-                Work::Probe => {
-                    let cluster_id = cluster.metadata.load().cluster_id.clone();
-                    bucket
-                        .check_owner(&cluster_id)
-                        .await
-                        .map_err(TaskError::from)
-                        .into()
-                }
+                Work::Probe => ownership::check(&cluster, &bucket).await.into(),
                 Work::Purge(topic) => delete::purge(&cluster, &bucket, topic).await.into(),
                 Work::Replica(replica, task) => {
                     perform(&replica, task, &rate, intervals, is_full).await
@@ -388,7 +381,7 @@ async fn perform(
         Task::Describe => {
             let description = Description::of(&replica.topic, &replica.config);
             let written = async {
-                replica.check_owner().await?;
+                ownership::check(&replica.cluster, &replica.bucket).await?;
                 replica.check_leader()?;
                 Ok(description.write(&replica.bucket, replica.topic.id).await?)
             };

@@ -1,5 +1,6 @@
 //! Uploads a range of offsets as one object, and lists it.
 
+use super::ownership;
 use super::replica::{Replica, TaskError};
 use crate::remote::{Bucket, RemoteError, Status};
 use bytes::Bytes;
@@ -36,7 +37,7 @@ pub async fn upload(
         ))
         .into());
     }
-    replica.check_owner().await?;
+    ownership::check(&replica.cluster, &replica.bucket).await?;
     let source = Source {
         next: offsets.start,
         offsets,

@@ -11,10 +11,14 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 /// How often a file's creation is repeated because a deletion has removed its empty directory.
 const CREATE_ATTEMPTS: usize = 3;
+
+/// A file system that hangs must not take all blocking threads, which the local disk needs too.
+static THREADS: Semaphore = Semaphore::const_new(64);
 
 #[derive(Clone)]
 pub struct Directory {
@@ -52,7 +56,13 @@ impl Directory {
             })
         };
         Box::pin(async move {
-            let done = tokio::task::spawn_blocking(checked).await;
+            // The thread keeps its slot even if the caller stops waiting.
+            let slot = THREADS.acquire().await;
+            let done = tokio::task::spawn_blocking(move || {
+                let _slot = slot;
+                checked()
+            });
+            let done = done.await;
             done.map_err(|error| StoreError::Unavailable(error.to_string()))?
         })
     }

@@ -71,7 +71,7 @@ pub trait ObjectStore: Send + Sync + 'static {
     fn begin_upload<'a>(&'a self, key: &'a str) -> Request<'a, Box<dyn Upload>>;
 
     /// Reads a non-empty range of an object, or all of it. A range that extends beyond the object
-    /// fails or is cut short.
+    /// is cut short, possibly to nothing.
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> Request<'a, Bytes>;
 
     /// Lists the children of `prefix`, which is empty or a key without a trailing `/`.

@@ -28,6 +28,7 @@ async fn check_objects(store: &dyn ObjectStore) {
     for (range, expected) in [(0..1, "0"), (3..6, "345"), (9..10, "9"), (8..20, "89")] {
         assert_eq!(store.get(key, Some(range)).await.unwrap(), expected);
     }
+    assert_eq!(store.get(key, Some(1000..1001)).await, Ok(Bytes::new()));
     store.put(key, Vec::new()).await.unwrap();
     assert_eq!(store.get(key, None).await.unwrap(), "");
 

@@ -482,6 +482,7 @@ fn a_topic_that_was_ever_tiered_is_marked_until_it_is_purged() {
         assert_eq!(restored.expect("own bytes").image(), image);
         (rejection, image.unpurged.len())
     };
+    run(Command::ClaimStore(crate::metadata::remote::ClaimStore {}));
     let (plain, tiered) = (topic("plain", 1), topic("tiered", 1));
     run(Command::CreateTopic(plain.clone()));
     run(Command::CreateTopic(tiered.clone()));

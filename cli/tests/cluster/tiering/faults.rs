@@ -214,3 +214,53 @@ async fn a_recovered_topic_continues_after_its_leader_is_killed() -> Result<()> 
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_mount_point_is_not_claimed() -> Result<()> {
+    let tiered = Tiered::start(1).await?;
+    let broker = tiered.cluster.broker(1);
+    tiered.create(TOPIC, 1).await?;
+    tiered.write(TOPIC, 0..11).await?;
+    tiered.wait_until_dropped(TOPIC, 10).await?;
+    tiered.set_store_down(true)?;
+    fs::create_dir(tiered.store())?;
+    tiered.write(TOPIC, 11..21).await?;
+    wait_for_metric(broker, "remote_upload_errors_total", |count| count > 0).await?;
+    ensure!(broker.log_tail().contains("the store has no cluster.json"));
+    // Only an empty directory can be removed.
+    fs::remove_dir(tiered.store())?;
+    tiered.set_store_down(false)?;
+    tiered.wait_until_dropped(TOPIC, 20).await?;
+    verify(broker, TOPIC, 0..21).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_stops_although_the_store_hangs() -> Result<()> {
+    let mut tiered = Tiered::start_with(1, &[("remote.storage.request.timeout.ms", "100")]).await?;
+    // Opening a pipe without a writer blocks forever.
+    let pipe = tiered.dir.path().join("pipe");
+    rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RUSR)?;
+    fs::rename(pipe, tiered.store().join("cluster.json"))?;
+    let broker = tiered.cluster.broker_mut(1);
+    wait_for_metric(broker, "remote_storage_unavailable", |is_set| is_set == 1).await?;
+    broker.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_reports_a_corrupt_object_and_replaces_a_corrupt_owner() -> Result<()> {
+    let old = Tiered::start(1).await?;
+    old.create(TOPIC, 1).await?;
+    old.write(TOPIC, 0..11).await?;
+    old.wait_until_dropped(TOPIC, 10).await?;
+    old.write(TOPIC, 11..21).await?;
+    old.wait_until_dropped(TOPIC, 20).await?;
+    let tiered = old.replace_cluster(1).await?;
+    fs::write(&tiered.objects()?[0], "cut")?;
+    fs::write(tiered.store().join("cluster.json"), "")?;
+    let report = tiered
+        .cluster
+        .command(&["topic", "recover", TOPIC, "--take-over"])?;
+    ensure!(report.contains("offsets 0 to 9 are lost"), "{report}");
+    expect_storage_error(tiered.cluster.broker(1), 0).await?;
+    verify(tiered.cluster.broker(1), TOPIC, 10..20).await
+}

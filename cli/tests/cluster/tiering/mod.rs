@@ -144,7 +144,13 @@ impl Tiered {
     /// Returns the error code and message.
     async fn try_set(&self, topic: &str, settings: &[(&str, &str)]) -> Result<(i16, String)> {
         let changes: Vec<_> = settings.iter().map(|(n, v)| (*n, SET, Some(*v))).collect();
-        alter(&mut self.leader_wire(topic).await?, TOPIC_RESOURCE, topic, &changes).await
+        alter(
+            &mut self.leader_wire(topic).await?,
+            TOPIC_RESOURCE,
+            topic,
+            &changes,
+        )
+        .await
     }
 
     async fn leader(&self, topic: &str) -> Result<&Broker> {
@@ -230,7 +236,11 @@ impl Tiered {
 /// The base offset of a replica's first segment file.
 fn first_segment(broker: &Broker, topic: &str) -> Result<Option<i64>> {
     let dir = segments::partition_dir(broker, topic, 0);
-    let files = if dir.exists() { segments::files(&dir)? } else { Vec::new() };
+    let files = if dir.exists() {
+        segments::files(&dir)?
+    } else {
+        Vec::new()
+    };
     let name = files.first().and_then(|file| file.file_stem()?.to_str());
     Ok(name.map(str::parse).transpose()?)
 }
@@ -251,7 +261,10 @@ async fn verify(broker: &Broker, topic: &str, offsets: Range<i64>) -> Result<()>
         let what = format!("offset {next} on broker {}", broker.id);
         let data = wait::until(&what, RECOVERY_TIMEOUT, async || {
             let data = fetch(&mut Wire::connect(broker.kafka).await?, topic, 0, next).await?;
-            ensure!(matches!(data.error_code, 0 | OFFSET_OUT_OF_RANGE), "{data:?}");
+            ensure!(
+                matches!(data.error_code, 0 | OFFSET_OUT_OF_RANGE),
+                "{data:?}"
+            );
             let is_empty = data.records.as_ref().is_none_or(|bytes| bytes.is_empty());
             Ok((data.error_code != 0 || !is_empty).then_some(data))
         });
@@ -272,10 +285,16 @@ async fn metric(broker: &Broker, name: &str) -> Result<u64> {
     let (_, page) = http_get(broker.http, "/metrics").await?;
     let prefix = format!("tidelog_{name} ");
     let value = page.lines().find_map(|line| line.strip_prefix(&prefix));
-    Ok(value.with_context(|| format!("no metric {name}"))?.parse()?)
+    Ok(value
+        .with_context(|| format!("no metric {name}"))?
+        .parse()?)
 }
 
-async fn wait_for_metric(broker: &Broker, name: &str, expected: impl Fn(u64) -> bool) -> Result<()> {
+async fn wait_for_metric(
+    broker: &Broker,
+    name: &str,
+    expected: impl Fn(u64) -> bool,
+) -> Result<()> {
     wait::until(name, RECOVERY_TIMEOUT, async || {
         let value = metric(broker, name).await?;
         ensure!(expected(value), "it is {value}");

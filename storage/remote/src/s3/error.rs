@@ -121,6 +121,13 @@ fn sources<'a>(
     std::iter::successors(Some(error), |&error| error.source())
 }
 
+/// Whether the requested range starts beyond the end of the object.
+pub fn is_beyond_end(error: &object_store::Error) -> bool {
+    let failure = sources(error).find_map(|error| error.downcast_ref::<Failure>());
+    matches!(failure, Some(Failure::Rejected { rejection, .. })
+        if rejection.status == StatusCode::RANGE_NOT_SATISFIABLE)
+}
+
 /// The broker reports a missing object as lost data, so only the code `NoSuchKey` means that. A
 /// missing bucket, or a server that is not S3, also responds with 404.
 pub fn store_error(error: object_store::Error) -> StoreError {

@@ -15,7 +15,7 @@ use crate::config::S3Config;
 use crate::{Listing, ObjectInfo, ObjectStore, Request, StoreError, Upload};
 use bytes::Bytes;
 use connection::Timeouts;
-use error::store_error;
+use error::{is_beyond_end, store_error};
 use futures_util::FutureExt as _;
 use object_store::aws::AmazonS3;
 use object_store::path::Path;
@@ -95,6 +95,9 @@ impl ObjectStore for S3Store {
         Box::pin(async move {
             let (path, options) = (self.path(key)?, GetOptions::default().with_range(range));
             let response = self.client.get_opts(&path, options).await;
+            if response.as_ref().is_err_and(is_beyond_end) {
+                return Ok(Bytes::new());
+            }
             let bytes = response.map_err(store_error)?.bytes().await;
             bytes.map_err(store_error)
         })

@@ -7,6 +7,8 @@ use prost::{Message, Oneof};
 use std::ops::Range;
 
 const SUFFIX: &str = ".seg";
+/// No log gets this long, and offsets after it could overflow.
+const END_MAX: Offset = 1 << 62;
 
 /// One object: the batches of the offsets `[base, end)`, followed by a footer.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -58,7 +60,8 @@ impl RemoteRange {
             nonce: u64::from_str_radix(fields.next()?, 16).ok()?,
             ..RemoteRange::default()
         };
-        (range.base < range.end && range.object_name() == name).then_some(range)
+        (range.base < range.end && range.end <= END_MAX && range.object_name() == name)
+            .then_some(range)
     }
 }
 

@@ -362,6 +362,11 @@ fn every_changed_byte_of_an_object_is_detected() {
         });
         assert!(is_detected, "byte {position}");
     }
+    let endless = RemoteRange {
+        end: Offset::MAX,
+        ..range
+    };
+    assert_eq!(RemoteRange::from_object_name(&endless.object_name()), None);
     let other = RemoteRange { end: 9, ..range };
     assert!(Footer::parse(&object[range.bytes as usize..], &other).is_err());
 }

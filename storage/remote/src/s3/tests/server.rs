@@ -146,6 +146,9 @@ impl Server {
         let range = range.to_str().unwrap().trim_start_matches("bytes=");
         let (first, last) = range.split_once('-').unwrap();
         let first: usize = first.parse().unwrap();
+        if first >= object.len() {
+            return error(416, "InvalidRange");
+        }
         let last = last.parse::<usize>().unwrap().min(object.len() - 1);
         let mut response = response(206, object.slice(first..=last));
         let range = format!("bytes {first}-{last}/{}", object.len());
