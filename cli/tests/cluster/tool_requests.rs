@@ -224,7 +224,10 @@ async fn topics_accept_kafka_configs() -> Result<()> {
     let remote = [("remote.storage.enable", "true")];
     let (error, message) = create(&mut wire, "remote", &remote).await?;
     ensure!(error == code(ResponseError::InvalidConfig));
-    ensure!(message.contains("remote.log.storage.system.enable"), "{message}");
+    ensure!(
+        message.contains("remote.log.storage.system.enable"),
+        "{message}"
+    );
     Ok(())
 }
 
