@@ -12,9 +12,10 @@ use crate::remote::RemoteStorage;
 use arc_swap::ArcSwap;
 use catch_up::StartupCatchUp;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
+use tidelog_broker_api::SchemaRegistry;
 use tidelog_replication::{BrokerId, Node};
 use tokio::sync::watch;
 
@@ -33,6 +34,8 @@ pub struct Cluster {
     /// opened.
     pub opened_index: AtomicU64,
     pub(crate) registered: watch::Sender<bool>,
+    /// Weak, because the registry holds a handle to the broker.
+    pub(crate) schema_registry: OnceLock<Weak<dyn SchemaRegistry>>,
     pub(crate) catch_up: StartupCatchUp,
     pub(crate) data_dir: Arc<DataDir>,
 }
@@ -42,6 +45,11 @@ impl Cluster {
     /// the metadata.
     pub fn settings(&self) -> Arc<Settings> {
         self.settings.load()
+    }
+
+    /// The schema registry of this process, once it has started.
+    pub fn schema_registry(&self) -> Option<Arc<dyn SchemaRegistry>> {
+        self.schema_registry.get()?.upgrade()
     }
 
     pub fn data_dir(&self) -> &Path {

@@ -2,6 +2,7 @@
 //! console. A front end authenticates its user and sends requests on that user's behalf, so the
 //! same ACLs apply as for Kafka clients.
 
+mod controls;
 mod login_throttle;
 mod loopback;
 mod stats;
@@ -9,27 +10,29 @@ mod stats;
 mod tests;
 
 use crate::acl::{Operation, Principal, ResourceType};
+use crate::background;
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::config::BrokerConfig;
-use crate::config::Mechanism;
+use crate::config::{HTTP, Mechanism};
 use crate::listeners::listener::Listener;
 use crate::listeners::session::Session;
 use crate::metadata::Topic;
 use crate::protocols::kafka::connection::{self, Clients};
 use crate::protocols::kafka::forwarding::ForwardedClient;
 use crate::security::sasl::{AuthContext, AuthFailure, Exchange, Step};
+use crate::state_topic::StateTopicClient;
 use crate::topic_name::is_internal;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use login_throttle::LoginThrottle;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_api::stats::{Cluster, Replica, Series, TopicTraffic};
-use tidelog_broker_api::{BrokerHandle, TopicListing, User};
+use tidelog_broker_api::{BrokerHandle, SchemaRegistry, StateTopic, TopicListing, User};
 use tidelog_proto_kafka::TopicPartition;
 use tidelog_replication::BrokerId;
 use tokio::io::{DuplexStream, duplex};
@@ -45,16 +48,24 @@ pub struct FrontEnd {
     clients: Clients,
     stop: watch::Receiver<bool>,
     login_throttle: Arc<LoginThrottle>,
+    /// The listener that the audit log names for requests to a front end's own API.
+    http_listener: Arc<Listener>,
+    /// Whether requests from this machine, and from others, may be anonymous.
+    allows_anonymous: (bool, bool),
     /// `console.hosts`
     hosts: Vec<String>,
 }
 
 impl FrontEnd {
     pub fn new(clients: Clients, stop: watch::Receiver<bool>) -> FrontEnd {
-        let hosts = clients.broker.cluster.config.fixed.console_hosts.split(',');
+        let config = &clients.broker.cluster.config;
+        let allows = |from: Ipv4Addr| config.allows_anonymous_http(from.into());
+        let hosts = config.fixed.console_hosts.split(',');
         let hosts = hosts.map(str::trim).filter(|host| !host.is_empty());
         FrontEnd {
             hosts: hosts.map(str::to_owned).collect(),
+            http_listener: Arc::new(Listener::of(config, HTTP)),
+            allows_anonymous: (allows(Ipv4Addr::LOCALHOST), allows(Ipv4Addr::UNSPECIFIED)),
             clients,
             stop,
             login_throttle: Arc::default(),
@@ -64,6 +75,29 @@ impl FrontEnd {
     /// The settings of this broker.
     pub fn config(&self) -> &BrokerConfig {
         &self.broker().cluster.config
+    }
+
+    /// The topic in which a front end keeps its state.
+    pub fn state_topic(&self, name: &'static str) -> Arc<dyn StateTopic> {
+        Arc::new(StateTopicClient::new(self.broker().cluster.clone(), name))
+    }
+
+    /// Makes the registry available to schema id validation, the metrics and the console, for as
+    /// long as the caller keeps it.
+    pub fn set_schema_registry(&self, registry: Arc<dyn SchemaRegistry>) {
+        let slot = &self.broker().cluster.schema_registry;
+        slot.get_or_init(|| Arc::downgrade(&registry));
+    }
+
+    /// Runs a front end's task on the background threads until the broker stops.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut stop = self.stop.clone();
+        background::threads().spawn(async move {
+            tokio::select! {
+                () = task => {}
+                _ = stop.wait_for(|stopped| *stopped) => {}
+            }
+        });
     }
 
     fn broker(&self) -> &Arc<Broker> {
@@ -114,7 +148,12 @@ impl BrokerHandle for FrontEnd {
     }
 
     fn needs_login(&self, from: IpAddr) -> bool {
-        !self.config().allows_anonymous_http(from)
+        let (local, remote) = self.allows_anonymous;
+        !(if from.to_canonical().is_loopback() {
+            local
+        } else {
+            remote
+        })
     }
 
     fn has_users(&self) -> bool {
@@ -227,6 +266,10 @@ impl BrokerHandle for FrontEnd {
             resource => access.authorize(caller, operation, resource),
         };
         decision.is_allowed
+    }
+
+    fn schema_registry(&self) -> Option<Arc<dyn SchemaRegistry>> {
+        self.broker().cluster.schema_registry()
     }
 
     fn topics(&self, user: &User) -> Vec<TopicListing> {

@@ -10,7 +10,7 @@
 //! | Clients | [`quotas`], [`listeners`], `audit`, and [`connections`] with their memory limits |
 //! | Features | [`partitions`] finds and reads replicas; [`coordinator`] runs groups and transactions; [`shares`] delivers queued records; [`housekeeping`] runs retention, compaction and balancing; [`tiering`] moves old records to remote storage |
 //! | Observability | [`health`], [`stats`] of the last hour, [`metrics`], client [`telemetry`], [`traces`] |
-//! | Writes | [`produce`] validates and proposes batches; [`dead_letters`] uses it |
+//! | Writes | [`produce`] validates and proposes batches; [`dead_letters`] uses it; [`state_topic`] keeps the state of front ends |
 //! | Requests | [`broker`] bundles all of the above for [`exposition`], [`protocols`], [`rpc_handlers`], [`frontend`] and [`http`] |
 //! | Lifecycle | [`start`] starts and stops everything |
 
@@ -50,6 +50,7 @@ pub mod shares;
 pub mod sorted;
 pub mod start;
 mod start_error;
+pub mod state_topic;
 pub mod stats;
 pub mod telemetry;
 pub mod tiering;

@@ -1,11 +1,13 @@
 //! Appends record batches to partitions that this broker leads.
 //!
 //! A batch is normally validated and proposed immediately, so that batches enter a partition in
-//! arrival order. A batch that is slow to decompress is deferred to a task, together with its
-//! producer's later batches. The caller then waits for [`PendingAppend::outcome`].
+//! arrival order. A batch that is slow to decompress, or names a schema that this broker has not
+//! seen, is deferred to a task, together with its producer's later batches.
+//! The caller then waits for [`PendingAppend::outcome`].
 
 pub mod decompression;
 mod ordering;
+mod schema_ids;
 mod validation;
 
 use crate::cluster::Cluster;
@@ -23,6 +25,7 @@ use crate::traces::{Failure, RequestTrace};
 use bytes::Bytes;
 use decompression::{InlineAllowance, Slot, USUAL_BYTES_MAX};
 use ordering::{ProducerKey, ProducerTicket, Ticket, TicketQueue};
+use schema_ids::{SchemaIdCheck, has_unknown_id};
 use std::sync::Arc;
 use tidelog_replication::{Appended, Partition, ProposeError, Role};
 use tidelog_storage::batch::{self, BatchError, BatchHeader};
@@ -52,6 +55,10 @@ pub enum ProduceError {
     /// The reason for the batch, and the index and reason of each invalid record.
     #[error("{}", .0.batch_message())]
     Records(InvalidRecord, Vec<(i32, InvalidRecord)>),
+    #[error("the topic validates schema ids, but schema.registry.enable is false on its leader")]
+    NoRegistry,
+    #[error("cannot validate schema ids, because the schema registry is unavailable: {0}")]
+    RegistryUnavailable(String),
     #[error("a transactional batch without a transactional id")]
     NoTransaction,
     #[error(transparent)]
@@ -83,6 +90,8 @@ pub struct ProduceContext<'a> {
     pub appender: &'a Arc<Appender>,
     /// Whether `min.insync.replicas` is enforced.
     pub enforce_min_insync: bool,
+    /// Whether the topic's schema id validation applies. Dead letters are exempt.
+    pub validates_schema_ids: bool,
     /// A codec that the client's protocol version does not support.
     pub unsupported_codec: Option<Compression>,
     /// The transaction that the batches belong to.
@@ -167,6 +176,10 @@ impl ProduceContext<'_> {
         {
             return Err(ProduceError::CodecTooNew(codec));
         }
+        let schema_ids = match self.validates_schema_ids {
+            true => SchemaIdCheck::of(cluster, &topic.name, config)?,
+            false => None,
+        };
         let now_ms = now_ms();
         let producer = ProducerKey {
             broker: cluster.id,
@@ -176,7 +189,7 @@ impl ProduceContext<'_> {
         let validated = if producer.has_pending() {
             None
         } else {
-            self.validate_inline(&header, &records, config, now_ms)?
+            self.validate_inline(&header, &records, (config, schema_ids.as_ref()), now_ms)?
         };
         let traced = self.trace.map(|trace| (trace, records.clone()));
         let mut pending = match validated {
@@ -189,6 +202,7 @@ impl ProduceContext<'_> {
                     header,
                     records,
                     config: config.clone(),
+                    schema_ids,
                     now_ms,
                     partition,
                     verification: self
@@ -223,7 +237,7 @@ impl ProduceContext<'_> {
         &mut self,
         header: &BatchHeader,
         records: &Bytes,
-        config: &TopicConfig,
+        (config, schema_ids): (&TopicConfig, Option<&SchemaIdCheck>),
         now_ms: i64,
     ) -> Result<Option<Validated>, ValidationError> {
         let allowance = &mut self.budget.inline;
@@ -236,8 +250,16 @@ impl ProduceContext<'_> {
         if exceeds_limit(&result) {
             return Ok(None);
         }
+        let summary = result?;
+        if let Some(schema_ids) = schema_ids {
+            let checked = schema_ids.run(records, false);
+            if has_unknown_id(&checked) {
+                return Ok(None);
+            }
+            checked?;
+        }
         // Renumbering compresses the records again, which the allowance has not covered.
-        let summary = Some(result?).filter(|summary| summary.has_consecutive_offsets);
+        let summary = Some(summary).filter(|summary| summary.has_consecutive_offsets);
         let prepared = summary.map(|summary| prepare(header, records, summary, config, now_ms));
         Ok(prepared.transpose()?)
     }
@@ -254,6 +276,7 @@ struct Deferred {
     header: BatchHeader,
     records: Bytes,
     config: Arc<TopicConfig>,
+    schema_ids: Option<SchemaIdCheck>,
     now_ms: i64,
     partition: Arc<Partition>,
     verification: Option<Verification>,
@@ -265,10 +288,18 @@ struct Deferred {
 impl Deferred {
     async fn append(mut self) -> Result<Appended, ProduceError> {
         self.in_request.turn().await;
-        let mut result = self.validate(Slot::Usual, USUAL_BYTES_MAX).await?;
+        let (mut slot, mut limit) = (Slot::Usual, USUAL_BYTES_MAX);
+        let mut result = self.validate(slot, limit).await?;
         if exceeds_limit(&result) {
-            let limit = decompressed_bytes_max(&self.header, &self.config);
-            result = self.validate(Slot::Large, limit).await?;
+            (slot, limit) = (
+                Slot::Large,
+                decompressed_bytes_max(&self.header, &self.config),
+            );
+            result = self.validate(slot, limit).await?;
+        }
+        if let Some(schema_ids) = self.schema_ids.clone().filter(|_| has_unknown_id(&result)) {
+            schema_ids.catch_up().await?;
+            result = self.validate(slot, limit).await?;
         }
         let batch = result?;
         // No budget covers the growth of a rewritten batch, so a request has one such at a time.
@@ -293,8 +324,12 @@ impl Deferred {
             self.config.clone(),
             self.appender.cluster.node.host().clone(),
         );
+        let schema_ids = self.schema_ids.clone();
         let work = move || {
             let summary = inspect(&header, &records, &config, now_ms, limit)?;
+            if let Some(schema_ids) = schema_ids {
+                schema_ids.run(&records, true)?;
+            }
             Ok(prepare(&header, &records, summary, &config, now_ms)?)
         };
         async move { slot.run(&host, work).await.ok_or(ProposeError::Stopped) }

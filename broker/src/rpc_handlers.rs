@@ -9,6 +9,7 @@ use crate::housekeeping::{balance, preferred};
 use crate::protocols::kafka::forwarding::{self, PendingResponses};
 use crate::rpc::{PeerCall, PeerReply, PeerRequest};
 use crate::shares::leaders;
+use crate::state_topic::leader::{self, Turns};
 use crate::stats;
 use crate::tiering::delete;
 use bytes::Bytes;
@@ -21,25 +22,32 @@ use tidelog_replication::{BrokerId, RpcHandler};
 /// The RPC handler of a broker.
 pub struct PeerRequestHandler {
     broker: Weak<Broker>,
-    unfetched: Arc<PendingResponses>,
+    state: Arc<HandlerState>,
+}
+
+/// What the handlers keep between requests.
+#[derive(Default)]
+struct HandlerState {
+    unfetched: PendingResponses,
+    turns: Arc<Turns>,
 }
 
 impl PeerRequestHandler {
     pub fn new(broker: &Arc<Broker>) -> PeerRequestHandler {
         PeerRequestHandler {
             broker: Arc::downgrade(broker),
-            unfetched: Arc::default(),
+            state: Arc::default(),
         }
     }
 }
 
 impl RpcHandler for PeerRequestHandler {
-    fn handle(&self, _from: BrokerId, request: Bytes) -> BoxFuture<'static, Bytes> {
-        let (broker, unfetched) = (self.broker.upgrade(), self.unfetched.clone());
+    fn handle(&self, from: BrokerId, request: Bytes) -> BoxFuture<'static, Bytes> {
+        let (broker, state) = (self.broker.upgrade(), self.state.clone());
         async move {
             let reply = match (broker, PeerRequest::decode(request)) {
                 (Some(broker), Ok(PeerRequest { call: Some(call) })) => {
-                    dispatch(&broker, &unfetched, call).await
+                    dispatch(&broker, &state, from, call).await
                 }
                 // The request is from another version, or this broker is stopping. The caller
                 // treats the empty reply as an error.
@@ -51,7 +59,13 @@ impl RpcHandler for PeerRequestHandler {
     }
 }
 
-async fn dispatch(broker: &Arc<Broker>, unfetched: &PendingResponses, call: PeerCall) -> PeerReply {
+async fn dispatch(
+    broker: &Arc<Broker>,
+    state: &HandlerState,
+    from: BrokerId,
+    call: PeerCall,
+) -> PeerReply {
+    let HandlerState { unfetched, turns } = state;
     let outcomes = match call {
         PeerCall::DescribeQuorum(_) => {
             return PeerReply {
@@ -104,6 +118,18 @@ async fn dispatch(broker: &Arc<Broker>, unfetched: &PendingResponses, call: Peer
         PeerCall::FinalLocalStart(request) => {
             return PeerReply {
                 local_start: delete::final_local_start(&broker.cluster, request).await,
+                ..PeerReply::default()
+            };
+        }
+        PeerCall::StateFetch(request) => {
+            return PeerReply {
+                state: Some(leader::fetch(&broker.cluster, request).await),
+                ..PeerReply::default()
+            };
+        }
+        PeerCall::StateAppend(request) => {
+            return PeerReply {
+                state: Some(leader::append(&broker.cluster, turns, from, request).await),
                 ..PeerReply::default()
             };
         }

@@ -47,8 +47,8 @@ use crate::traces::Traces;
 use arc_swap::ArcSwap;
 use axum::Router;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tidelog_remote::ObjectStore;
 use tidelog_replication::host::Host;
@@ -159,6 +159,7 @@ impl RunningBroker {
             opened_index: AtomicU64::new(0),
             catch_up: catch_up::StartupCatchUp::default(),
             registered: watch::Sender::new(false),
+            schema_registry: OnceLock::new(),
             data_dir,
         });
         let group_config = GroupConfig::of(&config);

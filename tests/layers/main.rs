@@ -16,7 +16,7 @@ const BROKER: &str = "
     background blocking escape log_levels re2 sorted api_error topic_name
     acl config metadata security data_dir start_error remote cluster rpc controller
     quotas listeners audit connections partitions coordinator shares health housekeeping tiering
-    stats metrics telemetry traces produce dead_letters
+    stats metrics telemetry traces produce dead_letters state_topic
     broker exposition protocols rpc_handlers frontend http start";
 const REPLICATION: &str = "
     ids error host open_files slices waiters remote_reader raft transport config catch_up

@@ -1,10 +1,12 @@
 //! The interface that the console needs from the broker that serves it.
 
+use crate::schema_registry::SchemaRegistry;
 use crate::stats::{Cluster, Replica, Series, TopicTraffic};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use tidelog_proto_kafka::TopicPartition;
 use tidelog_proto_kafka::acl::{Operation, ResourceType};
 use tokio::io::DuplexStream;
@@ -94,6 +96,11 @@ pub trait BrokerHandle: Send + Sync + 'static {
     /// # Errors
     /// Fails if there is no such broker.
     fn connect(&self, user: &User, address: &str) -> io::Result<DuplexStream>;
+
+    /// The schema registry, if this broker runs one.
+    fn schema_registry(&self) -> Option<Arc<dyn SchemaRegistry>> {
+        None
+    }
 
     /// All topics that a user may see, sorted by name. Answered from memory, regardless of their
     /// number.

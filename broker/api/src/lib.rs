@@ -4,13 +4,22 @@
 //! authenticate its users, and reaches the cluster on their behalf with `tidelog-client`, so ACLs,
 //! quotas and the audit log apply as they do to any Kafka client.
 //!
-//! This crate has only traits and plain data. It may depend on `proto`, but on neither the broker
+//! This crate has only traits, plain data and the [`origin`] checks that all HTTP front ends make. It may depend on `proto`, but on neither the broker
 //! nor the client, so that front ends build in parallel with the broker.
 
+mod api_handle;
 mod handle;
+pub mod origin;
+mod schema_registry;
+mod state_topic;
 pub mod stats;
 
+pub use api_handle::{ApiHandle, AuditedChange};
 pub use handle::{BrokerHandle, Caller, TopicListing, User};
+pub use schema_registry::{
+    ProducedPart, RecordPart, RegistryStats, SchemaRegistry, SchemaViolation, SubjectNameStrategy,
+};
+pub use state_topic::{LogPosition, StateError, StateRead, StateRecord, StateTopic};
 
 /// The client id of the console. Its reads from remote storage do not evict those of consumers.
 pub const CONSOLE_CLIENT_ID: &str = "tidelog-console";

@@ -60,14 +60,19 @@ impl BrokerConfig {
     /// The console's URL for browsers on this machine, if the console is enabled and its port is
     /// known.
     pub fn console_address(&self) -> Option<String> {
+        let address = self.http_address().filter(|_| self.fixed.console_enable)?;
+        Some(format!("{address}/ui/"))
+    }
+
+    /// The URL of the HTTP port for a client on this machine, without a path.
+    pub fn http_address(&self) -> Option<String> {
         let fixed = &self.fixed;
         let mut address: Address = fixed.http_listener.parse().ok()?;
         if address.is_unspecified() {
             address.host = "127.0.0.1".to_owned();
         }
         let scheme = if fixed.http_tls { "https" } else { "http" };
-        let is_available = fixed.console_enable && address.port != 0;
-        is_available.then(|| format!("{scheme}://{address}/ui/"))
+        (address.port != 0).then(|| format!("{scheme}://{address}"))
     }
 
     pub fn http_certificates(&self) -> HttpCertificates {

@@ -117,6 +117,11 @@ const OR_NONE: Kind = Kind::Int(-1, i64::MAX);
 const BUFFER_BYTES: Kind = Kind::Int(524_288, i32::MAX as i64);
 const CODECS: Kind = Kind::Word(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]);
 const TIMESTAMPS: Kind = Kind::Word(&["CreateTime", "LogAppendTime"]);
+const SUBJECT_STRATEGIES: Kind = Kind::Word(&[
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+]);
 const CLEANUP: Kind = Kind::Words(&["delete", "compact"]);
 const GZIP_LEVEL: Kind = Kind::IntOr(-1, 1, 9);
 const LZ4_LEVEL: Kind = Kind::Int(1, 17);

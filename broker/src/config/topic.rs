@@ -7,6 +7,7 @@ use super::table::{TOPIC, TopicSetting, TopicValues, coarser_synonyms};
 use super::validate::{check, nearest, topic_setting};
 use super::value::{TimestampType, Values};
 use std::collections::BTreeMap;
+use tidelog_broker_api::SubjectNameStrategy;
 use tidelog_replication::BrokerId;
 use tidelog_storage::compression::Compression;
 use tidelog_storage::log::LogConfig;
@@ -29,6 +30,9 @@ pub struct TopicConfig {
     pub delay_ms: i64,
     /// Whether share groups may use the topic as their dead-letter topic.
     pub accepts_dead_letters: bool,
+    /// The subjects that the schema ids of keys are validated against, if they are.
+    pub key_subjects: Option<SubjectNameStrategy>,
+    pub value_subjects: Option<SubjectNameStrategy>,
     pub tiering: Tiering,
     pub log: LogConfig,
 }
@@ -48,6 +52,12 @@ impl From<&TopicValues> for TopicConfig {
             min_insync_replicas: values.min_insync_replicas,
             delay_ms: values.message_delay_ms,
             accepts_dead_letters: values.errors_deadletterqueue_group_enable,
+            key_subjects: values
+                .confluent_key_schema_validation
+                .then_some(values.confluent_key_subject_name_strategy),
+            value_subjects: values
+                .confluent_value_schema_validation
+                .then_some(values.confluent_value_subject_name_strategy),
             tiering: Tiering::from(values),
             log: LogConfig {
                 segment_bytes: values.segment_bytes,

@@ -5,6 +5,7 @@ use super::connections::parse_overrides;
 use super::table::Kind;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use tidelog_broker_api::SubjectNameStrategy;
 use tidelog_storage::compression::Compression;
 
 /// A type that settings are parsed into.
@@ -194,6 +195,16 @@ texts! {
     TimestampType: TimestampType::named;
     Option<Compression>: codec;
     Counts: all_counts;
+    SubjectNameStrategy: subject_name_strategy;
+}
+
+/// Parses the name of one of Confluent's strategy classes.
+fn subject_name_strategy(class: &str) -> SubjectNameStrategy {
+    match class.rsplit('.').next() {
+        Some("RecordNameStrategy") => SubjectNameStrategy::Record,
+        Some("TopicRecordNameStrategy") => SubjectNameStrategy::TopicRecord,
+        _ => SubjectNameStrategy::Topic,
+    }
 }
 
 /// Connection limits by IP address.

@@ -9,4 +9,5 @@ pub mod members;
 pub mod quorum;
 pub mod reconcile;
 pub mod registration;
+pub mod schema_validation;
 pub mod tiering;

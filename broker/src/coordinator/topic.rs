@@ -60,6 +60,23 @@ pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, ApiErro
     if let Some(topic) = cluster.metadata.load().topic(name) {
         return Ok(topic.clone());
     }
+    let (partitions, replicas, segment_bytes) = layout(&cluster.config.fixed, name);
+    let segment_bytes = segment_bytes.to_string();
+    let settings = [("segment.bytes", &*segment_bytes)];
+    create_compacted(cluster, name, (partitions, replicas), &settings).await
+}
+
+/// Creates a compacted topic with `replicas` replicas, or one on each broker if there are fewer.
+/// Succeeds if another broker has just created it.
+///
+/// # Errors
+/// As for [`ensure`].
+pub async fn create_compacted(
+    cluster: &Cluster,
+    name: &str,
+    (partitions, replicas): (i32, usize),
+    settings: &[(&str, &str)],
+) -> Result<Arc<Topic>, ApiError> {
     let image = cluster.metadata.load_full();
     let seeds = cluster.config.seeds();
     let forming = is_forming(&image, seeds.iter().map(|s| s.broker));
@@ -70,12 +87,9 @@ pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, ApiErro
             "not all brokers have registered yet",
         ));
     }
-    let (partitions, replicas, segment_bytes) = layout(&cluster.config.fixed, name);
-    let segment_bytes = segment_bytes.to_string();
-    let configs = [
+    let compacted = [
         ("cleanup.policy", "compact"),
         ("compression.type", "producer"),
-        ("segment.bytes", &segment_bytes),
     ];
     let leaving = image.decommissioning();
     let stays = |id: &&BrokerId| !leaving.contains(*id);
@@ -85,9 +99,10 @@ pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, ApiErro
         partitions: Some(partitions),
         replication_factor: Some(staying.min(replicas) as i16),
         assignments: None,
-        configs: configs
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .into_iter()
+        configs: compacted
+            .iter()
+            .chain(settings)
+            .map(|&(name, value)| (name.to_owned(), value.to_owned()))
             .collect::<BTreeMap<_, _>>(),
     };
     match create_topic(cluster, &new, CREATE_WAIT).await {

@@ -90,6 +90,7 @@ pub async fn append_local(appender: &Arc<Appender>, request: AppendDeadLetters) 
         let mut producing = ProduceContext {
             appender,
             enforce_min_insync: true,
+            validates_schema_ids: false,
             unsupported_codec: None,
             transaction: None,
             trace: None,

@@ -6,6 +6,7 @@ pub mod page;
 mod process;
 mod quotas;
 mod records;
+mod registry;
 mod remote;
 mod renamed;
 mod scalars;

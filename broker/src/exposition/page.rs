@@ -1,6 +1,8 @@
 //! Renders the response of `/metrics`.
 
-use super::{authentication, process, quotas, records, remote, renamed, scalars, shares, tls};
+use super::{
+    authentication, process, quotas, records, registry, remote, renamed, scalars, shares, tls,
+};
 use crate::broker::Broker;
 use std::fmt::Write as _;
 use tidelog_storage::journal::JournalMetrics;
@@ -31,6 +33,9 @@ pub fn render(broker: &Broker) -> String {
     );
     if let Some(storage) = &broker.cluster.remote {
         remote::render(&mut text, storage);
+    }
+    if let Some(schemas) = broker.cluster.schema_registry() {
+        registry::render(&mut text, &schemas.stats());
     }
     process::render(&mut text);
     renamed::append_former_names(&mut text);

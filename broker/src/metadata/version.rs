@@ -8,7 +8,7 @@
 //! | 4 | a journal that refers to segments |
 //! | 5 | broker addresses per listener; users, ACLs, quotas and delegation tokens |
 //! | 6 | share group state in partition logs |
-//! | 7 | tiered storage: remote ranges in partition logs; tiered, recovered and unpurged topics |
+//! | 7 | tiered storage: remote ranges in partition logs; tiered, recovered and unpurged topics. The schema registry: RPCs for state topics; schema id validation |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -52,6 +52,8 @@ pub const FIRST_WITH_ACCESS: u32 = 5;
 pub const FIRST_WITH_SHARES: u32 = 6;
 /// The first version with tiered storage.
 pub const FIRST_WITH_TIERING: u32 = 7;
+/// The first version with the RPCs of state topics, and with schema id validation.
+pub const FIRST_WITH_STATE_TOPICS: u32 = 7;
 
 impl MetadataImage {
     /// The `metadata.version` in use.

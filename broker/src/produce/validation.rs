@@ -3,13 +3,14 @@
 
 use crate::config::TopicConfig;
 use bytes::{Bytes, BytesMut};
+use tidelog_broker_api::{RecordPart, SchemaViolation};
 use tidelog_storage::batch::{
     self, BatchError, BatchHeader, RecordSummary, UNCOMPRESSED_MAX, ValidatedRecords, rebuild,
 };
 use tidelog_storage::compression::Compression;
 
 /// The most invalid records that an error lists. A small batch may hold millions.
-const MAX_LISTED: usize = 10_000;
+pub const MAX_LISTED: usize = 10_000;
 /// The most that librdkafka decompresses with default settings (`receive.message.max.bytes`).
 const DECOMPRESSED_BYTES_DEFAULT: usize = 100_000_000;
 /// For zstd, librdkafka triples its buffer until it exceeds that limit, so only a third is certain
@@ -36,13 +37,17 @@ pub enum InvalidRecord {
     TimestampOutOfRange {
         timestamp: i64,
     },
+    /// The topic validates schema ids.
+    Schema(RecordPart, SchemaViolation),
 }
 
 impl InvalidRecord {
     /// The message for the whole batch.
     pub(super) fn batch_message(self) -> String {
         match self {
-            InvalidRecord::MissingKey => self.record_message().to_owned(),
+            InvalidRecord::MissingKey | InvalidRecord::Schema(..) => {
+                self.record_message().to_owned()
+            }
             InvalidRecord::TimestampOutOfRange { timestamp } => {
                 format!("timestamp {timestamp} is too far from the broker's clock")
             }
@@ -55,6 +60,18 @@ impl InvalidRecord {
             InvalidRecord::MissingKey => "Compacted topic cannot accept message without key.",
             InvalidRecord::TimestampOutOfRange { .. } => {
                 "The timestamp is too far from the broker's clock."
+            }
+            InvalidRecord::Schema(RecordPart::Key, SchemaViolation::MissingId) => {
+                "The topic validates schema ids, and the key has none."
+            }
+            InvalidRecord::Schema(RecordPart::Value, SchemaViolation::MissingId) => {
+                "The topic validates schema ids, and the value has none."
+            }
+            InvalidRecord::Schema(RecordPart::Key, SchemaViolation::NotRegistered) => {
+                "The schema id of the key is not registered in the topic's subject."
+            }
+            InvalidRecord::Schema(RecordPart::Value, SchemaViolation::NotRegistered) => {
+                "The schema id of the value is not registered in the topic's subject."
             }
         }
     }

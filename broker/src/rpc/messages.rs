@@ -2,6 +2,7 @@
 //! field numbers never change.
 
 use super::queues::{SharePartitionResponse, SharePartitionsRequest, UseTopic, UseTopicResponse};
+use super::state_topic::{StateAppend, StateFetch, StateReply};
 use super::stats::{StatsRequest, StatsResponse};
 use bytes::Bytes;
 
@@ -10,7 +11,7 @@ use bytes::Bytes;
 pub struct PeerRequest {
     #[prost(
         oneof = "PeerCall",
-        tags = "1, 2, 3, 16, 17, 18, 19, 20, 21, 30, 31, 32"
+        tags = "1, 2, 3, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34"
     )]
     pub call: Option<PeerCall>,
 }
@@ -41,6 +42,10 @@ pub enum PeerCall {
     Stats(StatsRequest),
     #[prost(message, tag = "32")]
     FinalLocalStart(FinalLocalStart),
+    #[prost(message, tag = "33")]
+    StateFetch(StateFetch),
+    #[prost(message, tag = "34")]
+    StateAppend(StateAppend),
 }
 
 /// To a replica of a partition whose tiering is being turned off: requests its local start offset.
@@ -200,6 +205,9 @@ pub struct PeerReply {
     pub stats: Option<StatsResponse>,
     #[prost(int64, optional, tag = "32")]
     pub local_start: Option<i64>,
+    /// For [`StateFetch`] and [`StateAppend`].
+    #[prost(message, optional, tag = "33")]
+    pub state: Option<StateReply>,
 }
 
 /// The wire form of [`Quorum`].

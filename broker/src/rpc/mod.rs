@@ -4,11 +4,13 @@
 //! They do not use the Kafka protocol, because that stream already exists, reconnects by itself,
 //! identifies its peer, and needs no permissions that clients could also hold.
 //!
-//! `messages` defines the requests and replies, `queues` those for share groups, and `stats` those
-//! for statistics. [`crate::rpc_handlers`] serves them.
+//! `messages` defines the requests and replies, `queues` those for share groups, `state_topic` those
+//! for the state of front ends, and `stats` those for statistics.
+//! [`crate::rpc_handlers`] serves them.
 
 mod messages;
 mod queues;
+mod state_topic;
 mod stats;
 
 pub use messages::{
@@ -20,6 +22,7 @@ pub use queues::{
     Offsets, QueueOperation, SharePartitionRequest, SharePartitionResponse, SharePartitionsRequest,
     UseTopic, UseTopicResponse,
 };
+pub use state_topic::{StateAppend, StateEntry, StateFetch, StateReply, StateStatus};
 pub use stats::{
     GroupLagStats, ReplicaStats, ReplicasQuery, StatSeries, StatsQuery, StatsRequest,
     StatsResponse, StuckDeadLetters, TopicTraffic,

@@ -321,6 +321,19 @@ pub struct RecordView<'a> {
 pub type RecordHeader<'a> = (&'a [u8], Option<&'a [u8]>);
 
 impl<'a> RecordView<'a> {
+    /// The value of the last header named `key`, unless it is null. Allocates nothing.
+    pub fn last_header(&self, key: &[u8]) -> Option<&'a [u8]> {
+        let mut rest = Varints(self.rest);
+        let mut last = None;
+        for _ in 0..rest.varint()? {
+            let (name, value) = (rest.nullable()??, rest.nullable()?);
+            if name == key {
+                last = value;
+            }
+        }
+        last
+    }
+
     /// The headers, in order.
     ///
     /// # Errors

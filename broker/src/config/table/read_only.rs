@@ -65,8 +65,8 @@ settings! {
     /// serves the web [console](../guides/console.md) on `http.listener`, under `/ui/`
     console_enable: bool = true, Kind::Bool, "console.enable";
 
-    /// host names under which browsers reach the console, such as that of a reverse proxy; without
-    /// authentication, the console responds only to these and to this machine's addresses
+    /// host names under which clients reach the console and the schema registry, such as that of a
+    /// reverse proxy; without authentication, both respond only to these and to IP addresses
     console_hosts: String = "", Kind::List, "console.hosts";
 
     /// like quota.window.num, for the quota on creating and deleting partitions
@@ -540,6 +540,10 @@ settings! {
     /// maximum size of a message from a client that has not yet authenticated
     sasl_server_max_receive_size: usize = 524288, Kind::Int(64, 1 << 30),
         "sasl.server.max.receive.size";
+
+    /// serves the [schema registry](../guides/schema-registry.md) on `http.listener`; set it on all
+    /// brokers
+    schema_registry_enable: bool = false, Kind::Bool, "schema.registry.enable";
 
     /// Kafka's setting for inter-broker security: SSL implies `peer.tls=require` unless `peer.tls`
     /// is set

@@ -3,9 +3,11 @@
 use super::entries::{settings, topic};
 use super::{
     CLEANUP, CODECS, COUNT, GZIP_LEVEL, I32, Kind, LOCAL_RETENTION, LZ4_LEVEL, NEVER_UNCLEAN,
-    NO_RECORD_LIMIT, NOT_NEGATIVE, OR_NONE, POSITIVE, TIMESTAMPS, TopicSetting, ZSTD_LEVEL,
+    NO_RECORD_LIMIT, NOT_NEGATIVE, OR_NONE, POSITIVE, SUBJECT_STRATEGIES, TIMESTAMPS, TopicSetting,
+    ZSTD_LEVEL,
 };
 use crate::config::value::{Cleanup, TimestampType};
+use tidelog_broker_api::SubjectNameStrategy;
 use tidelog_storage::compression::Compression;
 
 settings! {
@@ -28,6 +30,24 @@ settings! {
 
     /// accepted for compatibility; see compression.gzip.level
     compression_zstd_level: i64 = 3, ZSTD_LEVEL, "compression.zstd.level", "compression.zstd.level";
+
+    /// rejects records whose key names no schema that is [registered](../guides/schema-registry.md)
+    /// for the topic
+    confluent_key_schema_validation: bool = false, Kind::Bool, "confluent.key.schema.validation";
+
+    /// the subject in which the schema of a key must be registered
+    confluent_key_subject_name_strategy: SubjectNameStrategy =
+        "io.confluent.kafka.serializers.subject.TopicNameStrategy", SUBJECT_STRATEGIES,
+        "confluent.key.subject.name.strategy";
+
+    /// like confluent.key.schema.validation, for values
+    confluent_value_schema_validation: bool = false, Kind::Bool,
+        "confluent.value.schema.validation";
+
+    /// like confluent.key.subject.name.strategy, for values
+    confluent_value_subject_name_strategy: SubjectNameStrategy =
+        "io.confluent.kafka.serializers.subject.TopicNameStrategy", SUBJECT_STRATEGIES,
+        "confluent.value.subject.name.strategy";
 
     /// how long compaction keeps tombstones
     delete_retention_ms: i64 = 86400000, NOT_NEGATIVE,

@@ -1,7 +1,7 @@
 //! The session cookie.
 
-use super::csrf::HostPort;
 use axum::http::{HeaderMap, header};
+use tidelog_broker_api::origin::HostPort;
 
 /// The cookie name includes the port, if the request has one: browsers send a host's cookies to all
 /// its ports, and several brokers may share a machine.

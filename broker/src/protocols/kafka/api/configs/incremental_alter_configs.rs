@@ -259,7 +259,8 @@ fn check_topic(context: &RequestContext, name: &str, changes: &Changes) -> Resul
     })?;
     let set = changes.iter();
     let set = set.filter_map(|(name, value)| Some((name.clone(), value.clone()?)));
-    let mut checked = check_topic_settings(&set.collect());
+    let set = set.collect();
+    let mut checked = check_topic_settings(&set);
     let (cluster, own) = (
         &context.broker.cluster,
         changed(Some(&topic.configs), changes),
@@ -268,6 +269,7 @@ fn check_topic(context: &RequestContext, name: &str, changes: &Changes) -> Resul
         checked = check_compaction_lags(&own, &cluster.config, &image.broker_configs);
     }
     let checked = checked
+        .and_then(|()| controller::schema_validation::check(cluster, &set))
         .and_then(|()| controller::tiering::check(cluster, name, &own, Some(&topic.configs)));
     checked.map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))
 }

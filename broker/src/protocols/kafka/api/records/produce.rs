@@ -133,6 +133,7 @@ fn propose(
     let mut produce_context = ProduceContext {
         appender: &broker.appender,
         enforce_min_insync: request.acks == -1,
+        validates_schema_ids: true,
         unsupported_codec: (version < FIRST_WITH_ZSTD).then_some(Compression::Zstd),
         transaction: request.transactional_id.as_ref().map(verification),
         trace: context.trace.as_deref(),
@@ -356,7 +357,9 @@ fn to_rejection(error: ProduceError, version: i16) -> PartitionRejection {
         ProduceError::Proposal(error) => return proposal_rejection(error),
         ProduceError::Internal(_) => ResponseError::InvalidTopicException,
         ProduceError::DiskFull => ResponseError::KafkaStorageError,
-        ProduceError::NoRecords => ResponseError::InvalidRecord,
+        ProduceError::NoRecords | ProduceError::NoRegistry => ResponseError::InvalidRecord,
+        // All clients retry after this error.
+        ProduceError::RegistryUnavailable(_) => ResponseError::NotEnoughReplicas,
         ProduceError::Batch(error) => batch_error_code(error),
         ProduceError::CodecTooNew(_) => ResponseError::UnsupportedCompressionType,
         ProduceError::NoTransaction => ResponseError::TransactionalIdAuthorizationFailed,
@@ -364,7 +367,7 @@ fn to_rejection(error: ProduceError, version: i16) -> PartitionRejection {
             coordinator_error_code(*error, version)
         }
         ProduceError::Records(invalid, _) => match invalid {
-            InvalidRecord::MissingKey => ResponseError::InvalidRecord,
+            InvalidRecord::MissingKey | InvalidRecord::Schema(..) => ResponseError::InvalidRecord,
             InvalidRecord::TimestampOutOfRange { .. } => ResponseError::InvalidTimestamp,
         },
     };

@@ -1,0 +1,114 @@
+//! Tokens, audited authorization and quotas for front ends with an API of their own.
+
+use super::FrontEnd;
+use crate::acl::{Operation, Permission, Principal, ResourceType};
+use crate::audit::Change;
+use crate::listeners::session::Session;
+use crate::security::oauth::TokenValidator;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tidelog_broker_api::{ApiHandle, AuditedChange, User};
+use tokio::time::sleep;
+
+impl FrontEnd {
+    fn session(&self, user: &User) -> Session {
+        let listener = self.http_listener.clone();
+        Session::new(Principal::named(&user.name), user.address, listener)
+    }
+
+    fn token_validators(&self) -> impl Iterator<Item = &TokenValidator> {
+        let listeners = self.broker().sasl_listeners.iter();
+        listeners.filter_map(|listener| listener.bearers.as_ref())
+    }
+
+    async fn validate_token(&self, from: SocketAddr, token: &str) -> Option<String> {
+        let mut outcome = Err("no listener accepts OAUTHBEARER".to_owned());
+        for validator in self.token_validators().collect::<Vec<_>>() {
+            outcome = validator.validate(token).await;
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        let principal = Principal::named(outcome.as_ref().map_or("", |identity| &identity.user));
+        let result = outcome.as_ref().map(drop).map_err(String::as_str);
+        let (audit, origin) = (&self.broker().audit, (from, &*self.http_listener));
+        audit.record_authentication(&principal, origin, "BEARER", result);
+        if outcome.is_err() {
+            let delay_ms = self
+                .config()
+                .fixed
+                .connection_failed_authentication_delay_ms;
+            sleep(Duration::from_millis(delay_ms)).await;
+        }
+        outcome.ok().map(|identity| identity.user)
+    }
+}
+
+impl ApiHandle for FrontEnd {
+    fn cluster_id(&self) -> String {
+        self.broker().cluster.metadata.load().cluster_id.clone()
+    }
+
+    fn accepts_tokens(&self) -> bool {
+        self.token_validators().next().is_some()
+    }
+
+    fn authenticate_token<'a>(
+        &'a self,
+        from: SocketAddr,
+        token: &'a str,
+    ) -> BoxFuture<'a, Option<String>> {
+        self.validate_token(from, token).boxed()
+    }
+
+    fn unavailable_reason(&self, user: &User) -> Option<&'static str> {
+        let broker = self.broker();
+        if !broker.has_caught_up() && !broker.can_authorize(&Principal::named(&user.name)) {
+            return Some("this broker has not caught up with the cluster yet");
+        }
+        broker.audit.rejection_reason()
+    }
+
+    fn authorize(
+        &self,
+        user: &User,
+        api: &str,
+        operation: Operation,
+        (resource, name): (ResourceType, &str),
+    ) -> bool {
+        let (broker, session) = (self.broker(), self.session(user));
+        let caller = (&session.principal, user.address.ip());
+        let decision = broker.access.authorize(caller, operation, (resource, name));
+        let permission = Permission {
+            operation,
+            resource,
+        };
+        let audit = &broker.audit;
+        audit.record_authorization(&session, api, (permission, name), &decision);
+        decision.is_allowed
+    }
+
+    fn record_change(&self, user: &User, change: &AuditedChange<'_>) {
+        let audit = &self.broker().audit;
+        if audit.is_enabled() {
+            let recorded = Change {
+                resource: change.resource,
+                name: change.name.to_owned(),
+                requested: change.requested.to_owned(),
+                rejection: change.rejection.map(str::to_owned),
+            };
+            audit.record_change(&self.session(user), change.api, &recorded);
+        }
+    }
+
+    fn charge_request_time(&self, user: &User, time: Duration) -> Duration {
+        let principal = Principal::named(&user.name);
+        let usage = self.broker().quotas.new_usage(&principal, None);
+        usage.map_or(Duration::ZERO, |usage| {
+            usage.record_request_time(time);
+            Duration::from_millis(usage.throttle_ms())
+        })
+    }
+}
