@@ -7,6 +7,7 @@ mod secure;
 mod settings;
 pub mod temporary;
 
+use crate::frontends::Optional;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use member::{Member, OnParentExit};
@@ -30,6 +31,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 #[command(
     after_help = "Examples:\n  tidelog dev\n  tidelog dev --brokers 1 --base-port 19092 --data /tmp/try\n  \
                   tidelog dev --brokers 1 --temporary\n  tidelog dev --secure --data /tmp/secure\n  \
+                  tidelog dev --enable registry\n  \
                   tidelog dev --set remote.log.storage.system.enable=true"
 )]
 pub struct Dev {
@@ -51,13 +53,18 @@ pub struct Dev {
     /// user
     #[arg(long, conflicts_with = "temporary")]
     secure: bool,
+    /// Front ends to turn on, separated by commas
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    enable: Vec<Optional>,
     /// Setting for every broker. Can be repeated
     #[arg(long = "set", value_name = "NAME=VALUE")]
     set: Vec<String>,
 }
 
 impl Dev {
-    pub fn run(self) -> Result<()> {
+    pub fn run(mut self) -> Result<()> {
+        let enabled = self.enable.iter().flat_map(|name| name.settings());
+        self.set = enabled.chain(self.set).collect();
         // Use a single thread, because the brokers' lifetime is tied to the thread that spawns
         // them.
         tokio::runtime::Builder::new_current_thread()
@@ -209,11 +216,10 @@ impl Dev {
     fn print_banner(&self, members: &[Member], prepared: &Prepared, secure: Option<&SecureSetup>) {
         let mut out = std::io::stdout().lock();
         // Standard output may be closed; the brokers keep running regardless.
-        let console = prepared.console.as_deref();
         let _ = if self.temporary {
-            writeln!(out, "{}", addresses(members, console))
+            writeln!(out, "{}", addresses(members, prepared))
         } else {
-            writeln!(out, "{}", self.banner(members, console, secure))
+            writeln!(out, "{}", self.banner(members, prepared, secure))
         };
         let _ = out.flush();
     }
@@ -221,12 +227,19 @@ impl Dev {
     fn banner(
         &self,
         members: &[Member],
-        console: Option<&str>,
+        prepared: &Prepared,
         secure: Option<&SecureSetup>,
     ) -> String {
-        let console = console.map_or_else(String::new, |address| {
-            let login = secure.map_or_else(String::new, SecureSetup::login_hint);
-            format!("Web console: {address}{login}\n\n")
+        let console = prepared
+            .console
+            .as_ref()
+            .map_or_else(String::new, |address| {
+                let login = secure.map_or_else(String::new, SecureSetup::login_hint);
+                format!("Web console: {address}{login}\n\n")
+            });
+        let registry = prepared.registry.as_ref().map_or_else(String::new, |url| {
+            let login = secure.map_or("", |_| " --user admin");
+            format!("Schema registry: schema.registry.url={url}\n  curl{login} {url}/subjects\n\n")
         });
         let first = members.first().map(Member::address).unwrap_or_default();
         let hints = secure.map_or_else(
@@ -241,7 +254,7 @@ impl Dev {
             SecureSetup::banner,
         );
         format!(
-            "ready: bootstrap {}\n\n{console}{hints}\n\n\
+            "ready: bootstrap {}\n\n{console}{registry}{hints}\n\n\
              Broker N: pid in {dir}/N/broker.pid, log in {dir}/N/broker.log. Ctrl-C stops all.",
             bootstrap(members),
             dir = self.data.display(),
@@ -287,19 +300,24 @@ fn bootstrap(members: &[Member]) -> String {
 }
 
 /// The addresses and process ids that a test needs.
-fn addresses(members: &[Member], console: Option<&str>) -> Value {
+fn addresses(members: &[Member], prepared: &Prepared) -> Value {
     let broker = |m: &Member| {
+        let endpoints = match prepared.registry {
+            Some(_) => json!({"registry": format!("127.0.0.1:{}", m.ports.http)}),
+            None => json!({}),
+        };
         json!({
             "id": m.id,
             "address": m.address(),
             "http": format!("http://127.0.0.1:{}", m.ports.http),
+            "endpoints": endpoints,
             "pid": m.pid(),
             "log": m.log().display().to_string(),
         })
     };
     json!({
         "bootstrap": bootstrap(members),
-        "console": console,
+        "console": prepared.console,
         "pid": std::process::id(),
         "brokers": members.iter().map(broker).collect::<Vec<_>>(),
     })

@@ -1,8 +1,39 @@
 //! Connects the front ends that this build has to the broker's HTTP port.
 
+use anyhow::{Result, ensure};
 use axum::Router;
+use clap::ValueEnum;
 use tidelog_broker::config::BrokerConfig;
 use tidelog_broker::frontend::FrontEnd;
+
+/// A front end that is off until it is configured, as `tidelog dev --enable` names it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Optional {
+    /// The schema registry
+    Registry,
+    /// Every front end of this build
+    All,
+}
+
+impl Optional {
+    /// The settings that turn the front end on, as `NAME=VALUE`.
+    pub fn settings(self) -> Vec<String> {
+        match self {
+            Optional::All if !cfg!(feature = "registry") => Vec::new(),
+            Optional::Registry | Optional::All => vec!["schema.registry.enable=true".to_owned()],
+        }
+    }
+}
+
+/// Rejects settings that enable a front end which this build lacks.
+pub fn check(config: &BrokerConfig) -> Result<()> {
+    ensure!(
+        cfg!(feature = "registry") || !config.fixed.schema_registry_enable,
+        "schema.registry.enable is true, but this build has no schema registry: build with the \
+         feature `registry`"
+    );
+    Ok(())
+}
 
 /// The console's URL, if this build has the console and it is enabled.
 pub fn console_address(config: &BrokerConfig) -> Option<String> {
@@ -11,17 +42,48 @@ pub fn console_address(config: &BrokerConfig) -> Option<String> {
         .filter(|_| cfg!(feature = "console"))
 }
 
-/// The routes of all enabled front ends.
-#[cfg(feature = "console")]
-pub fn routes(broker: FrontEnd) -> Router {
-    if !broker.config().fixed.console_enable {
-        return Router::new();
-    }
-    tidelog_console::routes(std::sync::Arc::new(broker))
+/// The schema registry's URL, if it is enabled.
+pub fn registry_address(config: &BrokerConfig) -> Option<String> {
+    config
+        .http_address()
+        .filter(|_| config.fixed.schema_registry_enable)
 }
 
-/// A build without front ends serves only health checks and metrics.
+/// Starts the enabled front ends and returns their routes. Without any, the port serves only health
+/// checks and metrics.
+pub fn routes(broker: FrontEnd) -> Router {
+    with_registry(&broker, console(&broker))
+}
+
+#[cfg(feature = "console")]
+fn console(broker: &FrontEnd) -> Option<Router> {
+    let is_enabled = broker.config().fixed.console_enable;
+    is_enabled.then(|| tidelog_console::routes(std::sync::Arc::new(broker.clone())))
+}
+
 #[cfg(not(feature = "console"))]
-pub fn routes(_broker: FrontEnd) -> Router {
-    Router::new()
+fn console(_broker: &FrontEnd) -> Option<Router> {
+    None
+}
+
+#[cfg(feature = "registry")]
+fn with_registry(broker: &FrontEnd, console: Option<Router>) -> Router {
+    use std::sync::Arc;
+    use tidelog_registry::{Registry, TOPIC};
+
+    if !broker.config().fixed.schema_registry_enable {
+        return console.unwrap_or_default();
+    }
+    let registry = Arc::new(Registry::new(
+        Arc::new(broker.clone()),
+        broker.state_topic(TOPIC),
+    ));
+    broker.set_schema_registry(registry.clone());
+    broker.spawn(registry.clone().follow());
+    tidelog_registry::routes(registry, console)
+}
+
+#[cfg(not(feature = "registry"))]
+fn with_registry(_broker: &FrontEnd, console: Option<Router>) -> Router {
+    console.unwrap_or_default()
 }

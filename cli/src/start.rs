@@ -57,6 +57,7 @@ pub struct Start {
 impl Start {
     pub fn run(self) -> Result<()> {
         let config = self.settings.load()?;
+        frontends::check(&config)?;
         start_logging();
         log_ignored_kafka_settings(&config.kafka_lines);
         if self.stop_with_parent {
@@ -88,6 +89,7 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
     };
     let listener = config.fixed.listeners.clone();
     let console = frontends::console_address(&config);
+    let registry = frontends::registry_address(&config);
     let started = RunningBroker::start(config, frontends::routes).await;
     let mut running = started.map_err(|error| remedy::explain(&error))?;
     tracing::info!(
@@ -96,6 +98,9 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
     );
     if let Some(console) = console {
         tracing::info!("the web console is at {console}");
+    }
+    if let Some(registry) = registry {
+        tracing::info!("the schema registry is at {registry}");
     }
     let failure = tokio::select! {
         _ = terminate.recv() => None,

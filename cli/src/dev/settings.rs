@@ -31,6 +31,8 @@ pub struct Prepared {
     pub files: Vec<String>,
     /// The console URL of the first broker, unless its console is disabled.
     pub console: Option<String>,
+    /// The schema registry's URL on the first broker, if it is enabled.
+    pub registry: Option<String>,
     /// The directory to create for remote storage, if the brokers use the default one.
     pub remote_dir: Option<PathBuf>,
 }
@@ -51,6 +53,7 @@ pub fn prepare(members: &[Member], overrides: &[String], kind: Kind<'_>) -> Resu
         let defaults = defaults.map(|(name, value)| format!("{name}={value}"));
         let all: Vec<String> = defaults.chain(overrides.iter().cloned()).collect();
         let config = BrokerConfig::load(None, std::iter::empty(), &all)?;
+        crate::frontends::check(&config)?;
         checked.push((format!("broker {}", member.id), config));
         files.push(file(&all));
     }
@@ -63,6 +66,7 @@ pub fn prepare(members: &[Member], overrides: &[String], kind: Kind<'_>) -> Resu
     Ok(Prepared {
         files,
         console: first.and_then(crate::frontends::console_address),
+        registry: first.and_then(crate::frontends::registry_address),
         remote_dir: remote_dir.filter(|dir| store == Some(StoreConfig::Directory(dir.clone()))),
     })
 }

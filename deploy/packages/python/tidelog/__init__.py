@@ -7,7 +7,7 @@ with tidelog.Broker() as broker:
 import json
 import shutil
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from importlib.metadata import distribution
 from pathlib import Path
 from types import TracebackType
@@ -38,13 +38,24 @@ class Broker:
 
     It ends, and its data goes, with `stop`, at the end of a `with` block, or with this process,
     whichever comes first. Settings are Tidelog's, by their names: `{"num.partitions": "6"}`.
+    `enable` names the front ends to turn on, such as `["registry"]`.
     """
 
     bootstrap: str
     """HOST:PORT, for the bootstrap servers of clients."""
 
-    def __init__(self, settings: Mapping[str, str] | None = None) -> None:
+    http: str
+    """The URL of the HTTP port, which is also that of the schema registry."""
+
+    endpoints: Mapping[str, str]
+    """HOST:PORT of each enabled front end, by its name."""
+
+    def __init__(
+        self, settings: Mapping[str, str] | None = None, enable: Sequence[str] = ()
+    ) -> None:
         arguments = [command(), "dev", "--brokers", "1", "--temporary"]
+        for name in enable:
+            arguments += ["--enable", name]
         for name, value in (settings or {}).items():
             arguments += ["--set", f"{name}={value}"]
         self._process = subprocess.Popen(
@@ -56,7 +67,10 @@ class Broker:
         if not line:
             self._process.wait()
             raise RuntimeError("the broker did not start; standard error says why")
-        self.bootstrap = json.loads(line)["bootstrap"]
+        started = json.loads(line)
+        self.bootstrap = started["bootstrap"]
+        self.http = started["brokers"][0]["http"]
+        self.endpoints = started["brokers"][0]["endpoints"]
 
     def stop(self) -> None:
         """Ends the broker and waits until it has removed its data."""

@@ -1,0 +1,111 @@
+//! Decides on soft and permanent deletions.
+
+use super::settings::Mode;
+use super::version::Selector;
+use crate::error::{ApiError, Code, Result};
+use crate::store::{Change, Key, State};
+use std::sync::Arc;
+use tidelog_broker_api::StateRecord;
+
+/// Deletes a subject, and returns the numbers of the deleted versions.
+pub fn subject(state: &State, subject: &Arc<str>, permanent: bool) -> Result<Change<Vec<i32>>> {
+    let versions = state.versions(subject);
+    let versions = versions.ok_or_else(|| ApiError::subject_not_found(subject))?;
+    Mode::check_writable(state, &Some(subject.clone()))?;
+    let live: Vec<i32> = state.live_versions(subject).map(|(n, _)| n).collect();
+    let all: Vec<i32> = versions.keys().copied().collect();
+    if permanent && !live.is_empty() {
+        return Err(Code::SubjectNotSoftDeleted.error(format!(
+            "Subject '{subject}' was not deleted first before being permanently deleted"
+        )));
+    }
+    if !permanent && live.is_empty() {
+        return Err(Code::SubjectSoftDeleted.error(format!(
+            "Subject '{subject}' was soft deleted. Set permanent=true to delete permanently"
+        )));
+    }
+    for number in &all {
+        check_unreferenced(state, (subject, *number), |other| other != &**subject)?;
+    }
+    if permanent {
+        return Ok(Change {
+            records: removal(state, subject, &all),
+            result: all,
+        });
+    }
+    // Compaction keeps only the last such record, so it covers the versions of earlier ones too.
+    let value = serde_json::json!({"subject": &**subject, "version": all.last()});
+    Ok(Change {
+        records: vec![Key::DeleteSubject(subject.clone()).with_value(&value)],
+        result: live,
+    })
+}
+
+/// Deletes a version, and returns its number.
+pub fn version(
+    state: &State,
+    subject: &Arc<str>,
+    selector: Selector,
+    permanent: bool,
+) -> Result<Change<i32>> {
+    let with_deleted = permanent || selector != Selector::Latest;
+    let (number, mut version) = selector.find(state, subject, with_deleted)?;
+    Mode::check_writable(state, &Some(subject.clone()))?;
+    if permanent && !version.is_deleted {
+        return Err(Code::VersionNotSoftDeleted.error(format!(
+            "Subject '{subject}' Version {number} was not deleted first before being permanently \
+             deleted"
+        )));
+    }
+    if !permanent && version.is_deleted {
+        return Err(Code::VersionSoftDeleted.error(format!(
+            "Subject '{subject}' Version {number} was soft deleted. Set permanent=true to delete \
+             permanently"
+        )));
+    }
+    check_unreferenced(state, (subject, number), |_| true)?;
+    version.is_deleted = true;
+    Ok(Change {
+        records: match permanent {
+            true => removal(state, subject, &[number]),
+            false => vec![version.to_record(subject, number)],
+        },
+        result: number,
+    })
+}
+
+/// Fails if a version that is not deleted, in a subject that `remains`, references this one.
+fn check_unreferenced(
+    state: &State,
+    (subject, number): (&Arc<str>, i32),
+    remains: impl Fn(&str) -> bool,
+) -> Result<()> {
+    let mut referrers = state.referrers((subject.clone(), number));
+    match referrers.find(|((other, _), version)| !version.is_deleted && remains(other)) {
+        None => Ok(()),
+        Some((_, referrer)) => Err(Code::Referenced.error(format!(
+            "One or more references exist to the schema: version {number} of subject '{subject}' \
+             is referenced by the schema with id {}",
+            referrer.id
+        ))),
+    }
+}
+
+/// The records that remove versions for good, and the subject's settings with its last version.
+fn removal(state: &State, subject: &Arc<str>, numbers: &[i32]) -> Vec<StateRecord> {
+    let key = |number: &i32| Key::Schema(subject.clone(), *number);
+    let mut keys: Vec<Key> = numbers.iter().map(key).collect();
+    if state.versions(subject).map(|all| all.len()) == Some(numbers.len()) {
+        let scope = Some(subject.clone());
+        keys.extend([
+            Key::DeleteSubject(subject.clone()),
+            Key::Config(scope.clone()),
+            Key::Mode(scope),
+        ]);
+    }
+    let tombstones = keys.iter().flat_map(|key| state.tombstones(key));
+    [state.max_id_record()]
+        .into_iter()
+        .chain(tombstones)
+        .collect()
+}
