@@ -9,8 +9,10 @@
 #![warn(missing_docs)]
 
 mod avro;
+mod comparison;
 mod error;
 mod format;
+mod json;
 mod json_schema;
 pub mod limits;
 mod protobuf;
