@@ -15,6 +15,7 @@ mod tls;
 mod url;
 
 pub use connection::{Stream, connect};
+pub use hyper::Method;
 pub use tls::TrustRoots;
 
 use bytes::Bytes;
@@ -22,7 +23,7 @@ use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper::header::HeaderValue;
-use hyper::{Method, Request, Response, StatusCode, header};
+use hyper::{Request, Response, StatusCode, header};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioIo;
 use proxy::Route;
@@ -156,14 +157,22 @@ impl Fetcher {
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
     ) -> Result<HttpResponse, FetchError> {
-        self.request_with_redirects(
-            &Matcher::from_env(),
-            Method::POST,
-            url,
-            headers,
-            body.into(),
-        )
-        .await
+        self.request(Method::POST, url, headers, body.into()).await
+    }
+
+    /// Sends a request with any method. Only a GET without `headers` follows redirects.
+    ///
+    /// # Errors
+    /// See [`Fetcher::get`].
+    pub async fn request(
+        &self,
+        method: Method,
+        url: &str,
+        headers: &[(&str, &str)],
+        body: Bytes,
+    ) -> Result<HttpResponse, FetchError> {
+        self.request_with_redirects(&Matcher::from_env(), method, url, headers, body)
+            .await
     }
 
     /// Sends a request and follows redirects, within the time limit.
@@ -181,8 +190,10 @@ impl Fetcher {
             loop {
                 let response = self.send(proxies, &method, &url, headers, body.clone());
                 let response = response.await?;
-                // A POST carries credentials, which must be sent only to the configured URL.
+                // Headers and bodies carry credentials, which must be sent only to the configured
+                // URL.
                 let follows = method == Method::GET
+                    && headers.is_empty()
                     && REDIRECTS.contains(&response.status)
                     && redirects < REDIRECTS_MAX;
                 let location = response.location.as_deref().filter(|_| follows);

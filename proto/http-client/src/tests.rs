@@ -321,3 +321,34 @@ fn retry_after_is_seconds_or_a_date() {
         assert_eq!(parsed, seconds.map(Duration::from_secs), "{value}");
     }
 }
+
+#[tokio::test]
+async fn a_request_with_headers_follows_no_redirect() {
+    for method in [Method::GET, Method::PUT, Method::DELETE] {
+        let moved = http("307 Temporary Redirect", "location: /other\r\n", "");
+        let (port, served) = serve("\r\n\r\n", moved).await;
+        let (url, headers) = (format!("http://127.0.0.1:{port}"), [("authorization", "x")]);
+        let response = FETCHER.request(method.clone(), &url, &headers, Bytes::new());
+        assert_eq!(response.await.unwrap().status, 307);
+        let request = served.await.unwrap();
+        assert!(request.starts_with(&format!("{method} / ")), "{request}");
+    }
+}
+
+#[tokio::test]
+async fn trust_roots_can_be_pem_text() {
+    let ca = TestCa::new("CA").unwrap();
+    let acceptor = acceptor(&ca.certify("127.0.0.1").unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        let (stream, _) = listener.accept().await.unwrap();
+        let stream = acceptor.accept(stream).await.unwrap();
+        respond(stream, ("\r\n\r\n", &http("200 OK", "", "{}"))).await
+    });
+    let fetcher = Fetcher {
+        trust_roots: TrustRoots::Pem(ca.pem().into()),
+        ..FETCHER
+    };
+    assert_eq!(fetcher.get(&url).await.unwrap().status, 200);
+}

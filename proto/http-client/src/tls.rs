@@ -19,6 +19,8 @@ pub enum TrustRoots {
     System,
     /// The certificates in a PEM file.
     File(PathBuf),
+    /// The certificates in PEM text.
+    Pem(Vec<u8>),
 }
 
 impl TrustRoots {
@@ -55,20 +57,26 @@ impl TrustRoots {
             TrustRoots::File(path) => {
                 let shown = path.display();
                 let pem = std::fs::read(path).map_err(|error| format!("{shown}: {error}"))?;
-                let pem = tidelog_text::normalize_pem(&pem);
-                let mut roots = TrustStore::default();
-                for certificate in CertificateDer::pem_slice_iter(&pem) {
-                    let certificate = certificate.map_err(|error| format!("{shown}: {error}"))?;
-                    let added = roots.add(certificate);
-                    added.map_err(|error| format!("{shown}: {error}"))?;
-                }
-                if roots.is_empty() {
-                    return Err(format!("{shown} contains no PEM certificate"));
-                }
-                Ok(roots)
+                parse_pem(&pem, &shown.to_string())
             }
+            TrustRoots::Pem(pem) => parse_pem(pem, "the CA setting"),
         }
     }
+}
+
+/// `origin` names the text in errors.
+fn parse_pem(pem: &[u8], origin: &str) -> Result<TrustStore, String> {
+    let pem = tidelog_text::normalize_pem(pem);
+    let mut roots = TrustStore::default();
+    for certificate in CertificateDer::pem_slice_iter(&pem) {
+        let certificate = certificate.map_err(|error| format!("{origin}: {error}"))?;
+        let added = roots.add(certificate);
+        added.map_err(|error| format!("{origin}: {error}"))?;
+    }
+    if roots.is_empty() {
+        return Err(format!("{origin} contains no PEM certificate"));
+    }
+    Ok(roots)
 }
 
 pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
