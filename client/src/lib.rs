@@ -3,7 +3,7 @@
 //! The entry points are [`Producer`], [`Consumer`], [`ShareConsumer`] and [`Admin`].
 //! [`ClientConfig`] specifies how to reach the cluster, a [`Connector`] can replace TCP as the
 //! transport, [`RetryPolicy`] controls retries, and a [`WaitHook`] is notified of the reason for
-//! each wait.
+//! each wait. The feature `schemas` adds a module with a schema registry client and serializers.
 //!
 //! Internally, `connection` is one broker connection, `versions` negotiates API versions, and
 //! `cluster` holds the connection pool and the metadata cache. `group` implements consumer group
@@ -36,6 +36,8 @@ mod reauthentication;
 mod record;
 mod record_limit;
 mod retry;
+#[cfg(feature = "schemas")]
+pub mod schemas;
 mod security;
 mod share;
 mod throttle;
