@@ -64,7 +64,7 @@ impl Registry {
         let parsed = tokio::task::spawn_blocking(move || {
             let dependencies = fetched.iter().map(|(name, text)| Dependency { name, text });
             let dependencies: Vec<_> = dependencies.collect();
-            Schema::parse(definition.format, &definition.text, &dependencies)
+            Schema::parse_registered(definition.format, &definition.text, &dependencies)
         });
         let parsed = parsed.await.unwrap_or_else(|error| {
             Err(SchemaError::Invalid(format!(

@@ -49,6 +49,25 @@ impl Schema {
         }))
     }
 
+    /// Like [`parse`](Self::parse), for a schema that a registry holds. Avro's names and defaults
+    /// are not validated, because other registries have accepted invalid ones.
+    ///
+    /// # Errors
+    /// As for [`parse`](Self::parse).
+    pub fn parse_registered(
+        format: Format,
+        text: &str,
+        dependencies: &[Dependency<'_>],
+    ) -> Result<Schema, SchemaError> {
+        if format != Format::Avro {
+            return Schema::parse(format, text, dependencies);
+        }
+        check_sizes(text, dependencies)?;
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let schema = avro::Schema::parse_with(text, dependencies, avro::Strictness::Registered)?;
+        Ok(Schema(Parsed::Avro(schema)))
+    }
+
     /// The schema's language.
     #[must_use]
     pub fn format(&self) -> Format {

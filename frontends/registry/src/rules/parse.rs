@@ -49,7 +49,7 @@ pub fn posted(
     for reference in &mut references {
         reference.version = pin(&store.state(), reference, with_deleted)?;
     }
-    let schema = with_references(store, format, text, &references)?;
+    let schema = with_references(store, (format, text), &references, Schema::parse_registered)?;
     if normalize {
         references.sort();
         references.dedup();
@@ -66,8 +66,23 @@ pub fn posted(
 }
 
 pub fn stored(store: &Store, definition: &Definition) -> Result<Schema> {
-    let (format, text) = (definition.format, &definition.text);
-    with_references(store, format, text, &definition.references)
+    let source = (definition.format, &*definition.text);
+    with_references(
+        store,
+        source,
+        &definition.references,
+        Schema::parse_registered,
+    )
+}
+
+/// Applies the rules that only a new version must meet. A schema that another registry has accepted
+/// can still be looked up and imported.
+pub fn check_new(store: &Store, posted: &Posted) -> Result<()> {
+    if posted.schema.format() == Format::Avro {
+        let source = (Format::Avro, &*posted.text);
+        with_references(store, source, &posted.references, Schema::parse)?;
+    }
+    Ok(())
 }
 
 /// Parses a stored schema on first use. `None` if it is invalid, which another registry may have
@@ -111,9 +126,9 @@ fn missing(reference: &Reference) -> ApiError {
 
 fn with_references(
     store: &Store,
-    format: Format,
-    text: &str,
+    (format, text): (Format, &str),
     references: &[Reference],
+    parse: fn(Format, &str, &[Dependency<'_>]) -> std::result::Result<Schema, SchemaError>,
 ) -> Result<Schema> {
     let resolved = resolve(&store.state(), references)?;
     if let Some((name, other)) = resolved.iter().find(|(_, other)| other.format != format) {
@@ -126,11 +141,7 @@ fn with_references(
         name,
         text: &definition.text,
     });
-    Ok(Schema::parse(
-        format,
-        text,
-        &dependencies.collect::<Vec<_>>(),
-    )?)
+    Ok(parse(format, text, &dependencies.collect::<Vec<_>>())?)
 }
 
 /// The direct and indirect references, each after its own. Of two with one name, the first that is
