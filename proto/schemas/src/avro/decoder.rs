@@ -112,8 +112,8 @@ impl Decoder<'_> {
                 let bytes = self.input.take(*size)?;
                 self.bytes(bytes, current)?;
             }
-            Kind::Array(items) => self.blocks(*items, false)?,
-            Kind::Map(values) => self.blocks(*values, true)?,
+            Kind::Array(items) => _ = self.blocks(*items, false)?,
+            Kind::Map(values) => _ = self.blocks(*values, true)?,
             Kind::Union(union) => self.union(union)?,
             Kind::Undefined => unreachable!("the parser rejects undefined types"),
         }
@@ -202,7 +202,8 @@ impl Decoder<'_> {
         self.value(id).map_err(|mismatch| mismatch.in_field(key))
     }
 
-    fn blocks(&mut self, id: TypeId, is_map: bool) -> Result<(), Mismatch> {
+    /// Returns the number of items.
+    fn blocks(&mut self, id: TypeId, is_map: bool) -> Result<usize, Mismatch> {
         self.open(if is_map { '{' } else { '[' })?;
         let mut index = 0;
         while let count @ 1.. = self.input.block()? {
@@ -224,24 +225,33 @@ impl Decoder<'_> {
             }
         }
         self.close(if is_map { '}' } else { ']' });
-        Ok(())
+        Ok(index)
     }
 
     fn union(&mut self, union: &Union) -> Result<(), Mismatch> {
         let position = self.input.position(union.branches.len(), "branches")?;
         let id = union.branches[position];
         let branch = &self.types[id];
+        let is_ambiguous = union.candidates.is_ambiguous(position);
         // If the look ahead fails, decoding the value fails too, with a better path.
-        if !union.candidates.is_ambiguous(position)
-            && !self.misleads(union, branch).unwrap_or(false)
-        {
+        if !is_ambiguous && !self.misleads(union, branch).unwrap_or(false) {
             return self.value(id);
         }
+        let start = self.out.len();
         self.open('{')?;
         write_string(branch.full_name(), &mut self.out);
         self.out.push(':');
-        self.value(id)?;
+        let wrapper = start..self.out.len();
+        let is_needed = match branch.kind {
+            // A map with several entries is not mistaken for a wrapper after all.
+            Kind::Map(values) if !is_ambiguous => self.blocks(values, true)? == 1,
+            _ => self.value(id).map(|()| true)?,
+        };
         self.close('}');
+        if !is_needed {
+            self.out.pop();
+            self.out.drain(wrapper);
+        }
         Ok(())
     }
 

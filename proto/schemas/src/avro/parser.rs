@@ -132,6 +132,7 @@ impl Parser {
             "map" => Kind::Map(self.inner_type(object, "values", namespace)?),
             name => match Primitive::parse(name) {
                 Some(primitive) => Kind::Primitive(primitive),
+                // Avro-Java long accepted a reference in this form.
                 None => return self.reference(name, namespace),
             },
         };
@@ -155,6 +156,10 @@ impl Parser {
     fn reference(&mut self, text: &str, namespace: &str) -> Result<TypeId, SchemaError> {
         if let Some(primitive) = Primitive::parse(text) {
             return Ok(self.add(Type::new(Kind::Primitive(primitive))));
+        }
+        if text.starts_with('.') {
+            // The stored text has no such dot, so there the name could mean another type.
+            return Err(self.invalid(&format!("the name {} begins with a dot", excerpt(text))));
         }
         let name = self.name(text, namespace)?;
         let known = self.ids.get(&name);

@@ -165,6 +165,10 @@ impl<'a> Compiler<'a> {
         };
         let is_draft_four = outer.draft == Draft::Four;
         let id = text(if is_draft_four { "id" } else { "$id" })?;
+        // Before 2019 an id beside a reference has no effect, but generators write one at the root.
+        let is_root = json.address() == outer.document.address();
+        let id =
+            id.filter(|_| is_root || outer.draft >= Draft::Of2019 || json.get("$ref").is_none());
         let (name, fragment) = uri::split_fragment(id.unwrap_or(""));
         let mut resource = outer.clone();
         if !name.is_empty() {

@@ -39,6 +39,11 @@ fn records_convert_to_readable_json_and_back() {
             b"\x02\x02\x06map\x02\x00",
             "{'map':{'map':1}}",
         ),
+        (
+            NULLABLE_MAP,
+            b"\x02\x04\x06map\x02\x02k\x04\x00",
+            "{'map':1,'k':2}",
+        ),
         (&misleading, b"\x02\x02", "{'R':{'int':1}}"),
         (DECIMAL, b"\x04\x30\x39", "123.45"),
         (DECIMAL, b"\x02\xfb", "-0.05"),

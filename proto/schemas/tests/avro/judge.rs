@@ -20,7 +20,13 @@ impl Judge {
     fn start() -> Judge {
         let classpath = std::env::var("AVRO_JUDGE_CLASSPATH").expect("set by avro-judge");
         let mut command = Command::new("java");
-        command.args(["-XX:TieredStopAtLevel=1", "-cp", &classpath, "AvroJudge"]);
+        command.args([
+            "-XX:TieredStopAtLevel=1",
+            "-XX:+UseSerialGC",
+            "-cp",
+            &classpath,
+            "AvroJudge",
+        ]);
         let process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut process = process.expect("Java starts");
         Judge {
@@ -68,8 +74,22 @@ impl Judge {
         let index = (seed as usize % (pieces.len() - 1)) | 1;
         pieces[index] = WORDS[derive(seed, ()) as usize % WORDS.len()];
         let text = pieces.join("\"");
-        let java = self.ask(json!({"ask": "print", "schema": text}));
+        let java = self.ask(json!({"ask": "print", "schema": text, "checkDefaults": true}));
+        if java["error"]
+            .to_string()
+            .contains("Schema fields not set yet")
+        {
+            return self.count("changed schemas whose recursive defaults Java cannot check");
+        }
         let ours = Schema::parse(Format::Avro, &text, &[]).map(|schema| schema.text());
+        if ours.is_ok() && java["error"].to_string().contains("MUST be a primitive") {
+            return self.count("references as {\"type\": NAME}, which only older versions accept");
+        }
+        if java["error"].to_string().contains("Undefined schema")
+            && ours.as_deref().is_ok_and(has_null_namespace)
+        {
+            return self.count("recursion into the null namespace, which Java cannot resolve");
+        }
         assert_eq!(
             ours.as_deref().ok(),
             java["text"].as_str(),
@@ -103,12 +123,18 @@ impl Judge {
         let json = value.to_string();
         let bytes = BASE64_STANDARD.encode(parse(text).encode(&json, None).expect(text));
         let java = self.ask(json!({"ask": "read", "schema": text, "json": json, "bytes": bytes}));
+        if java["grammarFailed"] == true {
+            return self.count("records on which Java's grammar fails");
+        }
         assert_eq!(java["equal"], true, "{text}\n{json}\n{java}");
         self.count("records read by Java");
     }
 
     fn java_record(&mut self, text: &str, seed: u64) {
         let java = self.ask(json!({"ask": "write", "schema": text, "seed": seed as u32}));
+        if java["grammarFailed"] == true {
+            return self.count("records on which Java's grammar fails");
+        }
         let context = format!("{text}\n{java}");
         let string = |key: &str| java[key].as_str().expect(&context);
         let bytes = |key| BASE64_STANDARD.decode(string(key)).expect("Base64");
@@ -140,6 +166,13 @@ fn parse(text: &str) -> Schema {
     Schema::parse(Format::Avro, text, &[]).expect(text)
 }
 
+/// Whether a stored text defines a record without a namespace.
+fn has_null_namespace(text: &str) -> bool {
+    let mut records = text.split(r#""type":"record","name":""#).skip(1);
+    let first = records.next().and_then(|rest| rest.split('"').nth(2));
+    first.is_some_and(|key| key != "namespace") || text.contains(r#""namespace":"""#)
+}
+
 #[test]
 #[ignore = "needs Java and Avro's jars; run tests/schemas/avro-judge"]
 fn avro_java_agrees() {
@@ -163,5 +196,8 @@ fn avro_java_agrees() {
         }
     }
     assert!(judge.process.wait().expect("the judge ends").success());
+    for what in ["records read by Java", "records written by Java"] {
+        assert!(judge.counts[what] as u64 >= cases, "{:#?}", judge.counts);
+    }
     println!("Avro-Java agrees: {:#?}", judge.counts);
 }

@@ -54,7 +54,11 @@ fn a_type_may_be_used_before_its_definition_and_defined_again_equally() {
         )
     };
     let stored = quoted(&fields(id, "'Id'"));
-    for text in [fields("'Id'", id), fields(id, id)] {
+    for text in [
+        fields("'Id'", id),
+        fields(id, id),
+        fields(id, "{'type':'Id'}"),
+    ] {
         assert_eq!(schema(&text).text(), stored);
         assert_eq!(
             fingerprint(Format::Avro, &quoted(&text)),
@@ -109,6 +113,7 @@ fn an_invalid_schema_is_rejected_with_the_place_and_the_reason() {
             field("'type':'Nope'"),
             "R.f: the type Nope is neither defined",
         ),
+        (field("'type':'.R'"), "R.f: the name .R begins with a dot"),
         (field("'type':7"), "R.f: 7 is not a type"),
         (
             field("'type':['int','int']"),

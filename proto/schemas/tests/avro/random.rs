@@ -195,7 +195,7 @@ impl RandomSchema {
         let values = [
             json!({"b": [1, null], "a": true}),
             json!(TEXTS),
-            json!([1e7, 1e-3, 9.5e-4, -0.0, 1234567.25, 1e300, u64::MAX]),
+            json!([1e7, 1e-3, 9.5e-4, -0.0, 1234567.25, 1e300, i64::MAX]),
         ];
         for key in ["x", "connect.name"] {
             if self.chance(seed, key, 8) {

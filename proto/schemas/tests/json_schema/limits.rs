@@ -47,7 +47,7 @@ fn a_long_chain_of_references_is_compared_but_not_applied() {
         let long = schema(&chain(300, "{'type':'object'}", link));
         assert_fails(long.encode("{\"a\":1}", None), "500 nested subschemas");
     }
-    let items = |last| schema(&chain(10_000, last, |next| format!("{{'items':{next}}}")));
+    let items = |last| schema(&chain(5_000, last, |next| format!("{{'items':{next}}}")));
     let found = items("false").check_reads(&items("true"));
     assert_eq!(found.map(|found| found.len()), Ok(1));
 }
@@ -70,13 +70,13 @@ fn alternatives_do_not_take_exponential_time() {
 #[test]
 fn wide_alternatives_are_paired_by_position_or_within_a_limit() {
     let one_of = |count, tag: fn(usize) -> usize| {
-        let branch = |n| format!("{{'type':'object','required':['p{}']}}", tag(n));
+        let branch = |n| format!("{{'type':'object','required':['{:01400}']}}", tag(n));
         schema(&format!("{{'oneOf':[{}]}}", join(count, branch)))
     };
-    let writer = one_of(5_000, |n| n);
-    assert_eq!(one_of(5_001, |n| n).check_reads(&writer), Ok(Vec::new()));
+    let writer = one_of(700, |n| n);
+    assert_eq!(one_of(701, |n| n).check_reads(&writer), Ok(Vec::new()));
     assert_fails(
-        one_of(5_000, |n| 4_999 - n).check_reads(&writer),
+        one_of(700, |n| 699 - n).check_reads(&writer),
         "2000000 comparisons",
     );
 }

@@ -34,6 +34,7 @@ fn references_resolve_by_pointer_anchor_id_and_dependency() {
         "{@4,'$ref':'n.json','definitions':{'a':{'id':'n.json','type':'integer'}}}",
         "{@2020,'$ref':'#n','$defs':{'a':{'$anchor':'n','type':'integer'}}}",
         "{'$ref':'dir/outer.json'}",
+        "{'$id':'s://host/a/root.json','allOf':[{'$id':'../b/','$ref':'id.json'}]}",
         "{'$id':'s://host/root.json','$ref':'inner.json#/$defs/n'}",
         "{'$id':'s://host/b/root.json','$ref':'../a/id.json#'}",
         "{'$ref':'by name','minimum':5}",

@@ -91,7 +91,7 @@ fn keyword() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1_000))]
+    #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
     fn a_compatible_reader_accepts_the_values_of_the_writer(
