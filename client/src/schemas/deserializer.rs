@@ -2,6 +2,7 @@
 
 use super::cache::Cache;
 use super::error::Error;
+use super::quoted_numbers::QuotedNumbers;
 use super::registry::Registry;
 use crate::Header;
 use parking_lot::Mutex;
@@ -11,7 +12,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_schemas::wire::{self, SchemaId};
-use tidelog_schemas::{CodecError, Schema, SchemaError};
+use tidelog_schemas::{CodecError, Format, Schema, SchemaError};
 use tokio::time::Instant;
 
 /// How long an id that gave no schema is not requested again.
@@ -125,15 +126,11 @@ impl Deserializer {
         payload: &[u8],
         headers: &[Header],
     ) -> Result<Decoded, DecodeError> {
-        let located = part.locate(payload, headers);
-        let (id, body) = located.ok_or(DecodeError::NoSchemaId)?;
-        match self.schema(id).await?.decode(&body) {
-            Ok(json) => Ok(Decoded { id, json }),
-            Err(error) => Err(DecodeError::Mismatch(id, error)),
-        }
+        Ok(self.decode(part, payload, headers).await?.0)
     }
 
-    /// Converts a record's key or value to a Rust value, through its JSON form.
+    /// Converts a record's key or value to a Rust value, through its JSON form. Protobuf's
+    /// 64-bit integers, which are strings there, can be read into integers.
     ///
     /// # Errors
     /// See [`DecodeError`].
@@ -143,9 +140,29 @@ impl Deserializer {
         payload: &[u8],
         headers: &[Header],
     ) -> Result<T, DecodeError> {
-        let Decoded { id, json } = self.to_json(part, payload, headers).await?;
-        serde_json::from_str(&json)
-            .map_err(|error| DecodeError::Mismatch(id, CodecError(error.to_string())))
+        let (Decoded { id, json }, format) = self.decode(part, payload, headers).await?;
+        let value = match format {
+            Format::Protobuf => {
+                serde_json::from_str(&json).and_then(|value| T::deserialize(QuotedNumbers(value)))
+            }
+            _ => serde_json::from_str(&json),
+        };
+        value.map_err(|error| DecodeError::Mismatch(id, CodecError(error.to_string())))
+    }
+
+    async fn decode(
+        &self,
+        part: Part,
+        payload: &[u8],
+        headers: &[Header],
+    ) -> Result<(Decoded, Format), DecodeError> {
+        let located = part.locate(payload, headers);
+        let (id, body) = located.ok_or(DecodeError::NoSchemaId)?;
+        let schema = self.schema(id).await?;
+        match schema.decode(&body) {
+            Ok(json) => Ok((Decoded { id, json }, schema.format())),
+            Err(error) => Err(DecodeError::Mismatch(id, error)),
+        }
     }
 
     /// The schema for an id from [`Part::locate`], for callers that decode on another thread.

@@ -45,6 +45,7 @@ mod error;
 mod failover;
 mod http;
 mod model;
+mod quoted_numbers;
 mod registry;
 mod resolve;
 mod serializer;

@@ -48,7 +48,7 @@ impl Registry {
         Ok(schema)
     }
 
-    /// Parses a schema, fetching the schemas that it references directly or indirectly.
+    /// Parses a registered schema, fetching the schemas that it references directly or indirectly.
     ///
     /// # Errors
     /// [`Error::Schema`] if the schema is invalid, a referenced version does not exist, or they

@@ -120,6 +120,38 @@ async fn values_round_trip_with_each_reference_fetched_once() {
 }
 
 #[tokio::test]
+async fn a_rust_type_round_trips_in_every_format() {
+    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    struct Order {
+        order_id: i64,
+        code: String,
+        parent: Option<i64>,
+        sizes: Vec<i64>,
+    }
+    let avro = r#"{"type":"record","name":"Order","fields":[{"name":"order_id","type":"long"},
+        {"name":"code","type":"string"},{"name":"parent","type":["null","long"]},
+        {"name":"sizes","type":{"type":"array","items":"long"}}]}"#;
+    let protobuf = r#"syntax = "proto3"; message Order { int64 order_id = 1; string code = 2;
+        optional int64 parent = 3; repeated sint64 sizes = 4; }"#;
+    for (format, text) in [("AVRO", avro), ("PROTOBUF", protobuf), ("JSON", "{}")] {
+        let registry = Mock::always(200, json!({"schemaType": format, "schema": text})).registry();
+        let serializer = Serializer::with_id(&registry, 1).await.unwrap();
+        let deserializer = Deserializer::new(registry);
+        for (order_id, parent, sizes) in [(0, None, vec![]), (i64::MIN, Some(i64::MAX), vec![-1])] {
+            let order = Order {
+                order_id,
+                code: "007".to_owned(),
+                parent,
+                sizes,
+            };
+            let bytes = serializer.serialize(&order).unwrap();
+            let read = deserializer.deserialize(Part::Value, &bytes, &[]).await;
+            assert_eq!(read, Ok(order), "{format}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn the_id_may_be_in_the_header_of_the_part() {
     let deserializer = Deserializer::new(diamond().registry());
     let headers = [Header {
