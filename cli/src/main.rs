@@ -18,7 +18,7 @@ use clap::{ColorChoice, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::process::ExitCode;
 use tidelog_commands::{
     acl, arguments, bench, broker, cluster, color, completion, consume, group, help, produce,
-    profile, queue, quota, suggestions, token, topic, txn, user,
+    profile, queue, quota, schema, suggestions, token, topic, txn, user,
 };
 
 // Thousands of partitions mean millions of small allocations, which take a third less memory with
@@ -64,6 +64,8 @@ enum Command {
     Group(group::Group),
     /// Inspect queues (share groups), take records and redrive dead letters
     Queue(queue::Queue),
+    /// List, register, check and copy the schemas of a schema registry
+    Schema(schema::Schema),
     /// Inspect and abort transactions
     Txn(txn::Txn),
     /// Benchmark producing and consuming
@@ -138,6 +140,7 @@ fn main() -> ExitCode {
         Command::Consume(consume) => consume.run(),
         Command::Group(group) => group.run(),
         Command::Queue(queue) => queue.run(),
+        Command::Schema(schema) => schema.run(),
         Command::Log(log) => log.run(),
         Command::Broker(broker) => broker.run(),
         Command::Bench(bench) => bench.run(),

@@ -3,8 +3,9 @@
 use std::ffi::OsStr;
 
 /// The connection and output options shared by all commands that talk to a cluster.
-const SHARED: [&str; 17] = [
+const SHARED: [&str; 18] = [
     "--bootstrap",
+    "--registry",
     "--profile",
     "--output",
     "--command-config",

@@ -143,7 +143,7 @@ impl Complete {
                 let mut listed = Vec::new();
                 // An unreachable cluster yields no candidates rather than an error.
                 let _unreachable = output::run(async {
-                    listed = names.list(line.target.client()?).await?;
+                    listed = names.list(&line.target).await?;
                     Ok(())
                 });
                 // Internal names are offered only after a leading underscore.

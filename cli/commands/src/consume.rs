@@ -1,10 +1,11 @@
 //! `tidelog consume`: prints the records of topics.
 //!
 //! [`reader`] consumes up to the [`bounds`], optionally as a group [`member`], and picks up new
-//! partitions through [`discovery`]. [`printer`] prints records in a [`format`], and [`interrupt`]
-//! handles Ctrl-C.
+//! partitions through [`discovery`]. [`printer`] prints records in a [`format`], [`decode`]
+//! converts those with a schema to JSON, and [`interrupt`] handles Ctrl-C.
 
 pub(crate) mod bounds;
+pub(crate) mod decode;
 mod discovery;
 pub(crate) mod format;
 mod interrupt;
@@ -20,6 +21,7 @@ use crate::partitions::position::{Position, position, seconds_hint};
 use crate::partitions::{PartitionSelector, parse_selector};
 use anyhow::Result;
 use clap::Args;
+use decode::DecodeOption;
 use format::{Format, format};
 use interrupt::Interrupt;
 use printer::Printer;
@@ -31,6 +33,7 @@ use tidelog_client::Operation;
                         tidelog consume users --follow --format '%d %p:%o %k=%v\\n'\n  \
                         tidelog consume users --partition 0 --offset -10\n  \
                         tidelog consume 'orders-*' --offset 1h --until 30m --long\n  \
+                        tidelog consume orders --decode\n  \
                         tidelog consume orders --group billing --follow")]
 pub struct Consume {
     #[command(flatten)]
@@ -80,6 +83,8 @@ pub struct Consume {
     /// Text to print for a null key, value or header; empty by default, or `null` with --long
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
+    #[command(flatten)]
+    decoding: DecodeOption,
 }
 
 /// Parses one topic argument. Rejects format strings, which other tools accept after `-f`.
@@ -101,12 +106,13 @@ impl Consume {
             eprintln!("tidelog: {hint}");
         }
         output::run(async move {
+            let decoder = self.decoding.decoder(&self.target)?;
             let interrupt = Interrupt::listen(self.group.is_some())?;
             let mut reader = tokio::select! {
                 reader = Reader::begin(&self) => reader?,
                 () = interrupt.pressed() => return Ok(()),
             };
-            let mut printer = Printer::new(&self);
+            let mut printer = Printer::new(&self, decoder);
             let ended = reader.read(&interrupt, &mut printer).await;
             let next = reader.next().clone();
             reader.close().await;
@@ -117,8 +123,7 @@ impl Consume {
                      `tidelog group describe {group}` shows them"
                 );
             }
-            printer.finish(ended, &next);
-            Ok(())
+            printer.finish(ended, &next)
         })
     }
 }

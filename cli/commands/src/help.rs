@@ -11,6 +11,8 @@ pub const SHARED: &str = "Shared options";
 /// them, but only `profile` shows them in its help.
 pub const AUTH: &str = "Encryption and authentication";
 
+/// The commands whose help shows `--registry`.
+const USE_REGISTRY: [&str; 4] = ["schema", "produce", "consume", "queue"];
 /// Commands keep their examples in `after_help`.
 const TEMPLATE: &str = "{about}{after-help}\n\n{usage-heading} {usage}\n\n{all-args}";
 /// Longer lines are hard to read on any terminal.
@@ -29,6 +31,9 @@ fn arrange_subcommand(command: Command, first: &str) -> Command {
     let command = with_layout(aliases::add_aliases(command)).mut_args(|argument| {
         let argument = match argument.get_help_heading() {
             Some(AUTH) => argument.hide(first != "profile"),
+            Some(SHARED) if argument.get_id() == "registry" => {
+                argument.hide(!USE_REGISTRY.contains(&first))
+            }
             _ => argument,
         };
         let names = Names::of(first, &argument).filter(|_| argument.get_help().is_none());

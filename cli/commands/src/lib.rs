@@ -1,4 +1,5 @@
-//! The `tidelog` commands that use only the Kafka protocol to talk to a cluster.
+//! The `tidelog` commands that talk to a cluster, using only the Kafka protocol and the schema
+//! registry's REST API.
 //!
 //! Each command is one module.
 //! [`output`] holds the connection and output options; [`color`], [`progress`] and
@@ -28,6 +29,7 @@ pub mod profile;
 pub mod progress;
 pub mod queue;
 pub mod quota;
+pub mod schema;
 mod settings;
 pub mod suggestions;
 pub mod token;

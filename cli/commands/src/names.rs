@@ -1,10 +1,12 @@
 //! Arguments that name cluster resources: their default help text, and the existing names for
 //! completion.
 
+use crate::output::Target;
 use anyhow::{Result, bail};
 use clap::Arg;
 use std::time::Duration;
-use tidelog_client::{Admin, ClientConfig, RetryPolicy};
+use tidelog_client::schemas::{Deleted, Registry};
+use tidelog_client::{Admin, RetryPolicy};
 use tokio::time::timeout;
 
 /// Completion blocks the shell, so give up quickly.
@@ -16,6 +18,7 @@ pub enum Names {
     Groups,
     Brokers,
     Users,
+    Subjects,
 }
 
 impl Names {
@@ -30,6 +33,7 @@ impl Names {
             ("group" | "groups" | "to_group", _) => Some(Names::Groups),
             ("broker" | "brokers", _) | ("to", "topic") => Some(Names::Brokers),
             ("user" | "users" | "of_user", _) => Some(Names::Users),
+            ("subject", "schema") | ("schema" | "key_schema", "produce") => Some(Names::Subjects),
             ("id" | "ids" | "name" | "names", _) if argument.is_positional() => match command {
                 "topic" => Some(Names::Topics),
                 "group" => Some(Names::Groups),
@@ -47,6 +51,7 @@ impl Names {
             Names::Groups => "Group id",
             Names::Brokers => "Broker id",
             Names::Users => "User name",
+            Names::Subjects => "Subject name, such as orders-value",
         }
     }
 
@@ -54,33 +59,41 @@ impl Names {
     ///
     /// # Errors
     /// Fails if the cluster cannot be reached in time.
-    pub async fn list(self, mut client: ClientConfig) -> Result<Vec<String>> {
-        client.retry = RetryPolicy::never();
-        client.wait_hook = None;
-        match timeout(LIST_TIMEOUT, self.fetch(client)).await {
+    pub async fn list(self, target: &Target) -> Result<Vec<String>> {
+        match timeout(LIST_TIMEOUT, self.fetch(target)).await {
             Ok(listed) => listed,
             Err(_) => bail!("timed out listing names from the cluster"),
         }
     }
 
-    async fn fetch(self, client: ClientConfig) -> Result<Vec<String>> {
-        let admin = Admin::new(client).await?;
+    async fn fetch(self, target: &Target) -> Result<Vec<String>> {
+        let admin = async || {
+            let mut client = target.client()?;
+            client.retry = RetryPolicy::never();
+            client.wait_hook = None;
+            anyhow::Ok(Admin::new(client).await?)
+        };
         Ok(match self {
             Names::Topics => {
-                let topics = admin.list_topics().await?;
+                let topics = admin().await?.list_topics().await?;
                 topics.iter().map(|topic| topic.name.clone()).collect()
             }
             Names::Groups => {
-                let groups = admin.list_groups().await?;
+                let groups = admin().await?.list_groups().await?;
                 groups.into_iter().map(|group| group.group_id).collect()
             }
             Names::Brokers => {
-                let brokers = admin.describe_cluster().await?.brokers;
+                let brokers = admin().await?.describe_cluster().await?.brokers;
                 brokers.iter().map(|broker| broker.id.to_string()).collect()
             }
             Names::Users => {
-                let users = admin.describe_users(None).await?;
+                let users = admin().await?.describe_users(None).await?;
                 users.into_iter().map(|user| user.name).collect()
+            }
+            Names::Subjects => {
+                let config = target.registry_access()?.config;
+                let registry = Registry::new(config.with_retry(RetryPolicy::never()));
+                registry.subjects(Deleted::Exclude).await?
             }
         })
     }

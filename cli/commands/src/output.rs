@@ -4,7 +4,9 @@
 use crate::acl;
 use crate::auth_hints;
 use crate::help::SHARED;
-use crate::profile::AuthOptions;
+use crate::profile::registry::{self, Access, Urls};
+use crate::profile::{AuthOptions, Profile};
+use crate::schema;
 use crate::topic::names;
 use crate::wait_notice;
 use anyhow::{Context, Error, Result, bail};
@@ -14,10 +16,13 @@ use clap::{Args, ValueEnum};
 use std::future::Future;
 use std::io::{self, Write};
 use std::time::Duration;
+use tidelog_client::schemas::Registry;
 use tidelog_client::{Admin, ClientConfig};
 
 /// The address of the cluster that `tidelog dev` starts.
 const BOOTSTRAP: &str = "127.0.0.1:9092";
+/// The schema registry of that cluster.
+const REGISTRY: &str = "http://127.0.0.1:9292";
 /// The default broker port.
 const PORT: u16 = 9092;
 
@@ -33,6 +38,10 @@ pub struct Target {
     /// also accepts the TLS and authentication options listed by `tidelog profile add --help`
     #[arg(long, global = true, value_name = "NAME", help_heading = SHARED)]
     profile: Option<String>,
+    /// Schema registry as http[s]://[USER:PASSWORD@]HOST[:PORT],... Defaults to the profile's
+    /// registry, then TIDELOG_REGISTRY, then that of `tidelog dev`
+    #[arg(long, global = true, value_name = "URLS", help_heading = SHARED)]
+    registry: Option<Urls>,
     #[command(flatten)]
     output: OutputOptions,
     #[command(flatten)]
@@ -89,15 +98,31 @@ pub fn addresses(text: &str) -> Result<String, String> {
     }
 }
 
+/// A non-empty environment variable.
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// The profile in effect, with the command line's options applied.
+struct Connection {
+    profile: Profile,
+    bootstrap: String,
+    /// Whether the command line names the profile, which then overrides the environment.
+    is_explicit: bool,
+}
+
+fn choose<T>(is_explicit: bool, from_profile: Option<T>, from_environment: Option<T>) -> Option<T> {
+    if is_explicit {
+        from_profile.or(from_environment)
+    } else {
+        from_environment.or(from_profile)
+    }
+}
+
 impl Target {
-    /// Builds the client configuration for the cluster.
-    ///
-    /// # Errors
-    /// Fails if the profile or the addresses are invalid.
-    pub fn client(&self) -> Result<ClientConfig> {
-        let var = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let from_environment = var("TIDELOG_BOOTSTRAP");
-        let name = self.profile.clone().or_else(|| var("TIDELOG_PROFILE"));
+    fn connection(&self) -> Result<Connection> {
+        let from_environment = variable("TIDELOG_BOOTSTRAP");
+        let name = self.profile.clone().or_else(|| variable("TIDELOG_PROFILE"));
         // Explicit addresses without a profile refer to a cluster other than the default profile's.
         let has_addresses = self.bootstrap.is_some() || from_environment.is_some();
         let imported = self.login.imported_profile()?;
@@ -114,15 +139,53 @@ impl Target {
         if let Some(user) = profile.user() {
             acl::set_user(user);
         }
-        let from_profile = profile.bootstrap.clone();
-        let chosen = if is_explicit {
-            from_profile.or(from_environment)
-        } else {
-            from_environment.or(from_profile)
-        };
+        let chosen = choose(is_explicit, profile.bootstrap.clone(), from_environment);
         let bootstrap = self.bootstrap.clone().or(chosen);
         let bootstrap = addresses(&bootstrap.unwrap_or_else(|| BOOTSTRAP.to_owned()));
-        let bootstrap = bootstrap.map_err(Error::msg)?;
+        Ok(Connection {
+            profile,
+            bootstrap: bootstrap.map_err(Error::msg)?,
+            is_explicit,
+        })
+    }
+
+    /// Decides which schema registry to use, and with which credentials.
+    pub(crate) fn registry_access(&self) -> Result<Access> {
+        let Connection {
+            profile,
+            bootstrap,
+            is_explicit,
+        } = self.connection()?;
+        let from_environment = variable("TIDELOG_REGISTRY").map(Urls::from);
+        let chosen = choose(is_explicit, profile.registry_urls(), from_environment);
+        let of_dev = || (bootstrap == BOOTSTRAP).then(|| Urls::from(REGISTRY.to_owned()));
+        let urls = self.registry.clone().or(chosen).or_else(of_dev).context(
+            "no schema registry is specified; use --registry URL, TIDELOG_REGISTRY or a profile \
+             with a registry. Tidelog serves it at each broker's http.listener, port 9292 by default",
+        )?;
+        registry::access(&urls, &profile, &bootstrap, &self.login)
+    }
+
+    /// Creates a client of the schema registry.
+    ///
+    /// # Errors
+    /// Fails if no registry is specified, or its settings are invalid.
+    pub fn registry(&self) -> Result<Registry> {
+        let access = self.registry_access()?;
+        if let Some(reason) = access.withheld {
+            schema::hints::set_withheld(reason);
+        }
+        Ok(Registry::new(access.config))
+    }
+
+    /// Builds the client configuration for the cluster.
+    ///
+    /// # Errors
+    /// Fails if the profile or the addresses are invalid.
+    pub fn client(&self) -> Result<ClientConfig> {
+        let Connection {
+            profile, bootstrap, ..
+        } = self.connection()?;
         // Report a misspelled topic quickly; metadata for a new topic propagates within
         // milliseconds.
         let client = ClientConfig::new(&bootstrap)
@@ -138,6 +201,7 @@ impl Target {
         match option {
             "bootstrap" => self.bootstrap = Some(value.to_owned()),
             "profile" => self.profile = Some(value.to_owned()),
+            "registry" => self.registry = Some(value.to_owned().into()),
             other => self.login.set(other, value),
         }
     }
@@ -191,6 +255,9 @@ pub fn is_closed_pipe(error: &Error) -> bool {
 /// Appends a suggested remedy to the error, if one is known.
 pub fn with_remedy(error: Error) -> Error {
     use tidelog_client::{Error as Client, ErrorCode};
+    if let Some(remedy) = error.downcast_ref().and_then(schema::hints::remedy) {
+        return Error::msg(format!("{error:#}; {remedy}"));
+    }
     let client = error.downcast_ref::<Client>();
     if let Some(remedy) = client.and_then(auth_hints::remedy) {
         return Error::msg(format!("{error:#}; {remedy}"));

@@ -2,9 +2,11 @@
 //!
 //! `source` selects the input. `input` reads ahead in whole lines and detects their encoding,
 //! `lines` turns the lines in a `line_set` into records, and `json` parses the output of `consume`.
-//! `run` sends the records. If a run ends early, for example on an interrupt, `resume` works out
-//! how to continue. `meter` and `new_topic` report progress and auto-created topics.
+//! `encode` applies schemas, and `run` sends the records. If a run ends early, for example on an
+//! interrupt, `resume` works out how to continue. `meter` and `new_topic` report progress and
+//! auto-created topics.
 
+mod encode;
 mod input;
 mod json;
 mod line_set;
@@ -23,6 +25,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use clap::error::ErrorKind;
 use clap::{Args, ValueEnum};
+use encode::{Encoder, SchemaOptions};
 use input::LINE_BYTES_MAX;
 use line_set::LineSet;
 use lines::{Layout, LineFormat};
@@ -38,6 +41,7 @@ use tidelog_client::{Acks, Compression, Header, Operation, Producer, ProducerCon
                         seq 1 10 | tidelog produce numbers\n  \
                         tidelog produce pictures --whole --file cat.png --key cat\n  \
                         tidelog produce users --file users.txt --key-separator : --compression zstd\n  \
+                        tidelog produce orders --schema orders-value --file orders.jsonl\n  \
                         tidelog consume users --output json | tidelog produce copy --input json"
 )]
 pub struct Produce {
@@ -102,6 +106,8 @@ pub struct Produce {
     /// Write to this partition only
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
+    #[command(flatten)]
+    schemas: SchemaOptions,
 }
 
 /// Options for reading lines, which conflict with writing a single record.
@@ -185,7 +191,8 @@ impl Produce {
 
     /// Sends the records and returns whether the run was interrupted.
     async fn send(&self) -> Result<bool> {
-        let source = Source::open(self)?;
+        let encoder = Encoder::load(&self.schemas, &self.target).await?;
+        let source = Source::open(self, &encoder)?;
         let client = self.target.client()?;
         let producer = Producer::new(client.clone(), self.config()).await?;
         let missing = MissingTopic::find(&client, &self.topic).await;
@@ -203,7 +210,7 @@ impl Produce {
             );
         }
         let mut interrupts = Interrupts::new()?;
-        let mut run = Run::new(self, producer, missing, &source);
+        let mut run = Run::new(self, producer, missing, &source, encoder);
         let (sent, mut is_interrupted) = tokio::select! {
             sent = run.send(source) => (sent, false),
             () = interrupts.next() => (Ok(()), true),
@@ -227,6 +234,13 @@ impl Produce {
                 "--keep-partitions requires --input json, because plain lines have no \
                      partition",
             ),
+            Input::Lines
+                if self.schemas.has_key_schema()
+                    && self.key.is_none()
+                    && self.key_separator.is_none() =>
+            {
+                Some("--key-schema requires keys: add --key, --key-separator or --input json")
+            }
             _ => None,
         }
     }
@@ -250,11 +264,23 @@ impl Produce {
         self.lines.clone().unwrap_or_else(rest)
     }
 
-    fn line_format(&self) -> LineFormat {
+    /// The fields that all records share.
+    fn common_record(&self) -> Record {
         let headers = self.header.iter().map(|(key, value)| Header {
             key: key.clone(),
             value: Some(value.clone().into()),
         });
+        Record {
+            topic: self.topic.as_str().into(),
+            partition: self.partition,
+            key: self.key.clone().map(Bytes::from),
+            value: None,
+            headers: headers.collect(),
+            timestamp_ms: self.timestamp,
+        }
+    }
+
+    fn line_format(&self, encoder: Encoder) -> LineFormat {
         let layout = match (self.input, &self.key_separator) {
             (Input::Json, _) => Layout::Json {
                 keep_partition: self.keep_partitions,
@@ -263,14 +289,8 @@ impl Produce {
             (Input::Lines, None) => Layout::Value,
         };
         LineFormat {
-            common: Record {
-                topic: self.topic.as_str().into(),
-                partition: self.partition,
-                key: self.key.clone().map(Bytes::from),
-                value: None,
-                headers: headers.collect(),
-                timestamp_ms: self.timestamp,
-            },
+            common: self.common_record(),
+            encoder,
             layout,
             null: self.null.clone().map(String::into_bytes),
             raw: self.raw,

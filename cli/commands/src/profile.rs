@@ -1,7 +1,8 @@
 //! Profiles: named cluster connections in a file, so that a command takes `--profile prod` instead
 //! of addresses and passwords. This module reads them. [`auth`] holds their TLS and SASL settings,
 //! [`options`] the equivalent command-line options, [`import`] imports other clients' files, and
-//! [`manage`] has the commands that create and select profiles.
+//! [`manage`] has the commands that create and select profiles. [`registry`] holds the settings of
+//! the schema registry.
 //!
 //! The file is `$TIDELOG_PROFILES`, else `tidelog/profiles.toml` under `$XDG_CONFIG_HOME` or
 //! `~/.config`:
@@ -16,6 +17,7 @@
 //! bootstrap = "kafka-1:9093,kafka-2:9093"
 //! tls = { authorities = "/etc/tidelog/ca.pem" }
 //! sasl = { mechanism = "SCRAM-SHA-512", user = "ann", password_file = "/etc/tidelog/ann" }
+//! registry = { url = "https://kafka-1:9292,https://kafka-2:9292" }
 //!
 //! [profiles.cloud]
 //! bootstrap = "kafka.example.com:9093"
@@ -33,12 +35,14 @@ mod edit;
 mod import;
 mod manage;
 mod options;
+pub(crate) mod registry;
 
 pub use manage::Manage;
 pub use options::AuthOptions;
 
 use anyhow::{Context, Result, bail};
 use auth::{SaslProfile, Tls};
+use registry::{RegistryProfile, Urls};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -60,6 +64,7 @@ pub struct Profile {
     pub bootstrap: Option<String>,
     tls: Option<Tls>,
     sasl: Option<SaslProfile>,
+    registry: Option<RegistryProfile>,
 }
 
 /// The path of the profiles file.
@@ -140,6 +145,10 @@ impl Profile {
             client = client.with_sasl(sasl.load()?);
         }
         Ok(client)
+    }
+
+    pub(crate) fn registry_urls(&self) -> Option<Urls> {
+        self.registry.as_ref().map(|registry| registry.url.clone())
     }
 
     /// The SASL user name, if the profile authenticates with one.

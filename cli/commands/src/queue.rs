@@ -75,8 +75,8 @@ impl Queue {
         target.administer(async |admin, json| match self.command {
             Command::List => list::list(admin, json).await,
             Command::Describe { group, records } => describe(admin, &group, records, json).await,
-            Command::Peek(peek) => peek.run(admin, target.client()?, json).await,
-            Command::Take(take) => take.run(admin, target.client()?, json).await,
+            Command::Peek(peek) => peek.run(admin, &target).await,
+            Command::Take(take) => take.run(admin, &target).await,
             Command::Redrive(redrive) => redrive.run(admin, target.client()?, json).await,
         })
     }

@@ -205,8 +205,9 @@ impl<'a> Line<'a> {
     }
 }
 
+/// Whether the next word is the option's value.
 fn takes_value(option: &Arg) -> bool {
-    option.get_action().takes_values()
+    option.get_action().takes_values() && !option.is_require_equals_set()
 }
 
 fn first_line(help: Option<&StyledStr>) -> String {
@@ -310,12 +311,13 @@ mod tests {
 
     fn root() -> Command {
         use crate::{completion::Completion, group::Group, produce::Produce};
-        use crate::{queue::Queue, topic::Topic};
+        use crate::{queue::Queue, schema::Schema, topic::Topic};
         let mut root = Command::new("tidelog")
             .subcommand(Produce::augment_args(Command::new("produce")))
             .subcommand(Topic::augment_args(Command::new("topic")))
             .subcommand(Group::augment_args(Command::new("group")))
             .subcommand(Queue::augment_args(Command::new("queue")))
+            .subcommand(Schema::augment_args(Command::new("schema")))
             .subcommand(Completion::augment_args(Command::new("completion")));
         root.build();
         root
@@ -360,6 +362,9 @@ mod tests {
         }
         for (line, kind) in [
             ("tidelog queue take ", Names::Groups),
+            ("tidelog queue take --decode ", Names::Groups),
+            ("tidelog schema get ", Names::Subjects),
+            ("tidelog produce t --key-schema ", Names::Subjects),
             ("tidelog group reset-offsets g --to-group ", Names::Groups),
             ("tidelog queue redrive --dead-letter-topic ", Names::Topics),
         ] {

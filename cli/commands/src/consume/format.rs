@@ -1,5 +1,6 @@
 //! Formats a record from a template of literal text and record fields, or as JSON.
 
+use super::decode::{DecodedRecord, Outcome};
 use crate::color;
 use crate::date_time::rfc3339;
 use crate::output::unescape;
@@ -7,9 +8,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use serde::Serialize;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 use std::io::Write;
 use tidelog_client::ConsumerRecord;
+use tidelog_client::schemas::SchemaId;
 
 /// A parsed `--format` template.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,13 +101,14 @@ impl Format {
         &self,
         out: &mut impl Write,
         record: &ConsumerRecord,
+        decoded: &DecodedRecord,
         style: Style<'_>,
     ) -> std::io::Result<()> {
         for piece in &self.0 {
             match piece {
                 Part::Text(text) => out.write_all(text)?,
-                Part::Key => style.write(out, record.key.as_deref())?,
-                Part::Value => style.write(out, record.value.as_deref())?,
+                Part::Key => style.write(out, decoded.key.or(record.key.as_deref()))?,
+                Part::Value => style.write(out, decoded.value.or(record.value.as_deref()))?,
                 Part::KeyBytes => write_length(out, record.key.as_deref())?,
                 Part::ValueBytes => write_length(out, record.value.as_deref())?,
                 Part::Offset => write!(out, "{}", record.offset)?,
@@ -157,8 +161,13 @@ impl Style<'_> {
     }
 
     /// One line of JSON.
-    pub fn write_json(self, out: &mut impl Write, record: &ConsumerRecord) -> std::io::Result<()> {
-        let printed = Printed::new(record);
+    pub fn write_json(
+        self,
+        out: &mut impl Write,
+        record: &ConsumerRecord,
+        decoded: &DecodedRecord,
+    ) -> std::io::Result<()> {
+        let printed = Printed::new(record, decoded);
         if !self.on_terminal {
             serde_json::to_writer(&mut *out, &printed)?;
             return writeln!(out);
@@ -182,17 +191,25 @@ impl Style<'_> {
 struct Printed<'a> {
     headers: Vec<PrintedHeader<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    key: Text<'a>,
+    key: Option<Content<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_error: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_schema_id: Option<Value>,
     offset: i64,
     partition: i32,
     timestamp_ms: i64,
     topic: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    value: Text<'a>,
+    value: Option<Content<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_error: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_schema_id: Option<Value>,
 }
 
 #[derive(Serialize)]
@@ -216,8 +233,51 @@ fn text_or_base64(bytes: Option<&Bytes>) -> (Text<'_>, Option<String>) {
     }
 }
 
-impl Printed<'_> {
-    fn new(record: &ConsumerRecord) -> Printed<'_> {
+/// A key or a value in a JSON object.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Content<'a> {
+    Text(Option<&'a str>),
+    Decoded(&'a RawValue),
+}
+
+/// The fields that describe a key or a value.
+#[derive(Default)]
+struct PrintedPart<'a> {
+    content: Option<Content<'a>>,
+    base64: Option<String>,
+    error: Option<&'a str>,
+    schema_id: Option<Value>,
+}
+
+impl<'a> PrintedPart<'a> {
+    fn new(bytes: Option<&'a Bytes>, outcome: &'a Outcome) -> PrintedPart<'a> {
+        let error = match outcome {
+            Outcome::Unchanged => None,
+            Outcome::Failed(error) => Some(error.as_str()),
+            Outcome::Decoded(id, json) => {
+                return PrintedPart {
+                    content: Some(Content::Decoded(json)),
+                    schema_id: Some(match id {
+                        SchemaId::Id(id) => json!(id),
+                        SchemaId::Guid(guid) => json!(guid.to_string()),
+                    }),
+                    ..PrintedPart::default()
+                };
+            }
+        };
+        let (text, base64) = text_or_base64(bytes);
+        PrintedPart {
+            content: text.map(Content::Text),
+            base64,
+            error,
+            schema_id: None,
+        }
+    }
+}
+
+impl<'a> Printed<'a> {
+    fn new(record: &'a ConsumerRecord, decoded: &'a DecodedRecord) -> Printed<'a> {
         let headers = record.headers.iter().map(|header| {
             let (value, value_base64) = text_or_base64(header.value.as_ref());
             PrintedHeader {
@@ -226,18 +286,22 @@ impl Printed<'_> {
                 value_base64,
             }
         });
-        let (key, key_base64) = text_or_base64(record.key.as_ref());
-        let (value, value_base64) = text_or_base64(record.value.as_ref());
+        let key = PrintedPart::new(record.key.as_ref(), &decoded.key);
+        let value = PrintedPart::new(record.value.as_ref(), &decoded.value);
         Printed {
             headers: headers.collect(),
-            key,
-            key_base64,
+            key: key.content,
+            key_base64: key.base64,
+            key_error: key.error,
+            key_schema_id: key.schema_id,
             offset: record.offset,
             partition: record.partition,
             timestamp_ms: record.timestamp_ms,
             topic: &record.topic,
-            value,
-            value_base64,
+            value: value.content,
+            value_base64: value.base64,
+            value_error: value.error,
+            value_schema_id: value.schema_id,
         }
     }
 }
@@ -279,7 +343,9 @@ mod tests {
 
     fn written(format: &Format, record: &ConsumerRecord, style: Style<'_>) -> Vec<u8> {
         let mut out = Vec::new();
-        format.write(&mut out, record, style).unwrap();
+        format
+            .write(&mut out, record, &DecodedRecord::default(), style)
+            .unwrap();
         out
     }
 
@@ -325,11 +391,33 @@ mod tests {
         let expected = "\x1b[1ma\\u{1b}[2J\\u{9b}b";
         assert_eq!(written(&value, &record, style), expected.as_bytes());
         let mut line = Vec::new();
-        style.write_json(&mut line, &record).unwrap();
+        style
+            .write_json(&mut line, &record, &DecodedRecord::default())
+            .unwrap();
         let line = String::from_utf8(line).unwrap();
         assert!(!line.trim_end().contains(char::is_control), "{line}");
         let read: Value = serde_json::from_str(&line).unwrap();
         assert_eq!(read["value"], "a\x1b[2J\u{9b}b");
+    }
+
+    #[test]
+    fn decoded_parts_are_json_and_the_others_keep_their_bytes() {
+        let json = RawValue::from_string(r#"{"b":1,"a":2}"#.to_owned()).unwrap();
+        let decoded = DecodedRecord {
+            key: Outcome::Decoded(SchemaId::Id(5), json),
+            value: Outcome::Failed("why".to_owned()),
+        };
+        let (mut text, mut line) = (Vec::new(), Vec::new());
+        let template = format("%k %K %v").unwrap();
+        template
+            .write(&mut text, &record(), &decoded, PIPED)
+            .unwrap();
+        assert_eq!(text, b"{\"b\":1,\"a\":2} 1 \xff");
+        PIPED.write_json(&mut line, &record(), &decoded).unwrap();
+        let line = String::from_utf8(line).unwrap();
+        let key = r#""key":{"b":1,"a":2},"key_schema_id":5,"#;
+        let value = r#""value_base64":"/w==","value_error":"why"}"#;
+        assert!(line.contains(key) && line.contains(value), "{line}");
     }
 
     #[test]
@@ -340,7 +428,9 @@ mod tests {
             "headers": [{"key": "a", "value": "1"}, {"key": "b", "value": null}],
         });
         let mut line = Vec::new();
-        PIPED.write_json(&mut line, &record()).unwrap();
+        PIPED
+            .write_json(&mut line, &record(), &DecodedRecord::default())
+            .unwrap();
         assert_eq!(String::from_utf8(line).unwrap(), format!("{expected}\n"));
     }
 }

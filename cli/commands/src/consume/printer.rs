@@ -1,5 +1,6 @@
 //! Prints and counts records, and prints a final summary.
 
+use super::decode::Decoder;
 use super::format::{Format, Style};
 use super::reader::StopReason;
 use super::{Consume, bounds::Offsets};
@@ -15,11 +16,12 @@ pub struct Printer<'a> {
     style: Style<'a>,
     long: Option<Format>,
     out: BufWriter<std::io::Stdout>,
+    decoder: Decoder,
     count: u64,
 }
 
 impl<'a> Printer<'a> {
-    pub fn new(args: &'a Consume) -> Printer<'a> {
+    pub fn new(args: &'a Consume, decoder: Decoder) -> Printer<'a> {
         let null = if args.long { "null" } else { "" };
         Printer {
             args,
@@ -29,6 +31,7 @@ impl<'a> Printer<'a> {
             },
             long: args.long.then(Format::long),
             out: BufWriter::with_capacity(64 << 10, stdout()),
+            decoder,
             count: 0,
         }
     }
@@ -38,31 +41,44 @@ impl<'a> Printer<'a> {
     }
 
     /// Prints the records before `end` and flushes the output. Returns the offset of the first
-    /// record not printed.
-    pub fn print(&mut self, fetched: &Fetched, end: Option<i64>) -> Result<i64> {
-        let mut next = fetched.next_offset;
+    /// record not printed, and the error if the schema registry failed for that record.
+    pub async fn print(
+        &mut self,
+        fetched: &Fetched,
+        end: Option<i64>,
+    ) -> Result<(i64, Result<()>)> {
+        let (mut next, mut outcome) = (fetched.next_offset, Ok(()));
         for record in &fetched.records {
             if self.is_done() || end.is_some_and(|end| record.offset >= end) {
                 next = record.offset;
                 break;
             }
+            let decoded = match self.decoder.decode(record).await {
+                Ok(decoded) => decoded,
+                Err(error) => {
+                    (next, outcome) = (record.offset, Err(error));
+                    break;
+                }
+            };
             if self.args.target.json() {
-                self.style.write_json(&mut self.out, record)?;
+                self.style.write_json(&mut self.out, record, &decoded)?;
             } else {
                 let format = self.long.as_ref().unwrap_or(&self.args.format);
-                format.write(&mut self.out, record, self.style)?;
+                format.write(&mut self.out, record, &decoded, self.style)?;
             }
             self.count += 1;
         }
         self.out.flush()?;
-        Ok(next)
+        Ok((next, outcome))
     }
 
-    /// On a terminal, prints the record count and how to resume.
-    pub fn finish(&self, ended: StopReason, next: &Offsets) {
+    /// On a terminal, prints the record count and how to resume. Fails if records could not be
+    /// decoded.
+    pub fn finish(&self, ended: StopReason, next: &Offsets) -> Result<()> {
         if self.style.on_terminal && stderr().is_terminal() {
             eprintln!("{}", summary(self.count, ended, self.args, next));
         }
+        self.decoder.finish()
     }
 }
 

@@ -268,10 +268,12 @@ impl Reader {
                 },
             };
             let topic_partition = TopicPartition::new(fetched.topic.clone(), fetched.partition);
-            let next = printer.print(&fetched, self.ends.of(&topic_partition))?;
+            let end = self.ends.of(&topic_partition);
+            let (next, outcome) = printer.print(&fetched, end).await?;
             if let Some(member) = member {
                 member.commit(&topic_partition, next).await?;
             }
+            outcome?;
             self.ends.record_progress(topic_partition.clone(), next);
             if self.ends.is_reached(&topic_partition) {
                 self.consumer.pause([&topic_partition]);

@@ -1,11 +1,13 @@
 //! Turns input lines into records.
 
+use super::encode::Encoder;
 use super::json;
 use super::line_set::LineSet;
 use super::resume::count;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use tidelog_client::Record;
+use tidelog_client::schemas::Part;
 
 /// The layout of a line.
 #[derive(Debug, Default)]
@@ -24,6 +26,7 @@ pub struct LineFormat {
     /// The fields shared by all records.
     pub common: Record,
     pub layout: Layout,
+    pub encoder: Encoder,
     /// A key or value equal to this text is null.
     pub null: Option<Vec<u8>>,
     /// Whether every byte except the line feed belongs to the line.
@@ -89,6 +92,7 @@ impl Lines {
         };
         if line.is_empty() {
             match self.line_format.layout {
+                Layout::Value if self.line_format.skips_blank_values() => return Ok(Line::Blank),
                 Layout::Value => {}
                 Layout::KeyAndValue(_) => {
                     self.blank.get_or_insert(self.number);
@@ -103,6 +107,7 @@ impl Lines {
         }
         let bytes = line.len() as u64;
         let record = self.line_format.record(line)?;
+        let record = self.line_format.encoder.encode(record)?;
         self.bytes += bytes;
         Ok(Line::Record(record))
     }
@@ -121,12 +126,18 @@ impl Lines {
 }
 
 impl LineFormat {
+    /// A blank line is not JSON, but it may stand for null.
+    fn skips_blank_values(&self) -> bool {
+        self.encoder.encodes(Part::Value) && self.null.as_deref() != Some(b"")
+    }
+
     fn record(&self, line: Bytes) -> Result<Record> {
         let non_null = |bytes: Bytes| (self.null.as_deref() != Some(&*bytes)).then_some(bytes);
         let (key, value) = match &self.layout {
             Layout::Value => (self.common.key.clone(), line),
             Layout::Json { keep_partition } => {
-                return json::record(&line, &self.common, *keep_partition);
+                let encoded = [Part::Key, Part::Value].map(|part| self.encoder.encodes(part));
+                return json::record(&line, &self.common, *keep_partition, encoded);
             }
             Layout::KeyAndValue(separator) => {
                 let at = find(&line, separator).with_context(|| {

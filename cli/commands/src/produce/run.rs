@@ -1,6 +1,7 @@
 //! Sends records and reports the outcome.
 
 use super::Produce;
+use super::encode::Encoder;
 use super::input::{LongLine, read_blocks};
 use super::lines::{self, Line, Lines};
 use super::meter::{self, Meter};
@@ -49,12 +50,13 @@ impl<'a> Run<'a> {
         producer: Producer,
         missing: Option<MissingTopic>,
         source: &Source,
+        encoder: Encoder,
     ) -> Run<'a> {
         Run {
             args,
             producer,
             missing,
-            lines: Lines::new(args.line_format()),
+            lines: Lines::new(args.line_format(encoder)),
             has_sent: false,
             written: LineTracker::new(args.selected_lines()),
             single: None,

@@ -1,6 +1,7 @@
 //! The source of records: the command line, a file or standard input.
 
 use super::Produce;
+use super::encode::Encoder;
 use super::input::LINE_BYTES_MAX;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use std::fs::File;
 use std::io::{IsTerminal, Read, Seek};
 use std::os::fd::AsFd;
 use tidelog_client::Record;
+use tidelog_client::schemas::Part;
 
 pub enum Source {
     /// A single record from the command line or from a whole file.
@@ -16,11 +18,13 @@ pub enum Source {
 }
 
 impl Source {
-    pub fn open(args: &Produce) -> Result<Source> {
+    pub fn open(args: &Produce, encoder: &Encoder) -> Result<Source> {
         if args.tombstone || args.value.is_some() {
             let value = args.value.clone().map(Bytes::from);
-            let common = args.line_format().common;
-            return Ok(Source::Message(Record { value, ..common }));
+            let common = args.common_record();
+            return encoder
+                .encode(Record { value, ..common })
+                .map(Source::Message);
         }
         let file = match &args.file {
             Some(path) => File::open(path).with_context(|| format!("open {}", path.display()))?,
@@ -35,14 +39,21 @@ impl Source {
         if file.is_terminal() {
             eprintln!("tidelog: the whole input is one record; press Ctrl-D to finish");
         }
-        let value = read_whole(file, LINE_BYTES_MAX).with_context(|| match &args.file {
-            Some(path) => path.display().to_string(),
-            None => "standard input".to_owned(),
-        })?;
-        Ok(Source::Message(Record {
-            value: Some(value.into()),
-            ..args.line_format().common
-        }))
+        let record = read_whole(file, LINE_BYTES_MAX).and_then(|mut value| {
+            if encoder.encodes(Part::Value) {
+                value = tidelog_text::decode(&value)?.into_bytes();
+            }
+            encoder.encode(Record {
+                value: Some(value.into()),
+                ..args.common_record()
+            })
+        });
+        record
+            .map(Source::Message)
+            .with_context(|| match &args.file {
+                Some(path) => path.display().to_string(),
+                None => "standard input".to_owned(),
+            })
     }
 
     /// Whether to show progress. It is pointless for a single record and would interfere with

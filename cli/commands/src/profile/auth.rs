@@ -38,7 +38,7 @@ impl Pem {
         &self.0
     }
 
-    fn load(&self) -> Result<Vec<u8>> {
+    pub(super) fn load(&self) -> Result<Vec<u8>> {
         match self.file() {
             Some(file) => Ok(tidelog_text::normalize_pem(&read(Path::new(file))?).into_owned()),
             None => Ok(self.0.clone().into_bytes()),

@@ -126,8 +126,8 @@ fn to_toml(name: &str, profile: &Profile) -> String {
     let word = |word: &String| Value::String(word.clone());
     let secret = |secret: &Secret| Value::String(secret.0.clone());
     let yes = |yes: bool| yes.then_some(Value::Boolean(true));
+    let pem = |pem: &Pem| Value::String(pem.as_written().to_owned());
     if let Some(tls) = &profile.tls {
-        let pem = |pem: &Pem| Value::String(pem.as_written().to_owned());
         let fields = vec![
             ("authorities", tls.authorities.as_ref().map(pem)),
             ("certificate", tls.certificate.as_ref().map(pem)),
@@ -159,6 +159,16 @@ fn to_toml(name: &str, profile: &Profile) -> String {
             ),
         ];
         inline("sasl", fields);
+    }
+    if let Some(registry) = &profile.registry {
+        let fields = vec![
+            ("url", Some(registry.url.as_written().into())),
+            ("user", registry.user.as_ref().map(word)),
+            ("password", registry.password.as_ref().map(secret)),
+            ("password_file", registry.password_file.as_deref().map(path)),
+            ("authorities", registry.authorities.as_ref().map(pem)),
+        ];
+        inline("registry", fields);
     }
     text
 }
@@ -260,6 +270,12 @@ password = \"secret\"
                 secret: Some(Secret("s\"".to_owned())),
                 ..SaslProfile::new(Mechanism::Scram512)
             }),
+            registry: toml::from_str(
+                "url = 'http://a:b@c'\nuser = 'u'\npassword = 'p'\npassword_file = '/p'\n\
+                 authorities = '/ca.pem'",
+            )
+            .map(Some)
+            .unwrap(),
             ..profile("c:1")
         };
         let added = add("", "x", &whole).unwrap();

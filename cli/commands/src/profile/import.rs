@@ -6,6 +6,7 @@
 
 use super::Profile;
 use super::auth::{Mechanism, Pem, SaslProfile, Secret, Tls, absolute_path, read as read_file};
+use super::registry::RegistryProfile;
 use crate::color::plain;
 use anyhow::{Context, Error, Result, anyhow, bail};
 use std::collections::BTreeMap;
@@ -101,7 +102,36 @@ fn profile(of: &impl Dialect) -> Result<Profile> {
         bootstrap: bootstrap.map(str::to_owned),
         tls: encrypts.then(|| of.tls()).transpose()?,
         sasl,
+        registry: registry(of)?,
     })
+}
+
+/// Reads the settings of Confluent's serializers.
+fn registry(of: &impl Dialect) -> Result<Option<RegistryProfile>> {
+    const PREFIX: &str = "schema.registry.";
+    let Some(url) = of.get(&["schema.registry.url"]) else {
+        return Ok(None);
+    };
+    let mut registry = RegistryProfile::new(url.to_owned().into());
+    let names = [
+        "schema.registry.basic.auth.user.info",
+        "basic.auth.user.info",
+    ];
+    if let Some(user_info) = of.get(&names) {
+        let parts = user_info.split_once(':');
+        let (user, password) = parts.context("basic.auth.user.info: expected USER:PASSWORD")?;
+        registry.user = Some(user.to_owned());
+        registry.password = Some(Secret(password.to_owned()));
+    }
+    let own = of.settings().iter();
+    let own =
+        own.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.into(), value.clone())));
+    let own = Java(own.collect());
+    registry.authorities = match own.get(&["ssl.truststore.certificates", "ssl.ca.location"]) {
+        Some(pem) => Some(Pem::new(pem).into_absolute()?),
+        None => own.store("truststore").context("schema.registry")?,
+    };
+    Ok(Some(registry))
 }
 
 fn mechanism<D: Dialect>(of: &D) -> Result<Mechanism> {
@@ -372,6 +402,18 @@ mod tests {
             (Some(Pem::new("/ca.pem")), false)
         );
         assert_eq!(sasl.password, Some(Secret("back\\slash=".to_owned())));
+    }
+
+    #[test]
+    fn the_schema_registry_is_imported() {
+        let profile = read_text(
+            "schema.registry.url=https://a:8081\nbasic.auth.user.info=ann:a:b\n\
+             schema.registry.ssl.ca.location=/ca.pem\n",
+        );
+        let expected = "registry = { url = 'https://a:8081', user = 'ann', password = 'a:b', \
+                        authorities = '/ca.pem' }";
+        assert_eq!(profile.unwrap(), toml::from_str(expected).unwrap());
+        read_text("schema.registry.url=http://a\nbasic.auth.user.info=ann").unwrap_err();
     }
 
     #[test]

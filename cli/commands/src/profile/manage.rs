@@ -1,6 +1,7 @@
 //! `tidelog profile`: creates, shows and selects connection profiles.
 
 use super::auth::{Pem, SaslProfile, Secret, Tls};
+use super::registry::RegistryOptions;
 use super::{AuthOptions, Profile, Profiles, edit, profiles_path};
 use crate::color::plain;
 use crate::output::{OutputOptions, Table, addresses};
@@ -65,6 +66,8 @@ struct Add {
     /// Bootstrap brokers; defaults to those in --command-config
     #[arg(long, short, value_name = "HOST:PORT,...", value_parser = addresses, required_unless_present = "command_config")]
     bootstrap: Option<String>,
+    #[command(flatten)]
+    registry: RegistryOptions,
     #[command(flatten)]
     login: AuthOptions,
 }
@@ -221,6 +224,9 @@ impl File {
         profile.secure(ClientConfig::new(
             profile.bootstrap.as_deref().unwrap_or_default(),
         ))?;
+        if let Some(registry) = &profile.registry {
+            registry.check()?;
+        }
         self.save(edit::add(&self.text, &name, &profile))?;
         let hint = format!(
             "added profile {name}; select it with `--profile {name}`, or make it the default \
@@ -277,6 +283,7 @@ impl Add {
             bootstrap.context("no bootstrap brokers; specify --bootstrap HOST:PORT,...")?;
         Ok(Profile {
             bootstrap: Some(bootstrap),
+            registry: self.registry.apply_to(profile.registry)?,
             ..profile
         })
     }
@@ -295,7 +302,7 @@ fn fields(name: &str, profile: &Profile, is_default: bool) -> Vec<(&'static str,
         json!(sasl.and_then(|sasl| of(sasl).as_ref()).map(|_| "(secret)"))
     };
     let yes = |yes: bool| if yes { json!(true) } else { Value::Null };
-    vec![
+    let mut fields = vec![
         ("profile", json!(name)),
         ("default", json!(is_default)),
         ("bootstrap", json!(profile.bootstrap)),
@@ -319,7 +326,11 @@ fn fields(name: &str, profile: &Profile, is_default: bool) -> Vec<(&'static str,
         ("secret", secret(|sasl| &sasl.secret)),
         ("secret_file", file(|sasl| &sasl.secret_file)),
         ("scope", word(|sasl| &sasl.scope)),
-    ]
+    ];
+    if let Some(registry) = &profile.registry {
+        fields.extend(registry.fields());
+    }
+    fields
 }
 
 fn object(fields: Vec<(&'static str, Value)>) -> Value {
@@ -337,8 +348,8 @@ mod tests {
 
     #[test]
     fn passwords_are_not_shown() {
-        let text =
-            "[profiles.a]\nsasl = { mechanism = \"PLAIN\", user = \"ann\", password = \"pw1\" }";
+        let text = "[profiles.a]\nsasl = { mechanism = \"PLAIN\", user = \"ann\", password = \"pw1\" }\n\
+             registry = { url = \"http://bob:pw1@a\", user = \"cid\", password = \"pw1\" }";
         let profiles = Profiles::parse(text).unwrap();
         let shown = object(fields("a", &profiles.profiles["a"], false)).to_string();
         assert!(shown.contains("ann") && !shown.contains("pw1"), "{shown}");

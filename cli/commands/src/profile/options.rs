@@ -133,7 +133,11 @@ impl AuthOptions {
             || self.sasl_token_url.is_some()
     }
 
-    fn uses_sasl(&self) -> bool {
+    pub(super) fn has_ca(&self) -> bool {
+        self.tls_ca.is_some()
+    }
+
+    pub(super) fn uses_sasl(&self) -> bool {
         let words = [&self.sasl_user, &self.sasl_client, &self.sasl_scope];
         let files = [&self.sasl_password_file, &self.sasl_secret_file];
         self.sasl_mechanism.is_some()

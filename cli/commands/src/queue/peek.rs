@@ -3,9 +3,10 @@
 use super::records::{PrintOptions, Printer};
 use super::status;
 use crate::group::fail_if_incomplete;
+use crate::output::Target;
 use anyhow::Result;
 use clap::Args;
-use tidelog_client::{Admin, ClientConfig};
+use tidelog_client::Admin;
 use tidelog_ops::peek;
 use tidelog_ops::reader::Reader;
 
@@ -21,7 +22,8 @@ pub struct Peek {
 
 impl Peek {
     /// Prints the records partition by partition, since a queue has no order across partitions.
-    pub async fn run(self, admin: &Admin, client: ClientConfig, json: bool) -> Result<()> {
+    pub async fn run(self, admin: &Admin, target: &Target) -> Result<()> {
+        let mut printer = Printer::new(&self.printing, target)?;
         let queue_state = status::find(admin, &self.group).await?;
         let mut started = queue_state
             .partitions
@@ -33,10 +35,20 @@ impl Peek {
                  these may be in flight or already acknowledged"
             );
         }
-        let mut reader = Reader::new(&client.into()).await?;
-        let mut printer = Printer::new(&self.printing, json);
-        let print = |records: Vec<_>| records.iter().try_for_each(|record| printer.print(record));
-        peek::for_each_partition(admin, &mut reader, &queue_state, self.max_records, print).await?;
-        fail_if_incomplete(queue_state.partition_errors.iter().map(ToString::to_string))
+        let mut reader = Reader::new(&target.client()?.into()).await?;
+        let mut records = Vec::new();
+        let collect = |read: Vec<_>| {
+            records.extend(read);
+            anyhow::Ok(())
+        };
+        let count = self.max_records;
+        let read = peek::for_each_partition(admin, &mut reader, &queue_state, count, collect).await;
+        // The records of the other partitions are printed even if one cannot be read.
+        for record in &records {
+            printer.print(record).await?;
+        }
+        read?;
+        fail_if_incomplete(queue_state.partition_errors.iter().map(ToString::to_string))?;
+        printer.decoder.finish()
     }
 }

@@ -1,6 +1,8 @@
 //! Prints the records of a queue in the formats of `tidelog consume`.
 
+use crate::consume::decode::{DecodeOption, Decoder};
 use crate::consume::format::{Format, Style, format};
+use crate::output::Target;
 use anyhow::Result;
 use clap::Args;
 use std::io::{BufWriter, IsTerminal, Stdout, Write, stdout};
@@ -15,6 +17,8 @@ pub struct PrintOptions {
     /// Print time, partition, offset, key and headers before each value
     #[arg(long, short, conflicts_with = "format")]
     long: bool,
+    #[command(flatten)]
+    decoding: DecodeOption,
 }
 
 /// Prints records and flushes after each, because a printed record may be acknowledged.
@@ -22,12 +26,13 @@ pub struct Printer {
     format: Format,
     style: Style<'static>,
     json: bool,
+    pub decoder: Decoder,
     out: BufWriter<Stdout>,
 }
 
 impl Printer {
-    pub fn new(printing: &PrintOptions, json: bool) -> Printer {
-        Printer {
+    pub fn new(printing: &PrintOptions, target: &Target) -> Result<Printer> {
+        Ok(Printer {
             format: if printing.long {
                 Format::long()
             } else {
@@ -37,16 +42,19 @@ impl Printer {
                 null: if printing.long { "null" } else { "" },
                 on_terminal: stdout().is_terminal(),
             },
-            json,
+            json: target.json(),
+            decoder: printing.decoding.decoder(target)?,
             out: BufWriter::new(stdout()),
-        }
+        })
     }
 
-    pub fn print(&mut self, record: &ConsumerRecord) -> Result<()> {
+    pub async fn print(&mut self, record: &ConsumerRecord) -> Result<()> {
+        let decoded = self.decoder.decode(record).await?;
         if self.json {
-            self.style.write_json(&mut self.out, record)?;
+            self.style.write_json(&mut self.out, record, &decoded)?;
         } else {
-            self.format.write(&mut self.out, record, self.style)?;
+            self.format
+                .write(&mut self.out, record, &decoded, self.style)?;
         }
         Ok(self.out.flush()?)
     }

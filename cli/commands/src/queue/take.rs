@@ -5,13 +5,12 @@ use super::status;
 use super::storage_errors::StorageErrors;
 use crate::color::plain;
 use crate::interrupts::Interrupts;
+use crate::output::Target;
 use anyhow::{Result, bail};
 use clap::Args;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tidelog_client::{
-    Acknowledgement, Admin, ClientConfig, Error, Job, QueueStatus, ShareConfig, ShareConsumer,
-};
+use tidelog_client::{Acknowledgement, Admin, Error, Job, QueueStatus, ShareConfig, ShareConsumer};
 use tokio::time::timeout;
 
 /// A member receives its assignment with one of its first heartbeats, which are five seconds apart.
@@ -47,7 +46,11 @@ pub struct Take {
 }
 
 impl Take {
-    pub async fn run(self, admin: &Admin, mut client: ClientConfig, json: bool) -> Result<()> {
+    pub async fn run(self, admin: &Admin, target: &Target) -> Result<()> {
+        let mut client = target.client()?;
+        let mut printer = Printer::new(&self.printing, target)?;
+        // Taking a record that cannot be printed would use up a delivery attempt.
+        printer.decoder.check_registry().await?;
         let Some(topics) = self.topics(admin).await? else {
             self.explain(admin).await;
             return Ok(());
@@ -62,15 +65,14 @@ impl Take {
         // Hold the records until the end; released earlier, they would be fetched again and use up
         // another delivery attempt.
         let mut kept: Vec<Job> = Vec::new();
-        let printer = Printer::new(&self.printing, json);
         let taken = self
-            .take((&consumer, admin), &storage_errors, printer, &mut kept)
+            .take((&consumer, admin), &storage_errors, &mut printer, &mut kept)
             .await;
         consumer.close().await;
         if taken? == 0 {
             self.explain(admin).await;
         }
-        Ok(())
+        printer.decoder.finish()
     }
 
     /// Explains why no record was received.
@@ -132,7 +134,7 @@ impl Take {
         &self,
         (consumer, admin): (&ShareConsumer, &Admin),
         storage_errors: &StorageErrors,
-        mut printer: Printer,
+        printer: &mut Printer,
         kept: &mut Vec<Job>,
     ) -> Result<u64> {
         let mut interrupts = Interrupts::new()?;
@@ -157,7 +159,12 @@ impl Take {
             let job = job?;
             idle = Duration::ZERO;
             storage_errors.take();
-            printer.print(job.record())?;
+            if let Err(error) = printer.print(job.record()).await {
+                // The record is released when the consumer closes.
+                kept.push(job);
+                await_acks(&mut pending_acks).await?;
+                return Err(error);
+            }
             (count, wait) = (count + 1, NEXT_RECORD_TIMEOUT);
             if self.release {
                 kept.push(job);
