@@ -56,7 +56,8 @@ pub enum StateError {
 
 /// A state topic, as one broker reaches it. Calls make one attempt, of limited duration.
 pub trait StateTopic: Send + Sync + 'static {
-    /// Reads about 1 MiB from the partition's leader. A topic that does not exist is empty.
+    /// Reads about 1 MiB from the partition's leader, and never splits an append. A topic that does
+    /// not exist is empty.
     fn read(&self, from: LogPosition) -> BoxFuture<'_, Result<StateRead, StateError>>;
 
     /// Appends `records` atomically if the log ends at `end`, and returns the new end once a majority

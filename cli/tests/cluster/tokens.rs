@@ -17,6 +17,7 @@ use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, wait};
 
 use super::RECOVERY_TIMEOUT;
+use crate::registry::{Registry, avro};
 
 /// Keys of an identity provider, and tokens for `ann` signed with them.
 const OAUTH_FIXTURE: &str = include_str!("../../../broker/src/security/oauth/known.json");
@@ -60,7 +61,8 @@ impl Fixture {
         let after = format!(
             "listeners = 'PLAINTEXT://{},SASL_PLAINTEXT://{sasl_address}'\n\
              sasl.enabled.mechanisms = 'SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER'\n\
-             sasl.oauthbearer.jwks.endpoint.url = 'file://{}'\n",
+             sasl.oauthbearer.jwks.endpoint.url = 'file://{}'\n\
+             schema.registry.enable = true\n",
             broker.kafka,
             keys.display()
         );
@@ -230,7 +232,16 @@ async fn an_oauth_token_authenticates_its_subject() -> Result<()> {
     )
     .await?;
 
+    let registry =
+        |token: &str| Registry::at(http).with_header("Authorization", &format!("Bearer {token}"));
+    let schema = avro("R", &[]);
+    let line = "POST /subjects/r/versions";
+    registry("a.b.c").fails(line, &schema, 40101).await?;
+
     for (algorithm, token) in tokens {
+        registry(token.as_str().unwrap_or_default())
+            .call(line, &schema)
+            .await?;
         let admin = authenticate(token.as_str().context("the token is not a string")?).await;
         let admin = admin.with_context(|| algorithm.clone())?;
         ensure!(

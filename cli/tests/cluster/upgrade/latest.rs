@@ -25,6 +25,7 @@ use super::{
 };
 use crate::features::{METADATA, NEWEST, level};
 use crate::peer_tls::{keystore, write_tls_config};
+use crate::registry::{Registry, avro};
 use crate::released::tiering;
 use crate::{RECOVERY_TIMEOUT, verify_topic_history};
 
@@ -147,12 +148,13 @@ fn acls(user: &str) -> [AclBinding; 3] {
     })
 }
 
-/// Gives a broker remote storage from its next start on. Older builds reject the settings.
+/// Gives a broker remote storage and the schema registry from its next start on. Older builds reject
+/// the settings.
 fn add_store(cluster: &Cluster, id: BrokerId, store: &Path) -> Result<()> {
     let path = &cluster.broker(id).config_path;
     let lines = tiering::broker_settings(store).map(|(name, value)| format!("{name} = {value}\n"));
     // Segments of a busy partition are closed by age only at these checks.
-    let checks = "log.retention.check.interval.ms = 200\n";
+    let checks = "log.retention.check.interval.ms = 200\nschema.registry.enable = true\n";
     let config = fs::read_to_string(path)?;
     Ok(fs::write(path, lines.concat() + checks + &config)?)
 }
@@ -208,13 +210,19 @@ async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
         u32::try_from(found)? == LATEST,
         "metadata.version was raised to {found} automatically"
     );
+    let (registry, schema) = (Registry::of(&secured.cluster, 1), avro("R", &[]));
     if NEWEST > LATEST {
+        let message = registry
+            .fails("POST /subjects/r/versions", &schema, 42205)
+            .await?;
+        ensure!(message.contains("metadata.version 7"), "{message}");
         raise_metadata_version(&secured.cluster).await?;
         ensure_release_rejected(&mut secured.cluster, 3, LATEST).await?;
     }
     add_store(&secured.cluster, 3, store.path())?;
     rolling_restart(&mut secured.cluster, 3).await?;
     tiering::enable(&secured.cluster, TOPIC)?;
+    registry.register("r", &schema).await?;
     secured.add_user("finished").await?;
     progress().await?;
     for partition in 0..PARTITIONS {

@@ -6,6 +6,8 @@
 mod definition;
 mod record;
 mod state;
+#[cfg(test)]
+mod tests;
 
 pub use definition::{Annotations, Definition, Derived, Reference};
 pub use record::{Fields, Key, Scope, Version, scoped};

@@ -1,0 +1,98 @@
+//! Taking over a `_schemas` topic, and leaving one that another registry can read.
+
+use super::{Registry, avro, cluster};
+use anyhow::Result;
+use serde_json::{Value, json};
+use tidelog_client::{ClientConfig, Producer, ProducerConfig, Record};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_of_another_registry_is_served_with_its_ids() -> Result<()> {
+    let cluster = cluster(1).await?;
+    let registry = Registry::of(&cluster, 1);
+    cluster.command(&["topic", "create", "_schemas", "--partitions", "1"])?;
+    let reordered = r#"{"subject":"old","version":1,"magic":0,"keytype":"SCHEMA"}"#;
+    // The default is invalid, which older registries did not check.
+    let spaced = r#"{"fields": [{"name": "n", "type": "int", "default": null}], "name": "Old", "type": "record"}"#;
+    let old = json!({"subject": "old", "version": 1, "id": 41, "schema": spaced, "ts": 5});
+    let records = [
+        (reordered, old.to_string()),
+        ("not JSON", "{}".to_owned()),
+        (
+            r#"{"keytype":"CONFIG","subject":null,"magic":0}"#,
+            r#"{"compatibilityLevel":"FULL"}"#.to_owned(),
+        ),
+        (
+            r#"{"keytype":"SCHEMA","subject":":.other:old","version":1,"magic":1}"#,
+            r#"{"id":41,"schema":"\"int\""}"#.to_owned(),
+        ),
+    ];
+    let client = ClientConfig::new(&cluster.bootstrap());
+    let producer = Producer::new(client, ProducerConfig::default()).await?;
+    for (key, value) in records {
+        producer
+            .send(Record::new("_schemas", value).with_key(key))
+            .await?
+            .await?;
+    }
+    assert_eq!(registry.get("/subjects").await?, json!(["old"]));
+    assert_eq!(registry.get("/schemas/ids/41").await?["schema"], spaced);
+    assert_eq!(registry.get("/config").await?["compatibilityLevel"], "FULL");
+    let compact = json!({"schema": spaced.replace(' ', "")});
+    assert_eq!(registry.register("old", &compact).await?, 41);
+    registry
+        .fails("POST /subjects/other/versions", &compact, 42201)
+        .await?;
+
+    let new = avro("New", &[]);
+    let message = registry
+        .fails("POST /subjects/new/versions", &new, 42205)
+        .await?;
+    assert!(message.contains("cleanup.policy=compact"), "{message}");
+    cluster.command(&[
+        "topic",
+        "alter",
+        "_schemas",
+        "--config",
+        "cleanup.policy=compact",
+    ])?;
+    assert_eq!(registry.register("new", &new).await?, 42);
+    registry.delete("/subjects/old/versions/1").await?;
+    registry
+        .delete("/subjects/old/versions/1?permanent=true")
+        .await?;
+
+    let consume = ["consume", "_schemas", "--offset", "4", "--output", "json"];
+    let written: Vec<Value> = cluster
+        .command(&consume)?
+        .lines()
+        .map(serde_json::from_str)
+        .collect::<Result<_, _>>()?;
+    let pair = |index: usize| {
+        (
+            written[index]["key"].as_str(),
+            written[index]["value"].as_str(),
+        )
+    };
+    let key =
+        |subject| format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":1,"magic":1}}"#);
+    let value = format!(
+        r#"{{"subject":"new","version":1,"id":42,"schema":{},"deleted":false}}"#,
+        new["schema"]
+    );
+    assert_eq!(pair(0), (Some(&*key("new")), Some(&*value)));
+    assert!(
+        pair(1)
+            .1
+            .is_some_and(|value| value.ends_with(r#""deleted":true,"ts":5}"#))
+    );
+    let noop = (
+        Some(r#"{"keytype":"NOOP","magic":0}"#),
+        Some(r#"{"maxId":42}"#),
+    );
+    assert_eq!(pair(2), noop);
+    assert_eq!(
+        [pair(3), pair(4)],
+        [(Some(reordered), None), (Some(&*key("old")), None)]
+    );
+    Ok(())
+}
