@@ -27,9 +27,11 @@ CHECKOUT = Path(__file__).resolve().parent.parent
 LIMIT = 120.0
 
 WITH_KAFKA_PYTHON = """
-import kafka, tidelog
+import kafka, tidelog, urllib.request
 
-with tidelog.Broker({"num.partitions": "3"}) as broker:
+with tidelog.Broker({"num.partitions": "3"}, enable=["registry"]) as broker:
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    assert opener.open(broker.http + "/subjects").read() == b"[]"
     producer = kafka.KafkaProducer(bootstrap_servers=broker.bootstrap)
     print("written at offset", producer.send("greetings", b"hello").get(30).offset)
     assert len(producer.partitions_for("greetings")) == 3
