@@ -21,7 +21,7 @@ from pathlib import Path
 
 BROKERS = (1, 2, 3)
 PEER_PORT_OFFSET, HTTP_PORT_OFFSET = 10, 20
-METADATA, CREATE_TOPICS, INCREMENTAL_ALTER_CONFIGS = 3, 19, 44
+METADATA, CREATE_TOPICS, DELETE_TOPICS, INCREMENTAL_ALTER_CONFIGS = 3, 19, 20, 44
 TOPIC_RESOURCE = 2
 LIMIT_SECONDS = 30
 # Brokers switch to their cheapest heartbeats ten seconds after the last append.
@@ -29,6 +29,9 @@ SETTLE_SECONDS = 11
 # Longer than a leader's lease.
 QUIET_SECONDS = 0.7
 TOPICS, QUIET_TOPICS, FAILOVERS = 40, 5, 5
+MANY_TOPICS, CYCLES = 5000, 100
+# Longer than the delays with which brokers batch their reactions to changes.
+CYCLE_PAUSE_SECONDS = 0.1
 
 
 def string(text: str) -> bytes:
@@ -125,15 +128,26 @@ class Cluster:
         wait_until("the brokers agree on a controller", agree)
         return seen.pop() or 0
 
-    def create_topic(self, broker: int, name: str) -> bool:
-        """One partition with three replicas. The response comes once the partition has a leader."""
-        topic = string(name) + struct.pack(">ihii", 1, len(BROKERS), 0, 0)
+    def create_topics(self, broker: int, *names: str) -> bool:
+        """Each has one partition with three replicas. The response comes once they have leaders."""
+        layout = struct.pack(">ihii", 1, len(BROKERS), 0, 0)
         body = (
-            struct.pack(">i", 1)
-            + topic
+            struct.pack(">i", len(names))
+            + b"".join(string(name) + layout for name in names)
             + struct.pack(">i?", LIMIT_SECONDS * 1000, False)
         )
         response = self.request(broker, CREATE_TOPICS, 4, body)
+        errors = []
+        for _ in range(response.number("i")):
+            response.skip_string()
+            errors.append(response.number("h"))
+            response.skip_string()
+        return not any(errors)
+
+    def delete_topic(self, broker: int, name: str) -> bool:
+        timeout = struct.pack(">i", LIMIT_SECONDS * 1000)
+        body = struct.pack(">i", 1) + string(name) + timeout
+        response = self.request(broker, DELETE_TOPICS, 3, body)
         response.number("i")
         response.skip_string()
         return response.number("h") == 0
@@ -181,7 +195,7 @@ def wait_until(what: str, condition: Callable[[], bool]) -> None:
 
 def creation_ms(cluster: Cluster, name: str, number: int) -> float:
     began = time.perf_counter()
-    if not cluster.create_topic(BROKERS[number % len(BROKERS)], f"{name}-{number}"):
+    if not cluster.create_topics(BROKERS[number % len(BROKERS)], f"{name}-{number}"):
         raise RuntimeError(f"topic {name}-{number} was not created")
     return (time.perf_counter() - began) * 1000
 
@@ -204,6 +218,38 @@ def failover_ms(cluster: Cluster, quiet_seconds: float) -> float:
         lambda: cluster.alter_topic(controller, "busy-0"),
     )
     return took * 1000
+
+
+def cycle_cpu_ms(cluster: Cluster, prefix: str) -> float:
+    """The CPU time of all brokers to create and delete one topic, without their idle CPU time."""
+    time.sleep(SETTLE_SECONDS)
+    before = cluster.cpu_seconds()
+    time.sleep(SETTLE_SECONDS)
+    idle_share = (cluster.cpu_seconds() - before) / SETTLE_SECONDS
+    before, began = cluster.cpu_seconds(), time.monotonic()
+    for number in range(CYCLES):
+        for change in (cluster.create_topics, cluster.delete_topic):
+            if not change(BROKERS[number % len(BROKERS)], f"{prefix}.{number}"):
+                raise RuntimeError(f"topic {prefix}.{number} was not changed")
+            time.sleep(CYCLE_PAUSE_SECONDS)
+    idle = idle_share * (time.monotonic() - began)
+    return (cluster.cpu_seconds() - before - idle) / CYCLES * 1000
+
+
+def measure_changes(cluster: Cluster) -> dict[str, float]:
+    for broker in BROKERS:
+        cluster.start(broker)
+    cluster.agreed_controller()
+    alone = cycle_cpu_ms(cluster, "first")
+    for first in range(0, MANY_TOPICS, 500):
+        names = (f"many-{number}" for number in range(first, first + 500))
+        if not cluster.create_topics(BROKERS[0], *names):
+            raise RuntimeError("the topics were not created")
+    beside_many = cycle_cpu_ms(cluster, "second")
+    return {
+        "CPU to create and delete a topic, ms": alone,
+        f"the same beside {MANY_TOPICS} topics, ms": beside_many,
+    }
 
 
 def measure(cluster: Cluster, idle_seconds: float) -> dict[str, float]:
@@ -240,6 +286,8 @@ def run(binary: Path, options: argparse.Namespace) -> dict[str, float]:
         os.sync()
         cluster = Cluster(copy, Path(directory), options.base_port)
         try:
+            if options.changes:
+                return measure_changes(cluster)
             return measure(cluster, options.idle_seconds)
         finally:
             for broker in list(cluster.processes):
@@ -258,6 +306,11 @@ def main() -> None:
     parser.add_argument("new", type=Path, help="the binary under test")
     parser.add_argument(
         "--runs", type=int, default=3, help="runs per binary (default: 3)"
+    )
+    parser.add_argument(
+        "--changes",
+        action="store_true",
+        help="measure only the CPU time of a change, alone and beside many topics",
     )
     parser.add_argument(
         "--idle-seconds",

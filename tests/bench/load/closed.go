@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"encoding/binary"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -62,6 +63,12 @@ func produceShare(ctx context.Context, s *settings, records int, failed *atomic.
 	}
 	defer client.Close()
 	values := values(s)
+	if s.schema > 0 {
+		for _, value := range values {
+			value[0] = 0
+			binary.BigEndian.PutUint32(value[1:], uint32(s.schema))
+		}
+	}
 	for index := range records {
 		client.Produce(ctx, &kgo.Record{Topic: s.topic, Value: values[index%len(values)]}, func(_ *kgo.Record, err error) {
 			if err != nil {

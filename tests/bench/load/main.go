@@ -17,6 +17,9 @@
 //	load first   until the cluster acknowledges a record in every partition of -topic (-create makes it)
 //	load store   serves -directory as an S3 server on -port, with a -delay for each request
 //	load download reads the objects below -directory from that server, -clients ranges at a time
+//	load schemas writes -records schemas to -topic, as a schema registry would
+//	load register registers schemas at -http, one at a time, for -seconds
+//	load get     requests -path from -http on -clients connections, for -seconds
 package main
 
 import (
@@ -60,6 +63,9 @@ type settings struct {
 	directory   string
 	port        int
 	delay       time.Duration
+	http        string
+	path        string
+	schema      int
 }
 
 // told is printed as JSON.
@@ -82,6 +88,9 @@ var modes = map[string]func(context.Context, *settings) (told, error){
 	"jobs":     jobs,
 	"store":    store,
 	"download": download,
+	"schemas":  loadSchemas,
+	"register": register,
+	"get":      get,
 }
 
 func parse() (string, *settings) {
@@ -114,8 +123,11 @@ func parse() (string, *settings) {
 	flags.StringVar(&s.directory, "directory", "", "holds the buckets of `store`")
 	flags.IntVar(&s.port, "port", 9000, "of `store`, on 127.0.0.1")
 	flags.DurationVar(&s.delay, "delay", 0, "added to each request to `store`")
+	flags.StringVar(&s.http, "http", "127.0.0.1:9292", "a broker's HTTP port")
+	flags.StringVar(&s.path, "path", "/healthz", "of `get`; a final /N is a random number up to -records")
+	flags.IntVar(&s.schema, "schema", 0, "a schema id, with which the values of `produce` begin")
 	if len(os.Args) < 2 || modes[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "load: the first word is one of wait, create, delete, produce, consume, offer, sync, first, login, put, take, pass, jobs, store, download")
+		fmt.Fprintln(os.Stderr, "load: the first word is one of wait, create, delete, produce, consume, offer, sync, first, login, put, take, pass, jobs, store, download, schemas, register, get")
 		flags.PrintDefaults()
 		os.Exit(2)
 	}
