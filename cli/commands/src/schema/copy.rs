@@ -155,3 +155,27 @@ fn listed(items: &[String]) -> String {
     }
     text
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        copy: CopyCommand,
+    }
+
+    #[test]
+    fn other_contexts_are_reported_unless_they_are_skipped() {
+        let filter = |line: &str| {
+            let subjects = vec![":.test:a".to_owned(), "b".to_owned()];
+            let copy = Line::parse_from(line.split(' ')).copy;
+            copy.in_default_context(subjects)
+        };
+        let error = filter("copy --from x").unwrap_err().to_string();
+        assert!(error.contains("\n  :.test:a\n"), "{error}");
+        assert_eq!(filter("copy --from x --skip-contexts").unwrap(), ["b"]);
+    }
+}
