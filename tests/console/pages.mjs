@@ -5,7 +5,7 @@ import { none } from "./checks.mjs";
 
 /** Pages of the same kind have the same path but for names and numbers. */
 const kind = ({ pathname }) =>
-  pathname.replace(/(\/(?:topics|groups|queues|brokers|users|settings)\/)[^/]+/g, "$1*");
+  pathname.replace(/(\/(?:topics|groups|queues|brokers|users|settings|ids)\/)[^/]+/g, "$1*");
 
 /** The same page with another question is looked at, too, but not as closely. */
 const view = (address) => [kind(address), ...new Set(address.searchParams.keys())].join(" ");

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 // The console in a real browser: `npm ci`, then
-//   run.mjs --binary target/debug/tidelog [--long] [pages|records|messages|keys|forms|large|tail|many ...]
+//   run.mjs --binary target/debug/tidelog [--long] [pages|records|messages|keys|forms|schemas|large|tail|many ...]
 // Starts brokers of its own, prints a line a check and at the end `N passed, N failed`. --long adds what takes
 // minutes: 10,000 topics, and a minute of 5,000 records a second. CHROMIUM names a browser that is not on PATH.
 
@@ -13,6 +13,7 @@ import { withoutScripts } from "./forms.mjs";
 import { keys } from "./keys.mjs";
 import { messages } from "./messages.mjs";
 import { isAccessible, isNarrow, walk } from "./pages.mjs";
+import { register, schemas } from "./schemas.mjs";
 import { large, many, tail } from "./sizes.mjs";
 import { isText, watch } from "./text.mjs";
 
@@ -53,13 +54,14 @@ const records = (page, { address }) =>
     }
   });
 
-const PARTS = { pages: everyPage, records, messages, keys, forms: withoutScripts, large, tail };
+const PARTS = { pages: everyPage, records, messages, keys, forms: withoutScripts, schemas, large, tail };
 const LONG = { many };
 
-const cluster = await start(given.binary, "message.max.bytes=30000000");
+const cluster = await start(given.binary, "message.max.bytes=30000000", "schema.registry.enable=true");
 const browser = await chromium.launch({ executablePath, args });
 try {
   await fill(cluster);
+  await register(cluster);
   // Colours that are on their way to others would be measured.
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, reducedMotion: "reduce" });
   await page.addInitScript(watch);

@@ -28,15 +28,22 @@ const labelled = (label, cell) => {
   return cell;
 };
 
-const rowOf = ({ partition, offset, time, key, value, kind }) => {
+/** A key or value, with the link to its schema or the reason why it is not decoded. */
+const shown = (text, { schema, failure }) => [
+  make("bdi", {}, text),
+  ...(schema ? [" ", make("a", { className: "tag", href: schema.url }, schema.label)] : []),
+  ...(failure ? [make("div", { className: "hint" }, `Not decoded: ${failure}`)] : []),
+];
+
+const rowOf = ({ partition, offset, time, key, value, kind, notes }) => {
   const href = `${address}/message?partition=${partition}&offset=${offset}`;
   const tombstone = () => make("span", { className: "tag warn" }, "tombstone");
   return make("tr", {},
     cell("whole full", expander(), time ? make("time", { dateTime: time[0] }, time[1]) : none()),
     labelled("Partition", cell("number", String(partition))),
     labelled("Offset", cell("number", make("a", { href }, offset))),
-    labelled("Key", cell("raw", key === null ? none() : make("bdi", {}, key))),
-    cell("raw full", value === null ? tombstone() : make("bdi", {}, value)),
+    labelled("Key", cell("raw", ...(key === null ? [none()] : shown(key, notes[0])))),
+    cell("raw full", ...(value === null ? [tombstone()] : shown(value, notes[1]))),
     cell("hint whole", kind));
 };
 

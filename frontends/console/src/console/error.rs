@@ -4,7 +4,7 @@ use super::{Frame, encoded};
 use askama::Template;
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Redirect, Response};
-use tidelog_client::{Error, ErrorCode};
+use tidelog_client::{Error, ErrorCode, schemas};
 
 pub type Result<T, E = PageError> = std::result::Result<T, E>;
 
@@ -22,7 +22,17 @@ pub enum PageError {
     Rejected(String),
     /// The cluster returned an error or did not respond.
     Cluster(Error),
+    /// The page needs the schema registry, which is off.
+    NoRegistry,
+    /// The schema registry returned an error or did not respond.
+    Registry(schemas::Error),
     Failed(String),
+}
+
+impl From<schemas::Error> for PageError {
+    fn from(error: schemas::Error) -> PageError {
+        PageError::Registry(error)
+    }
 }
 
 impl From<Error> for PageError {
@@ -59,6 +69,19 @@ impl PageError {
             PageError::Cluster(error) => {
                 let text = error.to_string();
                 (StatusCode::BAD_GATEWAY, "Cluster request failed", text)
+            }
+            PageError::NoRegistry => {
+                let text = "To turn it on, set schema.registry.enable = true on every broker and \
+                            restart them, or run tidelog dev --enable registry.";
+                let title = "The schema registry is off";
+                (StatusCode::NOT_FOUND, title, text.to_owned())
+            }
+            PageError::Registry(error) if error.status() == Some(403) => {
+                (StatusCode::FORBIDDEN, "Not authorized", error.to_string())
+            }
+            PageError::Registry(error) => {
+                let title = "Schema registry request failed";
+                (StatusCode::BAD_GATEWAY, title, error.to_string())
             }
             PageError::NeedsLogin(text) | PageError::Again(text) | PageError::Failed(text) => {
                 let status = StatusCode::INTERNAL_SERVER_ERROR;

@@ -16,6 +16,7 @@ mod page;
 mod pages;
 mod pagination;
 mod records;
+mod registry;
 mod request;
 mod revocation;
 mod sessions;

@@ -12,6 +12,7 @@ pub enum Section {
     Topics,
     Groups,
     Queues,
+    Schemas,
     Brokers,
     Access,
     /// Pages outside any section.
@@ -20,14 +21,21 @@ pub enum Section {
 
 impl Section {
     /// The menu entries: section, URL and label.
-    pub const MENU: [(Section, &'static str, &'static str); 6] = [
+    const MENU: [(Section, &'static str, &'static str); 7] = [
         (Section::Overview, "/ui/", "Overview"),
         (Section::Topics, "/ui/topics", "Topics"),
         (Section::Groups, "/ui/groups", "Groups"),
         (Section::Queues, "/ui/queues", "Queues"),
+        (Section::Schemas, "/ui/schemas", "Schemas"),
         (Section::Brokers, "/ui/brokers", "Brokers"),
         (Section::Access, "/ui/access", "Access"),
     ];
+
+    /// The entries of [`Section::MENU`] that this broker has.
+    pub fn menu(has_registry: bool) -> impl Iterator<Item = (Section, &'static str, &'static str)> {
+        let entries = Section::MENU.into_iter();
+        entries.filter(move |(section, ..)| has_registry || *section != Section::Schemas)
+    }
 }
 
 /// A success or error message at the top of a page.
@@ -47,6 +55,7 @@ pub struct Frame {
     pub user: Option<String>,
     /// Whether to offer login to an anonymous user.
     pub may_log_in: bool,
+    pub has_registry: bool,
     pub notice: Option<Notice>,
     pub version: &'static str,
 }
@@ -60,6 +69,7 @@ impl Frame {
             section: Section::None,
             user: None,
             may_log_in: false,
+            has_registry: false,
             notice: None,
             version: &assets::VERSION,
         }
@@ -67,8 +77,8 @@ impl Frame {
 
     /// Exposes the menu to templates, which can only access their page.
     #[must_use]
-    pub fn menu(&self) -> [(Section, &'static str, &'static str); 6] {
-        Section::MENU
+    pub fn menu(&self) -> Vec<(Section, &'static str, &'static str)> {
+        Section::menu(self.has_registry).collect()
     }
 }
 

@@ -75,6 +75,7 @@ impl PageRequest {
             section,
             user: self.secret.is_some().then(|| self.user.name.clone()),
             may_log_in: self.secret.is_none() && self.console.broker.has_users(),
+            has_registry: self.has_registry(),
             notice: self.console.flash.take(&self.url),
             version: &assets::VERSION,
         }

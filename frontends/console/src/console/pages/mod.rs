@@ -8,6 +8,7 @@ mod login;
 mod overview;
 mod palette;
 mod queues;
+mod schemas;
 mod settings;
 mod topic;
 mod topics;
@@ -25,6 +26,7 @@ pub fn routes() -> Router<Arc<Console>> {
         .merge(login::routes())
         .merge(overview::routes())
         .merge(queues::routes())
+        .merge(schemas::routes())
         .merge(topic::routes())
         .merge(topics::routes())
         .fallback(async || PageError::NotFound("such page".to_owned()))

@@ -1,6 +1,7 @@
-//! Finds pages, topics and groups by a part of their name. Serves an HTML page, and JSON for the
+//! Finds pages, topics, groups and subjects by a part of their name. Serves an HTML page, and JSON for the
 //! command palette.
 
+use super::schemas::subject_url;
 use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
@@ -8,17 +9,21 @@ use axum::extract::Query;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use futures_util::future::join;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::GroupListing;
+use tidelog_client::schemas::Deleted;
 use tidelog_ops::listing;
 use tokio::time::timeout;
 
-/// Maximum number of results, for topics and for groups separately.
+/// Maximum number of results, for topics, groups and subjects separately.
 const FOUND_MAX: usize = 8;
 /// Listing groups queries all brokers; after this timeout the results omit groups.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(3);
+/// After this timeout the results omit subjects.
+const SUBJECTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/jump", get(find))
@@ -53,7 +58,7 @@ async fn find(
     request_headers: HeaderMap,
 ) -> Result<Response> {
     let search = find.trim().to_lowercase();
-    let mut found = pages(&search);
+    let mut found = pages(&search, request.has_registry());
     let mut lacks_groups = false;
     if !search.is_empty() {
         let topics = request.console.broker.topics(&request.user);
@@ -63,9 +68,11 @@ async fn find(
             kind: "topic",
             name,
         }));
-        let (listed, is_complete) = list_groups(&request).await;
+        let ((listed, is_complete), subjects) =
+            join(list_groups(&request), subjects(&request, &search)).await;
         lacks_groups = !is_complete;
         found.extend(groups(&listed, &search));
+        found.extend(subjects);
     }
     let accepted = request_headers.get(header::ACCEPT);
     if accepted.is_some_and(|accepted| accepted == "application/json") {
@@ -90,13 +97,29 @@ async fn find(
 }
 
 /// The menu pages that match.
-fn pages(search: &str) -> Vec<SearchResult> {
-    let pages = Section::MENU.iter();
+fn pages(search: &str, has_registry: bool) -> Vec<SearchResult> {
+    let pages = Section::menu(has_registry);
     let pages = pages.filter(|(_, _, label)| label.to_lowercase().contains(search));
     let found = pages.map(|(_, url, label)| SearchResult {
         kind: "page",
-        name: (*label).to_owned(),
-        url: (*url).to_owned(),
+        name: label.to_owned(),
+        url: url.to_owned(),
+    });
+    found.collect()
+}
+
+async fn subjects(request: &PageRequest, search: &str) -> Vec<SearchResult> {
+    let Ok(registry) = request.registry() else {
+        return Vec::new();
+    };
+    let Ok(Ok(names)) = timeout(SUBJECTS_TIMEOUT, registry.subjects(Deleted::Exclude)).await else {
+        return Vec::new();
+    };
+    let names = best_matches(search, names.into_iter()).into_iter();
+    let found = names.map(|name| SearchResult {
+        url: subject_url(&name),
+        kind: "subject",
+        name,
     });
     found.collect()
 }
@@ -163,10 +186,12 @@ mod tests {
     #[test]
     fn pages_are_found_by_their_label() {
         let urls = |search| {
-            let pages = pages(search).into_iter();
+            let pages = pages(search, true).into_iter();
             pages.map(|page| page.url).collect::<Vec<_>>()
         };
         assert_eq!(urls("top"), ["/ui/topics"]);
-        assert_eq!(urls("").len(), Section::MENU.len());
+        assert_eq!(urls("").len(), 7);
+        assert_eq!(urls("sche"), ["/ui/schemas"]);
+        assert_eq!(pages("sche", false), []);
     }
 }

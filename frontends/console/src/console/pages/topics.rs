@@ -119,7 +119,12 @@ impl Page {
 }
 
 async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
-    let topics = request.console.broker.topics(&request.user);
+    let mut topics = request.console.broker.topics(&request.user);
+    if request.has_registry() {
+        // Clients see an ordinary topic, but its contents belong to the Schemas section.
+        let registry = topics.iter_mut().filter(|topic| topic.name == "_schemas");
+        registry.for_each(|topic| topic.is_internal = true);
+    }
     let (topics, hidden) = query.filter(topics);
     let base = format!("{}&", query.with(&query.sort, query.has_internal()));
     let pagination = Pagination::new(topics.len(), query.page, base);

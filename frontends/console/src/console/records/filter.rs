@@ -2,8 +2,9 @@
 //! effects and run in time linear in the record's size.
 
 use super::RecordEntry;
+use super::decode::Decoding;
 use super::path::Path;
-use super::render::{Part, Rendered, around, rendered, without_schema_id};
+use super::render::{Part, Rendered, around, rendered, text_around, without_schema_id};
 use regex::bytes::{Regex, RegexBuilder};
 use serde::Deserialize;
 use std::ops::Range;
@@ -95,27 +96,16 @@ impl Filter {
         })
     }
 
-    /// The first match in a record.
-    pub fn find(&self, found: &RecordEntry) -> Option<Hit> {
+    /// The first match in a record. `decodings` are those of the key and the value.
+    pub fn find(&self, found: &RecordEntry, decodings: &[Option<Decoding>; 2]) -> Option<Hit> {
         let record = &found.record;
         let key = record.key.as_ref().filter(|_| self.in_keys);
         let value = record.value.as_ref().filter(|_| self.in_values);
         let headers = record.headers.iter().filter(|_| self.in_headers);
-        let in_key = || {
-            let key = key?;
-            Some(Hit::Key(around(
-                key,
-                Part::Key,
-                self.match_range(key, Part::Key)?,
-            )))
-        };
+        let in_key = || self.find_in(key?, Part::Key, &decodings[0]).map(Hit::Key);
         let in_value = || {
-            let value = value?;
-            Some(Hit::Value(around(
-                value,
-                Part::Value,
-                self.match_range(value, Part::Value)?,
-            )))
+            let found = self.find_in(value?, Part::Value, &decodings[1]);
+            found.map(Hit::Value)
         };
         let in_header = || {
             headers.into_iter().find_map(|header| {
@@ -130,6 +120,25 @@ impl Filter {
             })
         };
         in_key().or_else(in_value).or_else(in_header)
+    }
+
+    /// Searches the decoded JSON if there is any, and otherwise the bytes.
+    fn find_in(&self, bytes: &[u8], part: Part, decoding: &Option<Decoding>) -> Option<Rendered> {
+        let json = decoding.as_ref().and_then(|one| one.json.as_deref().ok());
+        let (range, mut shown) = match json {
+            Some(json) => {
+                let range = match &self.matcher {
+                    Matcher::Pattern(pattern) => pattern.find(json.as_bytes())?.range(),
+                    Matcher::Value(path) => path.matches(json.as_bytes()).then_some(0..0)?,
+                };
+                (range, around(bytes, part, 0..0))
+            }
+            None => (0..0, around(bytes, part, self.match_range(bytes, part)?)),
+        };
+        if let Some(decoding) = decoding {
+            decoding.apply(&mut shown, |json| text_around(json.as_bytes(), range));
+        }
+        Some(shown)
     }
 
     fn match_range(&self, bytes: &[u8], part: Part) -> Option<Range<usize>> {
@@ -174,7 +183,11 @@ mod tests {
 
     #[test]
     fn each_kind_matches_as_documented() {
-        let hit = |kind, text: &str| Filter::new(kind, text).expect(text).find(&record());
+        let hit = |kind, text: &str| {
+            Filter::new(kind, text)
+                .expect(text)
+                .find(&record(), &[None, None])
+        };
         assert!(matches!(hit(Kind::Text, "key-"), Some(Hit::Key(shown)) if shown.hit == "Key-"));
         assert!(matches!(hit(Kind::Text, "tea"), Some(Hit::Value(shown)) if shown.hit == "Tea"));
         assert_eq!(hit(Kind::Text, "T.a"), None);
@@ -191,7 +204,11 @@ mod tests {
         let mut found = record();
         found.record.key = Some(70_594_i32.to_be_bytes().to_vec().into());
         found.record.value = Some(vec![0xca, 0xfe, 0x01].into());
-        let hit = |kind, text: &str, found| Filter::new(kind, text).expect(text).find(found);
+        let hit = |kind, text: &str, found| {
+            Filter::new(kind, text)
+                .expect(text)
+                .find(found, &[None, None])
+        };
         let key = hit(Kind::Text, "70594", &found);
         assert!(matches!(key, Some(Hit::Key(shown)) if shown.text == "70594"));
         assert!(hit(Kind::Pattern, "^705", &found).is_some());
@@ -205,9 +222,12 @@ mod tests {
     fn excluded_parts_are_not_searched() {
         let mut filter = Filter::new(Kind::Text, "17").expect("a text");
         filter.in_keys = false;
-        assert!(matches!(filter.find(&record()), Some(Hit::Value(_))));
+        assert!(matches!(
+            filter.find(&record(), &[None, None]),
+            Some(Hit::Value(_))
+        ));
         filter.in_values = false;
-        assert_eq!(filter.find(&record()), None);
+        assert_eq!(filter.find(&record(), &[None, None]), None);
     }
 
     #[test]

@@ -2,12 +2,13 @@
 //!
 //! [`spans`] resolves offset ranges, [`cursor`] reads one partition in either direction, [`merge`]
 //! merges partitions into pages, and [`search`] scans them with a [`filter`]. [`render`] renders
-//! keys and values as text, and [`row`] builds list rows.
+//! keys and values as text, [`decode`] applies their schemas, and [`row`] builds list rows.
 
 mod condition;
 pub mod cursor;
+pub mod decode;
 pub mod filter;
-mod indent;
+pub mod indent;
 pub mod merge;
 #[cfg(test)]
 mod model;

@@ -1,9 +1,13 @@
 //! Renders keys, values and headers as text. The format is detected or chosen by the user.
 
+use super::decode::Encoded;
 use super::indent::indented;
-use serde::Deserialize;
+use bytes::Bytes;
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
+use tidelog_client::Header;
+use tidelog_client::schemas::SchemaId;
 
 /// Maximum number of characters shown in a list.
 pub const SHORT: usize = 300;
@@ -64,6 +68,30 @@ pub struct Rendered {
     pub bytes: usize,
     /// Whether the text is truncated.
     pub is_cut: bool,
+    /// Set until a [`Decoder`](super::decode::Decoder) has tried to decode the bytes.
+    pub encoded: Option<Encoded>,
+    pub schema: Option<SchemaLink>,
+    /// Why the bytes were not decoded although they name a schema.
+    pub failure: Option<String>,
+}
+
+/// A link to the schema of a key or value.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct SchemaLink {
+    pub label: String,
+    pub url: String,
+}
+
+impl SchemaLink {
+    pub fn of(id: SchemaId) -> SchemaLink {
+        SchemaLink {
+            label: match id {
+                SchemaId::Id(id) => format!("schema {id}"),
+                SchemaId::Guid(guid) => format!("schema {:.8}", guid.to_string()),
+            },
+            url: format!("/ui/schemas/ids/{id}"),
+        }
+    }
 }
 
 /// The detected format, and the payload without its schema registry prefix.
@@ -190,6 +218,28 @@ pub fn short(bytes: &[u8], part: Part, requested: Form) -> Rendered {
     }
 }
 
+/// Like [`short`], for a key or value that may name a schema.
+pub fn field(bytes: &Bytes, part: Part, headers: &[Header], requested: Form) -> Rendered {
+    Rendered {
+        encoded: Encoded::of(bytes, part, headers, requested),
+        ..short(bytes, part, requested)
+    }
+}
+
+/// Like [`short`], for decoded JSON.
+pub fn short_json(json: &str) -> Rendered {
+    short(json.as_bytes(), Part::Value, Form::Text)
+}
+
+/// Like [`long`], for decoded JSON.
+pub fn long_json(json: &str) -> Rendered {
+    let plain = long(json.as_bytes(), Part::Value, Form::Text);
+    Rendered {
+        text: indented(&plain.text),
+        ..plain
+    }
+}
+
 /// `00 ff 1a`.
 fn hex(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
@@ -236,6 +286,14 @@ pub fn around(bytes: &[u8], part: Part, hit: std::ops::Range<usize>) -> Rendered
     if !matches!(seen.form, Form::Json | Form::Text) {
         return short(bytes, part, Form::Auto);
     }
+    Rendered {
+        form: seen.name(),
+        ..text_around(bytes, hit)
+    }
+}
+
+/// Like [`around`], for bytes that are known to be text.
+pub fn text_around(bytes: &[u8], hit: std::ops::Range<usize>) -> Rendered {
     let before = &bytes[hit.start.saturating_sub(SHORT / 3)..hit.start];
     // Skip the rest of a character that was split.
     let begins = before.iter().position(|byte| (*byte as i8) >= -0x40);
@@ -257,9 +315,9 @@ pub fn around(bytes: &[u8], part: Part, hit: std::ops::Range<usize>) -> Rendered
         text: format!("{sign}{text}"),
         hit: found,
         behind,
-        form: seen.name(),
         bytes: bytes.len(),
         is_cut,
+        ..Rendered::default()
     }
 }
 

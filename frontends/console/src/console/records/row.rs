@@ -1,8 +1,9 @@
 //! A record as a row of a list.
 
 use super::RecordEntry;
+use super::decode::Decoding;
 use super::filter::Hit;
-use super::render::{Form, Part, Rendered, short};
+use super::render::{Form, Part, Rendered, field, short_json};
 use crate::console::format::size;
 use crate::console::time::Moment;
 
@@ -31,7 +32,7 @@ impl Row {
         let record = &found.record;
         let short = |bytes: &Option<bytes::Bytes>, part, form| {
             let bytes = bytes.as_ref()?;
-            Some(short(bytes, part, form))
+            Some(field(bytes, part, &record.headers, form))
         };
         Row {
             partition: record.partition,
@@ -43,9 +44,22 @@ impl Row {
         }
     }
 
-    /// A row with a search match highlighted.
-    pub fn of_hit(found: &RecordEntry, hit: Hit) -> Row {
-        let row = Row::of(found, Forms::default());
+    /// The keys and values of rows, for a decoder.
+    pub fn fields(rows: &mut [Row]) -> Vec<&mut Rendered> {
+        let fields = rows
+            .iter_mut()
+            .flat_map(|row| [&mut row.key, &mut row.value]);
+        fields.flatten().collect()
+    }
+
+    /// A row with a search match highlighted. `decodings` are those of the key and the value.
+    pub fn of_hit(found: &RecordEntry, hit: Hit, decodings: &[Option<Decoding>; 2]) -> Row {
+        let mut row = Row::of(found, Forms::default());
+        for (field, decoding) in [&mut row.key, &mut row.value].into_iter().zip(decodings) {
+            if let (Some(field), Some(decoding)) = (field, decoding) {
+                decoding.apply(field, short_json);
+            }
+        }
         match hit {
             Hit::Key(key) => Row {
                 key: Some(key),

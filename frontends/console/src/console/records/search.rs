@@ -3,13 +3,16 @@
 
 use super::RecordEntry;
 use super::cursor::{Cursor, Direction, Step, size};
-use super::filter::{Filter, Hit};
+use super::decode::{Decoder, Decoding, Encoded};
+use super::filter::Filter;
 use super::merge::Log;
+use super::render::{Form, Part};
+use super::row::Row;
 use super::spans::Spans;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidelog_client::{Error, Result};
+use tidelog_client::{ConsumerRecord, Error, Result};
 
 /// How much of one partition is read per step.
 const STEP: Step = Step {
@@ -46,6 +49,8 @@ pub struct Progress {
     pub records: u64,
     pub bytes: usize,
     pub hits: usize,
+    /// The records that name a schema but were searched as bytes.
+    pub undecoded: u64,
     /// The share of offsets searched, from 0 to 100.
     pub percent: u8,
     /// The timestamp of the last record searched.
@@ -63,6 +68,9 @@ struct PartitionScan {
 pub struct Search {
     log: Arc<dyn Log>,
     filter: Arc<Filter>,
+    decoder: Decoder,
+    /// Whether the time ran out in the middle of a step.
+    is_interrupted: bool,
     direction: Direction,
     budget: Budget,
     scans: BTreeMap<i32, PartitionScan>,
@@ -77,6 +85,7 @@ impl Search {
     pub fn new(
         log: Arc<dyn Log>,
         filter: Filter,
+        decoder: Decoder,
         direction: Direction,
         spans: &Spans,
         budget: Budget,
@@ -92,6 +101,8 @@ impl Search {
         let mut search = Search {
             log,
             filter: Arc::new(filter),
+            decoder,
+            is_interrupted: false,
             direction,
             budget,
             scans: scans.collect(),
@@ -105,7 +116,13 @@ impl Search {
     }
 
     fn remaining(&self) -> i64 {
-        let remaining = self.scans.values().map(|scan| scan.cursor.remaining());
+        let remaining = self.scans.values().map(|scan| {
+            let unread = scan.cursor.remaining();
+            match self.direction {
+                Direction::Backward => unread.start..scan.resume_at.unwrap_or(unread.end),
+                Direction::Forward => scan.resume_at.unwrap_or(unread.start)..unread.end,
+            }
+        });
         remaining
             .map(|remaining| (remaining.end - remaining.start).max(0))
             .sum()
@@ -127,6 +144,9 @@ impl Search {
         let Budget { time, bytes, hits } = self.budget;
         if self.progress.hits >= hits {
             return Some(StopReason::Hits);
+        }
+        if self.is_interrupted {
+            return Some(StopReason::Time);
         }
         if self.next().is_none() {
             return Some(StopReason::All);
@@ -172,7 +192,7 @@ impl Search {
     ///
     /// # Errors
     /// Fails if the read fails as a whole.
-    pub async fn step(&mut self) -> Result<Vec<(RecordEntry, Hit)>> {
+    pub async fn step(&mut self) -> Result<Vec<Row>> {
         let Some(partition) = self.next() else {
             return Ok(Vec::new());
         };
@@ -192,10 +212,7 @@ impl Search {
                     let found = scan.cursor.take(page);
                     let last = found.last().map(|found| found.record.timestamp_ms);
                     scan.time_ms = last.or(scan.time_ms);
-                    self.progress.time_ms = last.or(self.progress.time_ms);
-                    self.progress.records += found.len() as u64;
-                    self.progress.bytes += found.iter().map(|f| size(&f.record)).sum::<usize>();
-                    hits.extend(matching(self.filter.clone(), found).await);
+                    hits.extend(self.matching(partition, found).await);
                 }
                 Err(error) => self.failed.push((partition, error)),
             }
@@ -206,40 +223,89 @@ impl Search {
         Ok(hits)
     }
 
+    /// Decodes and filters the records of a step, until the time runs out.
+    async fn matching(&mut self, partition: i32, found: Vec<RecordEntry>) -> Vec<Row> {
+        let count = found.len();
+        let jobs = found.into_iter().map(|found| {
+            let parts = encoded_parts(&found.record);
+            (found, parts)
+        });
+        let (jobs, filter) = (jobs.collect(), self.filter.clone());
+        let judge = move |found, decodings| Verdict::of(&filter, &found, &decodings);
+        let time = self.budget.time.saturating_sub(self.started.elapsed());
+        let verdicts = self.decoder.map(jobs, time, judge).await;
+        if let Some(last) = verdicts.last().filter(|_| verdicts.len() < count) {
+            self.is_interrupted = true;
+            self.resume_after(partition, last.offset);
+        }
+        let mut hits = Vec::new();
+        for verdict in verdicts {
+            self.progress.records += 1;
+            self.progress.bytes += verdict.bytes;
+            self.progress.undecoded += u64::from(verdict.is_undecoded);
+            self.progress.time_ms = Some(verdict.time_ms);
+            hits.extend(verdict.hit.map(|row| *row));
+        }
+        hits
+    }
+
+    fn resume_after(&mut self, partition: i32, offset: i64) {
+        if let Some(scan) = self.scans.get_mut(&partition) {
+            scan.resume_at = Some(match self.direction {
+                Direction::Backward => offset,
+                Direction::Forward => offset + 1,
+            });
+        }
+    }
+
     /// Drops the hits that exceed the budget. A resumed search finds them again.
-    fn apply_hit_limit(&mut self, partition: i32, hits: &mut Vec<(RecordEntry, Hit)>) {
+    fn apply_hit_limit(&mut self, partition: i32, hits: &mut Vec<Row>) {
         hits.truncate(self.budget.hits - self.progress.hits);
         self.progress.hits += hits.len();
         if self.progress.hits == self.budget.hits
-            && let Some((last, _)) = hits.last()
-            && let Some(scan) = self.scans.get_mut(&partition)
+            && let Some(last) = hits.last()
         {
-            scan.resume_at = Some(match self.direction {
-                Direction::Backward => last.record.offset,
-                Direction::Forward => last.record.offset + 1,
-            });
+            self.resume_after(partition, last.offset);
         }
     }
 }
 
-/// Applies the filter on a blocking thread, because it may be slow.
-async fn matching(filter: Arc<Filter>, found: Vec<RecordEntry>) -> Vec<(RecordEntry, Hit)> {
-    let matching = tokio::task::spawn_blocking(move || {
-        let hits = found.into_iter().filter_map(|found| {
-            let hit = filter.find(&found)?;
-            Some((found, hit))
-        });
-        hits.collect()
-    });
-    matching.await.unwrap_or_default()
+/// What a search keeps of a record.
+struct Verdict {
+    offset: i64,
+    time_ms: i64,
+    bytes: usize,
+    is_undecoded: bool,
+    hit: Option<Box<Row>>,
+}
+
+impl Verdict {
+    fn of(filter: &Filter, found: &RecordEntry, decodings: &[Option<Decoding>; 2]) -> Verdict {
+        let hit = filter.find(found, decodings);
+        Verdict {
+            offset: found.record.offset,
+            time_ms: found.record.timestamp_ms,
+            bytes: size(&found.record),
+            is_undecoded: decodings.iter().flatten().any(|one| one.json.is_err()),
+            hit: hit.map(|hit| Box::new(Row::of_hit(found, hit, decodings))),
+        }
+    }
+}
+
+/// The key and the value, where they name a schema.
+fn encoded_parts(record: &ConsumerRecord) -> [Option<Encoded>; 2] {
+    [(&record.key, Part::Key), (&record.value, Part::Value)]
+        .map(|(bytes, part)| Encoded::of(bytes.as_ref()?, part, &record.headers, Form::Auto))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::console::records::decode::tests::decoder;
     use crate::console::records::filter::Kind;
     use crate::console::records::model::Model;
     use crate::console::records::spans::beyond;
+    use tidelog_client::schemas::wire;
 
     const BUDGET: Budget = Budget {
         time: Duration::from_secs(60),
@@ -269,7 +335,8 @@ mod tests {
         budget: Budget,
     ) -> Search {
         let filter = Filter::new(Kind::Pattern, "/[0-9]*0$").expect("a pattern");
-        Search::new(topic.clone(), filter, direction, spans, budget)
+        let decoder = Decoder::new(None);
+        Search::new(topic.clone(), filter, decoder, direction, spans, budget)
     }
 
     #[tokio::test]
@@ -282,8 +349,8 @@ mod tests {
                 let mut search = search(&topic, direction, &spans, BUDGET);
                 while search.end().is_none() {
                     let found = search.step().await.expect("hits");
-                    let values = found.iter().map(|(found, _)| found.record.value.clone());
-                    hits.extend(values.flatten());
+                    let values = found.into_iter().filter_map(|row| row.value);
+                    hits.extend(values.map(|value| value.text + &value.hit));
                 }
                 assert!(search.progress().hits <= BUDGET.hits);
                 if search.end() == Some(StopReason::All) {
@@ -317,6 +384,50 @@ mod tests {
         };
         let search = self::search(&topic, Direction::Forward, &spans, short);
         assert_eq!(search.end(), Some(StopReason::Time));
+    }
+
+    /// Avro records with `n` from 0 to 9, and one with an unknown id.
+    fn search_avro(kind: Kind, text: &str, from: i64, budget: Budget) -> Search {
+        let mut model = Model::default();
+        let values = (0..10).map(|n| wire::frame(1, &[2 * n]));
+        model.write(&values.chain([wire::frame(5, &[2])]).collect::<Vec<_>>());
+        let spans = Spans::from([(0, from..model.end())]);
+        let topic = Arc::new(BTreeMap::from([(0, model)]));
+        let filter = Filter::new(kind, text).expect(text);
+        Search::new(
+            topic,
+            filter,
+            decoder().0,
+            Direction::Forward,
+            &spans,
+            budget,
+        )
+    }
+
+    #[tokio::test]
+    async fn decoded_fields_are_searched() {
+        for (kind, text, hit) in [(Kind::Json, "n = 7", ""), (Kind::Text, "N\":7", "n\":7")] {
+            let mut search = search_avro(kind, text, 0, BUDGET);
+            let rows = search.step().await.expect("a step");
+            assert_eq!(Vec::from_iter(rows.iter().map(|row| row.offset)), [7]);
+            let value = rows[0].value.clone().expect("a value");
+            assert_eq!((&*value.hit, value.bytes), (hit, 6));
+            assert_eq!(value.text + &value.hit + &value.behind, r#"{"n":7}"#);
+            assert_eq!(search.progress().undecoded, 1);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_step_that_runs_out_of_time_resumes_at_the_next_record() {
+        let budget = Budget {
+            time: Duration::ZERO,
+            ..BUDGET
+        };
+        let mut search = search_avro(Kind::Json, "n >= 0", 3, budget);
+        assert_eq!(search.step().await.expect("a step").len(), 1);
+        assert_eq!(search.end(), Some(StopReason::Time));
+        assert_eq!(search.marks(), BTreeMap::from([(0, 4)]));
+        assert_eq!(search.progress().percent, 12);
     }
 
     #[tokio::test]

@@ -2,7 +2,8 @@
 
 use super::{QueueHeader, Tab, client_configs};
 use crate::console::format::counted;
-use crate::console::records::render::{Form, Part, Rendered, short};
+use crate::console::records::decode::Decoder;
+use crate::console::records::render::{Form, Part, Rendered, field};
 use crate::console::time::Moment;
 use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
@@ -35,8 +36,8 @@ impl From<ConsumerRecord> for Row {
         let value = record.value.as_ref();
         Row {
             written: Moment::of_ms(record.timestamp_ms),
-            key: key.map(|key| short(key, Part::Key, Form::Auto)),
-            value: value.map(|value| short(value, Part::Value, Form::Auto)),
+            key: key.map(|key| field(key, Part::Key, &record.headers, Form::Auto)),
+            value: value.map(|value| field(value, Part::Value, &record.headers, Form::Auto)),
             record,
         }
     }
@@ -65,6 +66,11 @@ async fn show(request: PageRequest, Path(name): Path<String>) -> Result<Response
         Ok::<(), Error>(())
     };
     peek::for_each_partition(&admin, &mut reader, &state, ROWS, keep).await?;
+    let fields = rows
+        .iter_mut()
+        .flat_map(|row| [&mut row.key, &mut row.value]);
+    let fields = fields.flatten().collect();
+    Decoder::of(&request).decode_short(fields).await;
     let mut started = state.partitions.values().filter(|one| one.start.is_some());
     let page = Page {
         frame: request.frame(Section::Queues, &name),

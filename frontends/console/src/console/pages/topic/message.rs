@@ -2,9 +2,9 @@
 
 use super::messages::TopicPermissions;
 use super::{Tab, TopicHeader};
-use crate::console::format;
 use crate::console::records::RecordEntry;
 use crate::console::records::cursor::Direction;
+use crate::console::records::decode::{Decoder, Encoded};
 use crate::console::records::merge::{self, TopicLog};
 use crate::console::records::render::{Form, Part, Rendered, long, short};
 use crate::console::records::row::Forms;
@@ -61,6 +61,12 @@ struct Page {
 }
 
 impl Page {
+    fn download_url(&self, part: &str) -> String {
+        let MessagePosition { partition, offset } = self.position;
+        let topic = self.topic.url();
+        format!("{topic}/message/{part}?partition={partition}&offset={offset}")
+    }
+
     fn url(&self) -> String {
         url(
             self.topic.name(),
@@ -136,8 +142,17 @@ async fn show(
         });
         (header.key.clone(), value)
     });
-    let key = record.key.as_ref();
-    let value = record.value.as_ref();
+    let headers = headers.collect();
+    let field = |bytes: &Option<Bytes>, part, form| {
+        bytes.as_ref().map(|bytes| Rendered {
+            encoded: Encoded::of(bytes, part, &record.headers, form),
+            ..long(bytes, part, form)
+        })
+    };
+    let mut key = field(&record.key, Part::Key, view.keys);
+    let mut value = field(&record.value, Part::Value, view.values);
+    let fields = key.iter_mut().chain(&mut value).collect();
+    Decoder::of(&request).decode_long(fields).await;
     let page = Page {
         frame: request.frame(
             Section::Topics,
@@ -156,9 +171,9 @@ async fn show(
         },
         time_ms: record.timestamp_ms,
         compression: found.compression.map(|codec| codec.name()),
-        key: key.map(|key| long(key, Part::Key, view.keys)),
-        value: value.map(|value| long(value, Part::Value, view.values)),
-        headers: headers.collect(),
+        key,
+        value,
+        headers,
         topic,
     };
     render(&request, &page)

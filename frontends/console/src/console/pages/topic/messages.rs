@@ -2,6 +2,7 @@
 
 use super::{Tab, TopicHeader};
 use crate::console::records::cursor::Direction;
+use crate::console::records::decode::Decoder;
 use crate::console::records::filter::Kind;
 use crate::console::records::merge::{self, TopicLog};
 use crate::console::records::render::Form;
@@ -202,7 +203,7 @@ async fn list(
         None => (all.clone(), Direction::Backward),
     };
     let forms = query.forms();
-    let read = loop {
+    let mut read = loop {
         let mut read = merge::page(&log, &selected, direction, ROWS, |found| {
             Row::of(found, forms)
         })
@@ -219,6 +220,8 @@ async fn list(
         }
         break read;
     };
+    let fields = Row::fields(&mut read.rows);
+    Decoder::of(&request).decode_short(fields).await;
     let [older, newer] = adjacent_marks(&all, &read.covered);
     let base = query.url(&topic);
     let page = Page {

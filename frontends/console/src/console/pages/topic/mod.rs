@@ -15,6 +15,7 @@ mod search;
 mod setting;
 mod settings;
 mod size;
+mod subjects;
 mod tail;
 
 pub use create::may_create;
@@ -23,7 +24,7 @@ pub use size::TopicSize;
 use crate::console::format::counted;
 use crate::console::{Console, PageError, PageRequest, Result, encoded};
 use axum::Router;
-use futures_util::future::join;
+use futures_util::future::join3;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,6 +83,8 @@ pub struct TopicHeader {
     pub totals: TopicSize,
     /// The local and remote sizes of those partitions. Empty unless the topic is tiered.
     pub tiered: BTreeMap<TopicPartition, TieredSize>,
+    /// The label and URL of the topic's key and value subjects.
+    pub subjects: Vec<(&'static str, String)>,
 }
 
 impl TopicHeader {
@@ -109,15 +112,17 @@ impl TopicHeader {
         let info = find(request, name).await?;
         let topics = std::slice::from_ref(&info);
         let admin = request.admin().await?;
-        let (contents, tiered) = join(
+        let (contents, tiered, subjects) = join3(
             admin.contents(topics, limit),
             admin.tiered_sizes(topics, limit),
+            subjects::links(request, name, STATS_TIMEOUT),
         )
         .await;
         Ok(TopicHeader {
             totals: TopicSize::of(&info, &contents),
             contents,
             tiered,
+            subjects,
             info,
             tab,
         })

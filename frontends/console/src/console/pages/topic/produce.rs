@@ -1,5 +1,6 @@
 //! Produces a new message, or resends an existing one.
 
+mod encode;
 mod form;
 
 use super::message::{self, MessagePosition};
@@ -93,7 +94,7 @@ async fn produce(
     Form(form): Form<ProduceForm>,
 ) -> Result<Response> {
     check(&request, &name)?;
-    let reason = match record(&name, &form) {
+    let reason = match record(&request, &name, &form).await {
         Ok(record) => match send(&request, record).await {
             Ok((partition, Some(offset))) => {
                 let text = format!("Written to partition {partition} at offset {offset}.");
@@ -117,7 +118,7 @@ async fn produce(
 }
 
 /// Builds the record from the form, or describes the invalid field.
-fn record(topic: &str, form: &ProduceForm) -> Result<Record, String> {
+async fn record(request: &PageRequest, topic: &str, form: &ProduceForm) -> Result<Record, String> {
     let partition = parse_partition(&form.partition).map_err(|_| {
         let partition = form.partition.trim();
         format!(
@@ -125,22 +126,23 @@ fn record(topic: &str, form: &ProduceForm) -> Result<Record, String> {
              partition by key"
         )
     })?;
-    let (key, value) = (form.key()?, form.value()?);
-    let bytes = bytes(&key, &value);
+    let mut record = Record {
+        topic: topic.into(),
+        partition,
+        key: form.key()?,
+        value: form.value()?,
+        headers: form.headers()?,
+        timestamp_ms: None,
+    };
+    encode::encode(request, form, &mut record).await?;
+    let bytes = bytes(&record.key, &record.value);
     if bytes > BYTES_MAX {
         return Err(format!(
             "the message has {bytes} bytes, but this form accepts at most {BYTES_MAX}: use \
              tidelog produce {topic}"
         ));
     }
-    Ok(Record {
-        topic: topic.into(),
-        partition,
-        key,
-        value,
-        headers: form.headers()?,
-        timestamp_ms: None,
-    })
+    Ok(record)
 }
 
 async fn send(request: &PageRequest, record: Record) -> tidelog_client::Result<(i32, Option<i64>)> {

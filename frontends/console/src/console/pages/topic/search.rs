@@ -5,6 +5,7 @@ use super::messages::{TopicPermissions, describe_failures, describe_missing, par
 use super::{Tab, TopicHeader};
 use crate::console::format::{counted, size};
 use crate::console::records::cursor::Direction;
+use crate::console::records::decode::Decoder;
 use crate::console::records::filter::{Filter, Kind};
 use crate::console::records::merge::TopicLog;
 use crate::console::records::row::Row;
@@ -244,7 +245,15 @@ async fn begin(
         admin,
         name: topic.name().to_owned(),
     };
-    let search = Search::new(Arc::new(log), filter, query.direction(), &spans, BUDGET);
+    let decoder = Decoder::of(request);
+    let search = Search::new(
+        Arc::new(log),
+        filter,
+        decoder,
+        query.direction(),
+        &spans,
+        BUDGET,
+    );
     Ok(Ok((search, omitted)))
 }
 
@@ -287,12 +296,9 @@ impl Running {
                 continue;
             }
             self.last_report = Instant::now();
-            let rows = found
-                .into_iter()
-                .map(|(found, hit)| Row::of_hit(&found, hit));
             let hits = Hits {
                 url: &self.url,
-                rows: rows.collect(),
+                rows: found,
             };
             return Some(hits.render().unwrap_or_default() + &self.state(None));
         }
@@ -332,7 +338,11 @@ impl Running {
             }
             Some(Err(error)) => format!("{read}. The search failed: {error}"),
         };
-        let omitted = self.omitted.clone().into_iter();
+        let undecoded = (progress.undecoded > 0).then(|| {
+            let messages = counted(progress.undecoded, "message");
+            format!("Searched as bytes, because decoding failed: {messages}.")
+        });
+        let omitted = self.omitted.clone().into_iter().chain(undecoded);
         let state = State {
             text,
             failed: omitted

@@ -5,8 +5,9 @@ use super::messages::{TopicPermissions, describe_failures, describe_missing};
 use super::{Tab, TopicHeader};
 use crate::console::records::RecordEntry;
 use crate::console::records::cursor::Direction;
+use crate::console::records::decode::Decoder;
 use crate::console::records::merge::{self, TopicLog};
-use crate::console::records::render::Rendered;
+use crate::console::records::render::{Rendered, SchemaLink};
 use crate::console::records::row::{Forms, Row};
 use crate::console::records::spans;
 use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, render};
@@ -41,6 +42,9 @@ const FETCH_BYTES: usize = 4 << 20;
 const MISSED_MAX: i64 = 1_000;
 /// The keep-alive interval without messages, which detects a disconnected browser.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
+
+/// Schemas are fetched again after this time, so that a revoked ACL ends their use.
+const DECODER_LIFETIME: Duration = Duration::from_secs(5);
 
 /// The header that a browser sends when it reconnects.
 const LAST_EVENT: &str = "last-event-id";
@@ -90,7 +94,9 @@ async fn show(request: PageRequest, Path(name): Path<String>) -> Result<Response
         name: name.clone(),
     };
     let show = |found: &RecordEntry| Row::of(found, Forms::default());
-    let read = merge::page(&log, &all, Direction::Backward, ROWS, show).await?;
+    let mut read = merge::page(&log, &all, Direction::Backward, ROWS, show).await?;
+    let fields = Row::fields(&mut read.rows);
+    Decoder::of(&request).decode_short(fields).await;
     let missing = describe_missing(&topic.info, &all, None);
     let page = Page {
         frame: request.frame(Section::Topics, format!("{name}, live")),
@@ -123,16 +129,31 @@ struct Line {
     key: Option<String>,
     value: Option<String>,
     kind: String,
+    /// The notes on the key and on the value.
+    notes: [Note; 2],
+}
+
+#[derive(Serialize, Default)]
+struct Note {
+    schema: Option<SchemaLink>,
+    failure: Option<String>,
+}
+
+fn row(record: ConsumerRecord) -> Row {
+    let found = RecordEntry {
+        record,
+        compression: None,
+        has_append_time: false,
+    };
+    Row::of(&found, Forms::default())
 }
 
 impl Line {
-    fn of(record: ConsumerRecord) -> Line {
-        let found = RecordEntry {
-            record,
-            compression: None,
-            has_append_time: false,
+    fn of(row: Row) -> Line {
+        let note = |shown: &Rendered| Note {
+            schema: shown.schema.clone(),
+            failure: shown.failure.clone(),
         };
-        let row = Row::of(&found, Forms::default());
         let text = |shown: Rendered| match shown.is_cut {
             true => shown.text + "…",
             false => shown.text,
@@ -142,6 +163,7 @@ impl Line {
             offset: row.offset.to_string(),
             time: row.time.map(|time| [time.exact_iso(), time.exact_text()]),
             kind: row.kind(),
+            notes: [&row.key, &row.value].map(|shown| shown.as_ref().map(note).unwrap_or_default()),
             key: row.key.map(text),
             value: row.value.map(text),
         }
@@ -149,6 +171,9 @@ impl Line {
 }
 
 struct Tail {
+    request: PageRequest,
+    decoder: Decoder,
+    decoder_created: Instant,
     consumer: Consumer,
     /// The next offset in each partition. It is the event id, which a reconnecting browser sends
     /// back.
@@ -194,6 +219,9 @@ async fn events(
     });
     consumer.assign(positions).await?;
     let tail = Tail {
+        decoder: Decoder::of(&request),
+        decoder_created: Instant::now(),
+        request,
         consumer,
         next,
         _permit: permit,
@@ -234,8 +262,13 @@ impl Tail {
         if last.is_empty() {
             return Ok(": nothing yet\n\n".to_owned());
         }
+        if self.decoder_created.elapsed() >= DECODER_LIFETIME {
+            (self.decoder, self.decoder_created) = (Decoder::of(&self.request), Instant::now());
+        }
+        let mut rows: Vec<Row> = last.into_iter().map(row).collect();
+        self.decoder.decode_short(Row::fields(&mut rows)).await;
         let event = Event {
-            rows: last.into_iter().map(Line::of).collect(),
+            rows: rows.into_iter().map(Line::of).collect(),
             skipped,
         };
         let event = serde_json::to_string(&event).unwrap_or_default();

@@ -3,7 +3,8 @@
 use super::filter::{matcher, parse_position, ranges_from};
 use super::{Source, error_message};
 use crate::console::pages::queues::{QueueHeader, Tab, client_configs};
-use crate::console::records::render::{Form, Part, Rendered, short};
+use crate::console::records::decode::Decoder;
+use crate::console::records::render::{Form, Part, Rendered, field};
 use crate::console::time::Moment;
 use crate::console::{Console, Frame, PageRequest, Result, encoded, render};
 use askama::Template;
@@ -47,11 +48,17 @@ pub struct Row {
 impl Row {
     fn new(partition: i32, offset: i64, dead_letter: DeadLetter) -> Row {
         let copy = dead_letter.copy.as_ref();
-        let value = copy.and_then(|copy| copy.value.as_ref().or(copy.key.as_ref()));
+        let value = copy.and_then(|copy| {
+            let (bytes, part) = match &copy.value {
+                Some(value) => (value, Part::Value),
+                None => (copy.key.as_ref()?, Part::Key),
+            };
+            Some(field(bytes, part, &copy.headers, Form::Auto))
+        });
         Row {
             position: format!("{partition}:{offset}"),
             written: Moment::of_ms(dead_letter.written_ms),
-            value: value.map(|value| short(value, Part::Value, Form::Auto)),
+            value,
             dead_letter,
         }
     }
@@ -117,10 +124,16 @@ pub async fn list(request: &PageRequest, source: Source, query: ListQuery) -> Re
         }
         None => Ok(Found::default()),
     };
-    let (found, failure) = match found {
+    let (mut found, failure) = match found {
         Ok(found) => (found, None),
         Err(error) => (Found::default(), Some(error_message(&error))),
     };
+    let fields = found
+        .rows
+        .iter_mut()
+        .flat_map(|row| &mut row.value)
+        .collect();
+    Decoder::of(request).decode_short(fields).await;
     Ok(List {
         source,
         reason: query.reason,

@@ -13,6 +13,8 @@ pub enum Kind {
     Text,
     /// Bytes as two hexadecimal digits each.
     Hex,
+    /// JSON that is encoded with a subject's schema.
+    Schema,
     /// Null, as opposed to empty text.
     None,
 }
@@ -30,12 +32,25 @@ pub struct ProduceForm {
     pub value: String,
     /// One per line: `NAME: VALUE`, `NAME (hex): 00ff`, or just `NAME` for a null value.
     pub headers: String,
+    /// The subject, version and Protobuf message for [`Kind::Schema`]; empty for the default.
+    pub key_subject: String,
+    pub key_version: String,
+    pub key_message: String,
+    pub value_subject: String,
+    pub value_version: String,
+    pub value_message: String,
 }
 
 impl ProduceForm {
     /// The form that resends a record. A record with a key is partitioned by that key.
     pub fn of(record: &ConsumerRecord) -> ProduceForm {
-        let (key_kind, key) = encode_field(record.key.as_ref());
+        let (key_kind, key) = match encode_field(record.key.as_ref()) {
+            // The key's field has one line, and empty text in it means null.
+            (Kind::Text, text) if text.is_empty() || text.contains('\n') => {
+                (Kind::Hex, hex(text.as_bytes()))
+            }
+            field => field,
+        };
         let (value_kind, value) = encode_field(record.value.as_ref());
         let headers = record.headers.iter().map(|header| {
             let value = header.value.as_ref();
@@ -61,7 +76,12 @@ impl ProduceForm {
             value_kind,
             value,
             headers: headers.join("\n"),
+            ..ProduceForm::default()
         }
+    }
+
+    pub fn uses_schema(&self) -> bool {
+        [self.key_kind, self.value_kind].contains(&Kind::Schema)
     }
 
     /// # Errors
@@ -69,7 +89,7 @@ impl ProduceForm {
     pub fn key(&self) -> Result<Option<Bytes>, String> {
         match (self.key_kind, self.key.is_empty()) {
             // An empty field means a null key, not an empty one.
-            (Kind::Text, true) => Ok(None),
+            (Kind::Text | Kind::Schema, true) => Ok(None),
             (kind, _) => read(kind, &self.key, "the key"),
         }
     }
@@ -135,7 +155,7 @@ fn read(kind: Kind, text: &str, field: &str) -> Result<Option<Bytes>, String> {
     match kind {
         Kind::None => Ok(None),
         // Browsers send each line break as CRLF.
-        Kind::Text => Ok(Some(text.replace("\r\n", "\n").into())),
+        Kind::Text | Kind::Schema => Ok(Some(text.replace("\r\n", "\n").into())),
         Kind::Hex => {
             let wrong = || format!("{field} is not valid hex: use two digits (0-9, a-f) per byte");
             let digits = text.chars().filter(|c| !c.is_whitespace());
@@ -183,11 +203,14 @@ mod tests {
         for record in [
             record(Some(b"k"), Some(b"{\n\t\"a\": 1\n}")),
             record(Some(b"\0\0\0\x07"), Some(b"a\r\nb")),
+            record(Some(b"\nhello"), Some(b"\0\0\0\0\x01\x0e")),
+            record(Some(b""), None),
             record(None, None),
             record(None, Some(b"")),
         ] {
             let mut form = ProduceForm::of(&record);
             // As a browser sends it.
+            form.key = form.key.replace('\n', "");
             form.value = form.value.replace('\n', "\r\n");
             form.headers = form.headers.replace('\n', "\r\n");
             assert_eq!(form.key(), Ok(record.key.clone()));
