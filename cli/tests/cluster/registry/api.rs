@@ -283,6 +283,11 @@ async fn formats(registry: &Registry) -> Result<()> {
     registry
         .fails("POST /subjects/JSON/versions", &serialized, 409)
         .await?;
+    let python = registry.with_header("Confluent-Accept-Unknown-Properties", "true");
+    let registered = python
+        .call("POST /subjects/descriptor/versions", &serialized)
+        .await?;
+    assert_eq!(registered["schema"], serialized["schema"]);
     let reordered = typed("JSON", r#"{"title":"J","type":"object"}"#);
     registry
         .fails("POST /subjects/JSON", &reordered, 40403)
@@ -303,6 +308,22 @@ async fn annotations(registry: &Registry) -> Result<()> {
     assert_eq!(registry.register("r", &plain).await?, id);
     assert_ne!(registry.register("r2", &plain).await?, id);
     let next = registry.register("r", &avro("R", &["b"])).await?;
+    let mut tagged = Vec::new();
+    for major in ["1", "2"] {
+        let metadata = json!({"properties": {"app": "a b", "major": major}});
+        tagged.push(
+            registry
+                .register("r3", &with(plain.clone(), "metadata", metadata))
+                .await?,
+        );
+    }
+    let path = "/subjects/r3/metadata?key=app&value=a+b";
+    assert_eq!(registry.get(path).await?["id"], tagged[1]);
+    assert_eq!(
+        registry.get(&format!("{path}&key=major&value=1")).await?["id"],
+        tagged[0]
+    );
+    registry.fails(&format!("GET {path}c"), NONE, 40403).await?;
     for id in [id, next] {
         assert_eq!(
             registry.get(&format!("/schemas/ids/{id}")).await?["ruleSet"],

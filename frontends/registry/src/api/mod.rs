@@ -120,6 +120,7 @@ async fn route_subject(call: &Call<'_>, method: &str, name: &str, path: &[&str])
     match (method, path) {
         ("POST", []) => call.look_up(name).await,
         ("DELETE", []) => call.delete_subject(name).await,
+        ("GET", ["metadata"]) => call.latest_with_metadata(name).await,
         ("GET", ["versions"]) => call.list_versions(name).await,
         ("POST", ["versions"]) => call.register(name).await,
         ("GET", ["versions", version]) => call.version(name, version).await,

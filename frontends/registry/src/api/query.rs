@@ -9,10 +9,18 @@ pub struct Query<'a>(pub &'a str);
 
 impl Query<'_> {
     pub fn get(self, name: &str) -> Option<String> {
-        let mut pairs = self.0.split('&').filter_map(|pair| pair.split_once('='));
-        let (_, value) = pairs.find(|(key, _)| *key == name)?;
-        let value = value.replace('+', " ");
-        Some(percent_decode_str(&value).decode_utf8_lossy().into_owned())
+        self.all(name).next()
+    }
+
+    /// The values of a parameter that may be repeated.
+    pub fn all(self, name: &str) -> impl Iterator<Item = String> {
+        let pairs = self.0.split('&').filter_map(|pair| pair.split_once('='));
+        pairs
+            .filter(move |(key, _)| *key == name)
+            .map(|(_, value)| {
+                let value = value.replace('+', " ");
+                percent_decode_str(&value).decode_utf8_lossy().into_owned()
+            })
     }
 
     /// Clients write `true` in any case. Everything else is false.

@@ -10,9 +10,12 @@ use crate::rules::version::Selector;
 use crate::rules::{delete, settings};
 use crate::store::{Change, Version};
 use crate::workers::blocking;
-use std::collections::BTreeSet;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_proto_kafka::acl::Operation;
+use tidelog_schemas::Format;
 
 impl Call<'_> {
     pub async fn list_subjects(&self) -> Result<String> {
@@ -57,6 +60,31 @@ impl Call<'_> {
 
     pub async fn version(&self, subject: &Arc<str>, selector: &str) -> Result<String> {
         let (number, version) = self.find_version(subject, selector).await?;
+        json(&self.version_view(subject, number, &version).await?)
+    }
+
+    /// The latest version whose metadata has every requested property.
+    pub async fn latest_with_metadata(&self, subject: &str) -> Result<String> {
+        self.authorize("GetVersion", Operation::Describe, Some(subject))?;
+        self.store.catch_up().await?;
+        let pairs = self.query.all("key").zip(self.query.all("value"));
+        let wanted: BTreeMap<String, String> = pairs.collect();
+        let with_deleted = self.query.flag("deleted");
+        let is_match = |version: &Version| {
+            let metadata = version.definition.annotations.metadata.as_ref();
+            let has = |(key, value): (&String, &String)| {
+                metadata.is_some_and(|metadata| metadata["properties"][key] == *value)
+            };
+            (with_deleted || !version.is_deleted) && wanted.iter().all(has)
+        };
+        let found = {
+            let state = self.store.state();
+            let mut versions = state.versions(subject).into_iter().flatten();
+            let found = versions.rfind(|(_, version)| is_match(version));
+            found.map(|(number, version)| (*number, version.clone()))
+        };
+        let (number, version) =
+            found.ok_or_else(|| Code::SchemaNotFound.error("Schema not found"))?;
         json(&self.version_view(subject, number, &version).await?)
     }
 
@@ -144,10 +172,18 @@ impl Call<'_> {
         let Registered {
             number, version, ..
         } = self.write(audited, decide, describe).await?;
-        match self.request.accepts_new_fields {
-            true => json(&self.version_view(subject, number, &version).await?),
-            false => json(&serde_json::json!({"id": version.id})),
+        if !self.request.accepts_new_fields {
+            return json(&serde_json::json!({"id": version.id}));
         }
+        let mut view = self.version_view(subject, number, &version).await?;
+        // Python's client caches the response, and can read only the form that it has posted.
+        let is_descriptor = |text: &&String| {
+            version.definition.format == Format::Protobuf && STANDARD.decode(text).is_ok()
+        };
+        if let Some(descriptor) = request.schema.as_ref().filter(is_descriptor) {
+            view.schema = descriptor.into();
+        }
+        json(&view)
     }
 
     pub async fn delete_subject(&self, subject: &Arc<str>) -> Result<String> {
