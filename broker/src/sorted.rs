@@ -94,6 +94,15 @@ impl<K: Ord, V> SortedMap<K, V> {
         let own = parts.filter(move |part| !shared.contains(&Arc::as_ptr(part)));
         own.flat_map(|part| part.iter())
     }
+
+    /// The entries that `other` lacks, or has with a different value.
+    pub fn differences<'a>(&'a self, other: &'a SortedMap<K, V>) -> impl Iterator<Item = &'a (K, V)>
+    where
+        V: PartialEq,
+    {
+        let unshared = self.unshared(other);
+        unshared.filter(|(key, value)| other.get(key) != Some(value))
+    }
 }
 
 impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
@@ -187,6 +196,8 @@ mod tests {
                 prop_assert_eq!((map.len(), map.is_empty()), (model.len(), model.is_empty()));
                 prop_assert_eq!(map.get(&from), model.get(&from));
                 prop_assert_eq!(before == map, model_before == model);
+                let changed = model.iter().filter(|(key, value)| model_before.get(key) != Some(value));
+                prop_assert!(map.differences(&before).map(|(key, value)| (key, value)).eq(changed));
                 let rebuilt: SortedMap<_, _> = model.iter().map(|(key, value)| (*key, *value)).collect();
                 prop_assert!(rebuilt == map);
             }

@@ -7,10 +7,10 @@ use crate::config::topic::{broker_defaults, layers};
 use crate::config::value::Values;
 use crate::config::{BrokerConfig, TopicConfig};
 use crate::metadata::{MetadataImage, Topic};
+use crate::sorted::SortedMap;
 use arc_swap::ArcSwap;
-use std::borrow::Borrow;
-use std::collections::{BTreeMap, HashMap};
-use std::hash::Hash;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_replication::BrokerId;
 use uuid::Uuid;
@@ -25,9 +25,9 @@ pub struct Settings {
     pub broker: Arc<DynamicValues>,
     defaults: Arc<Defaults>,
     /// Topics that have overrides.
-    topics: Overrides<Uuid, TopicConfig>,
+    topics: SortedMap<Uuid, Arc<TopicConfig>>,
     /// Groups that have overrides, by name.
-    groups: Overrides<String, GroupValues>,
+    groups: SortedMap<String, Arc<GroupValues>>,
 }
 
 /// This broker's defaults for topics and groups without overrides.
@@ -62,10 +62,11 @@ impl Settings {
         let broker = Settings {
             broker: dynamic,
             defaults: Arc::new(defaults),
-            topics: Overrides::default(),
-            groups: Overrides::default(),
+            topics: SortedMap::default(),
+            groups: SortedMap::default(),
         };
-        broker.with_overrides(config, image)
+        let with_overrides = broker.with_changes(config, &Overrides::default(), image);
+        with_overrides.unwrap_or(broker)
     }
 
     /// A topic's settings.
@@ -80,32 +81,41 @@ impl Settings {
         own.unwrap_or(&self.defaults.group).clone()
     }
 
-    /// The settings for `image`, or `None` if they are unchanged.
-    fn updated(&self, config: &BrokerConfig, image: &MetadataImage) -> Option<Settings> {
-        if !self.defaults.set.is_in(config, image) {
-            return Some(Settings::of(config, image));
-        }
-        let is_same = self.topics.matches(topic_overrides(image))
-            && self.groups.matches(&image.group_configs);
-        (!is_same).then(|| self.with_overrides(config, image))
-    }
-
-    /// A copy of these settings with the topic and group overrides in `image`.
-    fn with_overrides(&self, config: &BrokerConfig, image: &MetadataImage) -> Settings {
+    /// These settings, which were resolved from `before`, with the topic and group overrides of
+    /// `image`. `None` if none has changed. Only the changed ones are resolved.
+    fn with_changes(
+        &self,
+        config: &BrokerConfig,
+        before: &Overrides,
+        image: &MetadataImage,
+    ) -> Option<Settings> {
+        let (mut topics, mut groups) = (self.topics.clone(), self.groups.clone());
         let defaults = &self.defaults;
-        let topic = |own: &RawSettings| {
-            topic_config(&defaults.topic_values.clone().with(own), &self.broker)
-        };
-        let group = |own: &RawSettings| {
+        for (_, topic) in before.topics.differences(&image.topics) {
+            topics.remove(&topic.id);
+        }
+        for (_, topic) in image.topics.differences(&before.topics) {
+            if !topic.configs.is_empty() {
+                let values = defaults.topic_values.clone().with(&topic.configs);
+                topics.insert(topic.id, Arc::new(topic_config(&values, &self.broker)));
+            }
+        }
+        for (group, _) in before.groups.differences(&image.group_configs) {
+            groups.remove(group);
+        }
+        for (group, own) in image.group_configs.differences(&before.groups) {
             let values = GroupValues::clone(&defaults.group).with(own);
-            clamp_to_bounds(values, &config.fixed)
-        };
-        Settings {
+            groups.insert(
+                group.clone(),
+                Arc::new(clamp_to_bounds(values, &config.fixed)),
+            );
+        }
+        (topics != self.topics || groups != self.groups).then(|| Settings {
             broker: self.broker.clone(),
             defaults: defaults.clone(),
-            topics: self.topics.updated(topic_overrides(image), topic),
-            groups: self.groups.updated(&image.group_configs, group),
-        }
+            topics,
+            groups,
+        })
     }
 }
 
@@ -116,58 +126,11 @@ fn topic_config(values: &TopicValues, broker: &DynamicValues) -> TopicConfig {
     config
 }
 
-fn topic_overrides(image: &MetadataImage) -> impl Iterator<Item = (&Uuid, &RawSettings)> {
-    let topics = image.topics.values().filter(|t| !t.configs.is_empty());
-    topics.map(|topic| (&topic.id, &topic.configs))
-}
-
-/// The resolved settings of topics or groups that have overrides, together with those overrides.
-#[derive(Debug)]
-struct Overrides<K, T>(HashMap<K, Arc<(RawSettings, Arc<T>)>>);
-
-impl<K, T> Default for Overrides<K, T> {
-    fn default() -> Self {
-        Overrides(HashMap::new())
-    }
-}
-
-impl<K: Clone + Eq + Hash, T> Overrides<K, T> {
-    fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&Arc<T>>
-    where
-        K: Borrow<Q>,
-    {
-        self.0.get(key).map(|own| &own.1)
-    }
-
-    /// Whether these were resolved from exactly the overrides in `set`.
-    fn matches<'a>(&self, set: impl IntoIterator<Item = (&'a K, &'a RawSettings)>) -> bool
-    where
-        K: 'a,
-    {
-        let mut count = 0;
-        let all_known = set.into_iter().all(|(key, texts)| {
-            count += 1;
-            self.0.get(key).is_some_and(|own| own.0 == *texts)
-        });
-        all_known && count == self.0.len()
-    }
-
-    /// The settings for the overrides in `set`. Only changed entries are resolved again.
-    fn updated<'a>(
-        &self,
-        set: impl IntoIterator<Item = (&'a K, &'a RawSettings)>,
-        resolve: impl Fn(&RawSettings) -> T,
-    ) -> Overrides<K, T>
-    where
-        K: 'a,
-    {
-        let all = set.into_iter().map(|(key, texts)| {
-            let known = self.0.get(key).filter(|own| own.0 == *texts).cloned();
-            let resolve = || Arc::new((texts.clone(), Arc::new(resolve(texts))));
-            (key.clone(), known.unwrap_or_else(resolve))
-        });
-        Overrides(all.collect())
-    }
+/// The parts of an image that hold the overrides of topics and groups.
+#[derive(Debug, Default)]
+struct Overrides {
+    topics: SortedMap<String, Arc<Topic>>,
+    groups: SortedMap<String, RawSettings>,
 }
 
 impl DynamicValues {
@@ -221,6 +184,8 @@ impl BrokerOverrides {
 pub struct LiveSettings {
     config: Arc<BrokerConfig>,
     current: ArcSwap<Settings>,
+    /// What `current` was resolved from.
+    overrides: Mutex<Overrides>,
 }
 
 impl LiveSettings {
@@ -230,6 +195,7 @@ impl LiveSettings {
         LiveSettings {
             config,
             current: ArcSwap::from_pointee(settings),
+            overrides: Mutex::default(),
         }
     }
 
@@ -241,9 +207,18 @@ impl LiveSettings {
     /// Updates the settings from `image`. Must be called before the image is published, so that
     /// code that finds a topic also finds its settings.
     pub fn update(&self, image: &MetadataImage) {
-        if let Some(changed) = self.current.load().updated(&self.config, image) {
+        let (mut overrides, current) = (self.overrides.lock(), self.current.load());
+        let changed = match current.defaults.set.is_in(&self.config, image) {
+            true => current.with_changes(&self.config, &overrides, image),
+            false => Some(Settings::of(&self.config, image)),
+        };
+        if let Some(changed) = changed {
             self.current.store(Arc::new(changed));
         }
+        *overrides = Overrides {
+            topics: SortedMap::clone(&image.topics),
+            groups: image.group_configs.clone(),
+        };
     }
 }
 
@@ -307,7 +282,7 @@ mod tests {
 
         image.topics.remove("own");
         live.update(&image);
-        assert_eq!(live.load().topics.0.len(), 1);
+        assert_eq!(live.load().topics.len(), 1);
     }
 
     #[test]
@@ -365,7 +340,7 @@ mod tests {
         let settings = live.load();
         let session_ms = |group| settings.group(group).consumer_session_timeout_ms;
         assert_eq!((session_ms("own"), session_ms("other")), (60_000, 50_000));
-        image.group_configs.clear();
+        image.group_configs.remove("own");
         live.update(&image);
         assert_eq!(live.load().group("own"), settings.group("other"));
     }

@@ -4,7 +4,8 @@
 use super::changes::propose;
 use crate::cluster::Cluster;
 use crate::metadata::command::{Command, FinishReassignment};
-use crate::metadata::image::MetadataImage;
+use crate::metadata::image::{MetadataImage, Topic};
+use crate::metadata::topics::Topics;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,9 @@ use tokio::time::Instant;
 
 /// The interval between scans while reassignments are in progress.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
+/// A scan of all partitions is followed by a pause of this many times its duration, up to a limit.
+const FULL_SCAN_SHARE: u32 = 200;
+const FULL_SCAN_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The most Raft groups that change their membership concurrently.
 const MAX_CONCURRENT_STEPS: usize = 50;
 /// The most voters in the metadata group. The other brokers are learners.
@@ -29,6 +33,51 @@ struct PendingReassignment {
     finish: Option<FinishReassignment>,
 }
 
+/// Finds the pending reassignments without visiting every partition after each change.
+struct Scanner {
+    /// The topics at the last scan.
+    topics: Topics,
+    /// Topics with a reassignment in the metadata, or with one that is pending here.
+    watched: BTreeSet<String>,
+    /// Whether leaders have changed since all partitions were scanned. A new leader may inherit the
+    /// steps of a cancelled reassignment, which no metadata points to.
+    needs_full_scan: bool,
+    next_full_scan: Instant,
+}
+
+impl Scanner {
+    fn scan(&mut self, cluster: &Cluster, image: &MetadataImage) -> Vec<PendingReassignment> {
+        let began = Instant::now();
+        let is_full = self.needs_full_scan && began >= self.next_full_scan;
+        let mut known = std::mem::replace(&mut self.topics, image.topics.clone());
+        let mut watched = std::mem::take(&mut self.watched);
+        if is_full {
+            known = Topics::default();
+        }
+        let mut pending = Vec::new();
+        let mut visit = |topic: &Topic| {
+            let before = pending.len();
+            pending.extend(pending_reassignments(cluster, topic));
+            let is_moving = topic.partitions.iter().any(|p| p.reassignment.is_some());
+            if is_moving || pending.len() > before {
+                self.watched.insert(topic.name.clone());
+            }
+        };
+        for (name, topic) in image.topics.unshared(&known) {
+            watched.remove(name);
+            visit(topic);
+        }
+        let unchanged = watched.iter().filter_map(|name| image.topic(name));
+        unchanged.for_each(|topic| visit(topic));
+        if is_full {
+            self.needs_full_scan = false;
+            let pause = began.elapsed() * FULL_SCAN_SHARE;
+            self.next_full_scan = began + pause.min(FULL_SCAN_PAUSE_MAX);
+        }
+        pending
+    }
+}
+
 /// Drives reassignments until `stop` is set.
 pub async fn run(
     cluster: Arc<Cluster>,
@@ -39,9 +88,15 @@ pub async fn run(
     // A step without a majority takes seconds, so steps run concurrently.
     let mut steps: JoinSet<GroupId> = JoinSet::new();
     let mut busy: HashSet<GroupId> = HashSet::new();
+    let mut scanner = Scanner {
+        topics: Topics::default(),
+        watched: BTreeSet::new(),
+        needs_full_scan: true,
+        next_full_scan: Instant::now(),
+    };
     loop {
         changed.borrow_and_update();
-        leaders.borrow_and_update();
+        scanner.needs_full_scan |= leaders.borrow_and_update().has_changed();
         while let Some(ended) = steps.try_join_next() {
             match ended {
                 Ok(group) => drop(busy.remove(&group)),
@@ -50,7 +105,7 @@ pub async fn run(
         }
         let began = Instant::now();
         let image = cluster.metadata.load_full();
-        for reassignment in pending_reassignments(&cluster, &image) {
+        for reassignment in scanner.scan(&cluster, &image) {
             if busy.len() < MAX_CONCURRENT_STEPS && busy.insert(reassignment.group) {
                 let cluster = cluster.clone();
                 steps.spawn(async move {
@@ -65,22 +120,26 @@ pub async fn run(
         let settled = metadata_voters(&cluster, &image).await;
         let again = async {
             if steps.is_empty() && settled {
-                std::future::pending::<()>().await;
+                if !scanner.needs_full_scan {
+                    std::future::pending::<()>().await;
+                }
+                tokio::time::sleep_until(scanner.next_full_scan).await;
             }
             tokio::time::sleep_until(next_scan).await;
         };
+        // A clone, so that the next scan still sees the change.
+        let mut new_leaders = leaders.clone();
         tokio::select! {
             () = again => {}
             result = next_change(&mut changed, began + scan_time * 10) => if result.is_err() { return },
-            result = next_change(&mut leaders, next_scan) => if result.is_err() { return },
+            result = next_change(&mut new_leaders, next_scan) => if result.is_err() { return },
             _ = stop.wait_for(|s| *s) => return,
         }
     }
 }
 
 /// Waits for a change and then until `next_scan`, to batch the changes that follow. Creating
-/// thousands of topics or losing a broker causes many small changes, and each scan covers all
-/// partitions.
+/// thousands of topics or losing a broker causes many small changes.
 pub async fn next_change(
     changed: &mut watch::Receiver<u64>,
     next_scan: Instant,
@@ -90,34 +149,32 @@ pub async fn next_change(
     Ok(())
 }
 
-fn pending_reassignments(cluster: &Cluster, image: &MetadataImage) -> Vec<PendingReassignment> {
+fn pending_reassignments(cluster: &Cluster, topic: &Topic) -> Vec<PendingReassignment> {
     let mut pending = Vec::new();
-    for topic in image.topics.values() {
-        for (index, partition) in topic.partitions.iter().enumerate() {
-            let leader = cluster.node.leader_of(partition.group);
-            if leader.is_none_or(|info| info.leader != cluster.id) {
-                continue;
-            }
-            if partition.reassignment.is_none()
-                && cluster
-                    .node
-                    .consists_of(partition.group, &partition.replicas)
-            {
-                continue;
-            }
-            pending.push(PendingReassignment {
-                group: partition.group,
-                target: TargetMembers {
-                    voters: partition.target().to_vec(),
-                    learners: BTreeSet::new(),
-                },
-                finish: partition.reassignment.as_ref().map(|r| FinishReassignment {
-                    topic_id: topic.id.as_bytes().to_vec(),
-                    partition: index as i32,
-                    id: r.id,
-                }),
-            });
+    for (index, partition) in topic.partitions.iter().enumerate() {
+        let leader = cluster.node.leader_of(partition.group);
+        if leader.is_none_or(|info| info.leader != cluster.id) {
+            continue;
         }
+        if partition.reassignment.is_none()
+            && cluster
+                .node
+                .consists_of(partition.group, &partition.replicas)
+        {
+            continue;
+        }
+        pending.push(PendingReassignment {
+            group: partition.group,
+            target: TargetMembers {
+                voters: partition.target().to_vec(),
+                learners: BTreeSet::new(),
+            },
+            finish: partition.reassignment.as_ref().map(|r| FinishReassignment {
+                topic_id: topic.id.as_bytes().to_vec(),
+                partition: index as i32,
+                id: r.id,
+            }),
+        });
     }
     pending
 }

@@ -3,9 +3,11 @@
 use super::{changes, members};
 use crate::cluster::Cluster;
 use crate::config::TopicConfig;
+use crate::config::table::DynamicValues;
 use crate::metadata::command::{Command, ReplicaRemoved};
 use crate::metadata::deleted::Deleted;
 use crate::metadata::image::{MetadataImage, PartitionMeta, Topic};
+use crate::metadata::topics::Topics;
 use crate::metadata::version::FIRST_WITH_REFERENCES;
 use futures_util::stream::{self, StreamExt as _};
 use kafka_protocol::error::ResponseError;
@@ -21,6 +23,13 @@ use tokio::time::Instant;
 /// are.
 const MAX_SCAN_DELAY: Duration = Duration::from_millis(50);
 
+/// The state after a scan that left nothing to do.
+struct Reconciled {
+    topics: Topics,
+    /// Replaced whenever the defaults of topics change.
+    broker_settings: Arc<DynamicValues>,
+}
+
 /// Follows the image until `stop` is set. A replica is never removed just because the metadata
 /// lacks it, only if the image lists its group as deleted.
 pub async fn run(
@@ -32,6 +41,7 @@ pub async fn run(
     let mut removed = Deleted::default();
     let mut leftover_dirs = list_replica_dirs(&cluster).await;
     let mut configs: HashMap<GroupId, Arc<TopicConfig>> = HashMap::new();
+    let mut reconciled: Option<Reconciled> = None;
     loop {
         changed.borrow_and_update();
         let began = Instant::now();
@@ -60,7 +70,11 @@ pub async fn run(
         let mut failed = !remove_dropped(&cluster, &image, &mut opened, &mut configs).await;
         let settings = cluster.settings();
         let mut missing = Vec::new();
-        for topic in image.topics.values() {
+        let is_usable = |last: &Reconciled| Arc::ptr_eq(&last.broker_settings, &settings.broker);
+        let unchanged = reconciled.take().filter(is_usable).map(|last| last.topics);
+        // Not only topics that differ: the last scan may have applied the settings of a later image,
+        // which this one has reverted.
+        for (_, topic) in image.topics.unshared(&unchanged.unwrap_or_default()) {
             let config = settings.topic(topic);
             update_open(&cluster, topic, &config, &opened, &mut configs);
             for spec in missing_replicas(&cluster, topic, &config, &opened) {
@@ -76,11 +90,15 @@ pub async fn run(
                 }
             }
         }
-        // Each scan covers all topics, so batch changes while thousands are being created.
+        // Batch changes while thousands are being created.
         let next_scan = began + (began.elapsed() * 5).min(MAX_SCAN_DELAY);
         failed |= !open(&cluster, missing, &mut opened, &mut configs).await;
         if !failed && current {
             cluster.node.mark_all_replicas_open();
+            reconciled = (!cluster.node.is_rebuilding()).then(|| Reconciled {
+                topics: image.topics.clone(),
+                broker_settings: settings.broker.clone(),
+            });
         }
         cluster.opened_index.store(
             if failed {

@@ -8,8 +8,8 @@ use super::access::users::AlterUsers;
 use super::features::supported_levels;
 use super::image::{BrokerMeta, Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
 use super::remote::{ClaimStore, FinishPurge, RemoteUse};
+use super::topics::Topics;
 use crate::config::{Address, Endpoint};
-use crate::sorted::SortedMap;
 use prost::{Message, Oneof};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -646,7 +646,7 @@ impl Snapshot {
     }
 
     pub fn image(&self) -> MetadataImage {
-        let topics: SortedMap<String, Arc<Topic>> = self
+        let topics: Topics = self
             .topics
             .iter()
             .map(|t| (t.name.clone(), Arc::new(t.topic())))

@@ -4,6 +4,7 @@ use super::access::Access;
 use super::deleted::Deleted;
 use super::features::SupportedLevels;
 use super::remote::RemoteUse;
+use super::topics::Topics;
 use super::version::FIRST_WITH_SPREADING;
 use crate::config::{BrokerConfigs, DECOMMISSION, Endpoint, MAINTENANCE};
 use crate::sorted::SortedMap;
@@ -136,14 +137,13 @@ pub struct MetadataImage {
     pub applied_index: u64,
     pub cluster_id: String,
     pub brokers: BTreeMap<BrokerId, BrokerMeta>,
-    /// By name, sorted.
-    pub topics: SortedMap<String, Arc<Topic>>,
+    pub topics: Topics,
     /// Name by topic id.
     pub topic_names: SortedMap<Uuid, String>,
     /// Dynamic broker configs; `None` is the cluster-wide default entry.
     pub broker_configs: BrokerConfigs,
     /// Explicit configs of consumer groups, by group id. The group itself need not exist.
-    pub group_configs: BTreeMap<String, BTreeMap<String, String>>,
+    pub group_configs: SortedMap<String, BTreeMap<String, String>>,
     /// The feature levels that were set; see [`MetadataImage::feature_level`].
     pub features: BTreeMap<String, i16>,
     /// Counts changes of `features`.
@@ -180,11 +180,16 @@ pub struct Dropped {
 }
 
 impl MetadataImage {
-    /// Returns false if no topic has been deleted since `earlier`, without inspecting every topic.
-    pub fn may_have_deleted_since(&self, earlier: &MetadataImage) -> bool {
-        // At the limit, a deletion can be evicted as soon as it is recorded.
-        let is_full = self.deleted.len() >= Deleted::MAX;
-        is_full || self.deleted.since(&earlier.deleted).next().is_some()
+    /// The topics of `earlier` that this image lacks. The time depends on the changes between them.
+    pub fn deleted_since<'a>(
+        &'a self,
+        earlier: &'a MetadataImage,
+    ) -> impl Iterator<Item = &'a Topic> {
+        let changed = earlier
+            .topics
+            .unshared(&self.topics)
+            .map(|(_, topic)| &**topic);
+        changed.filter(|topic| self.topic_by_id(topic.id).is_none())
     }
 
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {

@@ -2,7 +2,7 @@
 //! [`crate::controller`] proposes the commands and acts on the image.
 //!
 //! - [`command`] defines the replicated commands, and [`state_machine`] applies them.
-//! - [`image`] is the view that request handlers read.
+//! - [`image`] is the view that request handlers read, and [`topics`] its largest part.
 //! - [`placement`] assigns replicas to brokers, and [`reassign`] applies reassignment commands.
 //! - [`deleted`] records the Raft groups and directories of deleted partitions.
 //! - [`client_metrics`] stores subscriptions to client metrics.
@@ -19,6 +19,7 @@ pub mod placement;
 pub mod reassign;
 pub mod remote;
 pub mod state_machine;
+pub mod topics;
 pub mod version;
 
 pub use image::{BrokerMeta, MetadataImage, PartitionMeta, Topic};

@@ -29,8 +29,8 @@ impl PlannedReplicas {
     ) -> Result<(), String> {
         let mut taken = self.replicas.lock();
         let mut replicas = taken.take().unwrap_or_else(|| {
-            let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
-            count(partitions.flat_map(|partition| &partition.replicas))
+            let replicas = |broker: &BrokerId| (*broker, image.topics.load_of(*broker).replicas);
+            image.brokers.keys().map(replicas).collect()
         });
         for (broker, new) in count(sets.iter().flatten()) {
             let all = replicas.entry(broker).or_default();
@@ -85,14 +85,10 @@ pub fn place(
     }
     let n = brokers.len();
     let mut planned = planned.leaders.lock();
-    let planned_leaders = |broker| planned.get(broker).copied().unwrap_or(0);
-    let mut load: Vec<usize> = brokers.iter().map(planned_leaders).collect();
-    for partition in image.topics.values().flat_map(|t| &t.partitions) {
-        let leader = partition.replicas.first();
-        if let Some(at) = brokers.iter().position(|b| Some(b) == leader) {
-            load[at] += 1;
-        }
-    }
+    let leaders = |broker: &BrokerId| {
+        planned.get(broker).copied().unwrap_or(0) + image.topics.load_of(*broker).preferred_leaders
+    };
+    let load: Vec<usize> = brokers.iter().map(leaders).collect();
     let start = (0..n).min_by_key(|i| load[*i]).unwrap_or(0);
     Ok((0..count)
         .map(|partition| {

@@ -195,9 +195,7 @@ fn register_broker(image: &mut MetadataImage, command: &RegisterBroker, version:
     image.brokers.insert(id, meta);
     // A broker without replicas has just joined, or was offline so long that all of them were
     // reassigned.
-    let has_replica =
-        |topic: &Arc<Topic>| topic.partitions.iter().any(|p| p.replicas.contains(&id));
-    if !image.topics.is_empty() && !image.topics.values().any(has_replica) {
+    if !image.topics.is_empty() && image.topics.load_of(id).replicas == 0 {
         image.request_spread();
     }
     Reply {
@@ -220,8 +218,7 @@ fn unregister_broker(image: &mut MetadataImage, command: &UnregisterBroker) -> R
             format!("broker {id} is the only broker"),
         );
     }
-    let partitions = image.topics.values().flat_map(|t| &t.partitions);
-    let replica_count = partitions.filter(|p| p.replicas.contains(&id)).count();
+    let replica_count = image.topics.load_of(id).replicas;
     if replica_count > 0 {
         return rejected(
             Rejection::BrokerInUse,
@@ -256,7 +253,7 @@ fn create_topic(image: &mut MetadataImage, command: &TopicRecord) -> Reply {
             format!("Topic '{}' already exists.", command.name),
         );
     }
-    if let Some(collision) = collision(image, &command.name) {
+    if let Some(collision) = image.topics.colliding(&command.name) {
         return rejected(
             Rejection::InvalidTopic,
             format!(
@@ -281,18 +278,6 @@ fn create_topic(image: &mut MetadataImage, command: &TopicRecord) -> Reply {
     image.topic_names.insert(topic.id, topic.name.clone());
     image.topics.insert(topic.name.clone(), Arc::new(topic));
     Reply::default()
-}
-
-/// Finds a topic whose name differs only in '.' and '_'. Metric names cannot distinguish the two,
-/// so they must not both exist.
-fn collision<'a>(image: &'a MetadataImage, name: &str) -> Option<&'a String> {
-    let folded = |byte| if byte == b'.' { b'_' } else { byte };
-    let is_same = |other: &&String| {
-        let (own, others) = (name.bytes().map(folded), other.bytes().map(folded));
-        other.len() == name.len() && own.eq(others)
-    };
-    let may_collide = name.contains(['.', '_']);
-    may_collide.then(|| image.topics.keys().find(is_same))?
 }
 
 /// Whether a topic of this name is known to have been deleted.
@@ -401,9 +386,14 @@ fn finish_spread(image: &mut MetadataImage, command: &FinishSpread) -> Reply {
 }
 
 fn alter_group_configs(image: &mut MetadataImage, command: AlterGroupConfigs) -> Reply {
-    let configs = image.group_configs.entry(command.group).or_default();
-    change(configs, command.changes);
-    image.group_configs.retain(|_, configs| !configs.is_empty());
+    let mut configs = image
+        .group_configs
+        .remove(&command.group)
+        .unwrap_or_default();
+    change(&mut configs, command.changes);
+    if !configs.is_empty() {
+        image.group_configs.insert(command.group, configs);
+    }
     Reply::default()
 }
 

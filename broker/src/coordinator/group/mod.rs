@@ -498,16 +498,11 @@ impl Shard for GroupShard {
 
     fn metadata_changed(&mut self, turn: &Turn, effects: &mut Effects<GroupResponse>) {
         let before = std::mem::replace(&mut self.image, turn.image.clone());
-        // Avoid scanning thousands of topics unless one may have been deleted.
-        if !turn.image.may_have_deleted_since(&before) {
-            return;
-        }
         // A topic that was in the previous image and is now missing was deleted. A topic that was
         // never seen may only mean that this broker's metadata is behind.
-        let deleted: BTreeSet<&str> = before
-            .topics
-            .values()
-            .filter(|t| turn.image.topic_by_id(t.id).is_none())
+        let deleted: BTreeSet<&str> = turn
+            .image
+            .deleted_since(&before)
             .map(|t| t.name.as_str())
             .collect();
         if !deleted.is_empty() {
