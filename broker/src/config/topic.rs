@@ -151,6 +151,13 @@ fn static_value(name: &str, broker: &BrokerConfig) -> Option<String> {
     Some(in_ms.to_string())
 }
 
+/// The settings that responses list for a topic with the overrides `own`. Confluent's appear only
+/// where they are set, because Apache Kafka rejects them when a tool copies all settings there.
+pub fn listed(own: &BTreeMap<String, String>) -> impl Iterator<Item = &'static TopicSetting> {
+    let settings = TOPIC.iter();
+    settings.filter(|s| !s.name.starts_with("confluent.") || own.contains_key(s.name))
+}
+
 /// Validates a topic's overrides. For an unknown name, the error suggests the most similar valid
 /// name.
 pub fn check_topic_settings(settings: &BTreeMap<String, String>) -> Result<(), String> {

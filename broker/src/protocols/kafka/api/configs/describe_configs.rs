@@ -4,9 +4,9 @@
 use super::{authorization, broker_loggers};
 use crate::acl::Operation;
 use crate::config::table::{
-    BROKER, CLIENT_METRICS, GROUP, Kind, Scope, Setting, TOPIC, TopicSetting, coarser_synonyms,
+    BROKER, CLIENT_METRICS, GROUP, Kind, Scope, Setting, TopicSetting, coarser_synonyms,
 };
-use crate::config::topic::{TopicSource, effective};
+use crate::config::topic::{TopicSource, effective, listed};
 use crate::config::validate::broker_setting;
 use crate::metadata::MetadataImage;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -110,8 +110,7 @@ fn describe(
                     format!("The topic '{name}' does not exist."),
                 )
             })?;
-            Ok(TOPIC
-                .iter()
+            Ok(listed(&topic.configs)
                 .filter(|s| requested.includes(s.name))
                 .map(|s| {
                     let of = (&topic.configs, source_code(TopicSource::Topic));

@@ -4,8 +4,7 @@ use super::mutation_quota::charge_topic;
 use super::recover_topic;
 use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::api_error::ApiError;
-use crate::config::table::TOPIC;
-use crate::config::topic::{TopicSource, effective};
+use crate::config::topic::{TopicSource, effective, listed};
 use crate::config::validate::{normalize, topic_setting};
 use crate::controller::changes::{
     NewTopic, begin_topic, leader_wait_limit, plan_topic, wait_for_leaders, with_current_metadata,
@@ -177,8 +176,7 @@ async fn create(
         return Ok((result, topic));
     }
     let image = cluster.metadata.load();
-    let configs = TOPIC
-        .iter()
+    let configs = listed(&new.configs)
         .map(|setting| {
             let (value, source) = effective(
                 setting,
