@@ -37,7 +37,7 @@ struct PendingReassignment {
 struct Scanner {
     /// The topics at the last scan.
     topics: Topics,
-    /// Topics with a reassignment in the metadata, or with one that is pending here.
+    /// Topics with a reassignment in the metadata, or with one that is pending or under way here.
     watched: BTreeSet<String>,
     /// Whether leaders have changed since all partitions were scanned. A new leader may inherit the
     /// steps of a cancelled reassignment, which no metadata points to.
@@ -46,7 +46,12 @@ struct Scanner {
 }
 
 impl Scanner {
-    fn scan(&mut self, cluster: &Cluster, image: &MetadataImage) -> Vec<PendingReassignment> {
+    fn scan(
+        &mut self,
+        cluster: &Cluster,
+        image: &MetadataImage,
+        busy: &HashSet<GroupId>,
+    ) -> Vec<PendingReassignment> {
         let began = Instant::now();
         let is_full = self.needs_full_scan && began >= self.next_full_scan;
         let mut known = std::mem::replace(&mut self.topics, image.topics.clone());
@@ -59,7 +64,9 @@ impl Scanner {
             let before = pending.len();
             pending.extend(pending_reassignments(cluster, topic));
             let is_moving = topic.partitions.iter().any(|p| p.reassignment.is_some());
-            if is_moving || pending.len() > before {
+            // A step that is in flight may still add a learner, which only a later scan sees.
+            let is_busy = topic.partitions.iter().any(|p| busy.contains(&p.group));
+            if is_moving || is_busy || pending.len() > before {
                 self.watched.insert(topic.name.clone());
             }
         };
@@ -105,7 +112,7 @@ pub async fn run(
         }
         let began = Instant::now();
         let image = cluster.metadata.load_full();
-        for reassignment in scanner.scan(&cluster, &image) {
+        for reassignment in scanner.scan(&cluster, &image, &busy) {
             if busy.len() < MAX_CONCURRENT_STEPS && busy.insert(reassignment.group) {
                 let cluster = cluster.clone();
                 steps.spawn(async move {
