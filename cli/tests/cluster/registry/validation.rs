@@ -5,7 +5,7 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::ProduceRequest;
-use tidelog_client::{ClientConfig, Producer, ProducerConfig, Record};
+use tidelog_client::{Admin, ClientConfig, ConfigResource, Producer, ProducerConfig, Record};
 use tidelog_tests::batch::Batch;
 use tidelog_tests::produce::{self, PRODUCE_VERSION};
 use tidelog_tests::wire::Wire;
@@ -127,5 +127,39 @@ async fn records_must_name_a_schema_of_their_topic() -> Result<()> {
         let (_, mut wire) = create(&cluster, topic, &settings).await?;
         assert_eq!(rejected(&mut wire, topic, batch.clone()).await?, expected);
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_writes_records_that_are_older_than_the_validation() -> Result<()> {
+    const SETTING: &str = "confluent.value.schema.validation";
+    let cluster = cluster(1).await?;
+    let (_, mut wire) = create(&cluster, "t", &[]).await?;
+    let plain = Batch::of(&[&b"text"[..]]).encode();
+    assert!(rejected(&mut wire, "t", plain).await?.is_empty());
+    cluster.command(&[
+        "topic",
+        "alter",
+        "t",
+        "--config",
+        &format!("{SETTING}=true"),
+    ])?;
+    let dir = tempfile::TempDir::new()?;
+    let backup = dir.path().join("backup").display().to_string();
+    cluster.command(&["cluster", "backup", &backup])?;
+    cluster.command(&["topic", "delete", "t"])?;
+    cluster.command(&["cluster", "restore", &backup])?;
+    assert_eq!(cluster.command(&["consume", "t"])?, "text\n");
+
+    // Only the one that is set is listed.
+    let admin = Admin::new(ClientConfig::new(&cluster.bootstrap())).await?;
+    let topic = ConfigResource::Topic("t".to_owned());
+    let mut listed = admin.describe_configs(&topic).await?;
+    listed.retain(|setting| setting.name.starts_with("confluent."));
+    let listed: Vec<_> = listed
+        .iter()
+        .map(|s| (&*s.name, s.value.as_deref()))
+        .collect();
+    assert_eq!(listed, [(SETTING, Some("true"))]);
     Ok(())
 }

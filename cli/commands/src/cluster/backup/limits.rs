@@ -19,6 +19,13 @@ const ALWAYS_LIFTED: [(&str, &str); 7] = [
     ("max.message.bytes", "536870912"),
 ];
 
+/// Records may be older than the validation, or be restored before their schemas. These are
+/// lifted only where they are on, because Apache Kafka rejects them.
+const VALIDATIONS: [&str; 2] = [
+    "confluent.key.schema.validation",
+    "confluent.value.schema.validation",
+];
+
 /// A record up to this size fits into the smallest segment that a topic can have, 1 MiB.
 const ORDINARY_RECORD_BYTES: u64 = 1_000_000;
 
@@ -28,6 +35,8 @@ pub struct Limits {
     large_record_bytes: Option<u64>,
     /// Whether the topic has `remote.log.copy.disable`.
     is_copy_disabled: bool,
+    /// Those of [`VALIDATIONS`] that the topic has on.
+    validations: Vec<&'static str>,
 }
 
 impl Limits {
@@ -43,12 +52,17 @@ impl Limits {
         Ok(Limits {
             large_record_bytes: (largest > ORDINARY_RECORD_BYTES).then_some(largest),
             is_copy_disabled: topic.is_enabled("remote.log.copy.disable"),
+            validations: VALIDATIONS
+                .into_iter()
+                .filter(|name| topic.is_enabled(name))
+                .collect(),
         })
     }
 
     /// Topic settings that replace the topic's own until its records are written.
     pub fn settings(&self) -> Vec<(&'static str, &'static str)> {
         let mut settings = ALWAYS_LIFTED.to_vec();
+        settings.extend(self.validations.iter().map(|name| (*name, "false")));
         if self.large_record_bytes.is_some() {
             // Apache Kafka rejects a batch that is larger than a segment.
             settings.push(("segment.bytes", "1073741824"));
