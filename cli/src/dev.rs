@@ -102,7 +102,7 @@ impl Dev {
         let _lock = self.lock()?;
         self.check_ports(&members)?;
         if let Some(secure) = &secure {
-            secure.create_files(&bootstrap(&members))?;
+            secure.create_files(&bootstrap(&members), prepared.registry.as_deref())?;
         }
         self.run_all(&mut members, &prepared, secure, stop).await
     }
@@ -195,7 +195,9 @@ impl Dev {
                 member.wait_ready(deadline).await?;
             }
             if let Some(secure) = &secure {
-                secure.create_user(&bootstrap(members)).await?;
+                secure
+                    .create_user(&bootstrap(members), prepared.registry.as_deref())
+                    .await?;
             }
             self.print_banner(members, prepared, secure.as_ref());
             self.watch(members).await

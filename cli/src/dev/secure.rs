@@ -102,7 +102,7 @@ impl SecureSetup {
     ///
     /// # Errors
     /// Fails if a file cannot be written.
-    pub fn create_files(&self, bootstrap: &str) -> Result<()> {
+    pub fn create_files(&self, bootstrap: &str, registry: Option<&str>) -> Result<()> {
         let dir = &self.certificates;
         if !dir.join(CERTIFICATE).exists() {
             CertificateAuthority::create(dir, "tidelog dev", CA_DAYS)?;
@@ -113,15 +113,16 @@ impl SecureSetup {
             let broker = CertificateAuthority::read(dir)?.certify_broker(&local_hosts, CA_DAYS)?;
             cert::create_all(&[(&keystore, &broker, SECRET)])?;
         }
-        self.access(bootstrap).write(ADMIN, &self.admin_password)
+        self.access(bootstrap, registry)
+            .write(ADMIN, &self.admin_password)
     }
 
     /// Creates the regular user on the first start, and writes its client files.
     ///
     /// # Errors
     /// Fails if the administrator cannot authenticate or a file cannot be written.
-    pub async fn create_user(&self, bootstrap: &str) -> Result<()> {
-        let access = self.access(bootstrap);
+    pub async fn create_user(&self, bootstrap: &str, registry: Option<&str>) -> Result<()> {
+        let access = self.access(bootstrap, registry);
         let file = client_files::password(&self.clients, USER);
         if file.exists() {
             let password = tidelog_text::read(&file);
@@ -151,10 +152,11 @@ impl SecureSetup {
         access.write(USER, &password)
     }
 
-    fn access<'a>(&'a self, bootstrap: &'a str) -> ClientFiles<'a> {
+    fn access<'a>(&'a self, bootstrap: &'a str, registry: Option<&'a str>) -> ClientFiles<'a> {
         ClientFiles {
             dir: &self.clients,
             bootstrap,
+            registry,
             authorities: self.certificates.join(CERTIFICATE),
         }
     }

@@ -1,7 +1,7 @@
 //! Writes a user's client configuration: for Java, for librdkafka, and as a profile.
 //!
-//! Existing files keep their contents, including manual edits; only the broker addresses are
-//! updated.
+//! Existing files keep their contents, including manual edits; only the addresses of the brokers
+//! and of their schema registry are updated.
 
 use crate::cert::SECRET;
 use anyhow::{Context, Result};
@@ -18,6 +18,8 @@ pub const PROFILES: &str = "profiles.toml";
 pub struct ClientFiles<'a> {
     pub dir: &'a Path,
     pub bootstrap: &'a str,
+    /// The URL of the schema registry, if it is enabled.
+    pub registry: Option<&'a str>,
     pub authorities: PathBuf,
 }
 
@@ -43,6 +45,10 @@ impl ClientFiles<'_> {
             current
         } else {
             current + &profile
+        };
+        let whole = match self.registry {
+            Some(url) => with_registry(&whole, user, url),
+            None => whole,
         };
         let bootstrap = profile.lines().find(|line| is_bootstrap(line));
         replace(&profiles, &with_bootstrap(&whole, bootstrap.unwrap_or("")))?;
@@ -132,6 +138,33 @@ fn with_bootstrap(text: &str, bootstrap: &str) -> String {
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 
+/// Names the registry in a user's profile, unless the profile has one that was added manually.
+fn with_registry(profiles: &str, user: &str, url: &str) -> String {
+    const MARK: &str = "# updated by tidelog dev";
+    let heading = format!("[profiles.{user}]");
+    let (mut lines, mut is_inside) = (Vec::new(), false);
+    for line in profiles.lines() {
+        if line.trim_start().starts_with('[') {
+            is_inside = line.trim_start().starts_with(&heading);
+        }
+        if !(is_inside && line.ends_with(MARK)) {
+            lines.push(line);
+        }
+    }
+    let parsed = lines.join("\n").parse::<toml::Table>().unwrap_or_default();
+    let profile = parsed.get("profiles").and_then(|all| all.get(user));
+    let added = format!("registry = {{ url = {} }}  {MARK}", Value::from(url));
+    let position = lines
+        .iter()
+        .position(|line| line.trim_start().starts_with(&heading));
+    if let Some(position) = position
+        && profile.is_some_and(|profile| profile.get("registry").is_none())
+    {
+        lines.insert(position + 1, &added);
+    }
+    lines.into_iter().flat_map(|line| [line, "\n"]).collect()
+}
+
 /// Writes a file that only its owner can read.
 fn replace(path: &Path, text: &str) -> Result<()> {
     let shown = || format!("write {}", path.display());
@@ -150,11 +183,24 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
+    fn the_registry_is_added_and_updated_unless_it_is_manual() {
+        let manual = "[profiles.ann]\n[profiles.bob]\nregistry.url = 'mine'\n";
+        let mut text = manual.to_owned();
+        for url in ["http://h:1", "http://h:2"] {
+            text = with_registry(&with_registry(&text, "ann", url), "bob", url);
+            let parsed: toml::Table = text.parse().expect("TOML");
+            let of = |user: &str| parsed["profiles"][user]["registry"]["url"].as_str();
+            assert_eq!([of("ann"), of("bob")], [Some(url), Some("mine")]);
+        }
+    }
+
+    #[test]
     fn manual_edits_survive_a_port_change() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let access = |bootstrap| ClientFiles {
             dir: dir.path(),
             bootstrap,
+            registry: None,
             authorities: "/a b/ü\\/ca.pem".into(),
         };
         let read = |file: &str| fs::read_to_string(dir.path().join(file)).expect(file);
