@@ -4,7 +4,7 @@
 use crate::reader::Reader;
 use crate::{existing_offsets, queue};
 use tidelog_client::{
-    Admin, ConsumerRecord, QueueRecords, Result, ShareGroupProgress, StartPosition,
+    Admin, ConsumerRecord, QueueRecords, Result, ShareGroupProgress, StartPosition, TopicPartition,
 };
 use tidelog_values::clock::now_ms;
 
@@ -23,27 +23,64 @@ pub async fn for_each_partition<E: From<tidelog_client::Error>>(
     count: usize,
     mut show: impl FnMut(Vec<ConsumerRecord>) -> Result<(), E>,
 ) -> Result<(), E> {
-    let started = queue.partitions.iter();
-    let started: Vec<_> = started
-        .filter(|(_, progress)| progress.start.is_some())
-        .collect();
-    let topic_partitions = started
-        .iter()
-        .map(|(topic_partition, _)| (*topic_partition).clone());
-    let ends = existing_offsets(admin, topic_partitions.collect(), StartPosition::Latest).await?;
-    let mut left = count;
-    for (topic_partition, progress) in started {
-        let offsets = redeliverable(progress, now_ms()).take(left).collect();
-        let mut records = reader.at(topic_partition, offsets).await?;
-        let rest = left - records.len();
-        let end = ends.get(topic_partition).copied().unwrap_or(0);
-        let is_visible = |record: &ConsumerRecord| is_for(record, &queue.description.group_id);
-        let new = reader.from(topic_partition, first_new(progress)..end, rest, is_visible);
-        records.extend(new.await?);
-        left -= records.len();
+    let mut partitions = Partitions::new(admin, queue, count).await?;
+    while let Some(records) = partitions.read_next(reader).await? {
         show(records)?;
     }
     Ok(())
+}
+
+/// Reads like [`for_each_partition`], for callers that must await between partitions.
+pub struct Partitions<'a> {
+    group: &'a str,
+    /// The unread partitions, each with its end offset.
+    unread: std::vec::IntoIter<(&'a TopicPartition, &'a ShareGroupProgress, i64)>,
+    /// The number of records that may still be read.
+    left: usize,
+}
+
+impl<'a> Partitions<'a> {
+    /// Prepares to read up to `count` records.
+    ///
+    /// # Errors
+    /// Fails if the partitions' end offsets cannot be read.
+    pub async fn new(
+        admin: &Admin,
+        queue: &'a queue::QueueDescription,
+        count: usize,
+    ) -> Result<Partitions<'a>> {
+        let mut started: Vec<_> = queue.partitions.iter().collect();
+        started.retain(|(_, progress)| progress.start.is_some());
+        let names = started.iter().map(|(name, _)| (*name).clone()).collect();
+        let ends = existing_offsets(admin, names, StartPosition::Latest).await?;
+        let unread: Vec<_> = started
+            .into_iter()
+            .map(|(name, progress)| (name, progress, ends.get(name).copied().unwrap_or(0)))
+            .collect();
+        Ok(Partitions {
+            group: &queue.description.group_id,
+            unread: unread.into_iter(),
+            left: count,
+        })
+    }
+
+    /// The records of the next partition; `None` after the last one.
+    ///
+    /// # Errors
+    /// Fails if the partition cannot be read.
+    pub async fn read_next(&mut self, reader: &mut Reader) -> Result<Option<Vec<ConsumerRecord>>> {
+        let Some((topic_partition, progress, end)) = self.unread.next() else {
+            return Ok(None);
+        };
+        let offsets = redeliverable(progress, now_ms()).take(self.left).collect();
+        let mut records = reader.at(topic_partition, offsets).await?;
+        let (rest, group) = (self.left - records.len(), self.group);
+        let is_visible = |record: &ConsumerRecord| is_for(record, group);
+        let new = reader.from(topic_partition, first_new(progress)..end, rest, is_visible);
+        records.extend(new.await?);
+        self.left -= records.len();
+        Ok(Some(records))
+    }
 }
 
 /// A copy that was redriven for one queue is not delivered to others.

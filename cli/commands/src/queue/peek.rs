@@ -7,7 +7,7 @@ use crate::output::Target;
 use anyhow::Result;
 use clap::Args;
 use tidelog_client::Admin;
-use tidelog_ops::peek;
+use tidelog_ops::peek::Partitions;
 use tidelog_ops::reader::Reader;
 
 #[derive(Debug, Args)]
@@ -36,18 +36,12 @@ impl Peek {
             );
         }
         let mut reader = Reader::new(&target.client()?.into()).await?;
-        let mut records = Vec::new();
-        let collect = |read: Vec<_>| {
-            records.extend(read);
-            anyhow::Ok(())
-        };
-        let count = self.max_records;
-        let read = peek::for_each_partition(admin, &mut reader, &queue_state, count, collect).await;
-        // The records of the other partitions are printed even if one cannot be read.
-        for record in &records {
-            printer.print(record).await?;
+        let mut partitions = Partitions::new(admin, &queue_state, self.max_records).await?;
+        while let Some(records) = partitions.read_next(&mut reader).await? {
+            for record in &records {
+                printer.print(record).await?;
+            }
         }
-        read?;
         fail_if_incomplete(queue_state.partition_errors.iter().map(ToString::to_string))?;
         printer.decoder.finish()
     }
