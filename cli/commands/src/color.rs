@@ -33,6 +33,19 @@ pub fn plain(text: &str) -> String {
     plain
 }
 
+/// Escapes the control characters that compact JSON leaves raw. They can occur only inside strings,
+/// so the value stays the same.
+pub fn plain_json(line: String) -> String {
+    if !line.contains(char::is_control) {
+        return line;
+    }
+    let escape = |c: char| match c.is_control() {
+        true => format!("\\u{:04x}", u32::from(c)),
+        false => c.to_string(),
+    };
+    line.chars().map(escape).collect()
+}
+
 fn paint(on: bool, code: &str, text: &str) -> String {
     if on {
         format!("\x1b[{code}m{text}\x1b[0m")
@@ -54,6 +67,12 @@ pub fn error(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn control_characters_in_json_are_escaped() {
+        let line = serde_json::json!(["ü\x1b\x7f\u{9b}"]).to_string();
+        assert_eq!(plain_json(line), r#"["ü\u001b\u007f\u009b"]"#);
+    }
 
     #[test]
     fn control_characters_in_untrusted_text_are_escaped() {

@@ -13,12 +13,12 @@ pub(crate) mod selector;
 mod settings;
 mod source;
 
-use crate::color::plain;
+use crate::color::{plain, plain_json};
 use crate::output::{self, Target};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde_json::Value;
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 
 /// The number of requests in flight while many subjects are read.
 const REQUESTS_MAX: usize = 8;
@@ -106,12 +106,16 @@ impl Schema {
     }
 }
 
+/// An object as a line for standard output.
+fn json_line(object: &Value) -> String {
+    match std::io::stdout().is_terminal() {
+        true => plain_json(object.to_string()),
+        false => object.to_string(),
+    }
+}
+
 /// Prints a result as a JSON object or as text.
 fn print_result(json: bool, object: &Value, text: &str) -> Result<()> {
-    let line = if json {
-        object.to_string()
-    } else {
-        plain(text)
-    };
+    let line = if json { json_line(object) } else { plain(text) };
     Ok(writeln!(std::io::stdout(), "{line}")?)
 }

@@ -172,16 +172,7 @@ impl Style<'_> {
             serde_json::to_writer(&mut *out, &printed)?;
             return writeln!(out);
         }
-        let mut line = serde_json::to_string(&printed)?;
-        if line.contains(char::is_control) {
-            // JSON escapes only some control characters. The others can occur only inside strings,
-            // so escaping them here is safe.
-            let escape = |c: char| match c.is_control() {
-                true => format!("\\u{:04x}", u32::from(c)),
-                false => c.to_string(),
-            };
-            line = line.chars().map(escape).collect();
-        }
+        let line = color::plain_json(serde_json::to_string(&printed)?);
         writeln!(out, "{line}")
     }
 }

@@ -1,6 +1,6 @@
 //! The schema registry of a profile, and the rules for sending credentials to a registry.
 
-use super::auth::{Pem, Secret, absolute_path, read};
+use super::auth::{Mechanism, Pem, SaslProfile, Secret, absolute_path, read};
 use super::{AuthOptions, Profile};
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -198,7 +198,7 @@ pub(crate) fn access(
         _ if own_credentials.is_some() || !needs_credentials => (own_credentials, None),
         None => (None, None),
         Some(_) if !is_private => (None, Some(UNENCRYPTED)),
-        Some(_) if !is_related && !typed.uses_sasl() => (None, Some(UNRELATED)),
+        Some(sasl) if !is_related && !is_secret_typed(sasl, typed)? => (None, Some(UNRELATED)),
         Some(sasl) if sasl.delegation_token => (None, Some(DELEGATION_TOKEN)),
         Some(sasl) => (Credentials::from_sasl(&sasl.load()?), None),
     };
@@ -206,6 +206,19 @@ pub(crate) fn access(
         config = config.with_credentials(credentials);
     }
     Ok(Access { config, withheld })
+}
+
+/// Whether the command line supplies the password or the tokens of `sasl`. Options such as
+/// `--sasl-mechanism` leave the profile's secret in effect.
+fn is_secret_typed(sasl: &SaslProfile, typed: &AuthOptions) -> Result<bool> {
+    let Some(typed) = typed.apply_to(Profile::default())?.sasl else {
+        return Ok(false);
+    };
+    Ok(match sasl.mechanism {
+        Mechanism::Bearer if sasl.token_url.is_some() => typed.secret_file.is_some(),
+        Mechanism::Bearer => typed.token_file.is_some() || typed.token_command.is_some(),
+        _ => typed.password_file.is_some(),
+    })
 }
 
 fn is_on_a_broker(url: &RegistryUrl, bootstrap: &str) -> bool {
@@ -264,8 +277,22 @@ mod tests {
     #[test]
     fn credentials_on_the_command_line_go_to_any_encrypted_registry() {
         let mut typed = AuthOptions::default();
-        typed.set("sasl_user", "ann");
+        typed.set("sasl_password_file", "password.txt");
         assert_eq!(decide("", "https://other", &typed), ("ann", false));
         assert_eq!(decide("", "http://other", &typed), (UNENCRYPTED, false));
+    }
+
+    #[test]
+    fn other_sasl_options_do_not_release_the_password_of_a_profile() {
+        for (option, value) in [
+            ("sasl_mechanism", "PLAIN"),
+            ("sasl_user", "ann"),
+            ("sasl_scope", "all"),
+        ] {
+            let mut typed = AuthOptions::default();
+            typed.set(option, value);
+            let decided = decide("", "https://other", &typed);
+            assert_eq!(decided, (UNRELATED, false), "{option}");
+        }
     }
 }

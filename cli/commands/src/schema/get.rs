@@ -1,5 +1,6 @@
 //! `tidelog schema get`.
 
+use super::json_line;
 use super::selector::{Selector, suggest};
 use crate::color::plain;
 use anyhow::{Context, Result};
@@ -55,7 +56,7 @@ impl Get {
             for (name, value) in fields {
                 object[name] = value;
             }
-            return Ok(writeln!(stdout(), "{object}")?);
+            return Ok(writeln!(stdout(), "{}", json_line(&object))?);
         }
         let mut text = String::new();
         if self.long {

@@ -1,6 +1,6 @@
 //! `tidelog schema list`.
 
-use super::REQUESTS_MAX;
+use super::{REQUESTS_MAX, json_line};
 use crate::color::plain;
 use crate::output::Table;
 use crate::partitions::pattern::matches;
@@ -95,7 +95,7 @@ impl List {
                         "subject": version.subject, "version": version.version, "id": version.id,
                         "type": format, "deleted": is_deleted,
                     });
-                    writeln!(out, "{line}")?;
+                    writeln!(out, "{}", json_line(&line))?;
                     continue;
                 }
                 table.row([
