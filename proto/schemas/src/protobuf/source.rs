@@ -1,7 +1,7 @@
 //! Reads one file, in either form, into a descriptor whose names are not resolved yet.
 
 use super::lexer;
-use super::limits::{NAME_BYTES_MAX, at_most};
+use super::limits::{NAME_BYTES_MAX, NESTING_MAX, at_most};
 use crate::error::SchemaError;
 use crate::limits::SCHEMA_BYTES_MAX;
 use base64::Engine;
@@ -69,6 +69,15 @@ impl Source {
 
     fn from_text(text: &str) -> Result<Source, SchemaError> {
         let file = protox::file::File::from_source("", &prepare(text)?).map_err(|error| {
+            // `protox` has no public kind for this error.
+            if error
+                .to_string()
+                .starts_with("reached maximum recursion limit")
+            {
+                return SchemaError::TooLarge(format!(
+                    "the schema exceeds the limit of {NESTING_MAX} nested messages"
+                ));
+            }
             // Only the debug form has the position: ":LINE:COLUMN: REASON".
             let debug = format!("{error:?}");
             let mut numbers = debug.split(':').skip(1).map(str::parse::<usize>);

@@ -41,6 +41,7 @@ const NARROWINGS: &str = "
     {'type':['null','string','array']} | {'anyOf':[{'type':'null'},{'type':'string'}]} | $ SUM_TYPE_NARROWED
     {'allOf':[{'minimum':1}]} | {'allOf':[{'maximum':2},{'minimum':1}]} | $ MAXIMUM_ADDED
     {'not':{'const':1}} | {'not':{'enum':[1,2]}} | $ NOT_TYPE_EXTENDED
+    {'not':{'type':'object','properties':{'a':{'default':1}},'required':['a']}} | {'not':{'type':'object','properties':{'a':{'default':1}}}} | $ NOT_TYPE_EXTENDED
     {'if':{'minimum':1},'then':{'maximum':9}} | {'if':{'minimum':1},'then':{'maximum':8}} | $ MAXIMUM_DECREASED
     {} | {'properties':{'a':{'type':'null'}}} | $.a PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL
     {'properties':{'a':{'type':'null'}},'additionalProperties':false} | {'additionalProperties':false} | $.a PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL

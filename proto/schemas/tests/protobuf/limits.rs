@@ -110,10 +110,9 @@ fn messages_nest_as_deeply_as_in_protoc() {
         nested("message A {", &innermost, "}", 31)
     ));
     assert_eq!(parse(&serialized(&deepest)).identity(), deepest.identity());
-    assert_fails(
-        try_parse(&nested("message A {", "", "}", 50_000), &[]),
-        "line 1, column 342",
-    );
+    let too_deep = try_parse(&nested("message A {", "", "}", 50_000), &[]);
+    assert!(matches!(too_deep, Err(SchemaError::TooLarge(_))));
+    assert_fails(too_deep, "31 nested messages");
     for depth in [40, 98, 5_000] {
         let name = field(1, b"A");
         let message = (0..depth).fold(name.clone(), |m, _| [name.clone(), field(3, &m)].concat());

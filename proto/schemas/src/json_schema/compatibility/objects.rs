@@ -40,7 +40,9 @@ impl<'a> Pair<'a, '_> {
         for name in &reader.required {
             self.out.spend_on(name)?;
             let property = reader.properties.get(name);
-            let has_default = property.is_some_and(|&id| self.readers[id].has_default);
+            // Below `not`, no default fills in a missing property.
+            let has_default =
+                !self.goal.is_reversed && property.is_some_and(|&id| self.readers[id].has_default);
             if has_default || writer.required.contains(name) {
                 continue;
             }
