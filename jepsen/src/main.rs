@@ -74,7 +74,7 @@ impl Setup {
 struct Run {
     #[command(flatten)]
     setup: Setup,
-    /// Any of append, plain, txn, group, large, transfers, churn, queue, retention, many, mqtt, amqp, sqs
+    /// Any of append, plain, txn, group, large, transfers, churn, queue, retention, many, mqtt, amqp, sqs; or all
     #[arg(
         long,
         value_delimiter = ',',
@@ -148,7 +148,10 @@ async fn run(args: Run) -> Result<bool> {
     let options = Options {
         seed: args.setup.seed,
         duration: args.setup.duration(),
-        workloads: validated(args.workload, &WORKLOADS, "workload")?,
+        workloads: match args.workload == ["all"] {
+            true => WORKLOADS.map(str::to_owned).into(),
+            false => validated(args.workload, &WORKLOADS, "workload")?,
+        },
         faults,
         stretch: args.stretch,
         is_tiered: args.tiered,

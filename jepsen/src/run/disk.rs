@@ -21,9 +21,8 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::fs::FallocateFlags;
 use rustix::ioctl::{Setter, ioctl};
 
-const MIN_BYTES: u64 = 512 << 20;
-/// Disk space per second of the run, because appended data is never deleted.
-const BYTES_PER_SECOND: u64 = 300 << 10;
+use super::volume::MIN_DISK_BYTES;
+
 /// `FS_IOC_SHUTDOWN`: `_IOR('X', 125, __u32)`.
 const SHUTDOWN: u32 = 0x8004_587d;
 /// `FS_SHUTDOWN_FLAGS_NOLOGFLUSH`: not even the file system's journal is flushed.
@@ -69,18 +68,18 @@ impl Disk {
     /// Fails without a private mount namespace, loop devices, ext4, or permission to use them.
     pub fn check(dir: &Path) -> Result<()> {
         ensure!(std::env::var_os(MARK).is_some(), "needs unshare and root");
-        let mut probe = Self::create(dir, "probe", Duration::ZERO)?;
+        let mut probe = Self::create(dir, "probe", MIN_DISK_BYTES)?;
         let lost = probe.power_off();
         probe.unmount()?;
         fs::remove_file(&probe.image)?;
         lost
     }
 
-    /// Creates an empty disk, sized for a run of this duration and mounted at `dir/NAME`.
+    /// Creates an empty disk, mounted at `dir/NAME`.
     ///
     /// # Errors
     /// Fails if the image cannot be created or mounted.
-    pub fn create(dir: &Path, name: &str, duration: Duration) -> Result<Self> {
+    pub fn create(dir: &Path, name: &str, bytes: u64) -> Result<Self> {
         let disk = Self {
             image: dir.join(format!("{name}.img")),
             dir: dir.join(name),
@@ -88,7 +87,6 @@ impl Disk {
             frozen: false,
         };
         fs::create_dir_all(&disk.dir)?;
-        let bytes = MIN_BYTES + BYTES_PER_SECOND * duration.as_secs();
         File::create(&disk.image)?.set_len(bytes)?;
         run(
             "mkfs.ext4",
@@ -225,7 +223,7 @@ mod tests {
     fn unsynced_data_is_lost_on_power_loss() {
         let dir = std::env::temp_dir().join(format!("jepsen-disk-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
-        let created = Disk::create(&dir, "disk", Duration::ZERO);
+        let created = Disk::create(&dir, "disk", MIN_DISK_BYTES);
         let Ok(mut disk) = created else {
             eprintln!("SKIPPED: {:#}", created.err().unwrap());
             let _ = fs::remove_dir_all(&dir);

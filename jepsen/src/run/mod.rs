@@ -11,8 +11,8 @@
 //!   [`queue`] and [`retention`]. [`recorder`] records their results and timing. [`wire`] sends raw
 //!   requests, [`share_session`] those of share group members, and [`dead_letters`] reads the dead
 //!   letters. [`seeker`] reads old records of tiered topics. [`amqp`] and [`sqs`] have the clients
-//!   of those protocols.
-//! - Checks: [`calm`] checks stability under CPU contention alone, [`final_reads`] does the final reads,
+//!   of those protocols. `volume` bounds the data of long runs.
+//! - Checks: [`stability`] checks stability under CPU contention alone, [`final_reads`] does the final reads,
 //!   [`replicas`] compares the brokers' stored data, `logs` finds their errors, [`verdict`] computes
 //!   the result, and [`html`] renders it.
 //!
@@ -52,6 +52,7 @@ pub mod store;
 pub mod tiering;
 pub mod transfers;
 pub mod verdict;
+mod volume;
 pub mod wire;
 pub mod writers;
 
@@ -159,6 +160,8 @@ pub struct Run {
     /// The comma-separated broker addresses.
     pub bootstrap: String,
     pub large_batches: bool,
+    /// The time over which the `large` and `many` workloads spread their data.
+    pub duration: Duration,
     /// See [`Options::is_tiered`].
     pub is_tiered: bool,
     /// A custom connector, used instead of TCP.
@@ -315,12 +318,13 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
 
 fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemesis> {
     let count = options.brokers();
+    let disk_bytes = volume::disk_bytes(&options.workloads, options.duration);
     let store = options.is_tiered.then(|| Store::create(&options.dir));
     let store = store.transpose()?;
     let brokers: Result<Vec<Process>> = (1..=count)
         .map(|id| {
             let name = format!("disk-{id}");
-            let disk = has_disks.then(|| disk::Disk::create(&options.dir, &name, options.duration));
+            let disk = has_disks.then(|| disk::Disk::create(&options.dir, &name, disk_bytes));
             let has_clock = options.faults.contains("clock");
             let clock =
                 has_clock.then(|| clock::Clock::create(options.dir.join(format!("clock-{id}"))));
@@ -354,6 +358,7 @@ fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemes
     let run = Run {
         bootstrap: addresses.join(","),
         large_batches: options.workloads.contains("large"),
+        duration: options.duration,
         is_tiered: options.is_tiered,
         connector: None,
     };
@@ -418,7 +423,7 @@ pub fn topics(options: &Options) -> Vec<(&'static str, i32)> {
 }
 
 /// The settings of a topic. Segments are small, so that they roll during faults.
-fn configs(topic: &str, is_tiered: bool) -> Vec<(String, String)> {
+fn configs(topic: &str, run: &Run) -> Vec<(String, String)> {
     let configs: &[(&str, &str)] = match topic {
         TRANSFERRED => &[
             ("segment.ms", "3000"),
@@ -433,7 +438,11 @@ fn configs(topic: &str, is_tiered: bool) -> Vec<(String, String)> {
     let mut configs: BTreeMap<String, String> = configs
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
         .collect();
-    if is_tiered && topic != TRANSFERRED {
+    if topic == MANY {
+        let segment_ms = (run.duration / volume::MANY_SEGMENTS).as_millis();
+        configs.insert("segment.ms".to_owned(), segment_ms.max(10_000).to_string());
+    }
+    if run.is_tiered && topic != TRANSFERRED {
         configs.extend(tiering::topic_settings());
     }
     configs.into_iter().collect()
@@ -450,7 +459,7 @@ pub async fn create_topics(run: &Run, topics: &[(&str, i32)]) -> Result<()> {
             name: (*topic).to_owned(),
             partitions: Some(*partitions),
             replication_factor: Some(BROKERS as i16),
-            configs: configs(topic, run.is_tiered),
+            configs: configs(topic, run),
             ..NewTopic::default()
         };
         loop {

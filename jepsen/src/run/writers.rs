@@ -12,8 +12,12 @@ use super::clients::Client;
 use super::random::Random;
 use super::readers::number;
 use super::recorder::TimedOp;
+use super::volume::{Allowance, LARGE_BYTES, MANY_APPENDS};
 use super::{APPENDED, key_of};
 use crate::history::{Key, Kind, Op, Value};
+
+const PADDING_BYTES: usize = 200;
+const LARGE_PADDING_BYTES: usize = 60_000;
 
 /// Values are unique across all clients of a run.
 static NEXT_VALUE: AtomicU64 = AtomicU64::new(1);
@@ -47,12 +51,15 @@ impl Writer {
             return;
         };
         let mut random = Random::new(u64::from(self.0.process));
+        let has_large = self.0.run.large_batches && self.0.topic == APPENDED;
+        let share = LARGE_BYTES / self.0.partitions as u64;
+        let mut allowance = Allowance::new(share, self.0.run.duration);
         while self.0.is_running() {
             let count = random.between(1, 12) as usize;
-            let padding = if self.0.run.large_batches {
-                60_000
-            } else {
-                200
+            let bytes = (count * LARGE_PADDING_BYTES) as u64;
+            let padding = match has_large && allowance.spend(bytes, self.0.recorder.now_ms()) {
+                true => LARGE_PADDING_BYTES,
+                false => PADDING_BYTES,
             };
             self.append_once(&producer, partition, count, padding).await;
             tokio::time::sleep(Duration::from_millis(random.between(1, pause_ms))).await;
@@ -112,11 +119,15 @@ impl Writer {
         };
         let mut random = Random::new(u64::from(self.0.process));
         let rounds = (self.0.partitions - part + parts - 1) / parts;
+        let mut allowance = Allowance::new(MANY_APPENDS / parts as u64, self.0.run.duration);
         while self.0.is_running() {
             let mut appends = Vec::new();
             let mut chosen = BTreeSet::new();
             for _ in 0..10 {
                 chosen.insert(random.between(0, rounds as u64) as i32 * parts + part);
+            }
+            if !allowance.spend(chosen.len() as u64, self.0.recorder.now_ms()) {
+                chosen.clear();
             }
             for partition in chosen {
                 appends.push(self.append_once(&producer, partition, 2, 20));

@@ -69,6 +69,7 @@ impl Sites {
         Run {
             bootstrap: addresses.join(","),
             large_batches: false,
+            duration: std::time::Duration::ZERO,
             is_tiered: false,
             connector: None,
         }

@@ -31,6 +31,7 @@ pub async fn run(cluster: Arc<Cluster>, links: Arc<Links>) -> turmoil::Result {
     let run = Arc::new(jepsen::Run {
         bootstrap: brokers.join(","),
         large_batches: false,
+        duration: cluster.options.duration,
         is_tiered: cluster.options.is_tiered,
         connector: Some(Arc::new(SimulatedConnector(links, CLIENTS))),
     });
