@@ -115,10 +115,24 @@ def run(*command: str | Path, folder: Path, given: str = "") -> str:
     return done.stdout
 
 
+def check_manual(folder: Path) -> None:
+    """The pages for users link only to files that the package has."""
+    pages = ("README.md", "docs/*.md", "docs/guides/*.md", "docs/reference/*.md")
+    missing = [
+        f"{page.name}: {target}"
+        for pattern in pages
+        for page in folder.glob(pattern)
+        for target in re.findall(r"\]\(([^):#\s]+)[#)]", page.read_text())
+        if not (page.parent / target).exists()
+    ]
+    assert not missing, f"links to files outside the package: {missing}"
+
+
 def tarball(package: Path, folder: Path) -> None:
     run("tar", "--extract", "--file", package, "--strip-components", "1", folder=folder)
     for name in ("LICENSE", "README.md", "tidelog.service", "man/man1/tidelog.1"):
         assert (folder / name).stat().st_size > 0, name
+    check_manual(folder)
     version = run("./tidelog", "--version", folder=folder).split()[1]
     assert f"-{version}-" in package.name, version
     run("./tidelog", "config", "check", "broker.toml", folder=folder)

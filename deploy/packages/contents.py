@@ -16,6 +16,21 @@ EARLIEST = 315_532_800
 
 COMPLETIONS = {"bash": "tidelog.bash", "zsh": "_tidelog", "fish": "tidelog.fish"}
 
+# The manual and the files that it refers to. They keep their paths, so that its links work.
+DOCS = (
+    "README.md",
+    "docs/*.*",
+    "docs/*/*.*",
+    "deploy/grafana/*.json",
+    "deploy/helm/**/*.*",
+    "deploy/hosts/*.toml",
+    "deploy/prometheus/alerts.yml",
+    "deploy/prometheus/prometheus.yml",
+    "client/README.md",
+    "client/examples/*.rs",
+    "tests/compare/differences.md",
+)
+
 
 @dataclass(frozen=True)
 class File:
@@ -38,7 +53,7 @@ class Contents:
     licence: bytes
     # Of what is linked into the program, as `licences/NAME`.
     notices: list[File]
-    # The readme, and the pages in `docs/` that it points to.
+    # The files that match `DOCS`.
     docs: list[File]
     # By shell.
     completions: dict[str, File]
@@ -79,10 +94,9 @@ class Contents:
             ],
             docs=[
                 File(str(page.relative_to(CHECKOUT)), page.read_bytes())
-                for page in (
-                    CHECKOUT / "README.md",
-                    *sorted((CHECKOUT / "docs").glob("*.md")),
-                )
+                for pattern in DOCS
+                for page in sorted(CHECKOUT.glob(pattern))
+                if page.is_file()
             ],
             completions={
                 shell: File(name, output_of(binary.path, "completion", shell).encode())
