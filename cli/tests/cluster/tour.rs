@@ -1,5 +1,5 @@
-//! Runs the commands in the CLI tour (`docs/reference/cli.md`) and the operator pages, and checks their
-//! output.
+//! Runs the commands in the command line's reference, in the longer `tour/transcript.md` and in the
+//! operator pages, and checks their output.
 
 use anyhow::{Context, Result, ensure};
 use std::os::unix::fs::symlink;
@@ -84,11 +84,10 @@ pub(super) fn run(command: &str, dir: &Path, bootstrap: &str) -> Result<(bool, V
     Ok((output.status.success(), lines.map(str::to_owned).collect()))
 }
 
-/// Runs the commands of a page of `docs/` in `dir`, and compares their output with the page.
+/// Runs the commands of a page in `dir`, and compares their output with the page. `page` is
+/// relative to the repository's root.
 fn check_page(page: &str, at_least: usize, dir: &Path, bootstrap: &str) -> Result<()> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../docs")
-        .join(page);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page);
     let steps = steps(&std::fs::read_to_string(path)?);
     ensure!(steps.len() >= at_least, "only {} steps", steps.len());
     for Step { command, expected } in steps {
@@ -97,7 +96,7 @@ fn check_page(page: &str, at_least: usize, dir: &Path, bootstrap: &str) -> Resul
             && expected.iter().zip(&printed).all(|(e, p)| matches(e, p));
         ensure!(
             same,
-            "docs/{page} documents for `{command}`:\n{}\nactual output:\n{}",
+            "{page} documents for `{command}`:\n{}\nactual output:\n{}",
             expected.join("\n"),
             printed.join("\n")
         );
@@ -122,8 +121,15 @@ pub(super) async fn cluster_and_dir() -> Result<(Cluster, TempDir)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tour_matches_the_command_output() -> Result<()> {
-    let (cluster, dir) = cluster_and_dir().await?;
-    check_page("reference/cli.md", 21, dir.path(), &cluster.bootstrap())
+    let pages = [
+        ("docs/reference/cli.md", 13),
+        ("cli/tests/cluster/tour/transcript.md", 79),
+    ];
+    for (page, steps) in pages {
+        let (cluster, dir) = cluster_and_dir().await?;
+        check_page(page, steps, dir.path(), &cluster.bootstrap())?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,10 +139,10 @@ async fn the_operator_pages_match_the_command_output() -> Result<()> {
     let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
     symlink(deploy, dir.path().join("deploy"))?;
     let pages = [
-        ("guides/deployment.md", 1),
-        ("guides/scaling-and-upgrades.md", 3),
-        ("guides/recovery.md", 7),
-        ("guides/tls.md", 3),
+        ("docs/guides/deployment.md", 1),
+        ("docs/guides/scaling-and-upgrades.md", 3),
+        ("docs/guides/recovery.md", 7),
+        ("docs/guides/tls.md", 3),
     ];
     for (page, steps) in pages {
         check_page(page, steps, dir.path(), &cluster.bootstrap())?;
