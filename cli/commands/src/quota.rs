@@ -91,7 +91,7 @@ struct Set {
     /// Request processing time on each broker, in percent of one thread: 200% is two threads
     #[arg(long, value_name = "PERCENT", value_parser = percentage)]
     requests: Option<f64>,
-    /// Partitions created and deleted per second, cluster-wide
+    /// Partitions created and deleted per second through each broker
     #[arg(long, value_name = "N", value_parser = positive)]
     changes: Option<f64>,
     /// New connections per second to each broker; for IP addresses only
