@@ -37,6 +37,7 @@ use tidelog_broker_api::stats::{Cluster, Replica, Series, TopicTraffic};
 use tidelog_broker_api::{BrokerHandle, RestApi, SchemaRegistry, StateTopic, TopicListing, User};
 use tidelog_proto_kafka::TopicPartition;
 use tidelog_replication::BrokerId;
+use tidelog_replication::tasks;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::watch;
 
@@ -105,12 +106,12 @@ impl FrontEnd {
     /// Runs a front end's task on the background threads until the broker stops.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut stop = self.stop.clone();
-        background::threads().spawn(async move {
+        background::threads().spawn(tasks::erased(async move {
             tokio::select! {
                 () = task => {}
                 _ = stop.wait_for(|stopped| *stopped) => {}
             }
-        });
+        }));
     }
 
     fn broker(&self) -> &Arc<Broker> {
@@ -172,7 +173,7 @@ impl FrontEnd {
             let (clients, stop) = (self.clients.clone(), self.stop.clone());
             // The front end checks its own logins, so the connection has no credentials.
             let connection = Arc::default();
-            tokio::spawn(connection::serve_authenticated(
+            tasks::spawn(connection::serve_authenticated(
                 halves, session, connection, clients, stop,
             ));
         } else {
@@ -182,7 +183,7 @@ impl FrontEnd {
                 listener: listener.name,
                 client_id: String::new(),
             };
-            tokio::spawn(loopback::forward(
+            tasks::spawn(loopback::forward(
                 self.broker().clone(),
                 client,
                 to,

@@ -28,6 +28,7 @@ use decompression::{InlineAllowance, Slot, USUAL_BYTES_MAX};
 use ordering::{ProducerKey, ProducerTicket, Ticket, TicketQueue};
 use schema_ids::{SchemaIdCheck, has_unknown_id};
 use std::sync::Arc;
+use tidelog_replication::tasks;
 use tidelog_replication::{Appended, Partition, ProposeError, Role};
 use tidelog_storage::batch::{self, BatchError, BatchHeader};
 use tidelog_storage::compression::Compression;
@@ -409,7 +410,7 @@ fn admit(
 
 fn start_verification(appender: &Appender, verification: Option<Verification>) {
     if let Some(verification) = verification.filter(|verification| !verification.is_empty()) {
-        tokio::spawn(verify::verify_with_coordinator(
+        tasks::spawn(verify::verify_with_coordinator(
             appender.verifier.clone(),
             appender.transactions.clone(),
             verification,

@@ -58,6 +58,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tidelog_remote::ObjectStore;
 use tidelog_replication::host::Host;
+use tidelog_replication::tasks;
 use tidelog_replication::{Node, NodeConfig, PeerAddress, PeerTls};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -90,7 +91,7 @@ impl RunningBroker {
     #[boxed]
     pub async fn start(
         config: BrokerConfig,
-        pages: impl FnOnce(FrontEnd) -> Router + Send + 'static,
+        pages: Box<dyn FnOnce(FrontEnd) -> Router + Send>,
     ) -> Result<RunningBroker, StartError> {
         let address = config.fixed.http_listener.clone();
         let http = TcpListener::bind(&address).await;
@@ -102,12 +103,12 @@ impl RunningBroker {
         let running = RunningBroker::start_on(Host::System, config).await?;
         let stopped = running.stop.subscribe();
         let pages = pages(running.front_end());
-        tokio::spawn(stats::sample::run(
+        tasks::spawn(stats::sample::run(
             running.broker.stats.clone(),
             stopped.clone(),
         ));
         let served = http::serve(http, running.broker.clone(), pages, stopped);
-        background::threads().spawn(served);
+        background::threads().spawn(tasks::erased(served));
         Ok(running)
     }
 
@@ -249,69 +250,69 @@ impl RunningBroker {
         });
         let messaging = Core::new(broker.clone(), stopped.clone());
         messaging.share_until_stopped();
-        tokio::spawn(messaging::forward::run(messaging.clone(), forward_jobs));
-        tokio::spawn(queues::supervise(broker.queues.clone()));
+        tasks::spawn(messaging::forward::run(messaging.clone(), forward_jobs));
+        tasks::spawn(queues::supervise(broker.queues.clone()));
         let handlers = PeerRequestHandler::new(&broker);
         cluster.node.set_rpc_handler(Arc::new(handlers));
 
         let groups = broker.groups.clone();
-        tokio::spawn(groups.run(changes.clone(), stopped.clone()));
+        tasks::spawn(groups.run(changes.clone(), stopped.clone()));
         let transactions = broker.transactions.clone();
-        tokio::spawn(transactions.run(changes.clone(), stopped.clone()));
+        tasks::spawn(transactions.run(changes.clone(), stopped.clone()));
         let keyed = broker.keyed.shards.clone();
-        tokio::spawn(keyed.run(changes.clone(), stopped.clone()));
-        tokio::spawn(markers::run(broker.markers.clone(), stopped.clone()));
-        tokio::spawn(dead_letters::run(
+        tasks::spawn(keyed.run(changes.clone(), stopped.clone()));
+        tasks::spawn(markers::run(broker.markers.clone(), stopped.clone()));
+        tasks::spawn(dead_letters::run(
             broker.appender.clone(),
             changes.clone(),
             stopped.clone(),
         ));
-        tokio::spawn(connections.run(broker.request_memory.clone(), stopped.clone()));
-        tokio::spawn(watch_files(tls, stopped.clone()));
-        tokio::spawn(broker.telemetry.clone().run(stopped.clone()));
-        tokio::spawn(quotas.clone().evict_unused(stopped.clone()));
-        tokio::spawn(members::run(
+        tasks::spawn(connections.run(broker.request_memory.clone(), stopped.clone()));
+        tasks::spawn(watch_files(tls, stopped.clone()));
+        tasks::spawn(broker.telemetry.clone().run(stopped.clone()));
+        tasks::spawn(quotas.clone().evict_unused(stopped.clone()));
+        tasks::spawn(members::run(
             cluster.clone(),
             changes.clone(),
             stopped.clone(),
         ));
-        tokio::spawn(reconcile::run(
+        tasks::spawn(reconcile::run(
             cluster.clone(),
             changes.clone(),
             stopped.clone(),
         ));
-        tokio::spawn(balance::run(cluster.clone(), stopped.clone()));
-        tokio::spawn(catch_up::run(cluster.clone(), stopped.clone()));
-        tokio::spawn(retention::run(cluster.clone(), stopped.clone()));
+        tasks::spawn(balance::run(cluster.clone(), stopped.clone()));
+        tasks::spawn(catch_up::run(cluster.clone(), stopped.clone()));
+        tasks::spawn(retention::run(cluster.clone(), stopped.clone()));
         let removals = Removals::default();
-        tokio::spawn(consumed::run(
+        tasks::spawn(consumed::run(
             cluster.clone(),
             broker.groups.clone(),
             removals.clone(),
             stopped.clone(),
         ));
-        tokio::spawn(runs::end_stale(cluster.clone(), stopped.clone()));
-        tokio::spawn(tiering::run(cluster.clone(), stopped.clone()));
-        tokio::spawn(producer_expiry::run(cluster.clone(), stopped.clone()));
-        tokio::spawn(token_expiry::run(cluster.clone(), stopped.clone()));
-        tokio::spawn(fail_if_rejected(
+        tasks::spawn(runs::end_stale(cluster.clone(), stopped.clone()));
+        tasks::spawn(tiering::run(cluster.clone(), stopped.clone()));
+        tasks::spawn(producer_expiry::run(cluster.clone(), stopped.clone()));
+        tasks::spawn(token_expiry::run(cluster.clone(), stopped.clone()));
+        tasks::spawn(fail_if_rejected(
             cluster.clone(),
             fail.clone(),
             stopped.clone(),
         ));
-        tokio::spawn(fail_if_unregistered(
+        tasks::spawn(fail_if_unregistered(
             cluster.clone(),
             changes.clone(),
             fail.clone(),
             stopped.clone(),
         ));
-        tokio::spawn(bootstrap_user::create_with_retries(
+        tasks::spawn(bootstrap_user::create_with_retries(
             cluster.clone(),
             changes.clone(),
             stopped.clone(),
         ));
         let registration = registration::build(&cluster, &endpoints, config.peer_address());
-        tokio::spawn(registration::maintain(
+        tasks::spawn(registration::maintain(
             cluster.clone(),
             registration,
             changes.clone(),
@@ -325,7 +326,7 @@ impl RunningBroker {
         };
         let limits = broker.limits.clone();
         let served = clients.clone();
-        tokio::spawn(accept::serve(
+        tasks::spawn(accept::serve(
             listeners,
             cluster.clone(),
             (limits, broker.quotas.clone()),

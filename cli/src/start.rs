@@ -90,7 +90,7 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
     let listener = config.fixed.listeners.clone();
     let console = frontends::console_address(&config);
     let registry = frontends::registry_address(&config);
-    let started = RunningBroker::start(config, frontends::routes).await;
+    let started = RunningBroker::start(config, Box::new(frontends::routes)).await;
     let mut running = started.map_err(|error| remedy::explain(&error))?;
     frontends::serve_adapters(&mut running);
     tracing::info!(

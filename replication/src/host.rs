@@ -5,6 +5,7 @@
 //! where one thread runs several brokers and a seed determines the schedule. All code uses tokio's
 //! clock, which a simulation can pause and advance.
 
+use crate::tasks;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_net::{Network, SimulatedNetwork};
@@ -44,11 +45,16 @@ impl Host {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> JoinHandle<T> {
+        self.spawn_boxed(Box::new(work))
+    }
+
+    /// Is compiled once per result type, instead of once per closure.
+    fn spawn_boxed<T: Send + 'static>(&self, work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
         match self {
             Host::System => tokio::task::spawn_blocking(work),
             Host::Simulated(host) => {
                 let time = host.disk_latency();
-                tokio::spawn(async move {
+                tasks::spawn(async move {
                     tokio::time::sleep(time).await;
                     work()
                 })

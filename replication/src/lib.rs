@@ -4,6 +4,7 @@
 //!
 //! | Module | Role |
 //! |---|---|
+//! | [`tasks`] | starts tasks |
 //! | [`host`] | the real or simulated machine |
 //! | `raft` | the Raft core, which only decides and does no I/O |
 //! | `transport` | the connections to each peer, shared by all groups |
@@ -30,6 +31,7 @@ mod rebuild;
 mod registry;
 mod remote_reader;
 mod slices;
+pub mod tasks;
 mod transport;
 mod waiters;
 

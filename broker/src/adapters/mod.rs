@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::{Accepted, Session};
 use tidelog_net::Stream;
+use tidelog_replication::tasks;
 use tokio::sync::watch;
 
 /// How long shutdown waits for connections to close.
@@ -39,7 +40,7 @@ impl Adapters {
         let stop = watch::Sender::new(false);
         if !listeners.is_empty() {
             let connections = broker.adapter_connections.clone();
-            tokio::spawn(connections.run(broker.cluster.clone(), stop.subscribe()));
+            tasks::spawn(connections.run(broker.cluster.clone(), stop.subscribe()));
         }
         Adapters {
             broker,
@@ -114,7 +115,7 @@ impl Adapters {
             return;
         }
         let (broker, serve) = (self.broker.clone(), Arc::new(serve));
-        tokio::spawn(accept::serve(
+        tasks::spawn(accept::serve(
             listeners,
             broker.cluster.clone(),
             (broker.limits.clone(), broker.quotas.clone()),

@@ -9,6 +9,7 @@ use crate::metadata::topics::Topics;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_replication::tasks;
 use tidelog_replication::{BrokerId, GroupId, METADATA_GROUP, Members, Node, TargetMembers};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -115,10 +116,10 @@ pub async fn run(
         for reassignment in scanner.scan(&cluster, &image, &busy) {
             if busy.len() < MAX_CONCURRENT_STEPS && busy.insert(reassignment.group) {
                 let cluster = cluster.clone();
-                steps.spawn(async move {
+                steps.spawn(tasks::erased(async move {
                     step(&cluster, &reassignment).await;
                     reassignment.group
-                });
+                }));
             }
         }
         // With thousands of partitions, limit scanning to a tenth of the time.

@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidelog_replication::Partition;
+use tidelog_replication::tasks;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
@@ -331,7 +332,7 @@ impl<S: Shard> Coordinator<S> {
             });
             let running = slot.map(|slot| {
                 let shard = supervise(self.clone(), slot.clone(), images.clone());
-                let task = tasks.spawn(shard);
+                let task = tasks.spawn(tasks::erased(shard));
                 (index, Running { slot, task })
             });
             let mut slots = self.slots.write();

@@ -24,6 +24,7 @@ use kafka_protocol::error::ResponseError;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_replication::tasks;
 use tidelog_replication::{GroupId, Partition, Role};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::error::StorageError;
@@ -77,7 +78,10 @@ pub async fn run(
                 source: source.clone(),
                 too_large: HashMap::new(),
             };
-            busy.insert(source, writers.spawn(writer.run(changes.clone())));
+            busy.insert(
+                source,
+                writers.spawn(tasks::erased(writer.run(changes.clone()))),
+            );
         }
     }
 }

@@ -20,6 +20,7 @@ use tidelog_broker_api::link::{
 };
 use tidelog_proto_link::{Link, Mirror};
 use tidelog_replication::Role;
+use tidelog_replication::tasks;
 use tokio::io::DuplexStream;
 use tokio::sync::watch;
 
@@ -31,7 +32,7 @@ impl FrontEnd {
             .link_service
             .get_or_init(|| Arc::downgrade(&service));
         let mut stop = self.stop.clone();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             tokio::select! {
                 () = task => {}
                 _ = stop.wait_for(|stopped| *stopped) => {}

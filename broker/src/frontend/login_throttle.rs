@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tidelog_replication::tasks;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
@@ -36,7 +37,7 @@ impl LoginThrottle {
             return true;
         }
         // In a task, so that a client cannot skip the delay by closing its connection.
-        let delayed = tokio::spawn(async move {
+        let delayed = tasks::spawn(async move {
             let _turn = state.delay.lock().await;
             sleep(failure_delay).await;
             drop(permit);

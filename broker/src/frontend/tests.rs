@@ -22,10 +22,13 @@ async fn a_broker_that_has_not_caught_up_checks_no_password() {
     ];
     let config = BrokerConfig::load(None, std::iter::empty(), &settings).expect("valid");
     let (sender, front_end) = mpsc::channel();
-    let running = RunningBroker::start(config, move |front_end| {
-        sender.send(front_end).expect("the test is waiting");
-        axum::Router::new()
-    });
+    let running = RunningBroker::start(
+        config,
+        Box::new(move |front_end| {
+            sender.send(front_end).expect("the test is waiting");
+            axum::Router::new()
+        }),
+    );
     let running = running.await.expect("it starts");
     let user = User {
         name: "ann".to_owned(),

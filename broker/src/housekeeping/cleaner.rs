@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tidelog_replication::host::Host;
+use tidelog_replication::tasks;
 use tidelog_replication::{GroupId, Partition};
 use tidelog_storage::log::{CompactionReport, CompactionRun, OffsetSet, Throttle};
 use tidelog_values::clock::now_ms;
@@ -142,11 +143,11 @@ impl Cleaner {
         let host = cluster.node.host();
         if settings.threads > 0 {
             if matches!(host, Host::Simulated(_)) {
-                tokio::spawn(shared.clone().run_as_task(host.clone()));
+                tasks::spawn(shared.clone().run_as_task(host.clone()));
             } else {
                 shared.start_threads()?;
             }
-            tokio::spawn(shared.clone().follow_settings(changed, stop));
+            tasks::spawn(shared.clone().follow_settings(changed, stop));
         }
         Ok(Cleaner { shared })
     }

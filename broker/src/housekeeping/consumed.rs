@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::QueueKind;
+use tidelog_replication::tasks;
 use tidelog_replication::{BrokerId, GroupId, Partition, Role};
 use tidelog_storage::log::OffsetSet;
 use tokio::sync::watch;
@@ -196,7 +197,9 @@ async fn delete(
         let start = (candidate.start.min(committed.unwrap_or(i64::MAX)))
             .min(log.finished_offset().unwrap_or(0));
         if start > log.log_start_offset() {
-            proposals.spawn(async move { partition.propose_log_start(start).await });
+            proposals.spawn(tasks::erased(async move {
+                partition.propose_log_start(start).await
+            }));
         }
     }
     while proposals.join_next().await.is_some() {}

@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_replication::tasks;
 use tidelog_replication::{GroupId, Partition, Role};
 use tidelog_storage::log::ProducerExpiry;
 use tidelog_values::clock::now_ms;
@@ -46,7 +47,9 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
             if is_due(&partition, &expiry, ticked.contains_key(&group)) {
                 ticked.insert(group, expiry.now_ms);
                 // Without a majority, the next check retries.
-                in_flight.spawn(async move { partition.propose_expiry(expiry).await });
+                in_flight.spawn(tasks::erased(async move {
+                    partition.propose_expiry(expiry).await
+                }));
             }
         }
         while in_flight.try_join_next().is_some() {}

@@ -5,6 +5,7 @@
 use crate::cluster::Cluster;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_replication::tasks;
 use tidelog_replication::{Partition, Role};
 use tidelog_values::clock::now_ms;
 use tokio::sync::watch;
@@ -62,7 +63,9 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
         let expired = cluster.node.host().spawn_blocking(work).await;
         for (partition, start) in expired.unwrap_or_default() {
             // Without a majority, the next check retries.
-            in_flight.spawn(async move { partition.propose_log_start(start).await });
+            in_flight.spawn(tasks::erased(async move {
+                partition.propose_log_start(start).await
+            }));
         }
         while in_flight.try_join_next().is_some() {}
     }

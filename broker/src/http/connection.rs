@@ -23,6 +23,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tidelog_net::{Activity, Busy, ConnectionLimiter, Stream};
+use tidelog_replication::tasks;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -75,7 +76,7 @@ impl Port {
                 let served = serve_requests(stream, client, routes, activity, stop);
                 served.await.ok()
             };
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 tokio::select! {
                     biased;
                     () = slot.expired() => {}

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_net::Stream;
+use tidelog_replication::tasks;
 use tokio::sync::watch;
 
 /// How long clients wait after startup for the broker to catch up with the metadata. Without a
@@ -76,7 +77,7 @@ async fn accept<S, C>(
                         _ = stop.wait_for(|s| *s) => return,
                     },
                     Admission::CloseAfter(delay) => {
-                        tokio::spawn(async move {
+                        tasks::spawn(async move {
                             tokio::time::sleep(delay).await;
                             drop(stream);
                         });
@@ -93,7 +94,7 @@ async fn accept<S, C>(
                 };
                 let (tls, listener) = (tls.clone(), listener.clone());
                 let (serve, mut stop) = (serve.clone(), stop.clone());
-                tokio::spawn(async move {
+                tasks::spawn(async move {
                     let opened = match tls {
                         None => Some((stream, Principal::anonymous())),
                         Some(tls) => tokio::select! {

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_replication::GroupId;
+use tidelog_replication::tasks;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, timeout};
 
@@ -101,7 +102,7 @@ impl Shares {
         } else {
             let (shares, topic, group) = (self.clone(), topic.clone(), group.to_owned());
             let opening = async move { shares.open(&topic, partition, &group).await };
-            let opening = tokio::spawn(opening);
+            let opening = tasks::spawn(opening);
             Box::pin(async { opening.await.unwrap_or(Err(ShareError::Lost)) })
         };
         let opened = timeout(OPEN_TIMEOUT, opening).await;

@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_replication::tasks;
 use tidelog_replication::{BrokerId, GroupId, Partition, Role};
 use tidelog_storage::batch::{BatchHeader, for_each_record};
 use tidelog_storage::error::StorageError;
@@ -58,7 +59,7 @@ impl Turns {
             guard,
         });
         let turns = self.clone();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             sleep_until(until).await;
             turns.kept.lock().take_if(|kept| kept.until <= until);
         });

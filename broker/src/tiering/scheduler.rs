@@ -16,6 +16,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tidelog_replication::tasks;
 use tidelog_replication::{GroupId, RateLimiter, Role};
 use tidelog_storage::log::RemoteRange;
 use tokio::sync::watch;
@@ -299,11 +300,11 @@ impl Scheduler {
                 }
             }
         };
-        self.tasks.spawn(async move {
+        self.tasks.spawn(tasks::erased(async move {
             let panicked = |_| Err(RemoteError::local("internal error (panic)").into()).into();
             let finished = AssertUnwindSafe(work).catch_unwind().await;
             (lane, pool, finished.unwrap_or_else(panicked))
-        });
+        }));
     }
 
     fn finish(&mut self, (lane, pool, finished): (Lane, Pool, Finished)) {

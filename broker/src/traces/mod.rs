@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 use tidelog_replication::BrokerId;
+use tidelog_replication::tasks;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 /// Limit on the batches awaiting inspection, in KiB. A single request may have 55 MiB of them.
@@ -79,13 +80,13 @@ impl Traces {
             counts: Counts::default(),
         });
         let collector = Collector::new(settings, broker);
-        tokio::spawn(build_spans(
+        tasks::spawn(build_spans(
             to_inspect,
             span_sender,
             traces.clone(),
             stop.clone(),
         ));
-        tokio::spawn(collector.run(to_send, traces.clone(), stop));
+        tasks::spawn(collector.run(to_send, traces.clone(), stop));
         traces
     }
 

@@ -15,6 +15,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::{Args, ValueEnum};
 use std::future::Future;
 use std::io::{self, Write};
+use std::pin::{Pin, pin};
 use std::time::Duration;
 use tidelog_client::schemas::Registry;
 use tidelog_client::{Admin, ClientConfig};
@@ -256,6 +257,11 @@ impl Target {
 
 /// Runs a command to completion. A closed output pipe is not an error.
 pub fn run(command: impl Future<Output = Result<()>>) -> Result<()> {
+    run_pinned(pin!(command))
+}
+
+/// Is compiled once, instead of once per command.
+fn run_pinned(command: Pin<&mut dyn Future<Output = Result<()>>>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()

@@ -42,6 +42,7 @@ pub type Offsets = BTreeMap<TopicPartition, i64>;
 ///
 /// # Errors
 /// Fails if a partition's leader does not respond.
+#[boxed]
 pub async fn existing_offsets(
     admin: &Admin,
     mut topic_partitions: BTreeSet<TopicPartition>,

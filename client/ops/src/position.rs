@@ -1,6 +1,7 @@
 //! Parses user-supplied positions in a partition and resolves them to offsets.
 
 use crate::Offsets;
+use crate::boxed;
 use tidelog_client::{Admin, Consumer, Result, StartPosition, TopicPartition};
 use tidelog_values::clock::now_ms;
 use tidelog_values::date_time;
@@ -63,6 +64,7 @@ pub async fn find(
 ///
 /// # Errors
 /// Fails if a partition's leader does not respond.
+#[boxed]
 pub async fn find_committed(
     admin: &Admin,
     topic_partitions: &[TopicPartition],
@@ -76,6 +78,7 @@ pub async fn find_committed(
 ///
 /// # Errors
 /// Fails if a partition's leader does not respond.
+#[boxed]
 pub async fn find_uncommitted(
     admin: &Admin,
     topic_partitions: &[TopicPartition],

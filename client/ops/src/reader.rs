@@ -1,5 +1,6 @@
 //! Reads individual records at arbitrary offsets.
 
+use crate::boxed;
 use std::ops::Range;
 use tidelog_client::{
     ClientConfig, Consumer, ConsumerConfig, ConsumerRecord, Isolation, OffsetReset, ProducerConfig,
@@ -43,6 +44,7 @@ pub struct Reader(Consumer);
 impl Reader {
     /// # Errors
     /// Fails if no broker responds.
+    #[boxed]
     pub async fn new(clients: &ClientSettings) -> Result<Reader> {
         // By default, share groups also receive records of open transactions.
         Ok(Reader(clients.consumer(Isolation::ReadUncommitted).await?))
@@ -53,6 +55,7 @@ impl Reader {
     ///
     /// # Errors
     /// Fails if the partition cannot be read.
+    #[boxed]
     pub async fn at(
         &mut self,
         topic_partition: &TopicPartition,

@@ -84,6 +84,7 @@ pub async fn plan(
 ///
 /// # Errors
 /// `NON_EMPTY_GROUP` if the group has members.
+#[boxed]
 pub async fn execute(admin: &Admin, group: &str, kind: &str, to: &Offsets) -> Result<()> {
     match kind {
         SHARE => admin.alter_share_group_offsets(group, to).await,

@@ -4,6 +4,7 @@ use super::config::{Credentials, RegistryConfig};
 use super::error::{Error, Result};
 use super::transport::{Method, Request, Response, Transport};
 use super::url::RegistryUrl;
+use crate::boxed;
 use futures_util::future::BoxFuture;
 use tidelog_http_client::{FetchError, Fetcher, Method as HttpMethod};
 
@@ -90,6 +91,7 @@ impl RegistryConfig {
     /// Sends one request to the first URL. For the command line, which reaches other JSON APIs with
     /// the same credentials and CAs.
     #[doc(hidden)]
+    #[boxed]
     pub async fn send(&self, method: Method, path: String, body: bytes::Bytes) -> Result<Response> {
         let transport = HttpTransport::new(&self.urls[0], self);
         transport.exchange(Request { method, path, body }).await

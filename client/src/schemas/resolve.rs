@@ -4,6 +4,7 @@ use super::cache::Cache;
 use super::error::{Error, Result};
 use super::model::{Definition, Deleted, Reference, Version};
 use super::registry::Registry;
+use crate::boxed;
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -38,6 +39,7 @@ impl Registry {
     ///
     /// # Errors
     /// As [`Registry::parse`]; [`Error::is_not_found`] if the id is unknown.
+    #[boxed]
     pub async fn schema(&self, id: SchemaId) -> Result<Arc<Schema>> {
         if let Some(schema) = self.cache.get(id) {
             return Ok(schema);
@@ -53,6 +55,7 @@ impl Registry {
     /// # Errors
     /// [`Error::Schema`] if the schema is invalid, a referenced version does not exist, or they
     /// exceed the [limits](super::limits).
+    #[boxed]
     pub async fn parse(&self, definition: &Definition) -> Result<Schema> {
         Ok(self.resolve(definition.clone()).await?.0)
     }

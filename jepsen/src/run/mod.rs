@@ -90,6 +90,9 @@ const BROKERS_WITH_MOVES: i32 = 5;
 /// The wait between the final healing and the final reads.
 const SETTLE: Duration = Duration::from_secs(8);
 
+/// Restarts make faults last longer than planned. No fault begins later than this after the run's end.
+const OVERRUN_MAX: Duration = Duration::from_secs(30);
+
 /// All workloads.
 pub const WORKLOADS: [&str; 13] = [
     "append",
@@ -281,15 +284,19 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
     };
     let millis = options.duration.as_millis() as u64;
     let steps = schedule::plan(options.seed, millis, brokers, &options.faults);
-    let steps = schedule::stretched(steps, options.stretch, millis);
+    let mut steps = schedule::stretched(steps, options.stretch, millis);
     let mut failures = Vec::new();
-    for step in &steps {
+    let limit_ms = millis + OVERRUN_MAX.as_millis() as u64;
+    let mut begun = 0;
+    for step in steps.iter().take_while(|_| recorder.now_ms() < limit_ms) {
+        begun += 1;
         if let Err(error) = nemesis.step(step).await {
             println!("            fault injection stopped: {error:#}");
             failures.push(format!("{error:#}"));
             break;
         }
     }
+    steps.truncate(begun);
     let left = millis.saturating_sub(recorder.now_ms());
     sleep(Duration::from_millis(left)).await;
     nemesis.heal().await?;

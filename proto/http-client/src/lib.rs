@@ -164,6 +164,8 @@ impl Fetcher {
     ///
     /// # Errors
     /// See [`Fetcher::get`].
+    // Boxed, so that the crates that await it do not compile HTTP and TLS again.
+    #[async_recursion::async_recursion]
     pub async fn request(
         &self,
         method: Method,

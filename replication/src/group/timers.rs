@@ -5,6 +5,7 @@
 
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
+use crate::tasks;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -64,7 +65,7 @@ impl Timers {
     pub fn start(self: &Arc<Self>, stop: &watch::Receiver<bool>) {
         for delay in Delay::ALL {
             let (timers, mut stop) = (self.clone(), stop.clone());
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 tokio::select! {
                     () = timers.0[delay as usize].run(delay) => {}
                     _ = stop.wait_for(|stopped| *stopped) => {}

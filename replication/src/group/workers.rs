@@ -5,6 +5,7 @@
 //! non-empty, so that many groups share one wake-up.
 
 use crate::group::RaftGroup;
+use crate::tasks;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -70,13 +71,13 @@ impl Workers {
             more
         };
         if needs_one_more {
-            self.runtime.spawn(self.clone().run_worker());
+            self.runtime.spawn(tasks::erased(self.clone().run_worker()));
         }
     }
 
     /// Spawns a separate task, from any thread.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.runtime.spawn(task);
+        self.runtime.spawn(tasks::erased(task));
     }
 
     async fn run_worker(self: Arc<Self>) {

@@ -3,6 +3,7 @@
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::registry::NodeShared;
+use crate::tasks;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -185,7 +186,7 @@ fn request_commit_indexes(shared: &NodeShared, lagging: &mut HashMap<GroupId, (u
             since = now;
             // The leader confirms its majority with messages that carry the commit index.
             let group = group.id.0;
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 let request = peer.request(group, Body::Barrier(wire::Barrier {}), BARRIER_TIMEOUT);
                 if let Err(error) = request.await {
                     tracing::debug!(

@@ -6,6 +6,7 @@ use crate::ids::BrokerId;
 use crate::ids::METADATA_GROUP;
 use crate::raft::Raft;
 use crate::registry::NodeShared;
+use crate::tasks;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -157,7 +158,7 @@ async fn scan(
                 rank,
             );
             let election = run_election(shared.clone(), group.clone(), start_at, permits.clone());
-            state.election = Some(tokio::spawn(election));
+            state.election = Some(tasks::spawn(election));
         }
         still_leaderless.insert(group.id, state);
     }

@@ -11,6 +11,7 @@ use crate::group::survey::ReplicaState;
 use crate::ids::BrokerId;
 use crate::raft::types::*;
 use crate::registry::NodeShared;
+use crate::tasks;
 use crate::transport::{Handler, ReplyTo};
 use std::sync::{Arc, Weak};
 use tidelog_proto_peer::peer::{self as wire, message::Body};
@@ -106,7 +107,7 @@ impl Handler for Incoming {
             metadata.guard.join();
         }
         shared.request_election_check();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             for group in shared.groups() {
                 // A replica that has just been elected receives this event after its election.
                 if group.is_leader() || group.leader().0.is_none() {

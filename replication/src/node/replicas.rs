@@ -14,6 +14,7 @@ use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
 use crate::rebuild;
 use crate::registry::NodeShared;
+use crate::tasks;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -166,7 +167,7 @@ impl Node {
         partition.queue_in_sync_check();
         if group.guard.phase().needs_survey() {
             let stop = self.stop.subscribe();
-            tokio::spawn(rebuild::run(self.shared.clone(), group, stop));
+            tasks::spawn(rebuild::run(self.shared.clone(), group, stop));
         } else if is_first {
             // Idempotent, because a crash may have come between opening and bootstrapping.
             group.bootstrap();

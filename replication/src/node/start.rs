@@ -22,6 +22,7 @@ use crate::registry::idle;
 use crate::registry::log_purge;
 use crate::registry::rebuild_marker;
 use crate::registry::rebuild_marker::Rebuild;
+use crate::tasks;
 use crate::transport::{Handler, Identity, Timing, Transport, server};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -98,7 +99,7 @@ impl Node {
 
         let (stop, stopped) = watch::channel(false);
         context.timers.start(&stopped);
-        tokio::spawn(server::serve(
+        tasks::spawn(server::serve(
             listener,
             transport.clone(),
             handler.clone(),
@@ -110,33 +111,33 @@ impl Node {
         journal.start_checkpoints(shared.clone());
         if shared.rebuild.is_active() {
             let (shared, metadata) = (shared.clone(), metadata.clone());
-            tokio::spawn(rebuild::run(shared.clone(), metadata, stopped.clone()));
-            tokio::spawn(rebuild_marker::watch_end(shared, stopped.clone()));
+            tasks::spawn(rebuild::run(shared.clone(), metadata, stopped.clone()));
+            tasks::spawn(rebuild_marker::watch_end(shared, stopped.clone()));
         }
-        tokio::spawn(detector::heartbeats(shared.clone(), stopped.clone()));
-        tokio::spawn(elections::elections(shared.clone(), stopped.clone()));
-        tokio::spawn(balance::balance(
+        tasks::spawn(detector::heartbeats(shared.clone(), stopped.clone()));
+        tasks::spawn(elections::elections(shared.clone(), stopped.clone()));
+        tasks::spawn(balance::balance(
             shared.clone(),
             config.rebalance_after_ms.map(Duration::from_millis),
             stopped.clone(),
         ));
-        tokio::spawn(in_sync::report_changes(shared.clone(), stopped.clone()));
-        tokio::spawn(log_purge::run_purger(shared.clone(), stopped.clone()));
+        tasks::spawn(in_sync::report_changes(shared.clone(), stopped.clone()));
+        tasks::spawn(log_purge::run_purger(shared.clone(), stopped.clone()));
         let idle_after = config
             .idle_after_ms
             .map_or(Duration::MAX, Duration::from_millis);
-        tokio::spawn(idle::release_idle_replicas(
+        tasks::spawn(idle::release_idle_replicas(
             shared.clone(),
             idle_after,
             stopped.clone(),
         ));
         let quorum = Arc::default();
-        tokio::spawn(quorum::track_responses(
+        tasks::spawn(quorum::track_responses(
             metadata.clone(),
             Arc::clone(&quorum),
             stopped.clone(),
         ));
-        tokio::spawn(bootstrap_cluster(
+        tasks::spawn(bootstrap_cluster(
             shared.clone(),
             metadata.clone(),
             config.clone(),

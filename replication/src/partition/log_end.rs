@@ -5,6 +5,7 @@
 
 use crate::group::lease::LEADER_LEASE;
 use crate::partition::Partition;
+use crate::tasks;
 use parking_lot::Mutex;
 use std::time::Duration;
 use tidelog_proto_peer::peer::{self as wire, message::Body};
@@ -72,7 +73,7 @@ impl Partition {
             && !std::mem::replace(&mut checked.in_flight, true)
         {
             let (check, group) = (self.end_check.clone(), self.group.id.0);
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 let sent = Instant::now();
                 let request = Body::Barrier(wire::Barrier {});
                 let reply = leader.request(group, request, CHECK_TIMEOUT).await;

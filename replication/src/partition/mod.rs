@@ -13,6 +13,7 @@ pub mod repair;
 use crate::boxed;
 use crate::group::RaftGroup;
 use crate::group::offset_prediction::OffsetPrediction;
+use crate::tasks;
 use in_sync::Tracker;
 
 use crate::group::checkpoint::checkpoint_durably;
@@ -298,7 +299,7 @@ impl Partition {
             return;
         }
         let partition = self.clone();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             repair::repair(&partition, offset).await;
             partition.is_repairing.store(false, Ordering::Release);
         });

@@ -5,6 +5,7 @@ use crate::group::RaftGroup;
 use crate::group::checkpoint::checkpoint_durably;
 use crate::group::log_bytes::TARGET_BYTES;
 use crate::group::state_machine::Machine;
+use crate::tasks;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +62,7 @@ pub async fn run_purger(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>
                 consume_budget().await;
             }
             if cleanup.as_ref().is_none_or(JoinHandle::is_finished) {
-                cleanup = Some(tokio::spawn(remove_obsolete_segments(shared.clone())));
+                cleanup = Some(tasks::spawn(remove_obsolete_segments(shared.clone())));
             }
         }
         let total = shared.log_bytes.get();

@@ -13,6 +13,7 @@
 //! [`LEASE`]: crate::raft::LEASE
 
 use crate::ids::BrokerId;
+use crate::tasks;
 use crate::transport::Transport;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -143,7 +144,7 @@ impl Transport {
             return;
         }
         let transport = self.clone();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let sent = Instant::now();
             let request = Body::RenewLease(wire::RenewLease {});
             let reply = peer.request(0, request, RENEWAL_TIMEOUT).await;

@@ -4,6 +4,7 @@ use super::outbox::Outbox;
 use super::{Handler, MESSAGE_BYTES_MAX, Transport, WINDOW_BYTES, bulk};
 use crate::ids::BrokerId;
 use crate::raft::SendResult;
+use crate::tasks;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -143,7 +144,7 @@ impl Peer {
             metadata_version: AtomicU32::new(0),
             interrupt: Notify::new(),
         });
-        tokio::spawn(keep_connected(
+        tasks::spawn(keep_connected(
             peer.clone(),
             Arc::downgrade(transport),
             handler.clone(),
@@ -606,7 +607,7 @@ impl Bulk {
         let sender = {
             let (outbox, transport, peer) = (outbox.clone(), transport.clone(), peer.clone());
             let handler = handler.clone();
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 let on_queue_space = |groups| handler.on_queue_space(peer.id, groups);
                 let sent = bulk::send_all(&mut to, &outbox, &transport, on_queue_space);
                 if let Err(error) = sent.await {
@@ -618,7 +619,7 @@ impl Bulk {
         let reader = {
             let (transport, peer) = (transport.clone(), peer.clone());
             let handler = handler.clone();
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 loop {
                     match bulk::read_frame(&mut from).await {
                         Ok(Some((envelope, bytes))) => {

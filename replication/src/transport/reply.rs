@@ -1,6 +1,7 @@
 //! Replies to peers' requests.
 
 use super::outbox::Outbox;
+use crate::tasks;
 use std::sync::Arc;
 use tidelog_proto_peer::peer::{Message, Refused, TransferLeaderReply, message::Body};
 
@@ -37,7 +38,7 @@ impl ReplyTo {
 
     /// Sends what `reply` resolves to.
     pub fn send_later(self, reply: impl Future<Output = Body> + Send + 'static) {
-        tokio::spawn(async move { self.send(reply.await) });
+        tasks::spawn(async move { self.send(reply.await) });
     }
 
     pub fn reject(self, reason: &str) {

@@ -6,6 +6,7 @@ use super::{Handler, HelloRejection, MESSAGE_BYTES_MAX, ReplyTo, Transport, WIND
 use crate::error::ReplicationError;
 use crate::host::Host;
 use crate::ids::BrokerId;
+use crate::tasks;
 use futures_util::StreamExt;
 use prost::Message as _;
 use std::io;
@@ -66,7 +67,7 @@ pub(crate) async fn serve(
         stop: stop.clone(),
     };
     let (grpc, incoming) = mpsc::channel(ACCEPTED_MAX);
-    let accepting = tokio::spawn(accept(listener, service.clone(), grpc, stop.clone()));
+    let accepting = tasks::spawn(accept(listener, service.clone(), grpc, stop.clone()));
     let server = tonic::transport::Server::builder()
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES * 2)
@@ -104,7 +105,7 @@ async fn accept(
                 let peers = service.transport.peers().len();
                 let max = CONNECTIONS_BASE + CONNECTIONS_PER_PEER * peers;
                 if let Some(slot) = limiter.admit(from.ip(), max).await {
-                    tokio::spawn(service.clone().route(stream, from, slot, grpc.clone()));
+                    tasks::spawn(service.clone().route(stream, from, slot, grpc.clone()));
                 }
             }
             Err(error) => {
@@ -176,12 +177,12 @@ impl Service {
         let mut replies = JoinSet::new();
         {
             let (outbox, transport) = (outbox.clone(), self.transport.clone());
-            replies.spawn(async move {
+            replies.spawn(tasks::erased(async move {
                 if let Err(error) = bulk::send_all(&mut to, &outbox, &transport, |_| {}).await {
                     tracing::debug!("cannot send replies to a peer: {error}");
                     outbox.close();
                 }
-            });
+            }));
         }
         loop {
             let frame = tokio::select! {
@@ -228,7 +229,7 @@ impl PeerService for Service {
             Ok(envelope)
         });
         let session = self.session(outbox, activity);
-        tokio::spawn(session.run(incoming, self.stop.clone()));
+        tasks::spawn(session.run(incoming, self.stop.clone()));
         Ok(Response::new(Box::pin(counted)))
     }
 }

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::{Error, Result};
+use tidelog_replication::tasks;
 use tokio::time::{Instant, sleep, timeout_at};
 
 #[derive(Default)]
@@ -37,7 +38,7 @@ impl Freshness {
         {
             let (freshness, cluster) = (self.clone(), cluster.clone());
             // The task ends within two timeouts.
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 freshness.confirm(&cluster).await;
                 drop(turn);
             });

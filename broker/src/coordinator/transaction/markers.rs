@@ -19,6 +19,7 @@ use kafka_protocol::error::ResponseError;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_replication::tasks;
 use tidelog_replication::{BrokerId, ProposeError};
 use tidelog_storage::batch::EndTxnMarker;
 use tidelog_storage::log::ProducerRejection;
@@ -57,9 +58,9 @@ pub async fn run(writer: Arc<MarkerWriter>, mut stop: watch::Receiver<bool>) {
         let (led, _) = writer.transactions.active_partitions();
         by_partition.retain(|_, task: &mut tokio::task::AbortHandle| !task.is_finished());
         for partition in led {
-            by_partition
-                .entry(partition)
-                .or_insert_with(|| senders.spawn(send_for_partition(writer.clone(), partition)));
+            by_partition.entry(partition).or_insert_with(|| {
+                senders.spawn(tasks::erased(send_for_partition(writer.clone(), partition)))
+            });
         }
         tokio::select! {
             () = writer.transactions.activated() => {}
@@ -84,7 +85,7 @@ async fn send_for_partition(writer: Arc<MarkerWriter>, partition: i32) {
             Err(_) => return,
         };
         for transaction in ended {
-            sending.spawn(send(writer.clone(), partition, transaction));
+            sending.spawn(tasks::erased(send(writer.clone(), partition, transaction)));
         }
         while sending.try_join_next().is_some() {}
     }

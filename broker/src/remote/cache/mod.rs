@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tidelog_replication::host::Host;
+use tidelog_replication::tasks;
 use tidelog_replication::{RateLimiter, Waiters};
 use tidelog_storage::log::{ChunkInfo, Footer, PartitionLog, RemoteChunk, RemoteRange};
 use tokio::sync::{Notify, Semaphore, watch};
@@ -439,7 +440,7 @@ impl ChunkCache {
     /// Runs `work` until it ends or the cache is stopped.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         let mut stop = self.stop.subscribe();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|s| *s) => {}

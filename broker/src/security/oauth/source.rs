@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_http_client::{FetchError, Fetcher, check};
+use tidelog_replication::tasks;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -89,7 +90,7 @@ impl KeySource {
             refresh_requested: refresh_requested.clone(),
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(refresher.run());
+        tasks.spawn(tasks::erased(refresher.run()));
         Ok(KeySource {
             state,
             refresh_requested,

@@ -6,6 +6,7 @@ use crate::shares::ShareError;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use tidelog_replication::tasks;
 use tidelog_replication::{ProposeError, ShareProposal};
 use tokio::runtime::Handle;
 
@@ -85,9 +86,9 @@ impl Drop for Committed {
         {
             let (queue, has_dead_letters) = (self.queue.clone(), self.has_dead_letters);
             let responders = std::mem::take(&mut self.responders);
-            runtime.spawn(async move {
+            runtime.spawn(tasks::erased(async move {
                 let _ = finish(&queue, &proposal.await, has_dead_letters, responders);
-            });
+            }));
         }
     }
 }

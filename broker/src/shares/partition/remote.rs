@@ -9,6 +9,7 @@ use crate::remote::{Miss, ReaderKind};
 use crate::shares::ShareError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tidelog_replication::tasks;
 
 impl SharePartition {
     /// A reader of the partition. Without a `kind`, it starts no download.
@@ -35,7 +36,7 @@ impl SharePartition {
         if is_loading && !self.is_downloading.swap(true, Ordering::AcqRel) {
             let queue = self.clone();
             // The wait ends with the download, which has a deadline, or when the broker stops.
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 let _ = queue
                     .reader(Some(ReaderKind::Consumer))
                     .wait_for(offset)

@@ -6,6 +6,7 @@ use super::state::{Moment, State};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tidelog_replication::tasks;
 use tidelog_storage::log::ShareStep;
 use tokio::sync::Notify;
 
@@ -17,7 +18,7 @@ const IDLE_MS: u64 = 5 * 60_000;
 
 /// Spawns the timer task, which ends with the share partition.
 pub fn start(queue: &Arc<SharePartition>) {
-    tokio::spawn(run(Arc::downgrade(queue), queue.timer_wakeup.clone()));
+    tasks::spawn(run(Arc::downgrade(queue), queue.timer_wakeup.clone()));
 }
 
 async fn run(queue: Weak<SharePartition>, wakeup: Arc<Notify>) {

@@ -9,6 +9,7 @@ use crate::shares::{ShareError, SharePartition, Shares};
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tidelog_replication::tasks;
 use tokio::sync::MutexGuard;
 
 impl ShareSession {
@@ -67,7 +68,7 @@ impl Shares {
     pub fn end_connection(self: &Arc<Self>, connection: &Arc<Connection>) {
         for session in self.sessions.end_for_connection(connection) {
             let shares = self.clone();
-            tokio::spawn(async move { shares.end_session(&session, EndReason::Lost).await });
+            tasks::spawn(async move { shares.end_session(&session, EndReason::Lost).await });
         }
     }
 

@@ -2,6 +2,7 @@
 //! and finally `allow.everyone.if.no.acl.found` if no ACL matches the resource.
 
 use crate::acl::format::{resource_text, sentence, user};
+use crate::boxed;
 use std::net::IpAddr;
 use tidelog_client::{
     AclBinding, AclBindingFilter, Admin, ConfigResource, Error, ErrorCode, NamePattern, Operation,
@@ -74,6 +75,7 @@ pub async fn settings<const N: usize>(
 impl AclEvaluator {
     /// # Errors
     /// Fails if the client is not authorized to describe ACLs or broker settings.
+    #[boxed]
     pub async fn load(admin: &Admin) -> Result<AclEvaluator> {
         let acls = match admin.describe_acls(&AclBindingFilter::default()).await {
             Ok(acls) => acls,

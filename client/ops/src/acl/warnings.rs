@@ -2,6 +2,7 @@
 
 use crate::acl::evaluate::{ALLOW_EVERYONE, settings};
 use crate::acl::format::{names, quoted, resource_option, resource_text, user};
+use crate::boxed;
 use std::collections::BTreeSet;
 use tidelog_client::{AclBinding, AclBindingFilter, Admin, NamePattern};
 
@@ -13,6 +14,7 @@ pub fn has_star_prefix(acl: &AclBinding) -> bool {
 
 /// Warnings for ACLs that are about to be added. A client that cannot describe ACLs or settings
 /// gets fewer warnings.
+#[boxed]
 pub async fn for_addition(admin: &Admin, acls: &[AclBinding]) -> Vec<String> {
     let existing = admin.describe_acls(&AclBindingFilter::default()).await;
     let existing = existing.unwrap_or_default();
@@ -39,6 +41,7 @@ pub async fn for_addition(admin: &Admin, acls: &[AclBinding]) -> Vec<String> {
 
 /// Warns if the ACL to be removed is the last for its resource, which would open that resource to
 /// everyone.
+#[boxed]
 pub async fn for_removal(admin: &Admin, acl: &AclBinding) -> Option<String> {
     let mut others = admin
         .describe_acls(&AclBindingFilter::default())

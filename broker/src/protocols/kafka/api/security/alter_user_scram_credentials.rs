@@ -30,6 +30,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidelog_proto_kafka::access_keys::TAG as ACCESS_KEYS;
 use tidelog_proto_kafka::scram_keys::{self, ScramKeys};
+use tidelog_replication::tasks;
 
 /// The salt is bounded because it is sent to any client that names the user, before authentication.
 const SALT_BYTES_MAX: usize = 1024;
@@ -186,7 +187,7 @@ async fn apply(
         bootstrap: false,
     };
     // Use a separate task, because a user that deletes itself loses this request's connection.
-    let altered = tokio::spawn(alter(context.broker.cluster.clone(), command)).await;
+    let altered = tasks::spawn(alter(context.broker.cluster.clone(), command)).await;
     let failed = |_| {
         ApiError::new(
             ResponseError::UnknownServerError,
