@@ -8,6 +8,7 @@
 //! build in parallel with the broker.
 
 mod administration;
+pub mod budget;
 pub mod catalog;
 mod connections;
 mod definitions;

@@ -9,13 +9,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Frame, Incoming};
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
-
-pub const BUDGET_BYTES: usize = 256 << 20;
-/// For one message, so that a stalled client returns its part of the budget.
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
+use tidelog_messaging::budget::Charge;
 
 pub type Frames = BoxStream<'static, Frame<Bytes>>;
 pub type ResponseBody =
@@ -26,57 +20,45 @@ pub struct RequestBody {
     connection: Arc<Connection>,
     buffer: BytesMut,
     /// Covers the buffer and the last message.
-    permit: OwnedSemaphorePermit,
-    /// `None` between the messages of a stream.
-    deadline: Option<Instant>,
+    charge: Charge,
+    /// Between the messages of a stream, no deadline applies.
+    is_between_messages: bool,
 }
 
 impl RequestBody {
-    pub fn new(
-        incoming: Incoming,
-        connection: Arc<Connection>,
-        budget: Arc<Semaphore>,
-    ) -> RequestBody {
+    pub fn new(incoming: Incoming, connection: Arc<Connection>, charge: Charge) -> RequestBody {
         RequestBody {
             incoming,
             connection,
             buffer: BytesMut::new(),
-            permit: budget
-                .try_acquire_many_owned(0)
-                .expect("the budget is never closed"),
-            deadline: Some(Instant::now() + READ_TIMEOUT),
+            charge,
+            is_between_messages: false,
         }
     }
 
     /// Holds the budget for the buffer and this many bytes more.
     pub fn reserve(&mut self, more: usize) -> Result<()> {
-        let (needed, held) = (self.buffer.len() + more, self.permit.num_permits());
-        drop(self.permit.split(held.saturating_sub(needed)));
-        let added = self
-            .permit
-            .semaphore()
-            .clone()
-            .try_acquire_many_owned(needed.saturating_sub(held) as u32);
-        self.permit.merge(added.map_err(|_| {
-            Code::Unavailable.because("the broker has too many requests in flight")
-        })?);
-        Ok(())
+        Ok(self.charge.resize(self.buffer.len() + more)?)
     }
 
     /// Returns false at the end of the body.
     async fn fill(&mut self) -> Result<bool> {
         self.reserve(0)?;
-        if !self.buffer.is_empty() {
-            self.deadline
-                .get_or_insert_with(|| Instant::now() + READ_TIMEOUT);
+        if self.is_between_messages && !self.buffer.is_empty() {
+            self.is_between_messages = false;
+            self.charge.restart();
         }
-        let frame = match self.deadline {
-            Some(deadline) => timeout_at(deadline, self.incoming.frame()).await,
-            None => Ok(self.incoming.frame().await),
+        self.read_frame().await
+    }
+
+    async fn read_frame(&mut self) -> Result<bool> {
+        let frame = match self.is_between_messages {
+            true => self.incoming.frame().await,
+            false => self.charge.read(self.incoming.frame()).await?,
         };
         let data = match frame {
-            Ok(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
-            Ok(None) => return Ok(false),
+            Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
+            None => return Ok(false),
             _ => return Err(Code::Unavailable.because("the request did not arrive completely")),
         };
         self.connection.http.record_received(data.len());
@@ -97,7 +79,7 @@ impl RequestBody {
     pub async fn next_message(&mut self, bytes_max: usize) -> Result<Option<Bytes>> {
         loop {
             if let Some(message) = take_message(&mut self.buffer, bytes_max)? {
-                self.deadline = None;
+                self.is_between_messages = true;
                 return self.reserve(message.len()).map(|()| Some(message));
             }
             if !self.fill().await? {
@@ -111,14 +93,13 @@ impl RequestBody {
     pub async fn only_message(&mut self, bytes_max: usize) -> Result<Bytes> {
         let message = self.next_message(bytes_max).await?;
         // A response before the end of the request would reset the HTTP/2 stream.
-        self.deadline = Some(Instant::now() + READ_TIMEOUT);
-        while self.buffer.is_empty() && self.fill().await? {}
+        self.is_between_messages = false;
+        while self.buffer.is_empty() && self.read_frame().await? {}
         require(
             message.is_some() && self.buffer.is_empty(),
             "the call must have one request",
         )?;
-        let message = message.unwrap_or_default();
-        self.reserve(message.len()).map(|()| message)
+        Ok(message.unwrap_or_default())
     }
 }
 

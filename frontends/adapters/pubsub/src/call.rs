@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_messaging::budget::RequestBudget;
 use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
 use tidelog_messaging::{Client, Messaging, Throttles, User};
-use tokio::sync::Semaphore;
 
 #[derive(Debug, Clone)]
 pub struct Config {
@@ -20,8 +20,7 @@ pub struct Context {
     pub config: Config,
     pub sender: tidelog_push::Sender,
     pub throttles: Throttles,
-    /// For the bytes of requests.
-    pub budget: Arc<Semaphore>,
+    pub budget: Arc<RequestBudget>,
 }
 
 /// One authenticated call.

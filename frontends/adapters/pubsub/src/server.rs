@@ -1,6 +1,6 @@
 //! Serves a connection in HTTP/1.1 or HTTP/2, and passes each request to gRPC or REST.
 
-use crate::body::{BUDGET_BYTES, Frames, RequestBody, ResponseBody, header};
+use crate::body::{Frames, RequestBody, ResponseBody, header};
 use crate::call::{Call, Config, Context};
 use crate::login::{Connection, Login};
 use crate::push::Pusher;
@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::{Accepted, HttpConnection, Messaging, Throttles};
 use tidelog_net::{Activity, ConnectionLimiter};
-use tokio::sync::Semaphore;
 
 const HEADER_BYTES_MAX: u32 = 64 << 10;
 const CALLS_MAX: u32 = 1000;
@@ -40,7 +39,7 @@ impl Server {
             config,
             sender,
             throttles: Throttles::default(),
-            budget: Arc::new(Semaphore::new(BUDGET_BYTES)),
+            budget: Arc::default(),
         }))
     }
 
@@ -101,7 +100,7 @@ impl Server {
             // Only authenticated calls keep a connection open.
             busy = Some(activity.busy());
             connection.http.record_request(&*self.0.core, &user).await?;
-            let body = RequestBody::new(body, connection.clone(), self.0.budget.clone());
+            let body = RequestBody::new(body, connection.clone(), self.0.budget.begin());
             let listener = connection.http.session().listener().to_owned();
             let call = Call {
                 context: self.0,

@@ -1,6 +1,7 @@
 //! Why a call failed, in gRPC's terms.
 
 use std::collections::BTreeMap;
+use tidelog_messaging::budget::BudgetError;
 use tidelog_messaging::{Error, Throttled};
 
 pub type Result<T> = std::result::Result<T, Status>;
@@ -100,6 +101,12 @@ impl From<Error> for Status {
             _ => Code::FailedPrecondition,
         };
         code.because(error.to_string())
+    }
+}
+
+impl From<BudgetError> for Status {
+    fn from(error: BudgetError) -> Status {
+        Code::Unavailable.because(error.to_string())
     }
 }
 

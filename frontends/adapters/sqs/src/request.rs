@@ -9,16 +9,12 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use futures_util::StreamExt as _;
 use serde_json::Value as Json;
+use tidelog_messaging::budget::{BudgetError, Charge};
 use tidelog_messaging::{Credentials, Session, User};
 use tidelog_values::clock::now_ms;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Escapes can make a message of 1 MiB six times as long.
 const BODY_BYTES_MAX: usize = 7 << 20;
-/// What the bodies of all requests in progress may have together, beyond their free bytes.
-pub const BUDGET_BYTES: usize = 256 << 20;
-/// Large requests cannot keep those of this size out.
-const FREE_BYTES: usize = 16 << 10;
 const HOST_BYTES_MAX: usize = 261;
 const TARGET: &str = "x-amz-target";
 
@@ -30,7 +26,7 @@ pub struct Format {
 }
 
 /// It has no reference to the connection's buffer, which a long poll would keep allocated.
-pub struct Request<'a> {
+pub struct Request {
     pub user: Result<User>,
     pub action: String,
     pub input: Json,
@@ -38,13 +34,16 @@ pub struct Request<'a> {
     pub origin: String,
     pub path: String,
     pub bytes: usize,
-    _budget: Option<SemaphorePermit<'a>>,
+    _charge: Charge,
 }
 
-async fn read_body(
-    body: Body,
-    budget: &Semaphore,
-) -> Result<(Vec<u8>, Option<SemaphorePermit<'_>>)> {
+impl From<BudgetError> for Error {
+    fn from(error: BudgetError) -> Error {
+        Error::new("ServiceUnavailable", error.to_string())
+    }
+}
+
+async fn read_body(body: Body, charge: &mut Charge) -> Result<Vec<u8>> {
     let too_large = || {
         Error::new(
             "RequestEntityTooLarge",
@@ -54,28 +53,16 @@ async fn read_body(
     if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
         return Err(too_large());
     }
-    let (mut chunks, mut all, mut held) = (body.into_data_stream(), Vec::new(), None);
-    while let Some(chunk) = chunks.next().await {
+    let (mut chunks, mut all) = (body.into_data_stream(), Vec::new());
+    while let Some(chunk) = charge.read(chunks.next()).await? {
         let chunk = chunk.map_err(|_| Error::new("IncompleteBody", "The body has ended early."))?;
         if all.len() + chunk.len() > BODY_BYTES_MAX {
             return Err(too_large());
         }
-        if all.len() + chunk.len() > FREE_BYTES {
-            let permit = budget.try_acquire_many(chunk.len() as u32);
-            let mut permit = permit.map_err(|_| {
-                Error::new(
-                    "ServiceUnavailable",
-                    "The broker has too many large requests in progress.",
-                )
-            })?;
-            if let Some(earlier) = held {
-                permit.merge(earlier);
-            }
-            held = Some(permit);
-        }
+        charge.resize(all.len() + chunk.len())?;
         all.extend_from_slice(&chunk);
     }
-    Ok((all, held))
+    Ok(all)
 }
 
 /// The listener decides: one without SASL accepts any signature, and none.
@@ -144,19 +131,19 @@ fn check_site(head: &Parts) -> Result<()> {
     }
 }
 
-pub async fn read<'a>(
+pub async fn read(
     request: Box<axum::extract::Request>,
     session: &dyn Session,
-    budget: &'a Semaphore,
+    mut charge: Charge,
     format: &mut Format,
-) -> Result<Request<'a>> {
+) -> Result<Request> {
     let (head, body) = request.into_parts();
     let target = head
         .headers
         .get(TARGET)
         .map(|target| String::from_utf8_lossy(target.as_bytes()));
     format.is_json = target.is_some();
-    let (body, permit) = read_body(body, budget).await?;
+    let body = read_body(body, &mut charge).await?;
     let mut pairs = query::pairs(head.uri.query().unwrap_or_default().as_bytes())?;
     let user = match check_site(&head) {
         Ok(()) => authenticate(session, Signature::parse(&head, &pairs, now_ms()), &body).await,
@@ -192,7 +179,7 @@ pub async fn read<'a>(
         origin: origin(&head, session),
         path: head.uri.path().to_owned(),
         bytes: body.len(),
-        _budget: permit,
+        _charge: charge,
     })
 }
 
@@ -200,24 +187,15 @@ pub async fn read<'a>(
 mod tests {
     use super::*;
     use futures_util::FutureExt as _;
+    use std::sync::Arc;
+    use tidelog_messaging::budget::RequestBudget;
 
     #[test]
-    fn large_bodies_share_a_budget_and_small_ones_need_none() {
-        let budget = Semaphore::new(100_000);
-        let read = |bytes| {
-            read_body(vec![0; bytes].into(), &budget)
-                .now_or_never()
-                .expect("ready")
-                .map_err(|error| error.name)
-        };
-        let held = read(100_000);
-        assert!(held.is_ok() && read(FREE_BYTES).is_ok());
-        assert_eq!(read(FREE_BYTES + 1).err(), Some("ServiceUnavailable"));
-        drop(held);
-        assert!(read(100_000).is_ok());
-        assert_eq!(
-            read(BODY_BYTES_MAX + 1).err(),
-            Some("RequestEntityTooLarge")
-        );
+    fn a_body_has_a_maximum_size() {
+        let charge = &mut Arc::new(RequestBudget::default()).begin();
+        for (excess, expected) in [(0, None), (1, Some("RequestEntityTooLarge"))] {
+            let read = read_body(vec![0; BODY_BYTES_MAX + excess].into(), charge).now_or_never();
+            assert_eq!(read.expect("ready").err().map(|error| error.name), expected);
+        }
     }
 }

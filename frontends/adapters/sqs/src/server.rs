@@ -2,7 +2,7 @@
 
 use crate::context::{Call, Config, client};
 use crate::error::{Api, Error, Result};
-use crate::request::{self, BUDGET_BYTES, Format};
+use crate::request::{self, Format};
 use crate::sns::{self, CERTIFICATE_PATH, Notifier, Signer};
 use crate::sqs::{self, moves};
 use crate::wire::{Input, xml};
@@ -13,8 +13,8 @@ use axum::routing::get;
 use serde_json::{Value as Json, json};
 use std::convert::Infallible;
 use std::sync::Arc;
+use tidelog_messaging::budget::RequestBudget;
 use tidelog_messaging::{HttpConnection, Messaging, Throttles};
-use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 struct Server {
@@ -22,7 +22,7 @@ struct Server {
     config: Config,
     throttles: Throttles,
     notifier: Arc<Notifier>,
-    budget: Semaphore,
+    budget: Arc<RequestBudget>,
 }
 
 /// Registers the forwarders, which every broker needs, and returns the routes of a listener. Its
@@ -45,7 +45,7 @@ pub fn start(
         config,
         throttles: Throttles::default(),
         notifier,
-        budget: Semaphore::new(BUDGET_BYTES),
+        budget: Arc::default(),
     });
     routes.fallback_service(tower::service_fn(move |request| {
         server.clone().handle(Box::new(request))
@@ -69,7 +69,7 @@ impl Server {
         let request = Box::pin(request::read(
             request,
             connection.session(),
-            &self.budget,
+            self.budget.begin(),
             &mut format,
         ))
         .await;
@@ -89,7 +89,7 @@ impl Server {
         &self,
         connection: &HttpConnection,
         api: Api,
-        request: &request::Request<'_>,
+        request: &request::Request,
     ) -> Result<Json> {
         let (action, input) = (&*request.action, Input(&request.input));
         let user = match (api, action) {
