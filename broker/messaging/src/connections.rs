@@ -55,6 +55,23 @@ pub trait Session: Send + Sync + 'static {
     fn ended(&self) -> BoxFuture<'_, String>;
 }
 
+impl dyn Session {
+    /// [`Session::log_in`] with [`Credentials::Password`].
+    pub fn log_in_as<'a>(
+        &'a self,
+        name: &'a str,
+        password: &'a str,
+    ) -> BoxFuture<'a, Option<User>> {
+        self.log_in(Credentials::Password { name, password })
+    }
+
+    /// Replaces the token of an open connection. Returns false if it is invalid or another user's.
+    pub async fn renew(&self, user: &User, token: &str) -> bool {
+        let renewed = self.log_in_as(&user.name, token).await;
+        renewed.is_some_and(|renewed| renewed.name == user.name)
+    }
+}
+
 /// An adapter's side of a registered connection. No method may block.
 pub trait Connection: Send + Sync + 'static {
     fn describe(&self) -> ConnectionInfo;
@@ -119,6 +136,16 @@ impl ConnectionInfo {
             received_bytes: 0,
             sent_bytes: 0,
             channels: Vec::new(),
+        }
+    }
+
+    /// The client for the operations of this connection.
+    pub fn client(&self, id: ConnectionId) -> Client {
+        Client {
+            user: self.user.clone(),
+            namespace: self.namespace.clone(),
+            listener: self.listener.clone(),
+            connection: Some(id),
         }
     }
 }

@@ -48,21 +48,10 @@ impl Status {
             heartbeat_seconds: negotiated.heartbeat_seconds,
             frame_bytes_max: negotiated.frame_bytes_max,
             channels_max: 1,
-            ..ConnectionInfo::new(
-                session,
-                user.clone(),
-                &negotiated.protocol,
-                &negotiated.mechanism,
-            )
+            ..ConnectionInfo::new(session, user, &negotiated.protocol, &negotiated.mechanism)
         });
         let registration = core.register(self.clone()).await?;
-        let client = Client {
-            user,
-            namespace: opened.namespace.clone(),
-            listener: opened.listener.clone(),
-            connection: Some(registration.id),
-        };
-        Ok((Arc::new(client), registration))
+        Ok((Arc::new(opened.client(registration.id)), registration))
     }
 
     /// Resolves with the reason when the broker, an operator or [`Connection::close`] ends the

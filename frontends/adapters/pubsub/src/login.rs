@@ -2,7 +2,7 @@
 
 use crate::status::{Code, Result};
 use std::sync::Arc;
-use tidelog_messaging::{Credentials, HttpConnection, User};
+use tidelog_messaging::{HttpConnection, User};
 use tokio::sync::Mutex;
 
 pub struct Connection {
@@ -47,7 +47,7 @@ impl Login {
             .connection
             .http
             .session()
-            .log_in(Credentials::Password { name, password })
+            .log_in_as(name, password)
             .await;
         let user = user.ok_or_else(|| {
             Code::Unauthenticated

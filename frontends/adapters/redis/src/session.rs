@@ -8,7 +8,7 @@ use crate::reply::{OK, Reply, Version};
 use std::sync::Arc;
 use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
 use tidelog_messaging::status::{Negotiated, Status};
-use tidelog_messaging::{Credentials, Registration, Session};
+use tidelog_messaging::{Registration, Session};
 
 /// The user of an `AUTH` that names none.
 const DEFAULT_USER: &[u8] = b"default";
@@ -51,10 +51,7 @@ impl ClientSession {
             &*String::from_utf8_lossy(name),
             &*String::from_utf8_lossy(password),
         );
-        let user = self
-            .transport
-            .log_in(Credentials::Password { name, password })
-            .await;
+        let user = self.transport.log_in_as(name, password).await;
         let user = user.ok_or_else(|| {
             Failure("WRONGPASS invalid username-password pair or user is disabled.".to_owned())
         })?;

@@ -1,13 +1,12 @@
 //! Runs the checks of the fuzz target on mutations of its corpus.
 
+#[path = "../../../../tests/fuzz/checks/mutations.rs"]
+mod mutations;
 #[path = "../../../../tests/fuzz/checks/sqs_request.rs"]
 mod sqs_request;
 
 use crate as sqs;
 use axum::http::Request;
-use proptest::collection::vec;
-use proptest::prelude::*;
-use proptest::sample::Index;
 
 const CORPUS: [&[u8]; 3] = [
     include_bytes!("../../../../tests/fuzz/corpus/sqs_request/form"),
@@ -15,15 +14,7 @@ const CORPUS: [&[u8]; 3] = [
     include_bytes!("../../../../tests/fuzz/corpus/sqs_request/signature"),
 ];
 
-proptest! {
-    #[test]
-    fn mutated_requests_pass_the_checks(copies in vec(any::<(Index, Index)>(), 0..3)) {
-        for seed in CORPUS {
-            let mut data = seed.to_vec();
-            for (from, to) in &copies {
-                data[to.index(seed.len())] = *from.get(seed);
-            }
-            sqs_request::run(&data);
-        }
-    }
+#[test]
+fn mutated_requests_pass_the_checks() {
+    mutations::run(&CORPUS, sqs_request::run);
 }

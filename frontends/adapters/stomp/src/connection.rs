@@ -13,9 +13,7 @@ use tidelog_amqp_base::destination::Caller;
 use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
 use tidelog_messaging::socket::{Input, RESPONSE_BACKLOG_BYTES};
 use tidelog_messaging::status::{Negotiated, Status};
-use tidelog_messaging::{
-    Accepted, Credentials, MESSAGE_BYTES_MAX, Messaging, Registration, Session,
-};
+use tidelog_messaging::{Accepted, MESSAGE_BYTES_MAX, Messaging, Registration, Session};
 use tidelog_websocket::Endpoint;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -160,11 +158,10 @@ impl Connection {
         let (sends_ms, expects_ms) = heartbeats(&frame)
             .ok_or_else(|| failure("the header heart-beat has an invalid value"))?;
         let text = |name| frame.get(name).unwrap_or_default();
-        let credentials = Credentials::Password {
-            name: text("login"),
-            password: text("passcode"),
-        };
-        let user = self.session.log_in(credentials).await;
+        let user = self
+            .session
+            .log_in_as(text("login"), text("passcode"))
+            .await;
         let user =
             user.ok_or_else(|| failure("access refused: the login or the passcode is wrong"))?;
         // Most clients send the name of the broker's host.

@@ -140,12 +140,7 @@ async fn log_in(session: &dyn Session, start_ok: &ConnectionStartOk) -> Result<U
     let mechanism = &*start_ok.mechanism;
     let user = match (mechanism, password(mechanism, &start_ok.response)) {
         ("EXTERNAL", _) => session.log_in(Credentials::Certificate).await,
-        (_, Some((name, password))) => {
-            let (name, password) = (&*name, &*password);
-            session
-                .log_in(Credentials::Password { name, password })
-                .await
-        }
+        (_, Some((name, password))) => session.log_in_as(&name, &password).await,
         (_, None) => None,
     };
     user.ok_or_else(|| {

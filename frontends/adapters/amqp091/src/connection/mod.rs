@@ -47,12 +47,7 @@ pub async fn serve(core: Arc<dyn Messaging>, accepted: Accepted) {
     let opened = &status.opened;
     let context = Arc::new(Context {
         core: core.clone(),
-        client: Client {
-            user: opened.user.clone(),
-            namespace: opened.namespace.clone(),
-            listener: opened.listener.clone(),
-            connection: Some(registration.id),
-        },
+        client: opened.client(registration.id),
         status: status.clone(),
         output,
         frame_bytes_max: opened.frame_bytes_max as usize,

@@ -15,7 +15,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tidelog_messaging::{Credentials, MESSAGE_BYTES_MAX, Session};
+use tidelog_messaging::{MESSAGE_BYTES_MAX, Session};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -229,13 +229,8 @@ impl Reader {
     }
 
     async fn update_secret(&mut self, update: ConnectionUpdateSecret) -> Result<(), Exception> {
-        let name = &*self.context.client.user.name;
-        let password = &*String::from_utf8_lossy(&update.secret);
-        let user = self
-            .session
-            .log_in(Credentials::Password { name, password })
-            .await;
-        if user.is_none_or(|user| user.name != name) {
+        let token = String::from_utf8_lossy(&update.secret);
+        if !self.session.renew(&self.context.client.user, &token).await {
             let exception = Code::NotAllowed.because("the new secret was refused");
             return Err(exception.in_method(ConnectionUpdateSecret::ID));
         }

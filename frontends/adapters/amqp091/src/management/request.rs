@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
-use tidelog_messaging::{Client, Credentials, Messaging, Session, User};
+use tidelog_messaging::{Client, Messaging, Session, User};
 
 const BODY_BYTES_MAX: usize = 1 << 20;
 /// For a definitions file, or the largest message in base64.
@@ -48,8 +48,7 @@ impl Call {
         let session = session.ok_or_else(ApiError::unauthenticated)?;
         let credentials = basic_credentials(&parts.headers);
         let (name, password) = credentials.ok_or_else(ApiError::unauthenticated)?;
-        let (name, password) = (name.as_str(), password.as_str());
-        let user = session.log_in(Credentials::Password { name, password });
+        let user = session.log_in_as(&name, &password);
         let user = user.await.ok_or_else(ApiError::unauthenticated)?;
 
         let query = Query::<HashMap<String, String>>::try_from_uri(&parts.uri);

@@ -56,13 +56,7 @@ impl Handshake<'_> {
         self.output.send(|out| out.extend_from_slice(AMQP_HEADER));
         (header == AMQP_HEADER).then_some(())?;
         if user.is_none() && !self.session.has_sasl() {
-            user = self
-                .session
-                .log_in(Credentials::Password {
-                    name: "",
-                    password: "",
-                })
-                .await;
+            user = self.session.log_in_as("", "").await;
         }
         let open = self.receive(FrameKind::Amqp, OPEN).await?;
         let idle_ms = open.at(4).uint().unwrap_or(0);
@@ -114,11 +108,9 @@ impl Handshake<'_> {
             .splitn(3, '\0')
             .collect();
         let user = match (mechanism, &parts[..]) {
-            ("PLAIN", &[role, name, password]) if role.is_empty() || role == name => self
-                .session
-                .log_in(Credentials::Password { name, password })
-                .await
-                .map(Some),
+            ("PLAIN", &[role, name, password]) if role.is_empty() || role == name => {
+                self.session.log_in_as(name, password).await.map(Some)
+            }
             ("EXTERNAL", _) => self
                 .session
                 .log_in(Credentials::Certificate)

@@ -10,9 +10,9 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::sync::Arc;
 use tidelog_amqp_base::arguments::{ExchangeDeclaration, QueueDeclaration, QueueType};
 use tidelog_amqp_base::destination::Caller;
+use tidelog_messaging::Session;
 use tidelog_messaging::catalog::{Binding, Destination, Queue};
 use tidelog_messaging::record::{decode_table, encode_table};
-use tidelog_messaging::{Credentials, Session};
 
 type Response = Result<(u16, Item)>;
 const NO_CONTENT: Response = Ok((204, Item::Null));
@@ -27,11 +27,8 @@ pub async fn respond(
     let response = match (text(SUBJECT), text(TO), request.value()) {
         (.., Err(fault)) => Err(fault),
         ("PUT", "/auth/tokens", Ok(token)) => {
-            let (name, password) = (&*caller.client.user.name, token.text().unwrap_or_default());
-            let user = session
-                .log_in(Credentials::Password { name, password })
-                .await;
-            if user.is_none_or(|user| user.name != name) {
+            let token = token.text().unwrap_or_default();
+            if !session.renew(&caller.client.user, token).await {
                 return Err(fault(
                     UNAUTHORIZED,
                     "the token is invalid, or is another user's",

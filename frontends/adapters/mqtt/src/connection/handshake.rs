@@ -12,7 +12,6 @@ use crate::session::state::{Lifetime, Part, Will};
 use crate::session::{self, Session};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
 use tidelog_messaging::{
     Accepted, Client, ConnectionInfo, Credentials, Registration, Session as Transport, User, Value,
     record,
@@ -193,12 +192,7 @@ async fn admit(
         wake: Arc::default(),
     });
     let registration = server.core.register(status.clone()).await?;
-    let client = Client {
-        user,
-        namespace: DEFAULT_NAMESPACE.to_owned(),
-        listener: transport.listener().to_owned(),
-        connection: Some(registration.id),
-    };
+    let client = status.info.lock().client(registration.id);
     let will = match &connect.will {
         Some(will) => Some(route_will(server, &client, client_id, will).await?),
         None => None,
