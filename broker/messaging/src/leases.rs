@@ -174,7 +174,7 @@ pub trait Leases: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<()>>;
 
     /// Resolves with one result for each change, once they are committed. Accepting a finished
-    /// message succeeds.
+    /// message succeeds, unless the token is strict and another delivery has recently accepted it.
     fn change_leases<'a>(
         &'a self,
         client: &'a Client,

@@ -13,6 +13,7 @@ mod leases;
 mod look_ahead;
 mod named;
 mod peek;
+mod receipts;
 mod seek;
 mod selectors;
 mod sessions;
@@ -34,6 +35,7 @@ use super::source::{Record, Source, Unreadable};
 use crate::rpc::{CountsRecord, ForwarderStatus};
 use admission::Admission;
 use consumers::Consumers;
+use receipts::Receipts;
 use selectors::Selectors;
 use sessions::Sessions;
 use std::hash::{BuildHasher as _, RandomState};
@@ -81,6 +83,7 @@ pub struct Engine<S> {
     selectors: Selectors,
     sessions: Sessions,
     named: Option<Box<Ledger>>,
+    receipts: Receipts,
     pub forwarder: Option<Box<ForwarderStatus>>,
     /// The time of the turn, in milliseconds since the Unix epoch.
     now_ms: i64,
@@ -117,6 +120,7 @@ impl<S: Source> Engine<S> {
             end: progress.start,
             totals: progress.tally,
             named: Ledger::restore(&progress.named).map(Box::new),
+            receipts: Receipts::restore(&progress.named),
             inherited: Some(progress),
             hasher: RandomState::new(),
             consumers: Consumers::new(now_ms, replicated_info),
@@ -156,6 +160,7 @@ impl<S: Source> Engine<S> {
         self.recover();
         if !self.is_recovering() {
             self.expire_sessions();
+            self.receipts.expire(now_ms);
             self.run_timers();
         }
     }
@@ -218,6 +223,7 @@ impl<S: Source> Engine<S> {
         if let Some(ledger) = &mut self.named {
             step.named = ledger.take_changes();
         }
+        step.named.append(&mut self.receipts.changes);
         self.info.exclusive_consumer = self.consumers.exclusive_record();
         if std::mem::replace(&mut self.replicated_info, self.info) != self.info {
             step.queue = Some(self.info);

@@ -31,6 +31,8 @@ impl<S: Source> Engine<S> {
         };
         let finished = target.runs().filter(|run| run.state == ShareState::Done);
         self.info.generation += 1;
+        // Deliveries are numbered anew.
+        self.receipts.expire(i64::MAX);
         let pending = self.index.take_step();
         let step = ShareStep {
             start: Some(start),

@@ -1,5 +1,6 @@
 //! Tests the engine against a model that keeps one state for each message.
 
+mod receipts;
 mod selectors;
 mod sessions;
 mod states;

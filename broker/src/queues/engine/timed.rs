@@ -88,7 +88,9 @@ impl<S: Source> Engine<S> {
             return Err(LeaseRefusal::Stale);
         }
         let Some(entry) = self.index.get(offset) else {
-            return (accepts && self.is_finished(offset))
+            let is_superseded =
+                !is_lenient && self.receipts.is_superseded(offset, change.deliveries);
+            return (accepts && !is_superseded && self.is_finished(offset))
                 .then_some(())
                 .ok_or(LeaseRefusal::Stale);
         };
@@ -111,7 +113,12 @@ impl<S: Source> Engine<S> {
                     .ok_or(LeaseRefusal::Oversized);
             }
             (None, Some(lease_ms)) => self.renew(offset, lease_ms),
-            (None, None) => self.settle_with_delay(offset, change.disposition(), change.delay_ms),
+            (None, None) => {
+                if accepts && !is_lenient && deliveries > 1 {
+                    self.receipts.add(offset, deliveries, self.now_ms);
+                }
+                self.settle_with_delay(offset, change.disposition(), change.delay_ms);
+            }
         }
         Ok(())
     }

@@ -10,6 +10,8 @@ use tidelog_storage::log::NamedRecord;
 const CURSOR: u8 = 0;
 const HOLDER: u8 = 1;
 const LEASE: u8 = 2;
+/// The engine's receipts share these records, and are no part of a ledger.
+pub const RECEIPT: u8 = 3;
 /// Empty polls by a holder cause one change in this time.
 const SEEN_PRECISION_MS: i64 = 10_000;
 
@@ -45,7 +47,7 @@ pub struct Ledger {
     held: HashMap<u64, (Bytes, BTreeSet<EntryId>)>,
     last_number: u64,
     leases: BTreeMap<EntryId, Lease>,
-    /// Of the leases. Concurrent Kafka producers can make this order differ from that of the ids.
+    /// Of the leases. A leader's wrong clock can make this order differ from that of the ids.
     offsets: BTreeSet<i64>,
     changes: Vec<NamedRecord>,
 }
@@ -59,7 +61,7 @@ impl Ledger {
                 tracing::error!("a queue skips a malformed record of its named leases: {error}");
             }
         }
-        (!records.is_empty()).then_some(ledger)
+        records.range(..vec![RECEIPT]).next().map(|_| ledger)
     }
 
     fn restore_record(&mut self, key: &[u8], value: &[u8]) -> Result<(), prost::DecodeError> {

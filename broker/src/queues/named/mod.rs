@@ -5,7 +5,7 @@ mod ledger;
 #[cfg(test)]
 mod tests;
 
-pub use ledger::Ledger;
+pub use ledger::{Ledger, RECEIPT};
 
 use super::source::{Source, Unreadable};
 use crate::rpc::NamedRequest;

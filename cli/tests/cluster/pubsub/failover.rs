@@ -18,6 +18,11 @@ async fn delivery_is_exactly_once_across_killed_leaders() -> Result<()> {
     connect(&cluster, 1, "shop")?.create(settings).await?;
     let leader = leader_of(&cluster, "shop.top", 0).await?;
     let client = connect(&cluster, leader % 3 + 1, "shop")?;
+    client.publish("z").await?;
+    let expired = client.take("sub", 1).await?;
+    client.extend(&expired, 0).await?;
+    let accepted = client.take("sub", 1).await?;
+    client.ack(&accepted).await?;
     client.publish("a1 a2 a3 b1").await?;
     let mut stream = client.stream(2, 0).await?;
     let first = stream.messages().await?;
@@ -37,6 +42,8 @@ async fn delivery_is_exactly_once_across_killed_leaders() -> Result<()> {
     }
     cluster.start_all().await?;
     client.ack(&second).await?;
+    client.ack(&accepted).await?;
+    fails(client.ack(&expired).await, "INVALID_ACK_ID")?;
     same(all_data(&client.ready().await?), "b2")
 }
 
