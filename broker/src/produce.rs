@@ -117,11 +117,7 @@ pub struct RequestBudget {
 }
 
 /// A batch in flight.
-pub struct PendingAppend {
-    /// −1 if the records keep the producer's timestamps.
-    pub append_time_ms: i64,
-    pending: PendingOutcome,
-}
+pub struct PendingAppend(PendingOutcome);
 
 enum PendingOutcome {
     Admitted(Admitted),
@@ -132,7 +128,7 @@ enum PendingOutcome {
 impl PendingAppend {
     /// Waits until a majority has the batch, or it is rejected.
     pub async fn outcome(self) -> Result<Appended, ProduceError> {
-        self.pending.outcome().await
+        self.0.outcome().await
     }
 }
 
@@ -242,10 +238,7 @@ impl ProduceContext<'_> {
                 outcome
             });
         }
-        Ok(PendingAppend {
-            append_time_ms: if config.log_append_time { now_ms } else { -1 },
-            pending,
-        })
+        Ok(PendingAppend(pending))
     }
 
     /// `None` if the batch needs more work than the request may do on its thread.
@@ -394,9 +387,11 @@ fn admit(
 ) -> Result<Admitted, ProduceError> {
     let Validated { header, records } = batch;
     if !header.is_transactional() {
-        return Ok(Admitted::Proposed(
-            appender.shares.produce(partition, &header, records),
-        ));
+        return Ok(Admitted::Proposed(partition.in_time_order(
+            &header,
+            records,
+            |header, records| appender.shares.produce(partition, header, records),
+        )));
     }
     // The state of the transaction is read from the log, which must be fully applied.
     if !matches!(partition.role(), Role::Leader { ready: true, .. }) {

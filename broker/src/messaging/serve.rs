@@ -110,12 +110,7 @@ pub(super) fn produce(
     };
     let config = broker.cluster.settings().topic(topic);
     match context.append(topic, &config, partition, Some(batch)) {
-        Ok(pending) => Box::pin(async move {
-            QueueReply {
-                append_time_ms: pending.append_time_ms,
-                ..append_reply(pending.outcome().await)
-            }
-        }),
+        Ok(pending) => Box::pin(async move { append_reply(pending.outcome().await) }),
         Err(error) => append_reply(Err(error)).ready(),
     }
 }

@@ -155,6 +155,7 @@ impl Node {
             group: group.clone(),
             transport: self.shared.transport.clone(),
             offset_prediction: OffsetPrediction::default(),
+            append_clock: Default::default(),
             is_repairing: AtomicBool::new(false),
             in_sync: Default::default(),
             is_check_queued: AtomicBool::new(false),

@@ -3,7 +3,9 @@
 //! `in_sync` decides which followers are in sync, `log_end` whether the replica may report the end
 //! of its log to a consumer, and `repair` replaces corrupt records with data from another replica.
 //! `remote` has the operations of tiered storage, and `mirror` those of cluster links.
+//! `append_time` orders the times that the leader gives to batches.
 
+mod append_time;
 pub(crate) mod in_sync;
 pub mod log_end;
 mod mirror;
@@ -61,6 +63,8 @@ pub struct Appended {
     /// Offset of the first record; for a duplicate, the offset it got the first time.
     pub base_offset: i64,
     pub log_start_offset: i64,
+    /// Set by [`Partition::in_time_order`]. For a duplicate, it is not the time of the original.
+    pub append_time_ms: Option<i64>,
 }
 
 /// Resolves when the command is committed and applied locally, or rejected.
@@ -89,6 +93,8 @@ pub struct Partition {
     pub(crate) transport: Arc<Transport>,
     /// Predicts the offsets of in-flight batches.
     pub(crate) offset_prediction: OffsetPrediction,
+    /// Locked before `offset_prediction`.
+    pub(crate) append_clock: Mutex<append_time::AppendClock>,
     /// A repair of corrupt records is in progress.
     pub(crate) is_repairing: AtomicBool,
     /// The followers' progress while this replica leads. Locked before the group's state.
@@ -243,6 +249,7 @@ impl Partition {
                 } => Ok(Appended {
                     base_offset,
                     log_start_offset,
+                    append_time_ms: None,
                 }),
                 Reply::Rejected(rejection) => Err(ProposeError::Rejected(rejection)),
                 Reply::Fenced => Err(ProposeError::NotLeader { leader: None }),

@@ -62,7 +62,7 @@ struct Entry {
     /// The producer's last marker in the partition when verification began.
     last_marker: Option<i64>,
     /// `None` once the coordinator has verified the transaction.
-    waiting: Option<Vec<(Bytes, Reply)>>,
+    waiting: Option<Vec<(BatchHeader, Bytes, Reply)>>,
 }
 
 /// Tracks all verifications in flight.
@@ -141,13 +141,15 @@ impl Verifier {
             // The client retries a batch of another epoch after this verification completes.
             let waiting = waiting.ok_or(VerificationError::Busy)?;
             let (reply, admitted) = oneshot::channel();
-            waiting.push((batch, reply));
+            waiting.push((*header, batch, reply));
             return Ok(Admitted::Waiting(admitted));
         }
         match partition.log().transaction_status(id, epoch) {
             TxnStatus::Open => {
                 entries.remove(&key);
-                Ok(Admitted::Proposed(partition.propose(batch)))
+                let proposal =
+                    partition.in_time_order(header, batch, |_, batch| partition.propose(batch));
+                Ok(Admitted::Proposed(proposal))
             }
             TxnStatus::Unverified { last_marker } => {
                 // Partitions that must be added always go to the coordinator, because that request
@@ -158,14 +160,16 @@ impl Verifier {
                         .get(&key)
                         .is_some_and(|e| (e.epoch, e.last_marker) == (epoch, last_marker));
                 if confirmed {
-                    let proposal = partition.propose_verified(batch, last_marker);
+                    let proposal = partition.in_time_order(header, batch, |_, batch| {
+                        partition.propose_verified(batch, last_marker)
+                    });
                     return Ok(Admitted::Proposed(proposal));
                 }
                 let (reply, admitted) = oneshot::channel();
                 let entry = Entry {
                     epoch,
                     last_marker,
-                    waiting: Some(vec![(batch, reply)]),
+                    waiting: Some(vec![(*header, batch, reply)]),
                 };
                 entries.insert(key, entry);
                 verification.partitions.push(PendingPartition {
@@ -204,8 +208,12 @@ impl Verifier {
         }
         let last_marker = entry.last_marker;
         // Propose under the lock, so that a new batch cannot overtake the waiting ones.
-        for (batch, reply) in entry.waiting.take().into_iter().flatten() {
-            let result = outcome.map(|()| pending.partition.propose_verified(batch, last_marker));
+        for (header, batch, reply) in entry.waiting.take().into_iter().flatten() {
+            let result = outcome.map(|()| {
+                pending.partition.in_time_order(&header, batch, |_, batch| {
+                    pending.partition.propose_verified(batch, last_marker)
+                })
+            });
             let _ = reply.send(result);
         }
         if outcome.is_err() {

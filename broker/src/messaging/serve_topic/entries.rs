@@ -8,21 +8,9 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tidelog_messaging::{EntryId, Trim};
-use tidelog_replication::Partition;
-use tidelog_storage::batch::BatchHeader;
-use tidelog_values::clock::now_ms;
 
-/// A leader whose clock is further behind its log does not wait for it.
-const CLOCK_WAIT_MAX_MS: i64 = 10_000;
 /// The writer whose turns the trims of a partition take.
 const TRIMMER: &str = "\0trim";
-
-fn append_time_at(partition: &Partition, offset: i64) -> Option<i64> {
-    let log = partition.log();
-    let read = log.read(offset, log.log_end_offset(), 0, true).ok()?;
-    let header = BatchHeader::parse(read.slices.first()?).ok()?;
-    header.is_log_append_time().then_some(header.max_timestamp)
-}
 
 impl Log {
     pub(super) fn has_append_time(&self) -> bool {
@@ -33,32 +21,21 @@ impl Log {
             .log_append_time
     }
 
-    /// Appends at a time that is not before that of an adapter's earlier batch, and reports the time.
+    /// Appends the batch, and reports its time in the log.
     pub(super) fn append_in_time(&self, batch: Bytes) -> BoxFuture<'static, QueueReply> {
         let Some(replica) = self.replica() else {
             return QueueReply::of(QueueStatus::Retry, "the broker does not lead the partition")
                 .ready();
         };
-        let (partition, term) = (
-            replica.partition,
-            (self.topic.id, self.partition, replica.epoch),
-        );
-        // The lock gives the batches their times in the order of their proposals.
-        let mut clock = self.broker.queues.streams.clock(term);
-        let last_ms = clock
-            .last_ms
-            .or_else(|| append_time_at(&partition, partition.log().log_end_offset() - 1));
-        if (1..=CLOCK_WAIT_MAX_MS).contains(&last_ms.unwrap_or(0).saturating_sub(now_ms())) {
-            return QueueReply::of(QueueStatus::Retry, "the leader's clock is behind its log")
-                .ready();
-        }
         let reply = produce(&self.broker, &self.topic, self.partition, batch);
-        clock.last_ms = Some(now_ms());
+
         Box::pin(reply.map(move |mut reply| {
             if reply.status() == QueueStatus::Ok {
                 // A repeated batch keeps the time of its first append.
-                reply.append_time_ms =
-                    append_time_at(&partition, reply.next_offset).unwrap_or(reply.append_time_ms);
+                reply.append_time_ms = replica
+                    .partition
+                    .append_time_at(reply.next_offset)
+                    .unwrap_or(reply.append_time_ms);
             }
             reply
         }))

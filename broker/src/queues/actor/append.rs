@@ -55,7 +55,12 @@ impl Actor {
         self.last_append_ms = self.last_append_ms.max(now_ms());
         let mut batch = BytesMut::from(batch);
         set_log_append_time(&mut batch, self.last_append_ms);
-        self.partition.propose(batch.freeze())
+        let header =
+            BatchHeader::parse(&batch).expect("the broker has validated or built the batch");
+        self.partition
+            .in_time_order(&header, batch.freeze(), |_, batch| {
+                self.partition.propose(batch)
+            })
     }
 
     fn append_judged(&mut self, records: &[Record], responder: Responder) {
@@ -131,6 +136,7 @@ pub fn proposal_reply(result: Result<Appended, ProposeError>) -> QueueReply {
         Ok(appended) => {
             return QueueReply {
                 next_offset: appended.base_offset,
+                append_time_ms: appended.append_time_ms.unwrap_or(-1),
                 ..QueueReply::ok()
             };
         }

@@ -6,6 +6,7 @@ pub mod client;
 mod failover;
 mod refusals;
 mod streams;
+mod times;
 
 use anyhow::Result;
 use tidelog_tests::{Cluster, ClusterOptions};
@@ -26,6 +27,7 @@ async fn three_brokers_serve_redis_streams_while_one_dies() -> Result<()> {
     Box::pin(streams::blocked_reads_wake(&cluster)).await?;
     Box::pin(streams::transactions_are_one_batch_or_reads(&cluster)).await?;
     Box::pin(streams::kafka_topics_are_streams(&cluster)).await?;
+    Box::pin(times::overtaken_batches_lower_no_time(&cluster)).await?;
     Box::pin(streams::operators_move_groups(&cluster)).await?;
     Box::pin(streams::bad_input_is_refused(&cluster)).await?;
     Box::pin(failover::pending_entries_survive(&mut cluster)).await

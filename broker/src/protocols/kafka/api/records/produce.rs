@@ -296,19 +296,16 @@ async fn partition_response(
         .with_log_append_time_ms(-1)
         .with_log_start_offset(-1);
     let rejection = match proposed.outcome {
-        Ok(pending) => {
-            let append_time_ms = pending.append_time_ms;
-            match tokio::time::timeout(timeout, pending.outcome()).await {
-                Ok(Ok(appended)) => {
-                    return response
-                        .with_base_offset(appended.base_offset)
-                        .with_log_append_time_ms(append_time_ms)
-                        .with_log_start_offset(appended.log_start_offset);
-                }
-                Ok(Err(error)) => to_rejection(error, version),
-                Err(_) => ResponseError::RequestTimedOut.into(),
+        Ok(pending) => match tokio::time::timeout(timeout, pending.outcome()).await {
+            Ok(Ok(appended)) => {
+                return response
+                    .with_base_offset(appended.base_offset)
+                    .with_log_append_time_ms(appended.append_time_ms.unwrap_or(-1))
+                    .with_log_start_offset(appended.log_start_offset);
             }
-        }
+            Ok(Err(error)) => to_rejection(error, version),
+            Err(_) => ResponseError::RequestTimedOut.into(),
+        },
         Err(rejection) => rejection,
     };
     response
