@@ -48,6 +48,16 @@ pub trait Definitions: Send + Sync + 'static {
         client: &'a Client,
         definition: QueueDefinition,
     ) -> BoxFuture<'a, Result<Declared<Queue>>>;
+    /// Like [`Definitions::declare_queue`], for a subscription to a topic of `topic_namespace`. The
+    /// subscription is deleted with either namespace.
+    fn declare_subscription<'a>(
+        &'a self,
+        client: &'a Client,
+        definition: QueueDefinition,
+        topic_namespace: &'a str,
+    ) -> BoxFuture<'a, Result<Declared<Queue>>>;
+    /// The topic's subscriptions in all namespaces that the user may describe, sorted by id.
+    fn subscriptions(&self, user: &User, topic: &str) -> Vec<Arc<Queue>>;
     fn queue<'a>(&'a self, client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<Arc<Queue>>>;
     /// Like [`Definitions::queue`], with the permissions of a consumer instead of Describe.
     fn consumed_queue<'a>(

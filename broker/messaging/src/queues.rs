@@ -176,7 +176,10 @@ pub enum SeekTarget {
     Time(i64),
     /// The unfinished messages of another queue on the same topic. A snapshot is a subscription that
     /// has been moved in this way, and that nobody consumes.
-    Queue(String),
+    Queue {
+        namespace: String,
+        name: String,
+    },
 }
 
 pub trait Queues: Send + Sync + 'static {

@@ -97,7 +97,24 @@ impl Definitions for Core {
         client: &'a Client,
         definition: QueueDefinition,
     ) -> BoxFuture<'a, Result<Declared<Queue>>> {
-        queues::declare(self, client, definition).boxed()
+        self.declare_subscription(client, definition, &client.namespace)
+    }
+
+    fn declare_subscription<'a>(
+        &'a self,
+        client: &'a Client,
+        definition: QueueDefinition,
+        topic_namespace: &'a str,
+    ) -> BoxFuture<'a, Result<Declared<Queue>>> {
+        queues::declare(self, client, definition, topic_namespace).boxed()
+    }
+
+    fn subscriptions(&self, user: &User, topic: &str) -> Vec<Arc<Queue>> {
+        let image = self.broker.cluster.metadata.load();
+        let topic = image.topic(topic).into_iter();
+        let all = topic.flat_map(|topic| image.catalog.subscriptions_of(topic.id.into_bytes()));
+        let visible = all.filter(|queue| self.may_describe(user, &queue.resource));
+        blocking(|| visible.cloned().collect())
     }
 
     fn queue<'a>(&'a self, client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<Arc<Queue>>> {

@@ -16,7 +16,13 @@ pub async fn seek(core: &Core, client: &Client, name: &str, target: &SeekTarget)
         return Err(Error::Invalid(reason));
     }
     let other = match target {
-        SeekTarget::Queue(other) => Some(core.consumable_queue(client, other).await?),
+        SeekTarget::Queue { namespace, name } => {
+            let client = Client {
+                namespace: namespace.clone(),
+                ..client.clone()
+            };
+            Some(core.consumable_queue(&client, name).await?)
+        }
         _ => None,
     };
     if let Some(other) = other.as_ref().filter(|o| o.topic_id != queue.topic_id) {
@@ -59,7 +65,7 @@ async fn resolve(
     let time_ms = match target {
         SeekTarget::Oldest => return Ok(SeekCall::default()),
         SeekTarget::Time(time_ms) => Some((*time_ms).max(0)),
-        SeekTarget::End | SeekTarget::Queue(_) => None,
+        SeekTarget::End | SeekTarget::Queue { .. } => None,
     };
     let read = QueueCall::Read(StreamRead {
         time_ms,

@@ -66,7 +66,7 @@ pub struct QueueDefinition {
 /// Makes a queue read a shared topic, from its creation on. Nothing can be published to the queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subscription {
-    /// A topic in the queue's namespace, such as the [`Queue::resource`] of a stream.
+    /// The name of a topic, such as the [`Queue::resource`] of a stream.
     pub topic: String,
     /// The messages that do not match are finished without a delivery.
     pub filter: Option<Filter>,

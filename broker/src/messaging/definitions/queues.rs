@@ -35,20 +35,22 @@ pub async fn declare(
     core: &Core,
     client: &Client,
     mut definition: QueueDefinition,
+    topic_namespace: &str,
 ) -> Result<Declared<Queue>> {
     definition.namespace.clone_from(&client.namespace);
     set_owner(client, &QueueSettings::default(), &mut definition.settings);
     let Some(owner) = definition.owner else {
-        return find_or_create(core, client, &definition).await;
+        return find_or_create(core, client, &definition, topic_namespace).await;
     };
     let lock = (core.definitions.owners.lock().entry(owner))
         .or_default()
         .clone();
     let in_flight = lock.read_owned().await;
     let (core, client) = (core.clone(), client.clone());
+    let topic_namespace = topic_namespace.to_owned();
     // The task keeps the lock until the outcome is known, also if the connection ends first.
     let task = tokio::spawn(async move {
-        let declared = find_or_create(&core, &client, &definition).await;
+        let declared = find_or_create(&core, &client, &definition, &topic_namespace).await;
         drop(in_flight);
         declared
     });
@@ -60,6 +62,7 @@ async fn find_or_create(
     core: &Core,
     client: &Client,
     definition: &QueueDefinition,
+    topic_namespace: &str,
 ) -> Result<Declared<Queue>> {
     let (cluster, name) = (&core.broker.cluster, &*definition.name);
     let (deadline, mut is_new) = (deadline(cluster), false);
@@ -84,7 +87,8 @@ async fn find_or_create(
         if Instant::now() >= deadline {
             return Err(contended(name));
         }
-        is_new = create(core, client, &image, definition).await? == Proposed::Changed;
+        is_new =
+            create(core, client, &image, definition, topic_namespace).await? == Proposed::Changed;
     }
 }
 
@@ -94,6 +98,7 @@ fn plan(
     client: &Client,
     image: &MetadataImage,
     definition: &QueueDefinition,
+    topic_namespace: &str,
 ) -> Result<Queue> {
     let (namespace, name) = (&*definition.namespace, &*definition.name);
     limits::check_name(Kind::Queue, name)?;
@@ -141,13 +146,13 @@ fn plan(
     let target = (&image.catalog, &definition.settings);
     authorize_dead_letters(core, client, DECLARE, &subject, target)?;
     if definition.subscription.is_some() {
-        subscribe(image, &mut queue)?;
+        subscribe(image, &mut queue, topic_namespace)?;
     }
     Ok(queue)
 }
 
 /// Puts a new subscription on its topic.
-fn subscribe(image: &MetadataImage, queue: &mut Queue) -> Result<()> {
+fn subscribe(image: &MetadataImage, queue: &mut Queue, topic_namespace: &str) -> Result<()> {
     let (definition, topic) = (&queue.definition, queue.topic());
     let name = &definition.name;
     if definition.is_temporary || definition.kind != QueueKind::Queue {
@@ -155,8 +160,9 @@ fn subscribe(image: &MetadataImage, queue: &mut Queue) -> Result<()> {
         return Err(Error::Invalid(reason));
     }
     limits::check_text("the name of the topic", Some(topic))?;
-    let Some(found) = storage::subscribable(image, &definition.namespace, topic) else {
-        let reason = format!("the namespace of subscription '{name}' has no topic '{topic}'");
+    let Some(found) = storage::subscribable(image, topic_namespace, topic) else {
+        let reason =
+            format!("the namespace '{topic_namespace}' has no topic '{topic}' for '{name}'");
         return Err(Error::Invalid(reason));
     };
     queue.topic_id = found.id.into_bytes();
@@ -172,9 +178,10 @@ async fn create(
     client: &Client,
     image: &MetadataImage,
     definition: &QueueDefinition,
+    topic_namespace: &str,
 ) -> Result<Proposed> {
     let cluster = &core.broker.cluster;
-    let mut queue = plan(core, client, image, definition)?;
+    let mut queue = plan(core, client, image, definition, topic_namespace)?;
     let (mut topic, mut reservation) = (None, None);
     if definition.is_temporary {
         let reserved = reservation.insert(core.definitions.pool.reserve(cluster).await?);

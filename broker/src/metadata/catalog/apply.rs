@@ -141,6 +141,13 @@ fn delete_namespace(image: &mut MetadataImage, name: &str) -> Applied {
     let exchanges = exchanges.map(|exchange| Target::Exchange(exchange.name.as_str().into()));
     let doomed = queues.chain(exchanges).map(|t| (name.into(), t)).collect();
     remove(image, doomed);
+    // The subscriptions of other namespaces would keep its topics, and with them its prefix.
+    let catalog = &image.catalog;
+    let foreign = catalog
+        .queues()
+        .filter(|queue| catalog.namespace_of_prefix(queue.topic()) == Some(name));
+    let foreign: Vec<_> = foreign.map(|queue| queue.id).collect();
+    delete_queues(image, &foreign);
     let catalog = &mut image.catalog;
     catalog.prefixes.remove(&*namespace_prefix(name));
     // Bindings between built-in exchanges remain.

@@ -122,7 +122,7 @@ fn linked(image: &MetadataImage, record: &QueueRecord) -> Result<Option<Queue>, 
         |name: &str| !is_internal(name) && name.starts_with(&namespace_prefix(namespace));
     let is_available = is_exported(&queue)
         && is_inside(resource)
-        && is_inside(queue.topic())
+        && !is_internal(queue.topic())
         && image.catalog.queue_of_group(resource).is_none();
     let Some(topic) = image.topic(queue.topic()).filter(|_| is_available) else {
         return Ok(None);

@@ -422,3 +422,33 @@ fn the_highest_policy_and_the_smaller_limit_apply() {
     let refusal = change(&mut image, policy("/", "bad", "(", 1));
     assert_eq!(refusal, Refusal::Invalid);
 }
+
+#[test]
+fn a_subscription_to_another_namespace_is_restored_and_ends_with_it() {
+    let (mut image, mut restored) = (image_at(7), image_at(7));
+    for name in ["audit", "shop"] {
+        change(&mut image, CatalogChange::CreateNamespace(name.into()));
+    }
+    declare(&mut image, definition("shop", "q"), Storage::Own);
+    let mut reader = definition("audit", "reader");
+    reader.subscription = Some(tidelog_messaging::catalog::Subscription {
+        topic: "shop.q".to_owned(),
+        filter: None,
+    });
+    declare(
+        &mut image,
+        reader,
+        Storage::Subscribed {
+            first_partitions: 0,
+            is_orphan: false,
+        },
+    );
+    let topic = TopicRecord::of(image.topic("shop.q").unwrap());
+    run(&mut restored, Command::CreateTopic(topic));
+    let part = CatalogRecord::decode(&backup::export(&image.catalog)[0][..]).unwrap();
+    change(&mut restored, CatalogChange::Restore(Box::new(part)));
+    assert_eq!(restored.catalog.queues().count(), 2);
+    change(&mut restored, CatalogChange::DeleteNamespace("shop".into()));
+    assert_eq!(restored.catalog.queues().count(), 0);
+    assert!(restored.topic("shop.q").is_none());
+}

@@ -71,6 +71,7 @@ async fn calls_need_a_token_and_permissions() -> Result<()> {
         "webhook.targets",
     )?;
     permissions_apply(cluster, &bob).await?;
+    another_project_needs_read(cluster, &ann, &bob).await?;
 
     let mut stream = bob.stream(1, 0).await?;
     same(all_data(&stream.messages().await?), "a")?;
@@ -118,4 +119,20 @@ async fn permissions_apply(cluster: &Cluster, bob: &Client) -> Result<()> {
     fails(bob.subscribe("own", "top", policy.clone()).await, DENIED)?;
     allow("--write --topic shop.dead")?;
     bob.subscribe("own", "top", policy).await.map(drop)
+}
+
+async fn another_project_needs_read(cluster: &Cluster, ann: &Client, bob: &Client) -> Result<()> {
+    let allow = |what: &str| command(cluster, &format!("acl add --user bob {what}"));
+    let bank = Client {
+        project: "bank",
+        ..ann.clone()
+    }
+    .create(json!({}))
+    .await?;
+    let subscribe = || bob.subscribe("far", "", json!({"topic": bank.name("topics/top")}));
+    allow("--all --topic shop.pubsub.far --group shop.pubsub.far")?;
+    allow("--describe --topic bank.top")?;
+    fails(subscribe().await, DENIED)?;
+    allow("--read --topic bank.top")?;
+    subscribe().await.map(drop)
 }

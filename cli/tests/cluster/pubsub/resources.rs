@@ -13,7 +13,8 @@ use tidelog_tests::{Cluster, wait};
 
 pub async fn run(cluster: &Cluster) -> Result<()> {
     scenarios!(cluster; lists_have_pages_and_updates_have_masks, subscriptions_outlive_their_topic,
-        kafka_topics_are_in_the_default_project, acknowledged_messages_leave_the_log, bad_input_is_refused)
+        kafka_topics_are_in_the_default_project, acknowledged_messages_leave_the_log, bad_input_is_refused,
+        subscriptions_and_snapshots_cross_projects)
 }
 
 async fn lists_have_pages_and_updates_have_masks(cluster: &Cluster) -> Result<()> {
@@ -87,6 +88,53 @@ async fn subscriptions_outlive_their_topic(cluster: &Cluster) -> Result<()> {
         "_deleted-topic_",
     )?;
     same(all_data(&client.ready().await?), "during")
+}
+
+async fn subscriptions_and_snapshots_cross_projects(cluster: &Cluster) -> Result<()> {
+    let owner = connect(cluster, 1, "owner")?.create(json!({})).await?;
+    let (reader, archive) = (
+        connect(cluster, 2, "reader")?,
+        connect(cluster, 3, "archive")?,
+    );
+    let (topic, subscription) = (owner.name("topics/top"), reader.name("subscriptions/sub"));
+    let cycle = json!({"topic": topic, "deadLetterPolicy": {"deadLetterTopic": topic}});
+    fails(reader.subscribe("sub", "", cycle).await, "own topic")?;
+    reader.subscribe("sub", "", json!({"topic": topic})).await?;
+    let updated = reader
+        .bare("PATCH subscriptions/sub?updateMask=labels")
+        .await?;
+    same(&updated["topic"], &topic)?;
+    let first = owner
+        .bare("GET topics/top/subscriptions?pageSize=1")
+        .await?;
+    same(&first["subscriptions"][0], &owner.name("subscriptions/sub"))?;
+    let next = format!(
+        "GET topics/top/subscriptions?pageToken={}",
+        text(&first["nextPageToken"])
+    );
+    same(
+        owner.bare(&next).await?,
+        json!({"subscriptions": [subscription]}),
+    )?;
+    owner.publish("a b").await?;
+    reader.ack(&reader.take("sub", 1).await?).await?;
+    let snapshot = archive
+        .call("PUT snapshots/snap", json!({"subscription": subscription}))
+        .await?;
+    same(&snapshot["topic"], &topic)?;
+    owner
+        .call(
+            "POST subscriptions/sub:seek",
+            json!({"snapshot": snapshot["name"]}),
+        )
+        .await?;
+    same(all_data(&owner.take("sub", 1).await?), "b")?;
+    owner.bare("DELETE topics/top").await?;
+    same(
+        &reader.bare("GET subscriptions/sub").await?["topic"],
+        "_deleted-topic_",
+    )?;
+    same(all_data(&reader.take("sub", 1).await?), "b")
 }
 
 async fn kafka_topics_are_in_the_default_project(cluster: &Cluster) -> Result<()> {

@@ -1,5 +1,5 @@
 //! Stores resources in the catalog. An entry has its resource as an attribute, with ids in place of
-//! its own name and its topic's.
+//! its own name and that of a topic in the same project.
 
 use crate::call::Call;
 use crate::name::{self, Collection, Name};
@@ -68,11 +68,29 @@ pub fn full_name(project: &str, collection: Collection, id: &str) -> String {
     .to_string()
 }
 
+/// How a subscription or snapshot of `project` stores the name of its topic.
+pub fn topic_reference(project: &str, topic: Name) -> String {
+    match topic.project == project {
+        true => topic.id.to_owned(),
+        false => topic.to_string(),
+    }
+}
+
+/// The inverse of [`topic_reference`].
+pub fn referenced_topic<'a>(project: &'a str, reference: &'a str) -> Name<'a> {
+    let collection = Collection::Topics;
+    collection.parse(reference).unwrap_or(Name {
+        project,
+        collection,
+        id: reference,
+    })
+}
+
 /// The name of the topic of a subscription or snapshot.
-pub fn topic_name(entry: &Queue, project: &str, id: &str) -> String {
+pub fn topic_name(entry: &Queue, project: &str, reference: &str) -> String {
     match is_orphan(entry) {
         true => "_deleted-topic_".to_owned(),
-        false => full_name(project, Collection::Topics, id),
+        false => referenced_topic(project, reference).to_string(),
     }
 }
 
@@ -147,17 +165,29 @@ impl Call {
         Ok(all)
     }
 
+    /// Creates the project's namespace unless it exists.
+    pub async fn ensure_project(&self, project: &str) -> Result<()> {
+        let client = self.client(project);
+        if !self.core().has_namespace(&client.namespace).await? {
+            self.core().create_namespace(&client).await?;
+        }
+        Ok(())
+    }
+
     pub async fn create(
         &self,
         name: Name<'_>,
+        topic_project: &str,
         mut definition: QueueDefinition,
         resource: Vec<u8>,
     ) -> Result<Arc<Queue>> {
         definition.name = name.entry();
         store(&mut definition.attributes, name.collection, resource);
-        let declared = self
-            .core()
-            .declare_queue(&self.client(name.project), definition)
+        let (core, client) = (self.core(), self.client(name.project));
+
+        let topic_namespace = self.client(topic_project).namespace;
+        let declared = core
+            .declare_subscription(&client, definition, &topic_namespace)
             .await?;
         declared
             .is_new

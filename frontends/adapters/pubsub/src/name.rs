@@ -77,6 +77,14 @@ pub fn project(text: &str) -> Result<&str> {
     id.ok_or_else(|| invalid(format!("expected projects/PROJECT; got {text:?}")))
 }
 
+/// The project that stands for a namespace.
+pub fn project_of<'a>(namespace: &'a str, default_project: &'a str) -> &'a str {
+    match namespace {
+        DEFAULT_NAMESPACE => default_project,
+        _ => namespace,
+    }
+}
+
 impl Name<'_> {
     /// The name in the project's namespace, which all collections share.
     pub fn entry(&self) -> String {

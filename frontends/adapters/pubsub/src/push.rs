@@ -2,7 +2,7 @@
 
 use crate::entries::{full_name, stored};
 use crate::message;
-use crate::name::Collection::Subscriptions;
+use crate::name::{Collection::Subscriptions, project_of};
 use crate::wire::{PubsubMessage, Subscription};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::future::BoxFuture;
@@ -10,7 +10,7 @@ use hyper::header::{HeaderName, HeaderValue};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Queue};
+use tidelog_messaging::catalog::Queue;
 use tidelog_messaging::{Delivery, FORWARD_TIMEOUT, Forwarder, Verdict};
 use tidelog_push::{Request, Sender};
 use tidelog_values::date_time::rfc3339;
@@ -43,10 +43,7 @@ impl Forwarder for Pusher {
     fn forward(&self, entry: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, Verdict> {
         Box::pin(async move {
             let subscription: Subscription = stored(&entry, Subscriptions).unwrap_or_default();
-            let project = match &*entry.definition.namespace {
-                DEFAULT_NAMESPACE => &self.default_project,
-                namespace => namespace,
-            };
+            let project = project_of(&entry.definition.namespace, &self.default_project);
             let after = subscription
                 .backoff(delivery.id.count, BACKOFF_MS)
                 .max(Duration::from_millis(BACKOFF_MS.0));

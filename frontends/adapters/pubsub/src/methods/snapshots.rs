@@ -53,6 +53,13 @@ fn listed(entry: &Queue, project: &str) -> Option<Snapshot> {
     ))
 }
 
+fn state_of(call: &Call, name: Name) -> SeekTarget {
+    SeekTarget::Queue {
+        namespace: call.client(name.project).namespace,
+        name: name.entry(),
+    }
+}
+
 fn settings() -> QueueSettings {
     QueueSettings {
         idle_expiry_ms: Some(LIFETIME_MS as u64),
@@ -79,13 +86,7 @@ pub async fn create(call: &Call, mut request: CreateSnapshotRequest) -> Result<S
         );
     }
     let name = Snapshots.parse(&request.name)?;
-    refuse(&[
-        (
-            name.project != source.project,
-            "snapshots in another project",
-        ),
-        (!request.tags.is_empty(), "tags"),
-    ])?;
+    refuse(&[(!request.tags.is_empty(), "tags")])?;
     check_labels(&request.labels)?;
     let (source_entry, subscription) = subscriptions::attached(call, source).await?;
     if entries::is_orphan(&source_entry) {
@@ -100,9 +101,10 @@ pub async fn create(call: &Call, mut request: CreateSnapshotRequest) -> Result<S
     if earlier.is_some_and(|earlier| !is_live(&earlier)) {
         call.delete(name).await?;
     }
+    let topic = entries::referenced_topic(source.project, &subscription.topic);
     let mut snapshot = Snapshot {
         name: name.id.to_owned(),
-        topic: subscription.topic,
+        topic: entries::topic_reference(name.project, topic),
         expire_time: None,
         labels: request.labels,
     };
@@ -114,14 +116,15 @@ pub async fn create(call: &Call, mut request: CreateSnapshotRequest) -> Result<S
         settings: settings(),
         ..QueueDefinition::default()
     };
+    call.ensure_project(name.project).await?;
     let entry = call
-        .create(name, definition, snapshot.encode_to_vec())
+        .create(name, topic.project, definition, snapshot.encode_to_vec())
         .await?;
     call.core()
         .seek(
             &call.client(name.project),
             &name.entry(),
-            &SeekTarget::Queue(source.entry()),
+            &state_of(call, source),
         )
         .await?;
     snapshot.expire_time = Some(timestamp(now_ms() + LIFETIME_MS));
@@ -215,7 +218,7 @@ pub async fn seek(call: &Call, request: SeekRequest) -> Result<Empty> {
                     Code::FailedPrecondition.because(format!("{snapshot} is of another topic"))
                 );
             }
-            SeekTarget::Queue(snapshot.entry())
+            state_of(call, snapshot)
         }
         _ => return Err(invalid("a seek needs either a time or a snapshot")),
     };

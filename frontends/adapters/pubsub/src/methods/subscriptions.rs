@@ -5,7 +5,7 @@ use crate::call::Call;
 use crate::entries::{self, UPDATE_ATTEMPTS_MAX, full_name, resource, stored};
 use crate::name::Collection::{Subscriptions, Topics};
 use crate::name::{self, Name};
-use crate::status::{Code, Result, invalid, refuse, require};
+use crate::status::{Code, Result, invalid, require};
 use crate::wire::{
     Empty, ListRequest, ModifyPushConfigRequest, NameRequest, Subscription, SubscriptionNamePage,
     SubscriptionPage, UpdateSubscriptionRequest,
@@ -58,7 +58,7 @@ async fn prepare(
     };
     let target = Topics.parse(&policy.dead_letter_topic)?;
     require(
-        (target.project, target.id) != (name.project, &subscription.topic),
+        target != entries::referenced_topic(name.project, &subscription.topic),
         "the dead-letter topic must not be the subscription's own topic",
     )?;
     let client = call.client(target.project);
@@ -92,11 +92,9 @@ pub async fn create(call: &Call, mut subscription: Subscription) -> Result<Subsc
         );
     }
     let name = Subscriptions.parse(&text)?;
-    refuse(&[(
-        name.project != topic.project,
-        "subscriptions to a topic of another project",
-    )])?;
-    (subscription.name, subscription.topic) = (name.id.to_owned(), topic.id.to_owned());
+    let topic_project = topic.project;
+    subscription.name = name.id.to_owned();
+    subscription.topic = entries::topic_reference(name.project, topic);
     let (filter, topic) = (
         filter::parse(&subscription.filter)?,
         topics::find(call, topic).await?,
@@ -112,8 +110,14 @@ pub async fn create(call: &Call, mut subscription: Subscription) -> Result<Subsc
         }),
         ..QueueDefinition::default()
     };
+    call.ensure_project(name.project).await?;
     let entry = call
-        .create(name, definition, subscription.encode_to_vec())
+        .create(
+            name,
+            topic_project,
+            definition,
+            subscription.encode_to_vec(),
+        )
         .await?;
     Ok(shown(&entry, name.project, subscription))
 }
@@ -131,11 +135,7 @@ async fn change(call: &Call, name: &str, edit: &Edit<'_>) -> Result<Subscription
         let earlier: Subscription = resource(&entry, name)?;
         let mut subscription = earlier.clone();
         edit(&mut subscription)?;
-        let topic = Name {
-            collection: Topics,
-            id: &earlier.topic,
-            ..name
-        };
+        let topic = entries::referenced_topic(name.project, &earlier.topic);
         if !entries::is_orphan(&entry) {
             let topic = topics::find(call, topic).await?.stored();
             subscription.topic_message_retention_duration =

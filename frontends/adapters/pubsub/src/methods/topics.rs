@@ -83,15 +83,14 @@ pub async fn create(call: &Call, mut topic: Topic) -> Result<Topic> {
     let text = topic.name;
     let name = Topics.parse(&text)?;
     topic.name = name.id.to_owned();
-    let (settings, client) = (settings::of_topic(&topic)?, call.client(name.project));
-    if !call.core().has_namespace(&client.namespace).await? {
-        call.core().create_namespace(&client).await?;
-    }
+    let settings = settings::of_topic(&topic)?;
+    call.ensure_project(name.project).await?;
     if optional(find(call, name).await)?.is_some() {
         return Err(name.already_exists());
     }
     call.create(
         name,
+        name.project,
         QueueDefinition {
             settings,
             ..definition()
@@ -198,12 +197,20 @@ pub async fn list_readers(
     name_of: fn(&Queue, &str) -> Option<String>,
 ) -> Result<(Vec<String>, String)> {
     let name = Topics.parse(&request.parent)?;
-    let (topic, all) = (
-        find(call, name).await?,
-        call.entries(name.project, request).await?,
-    );
-    let readers = all.iter().filter(|entry| entry.topic() == topic.resource());
-    let mut names =
-        readers.filter_map(|entry| Some((&*entry.definition.name, name_of(entry, name.project)?)));
+    let topic = find(call, name).await?;
+    let readers = call.core().subscriptions(&call.user, topic.resource());
+    // Names are unique only within a project.
+    let keys = Vec::from_iter(readers.iter().map(|entry| format!("id{:016x}", entry.id.0)));
+    let rest = keys
+        .iter()
+        .zip(&readers)
+        .filter(|(key, _)| **key >= request.page_token);
+    let mut names = rest.filter_map(|(key, entry)| {
+        let project = name::project_of(
+            &entry.definition.namespace,
+            &call.context.config.default_project,
+        );
+        Some((&**key, name_of(entry, project)?))
+    });
     entries::page(request, &mut names)
 }

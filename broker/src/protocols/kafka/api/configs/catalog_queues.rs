@@ -159,7 +159,7 @@ fn seek_target(
         .map(|group| locate(catalog, group));
     match (other, request.seek_ms) {
         (Some((namespace, name)), _) if namespace == client.namespace => {
-            Ok(SeekTarget::Queue(name))
+            Ok(SeekTarget::Queue { namespace, name })
         }
         (Some(_), _) => Err(invalid("the two queues are in different namespaces")),
         (None, EARLIEST) => Ok(SeekTarget::Oldest),
