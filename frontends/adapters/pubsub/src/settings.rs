@@ -125,10 +125,12 @@ impl Subscription {
             maximum_backoff,
         }) = &mut self.retry_policy
         {
-            minimum_backoff.get_or_insert(seconds(10));
-            maximum_backoff.get_or_insert(seconds(600));
-            check_duration("minimum_backoff", *minimum_backoff, 0..=600)?;
+            let maximum = *maximum_backoff.get_or_insert(seconds(600));
             check_duration("maximum_backoff", *maximum_backoff, 0..=600)?;
+            minimum_backoff.get_or_insert(std::cmp::min_by_key(seconds(10), maximum, |time| {
+                duration_ms(*time)
+            }));
+            check_duration("minimum_backoff", *minimum_backoff, 0..=600)?;
             require(
                 ms(*minimum_backoff) <= ms(*maximum_backoff),
                 "minimum_backoff exceeds maximum_backoff",
@@ -217,6 +219,23 @@ pub fn add_dead_letters(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_default_minimum_yields_to_the_maximum() {
+        for (minimum_backoff, expected) in [(None, Some((3000, 3000))), (Some(seconds(10)), None)] {
+            let mut subscription = Subscription {
+                retry_policy: Some(RetryPolicy {
+                    minimum_backoff,
+                    maximum_backoff: Some(seconds(3)),
+                }),
+                ..Subscription::default()
+            };
+            assert_eq!(
+                subscription.normalize().ok().and(subscription.backoff_ms()),
+                expected
+            );
+        }
+    }
 
     #[test]
     fn the_backoff_doubles_up_to_its_maximum() {
