@@ -19,6 +19,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%').add(b' ');
+/// In base64 and with the other trailers, this stays below gRPC's default limit of 8 KiB.
+const FAILED_ACK_IDS_BYTES_MAX: usize = 5 << 10;
+/// What protobuf adds to an entry of a map, at most.
+const ENTRY_OVERHEAD_BYTES: usize = 8;
 
 pub async fn serve(
     mut call: Call,
@@ -77,7 +81,17 @@ fn open_stream(call: Call, login: Login, mut body: RequestBody) -> Frames {
     }))
 }
 
-pub fn failure(status: Status) -> Response<Frames> {
+/// A client discards trailers above its limit, and Python's then reports that all ack ids succeeded.
+/// Unlisted ids count as successful too, so a long list is omitted as a whole, which fails every id.
+/// Java's client always gets the list, because some of its releases report success without one.
+pub fn failure(mut status: Status, user_agent: &str) -> Response<Frames> {
+    let sizes = status
+        .failed_ack_ids
+        .iter()
+        .map(|(id, reason)| id.len() + reason.len() + ENTRY_OVERHEAD_BYTES);
+    if sizes.sum::<usize>() > FAILED_ACK_IDS_BYTES_MAX && !user_agent.contains("grpc-java") {
+        status.failed_ack_ids.clear();
+    }
     respond(stream::iter(vec![trailers(Some(status))]).boxed())
 }
 
@@ -114,27 +128,77 @@ fn trailers(failure: Option<Status>) -> Frame<bytes::Bytes> {
             "grpc-message",
             utf8_percent_encode(&message, ESCAPED).to_string(),
         );
+        let mut details = Vec::new();
         if !failed_ack_ids.is_empty() {
             let info = ErrorInfo {
                 reason: Status::INFO_REASON.to_owned(),
                 domain: Status::INFO_DOMAIN.to_owned(),
                 metadata: failed_ack_ids,
             };
-            let details = vec![Any {
+            details.push(Any {
                 type_url: Status::INFO_TYPE.to_owned(),
                 value: info.encode_to_vec(),
-            }];
-            let details = StatusDetails {
-                code,
-                message,
-                details,
-            }
-            .encode_to_vec();
-            add(
-                "grpc-status-details-bin",
-                BASE64_STANDARD_NO_PAD.encode(details),
-            );
+            });
         }
+        // Python's subscriber takes a failed acknowledgement without this trailer as a success.
+        let details = StatusDetails {
+            code,
+            message,
+            details,
+        }
+        .encode_to_vec();
+        add(
+            "grpc-status-details-bin",
+            BASE64_STANDARD_NO_PAD.encode(details),
+        );
     }
     Frame::trailers(trailers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::invalid;
+    use futures_util::FutureExt as _;
+
+    /// The size of the trailers as HTTP/2 counts it, and the number of ids that they list.
+    fn report(ids: usize, user_agent: &str) -> (usize, usize) {
+        let mut status = invalid("some ack ids are invalid or have expired");
+        let reason = "PERMANENT_FAILURE_INVALID_ACK_ID";
+        status
+            .failed_ack_ids
+            .extend((0..ids).map(|at| (format!("1-0-0-{at:x}-1"), reason.to_owned())));
+        let frame = failure(status, user_agent)
+            .body_mut()
+            .next()
+            .now_or_never()
+            .flatten()
+            .unwrap();
+        let trailers = frame.into_trailers().unwrap();
+        let bytes = trailers
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len() + 32);
+        let encoded = BASE64_STANDARD_NO_PAD
+            .decode(&trailers["grpc-status-details-bin"])
+            .unwrap();
+        let info = StatusDetails::decode(&encoded[..])
+            .unwrap()
+            .details
+            .pop()
+            .unwrap_or_default();
+        (
+            bytes.sum(),
+            ErrorInfo::decode(&info.value[..]).unwrap().metadata.len(),
+        )
+    }
+
+    #[test]
+    fn trailers_fit_and_list_all_failed_ack_ids_or_none() {
+        for ids in 0..200 {
+            let (bytes, listed) = report(ids, "grpc-python/1.70.0");
+            assert!(bytes < 8 << 10, "{ids} ids take {bytes} bytes");
+            assert!(listed == ids || (listed == 0 && ids > 100));
+        }
+        assert_eq!(report(1000, "grpc-java-netty/1.70.0").1, 1000);
+    }
 }

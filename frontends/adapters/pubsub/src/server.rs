@@ -113,10 +113,9 @@ impl Server {
                 false => rest::serve(call, &head, body).await,
             }
         };
-        let response: Response<Frames> = served.await.unwrap_or_else(if is_grpc {
-            grpc::failure
-        } else {
-            rest::failure
+        let response: Response<Frames> = served.await.unwrap_or_else(|status| match is_grpc {
+            true => grpc::failure(status, header(&head, "user-agent")),
+            false => rest::failure(status),
         });
         let record = move |frame: Frame<bytes::Bytes>| {
             let _until_the_response_ends = &busy;
