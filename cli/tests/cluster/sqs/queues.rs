@@ -8,6 +8,8 @@ use futures_util::future::try_join_all;
 use serde_json::json;
 use std::time::Duration;
 use tidelog_tests::Cluster;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 pub async fn run(cluster: &Cluster) -> Result<()> {
@@ -66,12 +68,18 @@ async fn delays_and_purges(cluster: &Cluster) -> Result<()> {
 async fn an_abandoned_poll_takes_nothing(cluster: &Cluster) -> Result<()> {
     let (client, q) = (connect(cluster, 2)?, "abandoned");
     client.create(q, json!({})).await?;
+    let request =
+        format!("GET /?Action=ReceiveMessage&QueueUrl={q}&WaitTimeSeconds=20 HTTP/1.1\r\n\r\n");
+    let mut poll = TcpStream::connect(&client.address).await?;
+    poll.write_all(request.as_bytes()).await?;
     ensure!(
-        timeout(Duration::from_millis(500), client.next(q))
+        timeout(Duration::from_millis(500), poll.read_u8())
             .await
             .is_err()
     );
-    client.until_counts(q, [0; 3]).await?;
+    // The broker closes its side, without a response, when it has cancelled the poll.
+    poll.shutdown().await?;
+    same(poll.read_to_end(&mut Vec::new()).await?, 0)?;
     client.send(q, "a").await?;
     same(
         &client.next(q).await?["Attributes"]["ApproximateReceiveCount"],
