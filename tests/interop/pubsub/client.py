@@ -41,6 +41,10 @@ expect(
     (error.reason, dict(error.metadata)),
     ("EXACTLY_ONCE_ACKID_FAILURE", {"x": "PERMANENT_FAILURE_INVALID_ACK_ID"}),
 )
+# A list of so many failed ids would exceed the client's limit on trailers.
+many = [f"x{number}" for number in range(1000)]
+error = rejection(lambda: subscriber.acknowledge(subscription=NAME, ack_ids=many))
+expect(error.metadata, None)
 large = {"topic": TOPIC, "messages": [{"data": bytes(10_000_000)}]}
 expect(
     "10000000 bytes"
