@@ -41,6 +41,6 @@ async fn serve_either(core: Arc<dyn Messaging>, mut accepted: Accepted) {
     accepted.reader = Box::new(Cursor::new(header).chain(accepted.reader));
     match tidelog_amqp10::is_protocol_header(&header) {
         true => tidelog_amqp10::serve(core, accepted).await,
-        false => Box::pin(tidelog_amqp091::serve(core, accepted)).await,
+        false => tidelog_amqp091::serve(core, accepted).await,
     }
 }

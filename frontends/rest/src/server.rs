@@ -72,13 +72,15 @@ impl Server {
     }
 
     /// Ends silent consumer instances, old tokens and old clients. Never returns.
-    pub async fn expire(self: Arc<Self>) {
-        loop {
-            tokio::time::sleep(SWEEP_INTERVAL).await;
-            self.consumers.sweep();
-            self.events.tokens.sweep();
-            self.context.sweep();
-        }
+    pub fn expire(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                tokio::time::sleep(SWEEP_INTERVAL).await;
+                self.consumers.sweep();
+                self.events.tokens.sweep();
+                self.context.sweep();
+            }
+        })
     }
 
     /// The first calls have credentials of their own.

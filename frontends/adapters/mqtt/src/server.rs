@@ -8,6 +8,7 @@ use crate::retained::Retained;
 use crate::routes::{self, Address, Route, Routes};
 use crate::topic::is_name;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,22 +68,24 @@ impl Server {
     }
 
     /// Keeps the retained messages close to the ends of the routes' topics. Never returns.
-    pub async fn follow_retained(self: Arc<Server>) {
-        loop {
-            tokio::time::sleep(RETAINED_INTERVAL).await;
-            for topic in self
-                .routes
-                .topics()
-                .filter_map(|name| self.core.find_topic(name))
-            {
-                if let Err(failure) = self.retained.refresh(&topic).await {
-                    tracing::debug!(
-                        "cannot update retained messages; will retry: {}",
-                        failure.text
-                    );
+    pub fn follow_retained(self: Arc<Server>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                tokio::time::sleep(RETAINED_INTERVAL).await;
+                for topic in self
+                    .routes
+                    .topics()
+                    .filter_map(|name| self.core.find_topic(name))
+                {
+                    if let Err(failure) = self.retained.refresh(&topic).await {
+                        tracing::debug!(
+                            "cannot update retained messages; will retry: {}",
+                            failure.text
+                        );
+                    }
                 }
             }
-        }
+        })
     }
 
     /// Whether the user sees the whole Kafka topic, and not only a subtree.

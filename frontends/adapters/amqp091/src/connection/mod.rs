@@ -12,6 +12,7 @@ use crate::context::{Capabilities, Context};
 use crate::error::{Code, Exception};
 use crate::output::{Output, Socket, write_all};
 use crate::status::{Ending, Status};
+use futures_util::future::BoxFuture;
 use handshake::{Handshake, Refusal};
 use input::Input;
 use reader::Reader;
@@ -28,44 +29,46 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Serves a connection until it has ended, its deliveries are returned and its queues are deleted.
-pub async fn serve(core: Arc<dyn Messaging>, accepted: Accepted) {
-    let (mut socket, session) = (accepted.writer, accepted.session);
-    let mut input = Input::new(accepted.reader, handshake::FRAME_BYTES_MAX);
-    let opened = tokio::select! {
-        opened = open(&*core, &mut input, &mut socket, &*session) => opened,
-        _ = session.ended() => Err(Refusal::Silent),
-    };
-    let (status, registration) = match opened {
-        Ok(opened) => opened,
-        Err(refusal) => {
-            let refused = refuse(refusal, input, socket, &*session);
-            return timeout(CLOSE_TIMEOUT, refused).await.unwrap_or_default();
-        }
-    };
-    let (output, writer) = Output::start(socket, status.clone());
-    output.send(Frames::of(0, ConnectionOpenOk {}));
-    let opened = &status.opened;
-    let context = Arc::new(Context {
-        core: core.clone(),
-        client: opened.client(registration.id),
-        status: status.clone(),
-        output,
-        frame_bytes_max: opened.frame_bytes_max as usize,
-        capabilities: Capabilities::of(&opened.client_properties),
-        budgets: Budgets::default(),
-    });
-    let mut reader = Reader::new(context.clone(), session.clone());
-    status.end(tokio::select! {
-        ending = reader.run(&mut input) => ending,
-        ending = status.ended() => ending,
-        reason = session.ended() => Ending::Failed(Code::ConnectionForced.because(reason)),
-    });
-    let released = async {
-        reader.stop_channels().await;
-        core.delete_queues_of(registration.id).await;
-        drop(registration);
-    };
-    close(&context, input, writer, released).await;
+pub fn serve(core: Arc<dyn Messaging>, accepted: Accepted) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (mut socket, session) = (accepted.writer, accepted.session);
+        let mut input = Input::new(accepted.reader, handshake::FRAME_BYTES_MAX);
+        let opened = tokio::select! {
+            opened = open(&*core, &mut input, &mut socket, &*session) => opened,
+            _ = session.ended() => Err(Refusal::Silent),
+        };
+        let (status, registration) = match opened {
+            Ok(opened) => opened,
+            Err(refusal) => {
+                let refused = refuse(refusal, input, socket, &*session);
+                return timeout(CLOSE_TIMEOUT, refused).await.unwrap_or_default();
+            }
+        };
+        let (output, writer) = Output::start(socket, status.clone());
+        output.send(Frames::of(0, ConnectionOpenOk {}));
+        let opened = &status.opened;
+        let context = Arc::new(Context {
+            core: core.clone(),
+            client: opened.client(registration.id),
+            status: status.clone(),
+            output,
+            frame_bytes_max: opened.frame_bytes_max as usize,
+            capabilities: Capabilities::of(&opened.client_properties),
+            budgets: Budgets::default(),
+        });
+        let mut reader = Reader::new(context.clone(), session.clone());
+        status.end(tokio::select! {
+            ending = reader.run(&mut input) => ending,
+            ending = status.ended() => ending,
+            reason = session.ended() => Ending::Failed(Code::ConnectionForced.because(reason)),
+        });
+        let released = async {
+            reader.stop_channels().await;
+            core.delete_queues_of(registration.id).await;
+            drop(registration);
+        };
+        close(&context, input, writer, released).await;
+    })
 }
 
 async fn open(

@@ -13,6 +13,7 @@ mod window;
 
 use crate::server::Server;
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use tidelog_messaging::Accepted;
 use tidelog_websocket::Endpoint;
@@ -26,24 +27,28 @@ const ENDPOINT: Endpoint = Endpoint {
 };
 
 /// Serves a connection until it has ended and its session is released.
-pub async fn serve(server: Arc<Server>, accepted: Accepted) {
-    let transport = accepted.session.clone();
-    // Each phase is boxed, so that an idle connection has only the memory of its own phase.
-    if let Some(mut task) = handshake::open(server, accepted).boxed().await {
-        let ending = task.run(&*transport).boxed().await;
-        task.finish(ending).boxed().await;
-    }
+pub fn serve(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let transport = accepted.session.clone();
+        // Each phase is boxed, so that an idle connection has only the memory of its own phase.
+        if let Some(mut task) = handshake::open(server, accepted).boxed().await {
+            let ending = task.run(&*transport).boxed().await;
+            task.finish(ending).boxed().await;
+        }
+    })
 }
 
 /// Like [`serve`], after the WebSocket handshake.
-pub async fn serve_websocket(server: Arc<Server>, accepted: Accepted) {
-    let upgrade = tidelog_websocket::accept(accepted.reader, accepted.writer, &ENDPOINT);
-    if let Ok(Ok(upgraded)) = timeout(handshake::CONNECT_TIMEOUT, upgrade).boxed().await {
-        let accepted = Accepted {
-            reader: Box::new(upgraded.reader),
-            writer: Box::new(upgraded.writer),
-            session: accepted.session,
-        };
-        serve(server, accepted).await;
-    }
+pub fn serve_websocket(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let upgrade = tidelog_websocket::accept(accepted.reader, accepted.writer, &ENDPOINT);
+        if let Ok(Ok(upgraded)) = timeout(handshake::CONNECT_TIMEOUT, upgrade).boxed().await {
+            let accepted = Accepted {
+                reader: Box::new(upgraded.reader),
+                writer: Box::new(upgraded.writer),
+                session: accepted.session,
+            };
+            serve(server, accepted).await;
+        }
+    })
 }

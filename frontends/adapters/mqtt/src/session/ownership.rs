@@ -7,6 +7,7 @@ use crate::failure::{Failure, Result};
 use crate::server::Server;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -74,29 +75,31 @@ async fn close_when_reachable(server: Arc<Server>, connection: ConnectionId) {
 
 /// Publishes delayed wills and those of failed brokers' clients, and deletes expired sessions. Every
 /// broker must run this, also one without MQTT listeners.
-pub async fn reap_sessions(server: Arc<Server>) {
-    let (server, mut due) = (&server, server.core.due_entries(TABLE));
-    let (mut running, mut client_ids) = (FuturesUnordered::new(), HashSet::new());
-    let attempt = |client_id: String| async move {
-        if let Err(failure) = reap(server, &client_id).await {
-            tracing::debug!(
-                "cannot settle MQTT session {client_id:?}; will retry: {}",
-                failure.text
-            );
-        }
-        client_id
-    };
-    loop {
-        tokio::select! {
-            Some(client_id) = due.recv(), if running.len() < CONCURRENT_REAPS => {
-                if client_ids.insert(client_id.clone()) {
-                    running.push(attempt(client_id));
-                }
+pub fn reap_sessions(server: Arc<Server>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (server, mut due) = (&server, server.core.due_entries(TABLE));
+        let (mut running, mut client_ids) = (FuturesUnordered::new(), HashSet::new());
+        let attempt = |client_id: String| async move {
+            if let Err(failure) = reap(server, &client_id).await {
+                tracing::debug!(
+                    "cannot settle MQTT session {client_id:?}; will retry: {}",
+                    failure.text
+                );
             }
-            Some(client_id) = running.next() => drop(client_ids.remove(&client_id)),
-            else => return,
+            client_id
+        };
+        loop {
+            tokio::select! {
+                Some(client_id) = due.recv(), if running.len() < CONCURRENT_REAPS => {
+                    if client_ids.insert(client_id.clone()) {
+                        running.push(attempt(client_id));
+                    }
+                }
+                Some(client_id) = running.next() => drop(client_ids.remove(&client_id)),
+                else => return,
+            }
         }
-    }
+    })
 }
 
 async fn reap(server: &Arc<Server>, client_id: &str) -> Result<()> {
