@@ -14,6 +14,7 @@ use tidelog_messaging::{
     AclScope, Administration, Client, ClusterSummary, Error, Grant, Messaging, Names, Resource,
     Result, Right, User,
 };
+use tidelog_replication::tasks;
 
 const API: &str = "ImportDefinitions";
 
@@ -94,7 +95,7 @@ impl Core {
         let core: Arc<dyn Messaging> = Arc::new(self.clone());
         self.broker.messaging.get_or_init(|| Arc::downgrade(&core));
         let mut stop = self.stop.clone();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let _ = stop.wait_for(|stopped| *stopped).await;
             drop(core);
         });

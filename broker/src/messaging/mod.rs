@@ -28,6 +28,7 @@ mod traces;
 
 use crate::broker::Broker;
 use std::sync::Arc;
+use tidelog_replication::tasks;
 use tokio::sync::watch;
 
 /// The messaging core of one broker. Cheap to clone.
@@ -53,6 +54,6 @@ impl Core {
 
     /// Runs `task` until it ends or the broker stops.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        tokio::spawn(crate::queues::until_stopped(self.stop.clone(), task));
+        tasks::spawn(crate::queues::until_stopped(self.stop.clone(), task));
     }
 }

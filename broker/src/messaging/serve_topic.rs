@@ -18,6 +18,7 @@ use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_replication::BrokerId;
+use tidelog_replication::tasks;
 use tidelog_storage::batch::BatchBuilder;
 use tidelog_values::clock::now_ms;
 use tokio::sync::Notify;
@@ -67,12 +68,12 @@ pub fn handle(broker: &Arc<Broker>, request: TopicRequest) -> BoxFuture<'static,
     let reply = match call {
         TopicCall::Append(batch) => return log.append(batch),
         // The task keeps the writer's turn until the outcome is known, even if the call is cancelled.
-        TopicCall::AppendOnce(call) => tokio::spawn(log.append_once(call))
+        TopicCall::AppendOnce(call) => tasks::spawn(log.append_once(call))
             .map(|done| done.ok()?)
             .boxed(),
         TopicCall::Offsets(()) => log.offsets().boxed(),
         TopicCall::Locate(list) => log.locate(list.ids).boxed(),
-        TopicCall::Trim(trim) => tokio::spawn(log.trim(trim)).map(|done| done.ok()?).boxed(),
+        TopicCall::Trim(trim) => tasks::spawn(log.trim(trim)).map(|done| done.ok()?).boxed(),
         TopicCall::Scan(scan) => log.scan(scan).boxed(),
     };
     reply.map(move |reply| reply.unwrap_or_else(retry)).boxed()

@@ -27,6 +27,7 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidelog_messaging::catalog::{Queue, Storage};
+use tidelog_replication::tasks;
 use tidelog_replication::{Partition, Role};
 use tidelog_storage::log::{ShareChange, ShareProgress, ShareVersion};
 use tidelog_values::clock::now_ms;
@@ -432,7 +433,7 @@ impl Actor {
         // A publisher that misses its reply would have to report an unknown outcome.
         let mut events = std::mem::take(&mut self.events);
         let drained = async move { while events.next().await.is_some() {} };
-        tokio::spawn(tokio::time::timeout(PUSH_TIMEOUT, drained));
+        tasks::spawn(tokio::time::timeout(PUSH_TIMEOUT, drained));
         while let Some(effects) = self.steps.next().await {
             self.release(effects);
             if self.end == Some(End::Lost) {

@@ -40,6 +40,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use tidelog_messaging::catalog::{Queue, QueueId, Storage};
+use tidelog_replication::tasks;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use uuid::Uuid;
 
@@ -164,7 +165,7 @@ impl LedQueues {
         let _ = sender.send(command);
         actors.insert(key, sender);
         let actor = actor::run(self.clone(), queue.clone(), replica, commands);
-        tokio::spawn(until_stopped(self.stop.clone(), actor));
+        tasks::spawn(until_stopped(self.stop.clone(), actor));
         true
     }
 }

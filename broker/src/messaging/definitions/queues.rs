@@ -23,6 +23,7 @@ use tidelog_messaging::{
     Client, Cursor, Declared, DeleteConditions, Error, QueueCounts, Queues as _, Result,
     Streams as _, Table,
 };
+use tidelog_replication::tasks;
 use tokio::time::{Instant, sleep, timeout};
 
 const DECLARE: &str = "DeclareQueue";
@@ -49,7 +50,7 @@ pub async fn declare(
     let (core, client) = (core.clone(), client.clone());
     let topic_namespace = topic_namespace.to_owned();
     // The task keeps the lock until the outcome is known, also if the connection ends first.
-    let task = tokio::spawn(async move {
+    let task = tasks::spawn(async move {
         let declared = find_or_create(&core, &client, &definition, &topic_namespace).await;
         drop(in_flight);
         declared
@@ -416,7 +417,7 @@ pub async fn delete_owned(core: &Core, owner: ConnectionId) {
             sleep(RETRY_BACKOFF).await;
         }
     };
-    let task = tokio::spawn(async move {
+    let task = tasks::spawn(async move {
         tokio::select! {
             () = delete => {}
             // The end of the broker's run deletes the queues.
