@@ -41,8 +41,17 @@ impl RequestBudget {
         Charge {
             budget: self.clone(),
             bytes: 0,
+            free_bytes: FREE_BYTES,
             began: Instant::now(),
         }
+    }
+
+    /// Like [`RequestBudget::begin`], for a connection with many concurrent requests. Every byte is
+    /// charged, because the limit on connections does not bound them.
+    pub fn begin_multiplexed(self: &Arc<Self>) -> Charge {
+        let mut charge = self.begin();
+        charge.free_bytes = 0;
+        charge
     }
 }
 
@@ -50,13 +59,14 @@ impl RequestBudget {
 pub struct Charge {
     budget: Arc<RequestBudget>,
     bytes: usize,
+    free_bytes: usize,
     began: Instant,
 }
 
 impl Charge {
     /// Sets the number of bytes that the request has in memory. Only an increase can fail.
     pub fn resize(&mut self, bytes: usize) -> Result<(), BudgetError> {
-        let bytes = if bytes > FREE_BYTES { bytes } else { 0 };
+        let bytes = if bytes > self.free_bytes { bytes } else { 0 };
         if bytes == self.bytes {
             return Ok(());
         }
@@ -130,6 +140,7 @@ mod tests {
         let small = Vec::from_iter(std::iter::from_fn(|| charge(budget, SMALL_BYTES).ok()));
         assert_eq!(small.len(), RESERVE_BYTES / SMALL_BYTES);
         assert!(charge(budget, FREE_BYTES).is_ok() && charge(budget, FREE_BYTES + 1).is_err());
+        assert!(budget.begin_multiplexed().resize(1).is_err());
         assert_eq!(large.resize(large.bytes - 1), Ok(()));
         drop((large, small));
         assert_eq!(budget.used_bytes.load(Relaxed), 0);

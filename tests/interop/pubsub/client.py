@@ -45,6 +45,22 @@ expect(
 many = [f"x{number}" for number in range(1000)]
 error = rejection(lambda: subscriber.acknowledge(subscription=NAME, ack_ids=many))
 expect(error.metadata, None)
+# The ids of one streamed response must therefore fit in that list.
+backlog = {"name": f"{NAME}-backlog", "topic": f"{TOPIC}-backlog"}
+publisher.create_topic(name=backlog["topic"])
+subscriber.create_subscription(backlog | {"enable_exactly_once_delivery": True})
+batch = [{"data": b"x", "ordering_key": "one-partition"}] * 300
+PublisherClient.publish(publisher, {"topic": backlog["topic"], "messages": batch})
+requests = queue.SimpleQueue()
+requests.put(
+    pubsub_v1.types.StreamingPullRequest(
+        subscription=backlog["name"], stream_ack_deadline_seconds=60
+    )
+)
+responses = subscriber.streaming_pull(iter(requests.get, None))
+expect(len(next(responses).received_messages) <= 50, True)
+requests.put(None)
+responses.cancel()
 large = {"topic": TOPIC, "messages": [{"data": bytes(10_000_000)}]}
 expect(
     "10000000 bytes"

@@ -4,7 +4,7 @@ use crate::body::{Frames, RequestBody, header};
 use crate::call::Call;
 use crate::login::Login;
 use crate::methods::{METHODS, REQUEST_BYTES_MAX, streaming};
-use crate::status::{Result, Status, refuse, unsupported};
+use crate::status::{Code, Result, Status, refuse, unsupported};
 use crate::wire::framing::{frame, timeout};
 use crate::wire::{Any, ErrorInfo, StatusDetails, StreamingPullRequest};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
@@ -90,7 +90,14 @@ pub fn failure(mut status: Status, user_agent: &str) -> Response<Frames> {
         .iter()
         .map(|(id, reason)| id.len() + reason.len() + ENTRY_OVERHEAD_BYTES);
     if sizes.sum::<usize>() > FAILED_ACK_IDS_BYTES_MAX && !user_agent.contains("grpc-java") {
-        status.failed_ack_ids.clear();
+        let failed = std::mem::take(&mut status.failed_ack_ids);
+        if failed
+            .iter()
+            .any(|(_, reason)| reason.starts_with("TRANSIENT"))
+        {
+            // The client repeats the whole call.
+            status.code = Code::Unavailable;
+        }
     }
     respond(stream::iter(vec![trailers(Some(status))]).boxed())
 }
@@ -190,6 +197,20 @@ mod tests {
             bytes.sum(),
             ErrorInfo::decode(&info.value[..]).unwrap().metadata.len(),
         )
+    }
+
+    #[test]
+    fn an_omitted_transient_failure_can_be_retried() {
+        let mut status = invalid("some ack ids are invalid or have expired");
+        let failed =
+            (0..1000).map(|id| (id.to_string(), "TRANSIENT_FAILURE_UNAVAILABLE".to_owned()));
+        status.failed_ack_ids.extend(failed);
+        let frame = failure(status, "")
+            .body_mut()
+            .next()
+            .now_or_never()
+            .flatten();
+        assert_eq!(frame.unwrap().into_trailers().unwrap()["grpc-status"], "14");
     }
 
     #[test]

@@ -100,7 +100,8 @@ impl Server {
             // Only authenticated calls keep a connection open.
             busy = Some(activity.busy());
             connection.http.record_request(&*self.0.core, &user).await?;
-            let body = RequestBody::new(body, connection.clone(), self.0.budget.begin());
+            let body =
+                RequestBody::new(body, connection.clone(), self.0.budget.begin_multiplexed());
             let listener = connection.http.session().listener().to_owned();
             let call = Call {
                 context: self.0,

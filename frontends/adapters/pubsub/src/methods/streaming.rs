@@ -20,6 +20,9 @@ use tokio::sync::mpsc;
 
 /// Pings are answered while this many requests with acknowledgements wait for a leader.
 const PENDING_REQUESTS_MAX: usize = 8;
+/// With exactly-once, clients extend the leases of a response in one call, and drop the messages that
+/// its error lists. The ids of this many messages fit in that list.
+const EXACTLY_ONCE_MESSAGES_MAX: usize = 50;
 
 struct Stream<'a> {
     call: &'a Call,
@@ -161,7 +164,16 @@ impl Stream<'_> {
             options.window = Some(window);
             let (response, subscription) = pull::receive(call, self.name, options).await?;
             self.login.renew().await?;
-            if !response.received_messages.is_empty() {
+            let count = match subscription.enable_exactly_once_delivery {
+                true => EXACTLY_ONCE_MESSAGES_MAX,
+                false => usize::MAX,
+            };
+            let mut messages = response.received_messages.into_iter();
+            while messages.len() > 0 {
+                let response = PullResponse {
+                    received_messages: messages.by_ref().take(count).collect(),
+                    ..PullResponse::default()
+                };
                 self.send(response, &subscription).await?;
             }
         }
