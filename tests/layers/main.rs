@@ -19,7 +19,7 @@ const BROKER: &str = "
     tiering stats metrics telemetry traces produce dead_letters state_topic topic_logs
     broker messaging exposition protocols rpc_handlers frontend http adapters start";
 const REPLICATION: &str = "
-    ids error host open_files slices waiters remote_reader raft transport config catch_up
+    ids error tasks host open_files slices waiters remote_reader raft transport config catch_up
     group partition registry leadership rebuild node";
 
 /// The folders whose crates the crates of each folder may depend on. The first match applies.
