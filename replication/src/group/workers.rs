@@ -71,7 +71,7 @@ impl Workers {
             more
         };
         if needs_one_more {
-            self.runtime.spawn(tasks::erased(self.clone().run_worker()));
+            self.runtime.spawn(self.clone().run_worker());
         }
     }
 

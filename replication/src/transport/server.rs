@@ -177,12 +177,12 @@ impl Service {
         let mut replies = JoinSet::new();
         {
             let (outbox, transport) = (outbox.clone(), self.transport.clone());
-            replies.spawn(tasks::erased(async move {
+            replies.spawn(async move {
                 if let Err(error) = bulk::send_all(&mut to, &outbox, &transport, |_| {}).await {
                     tracing::debug!("cannot send replies to a peer: {error}");
                     outbox.close();
                 }
-            }));
+            });
         }
         loop {
             let frame = tokio::select! {
