@@ -31,7 +31,7 @@ impl<S: Source> Engine<S> {
         };
         let finished = target.runs().filter(|run| run.state == ShareState::Done);
         self.info.generation += 1;
-        // Deliveries are numbered anew.
+        // A seek resets the delivery counts, which invalidates the receipts.
         self.receipts.expire(i64::MAX);
         let pending = self.index.take_step();
         let step = ShareStep {
