@@ -3,6 +3,7 @@
 mod log_fields;
 mod panic_report;
 mod remedy;
+mod startup_memory;
 
 use crate::dev::temporary::ParentPipe;
 use crate::frontends;
@@ -103,6 +104,7 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
     if let Some(registry) = registry {
         tracing::info!("the schema registry is at {registry}");
     }
+    startup_memory::release();
     let failure = tokio::select! {
         _ = terminate.recv() => None,
         _ = interrupt.recv() => None,
