@@ -2,7 +2,8 @@
 # shellcheck shell=bash
 . .ci/tools.sh
 PASSED=0 FAILED=0
-LOGS=$PWD/target/ci-logs
+# Runs at the same time need different directories.
+LOGS=${CI_LOGS:-$PWD/target/ci-logs}
 # The release build produced by the README's commands, reused by all steps that need brokers.
 README_TARGET=$PWD/target/readme
 TIDELOG=$README_TARGET/release/tidelog
