@@ -81,10 +81,21 @@ class Run:
         self.written = 0
         self.producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "linger.ms": 5})
 
-    def add(self):
+    def add(self, turn=None):
         commands = self.command.split(" | ")
-        self.members.append(Member(self, commands[len(self.members) % len(commands)]))
-        return self.members[-1]
+        turn = len(self.members) if turn is None else turn
+        self.members.insert(turn, member := Member(self, commands[turn % len(commands)]))
+        return member
+
+    def add_three(self):
+        if " | " not in self.command:
+            return self.add(), self.add(), self.add()
+        # The group rebalances before its upgrade, because librdkafka's assignments have user data only from then on.
+        first = self.add(0)
+        self.produce_until(lambda: first.reads, "the first classic member reads")
+        third = self.add(2)
+        self.produce_until(lambda: third.reads, "the second classic member reads")
+        return first, self.add(1), third
 
     def count(self):
         with self.lock:
@@ -126,7 +137,7 @@ class Run:
         for future in admin.create_topics([new]).values():
             future.result(30)
         self.produce(records // 4)
-        first, second, third = self.add(), self.add(), self.add()
+        first, second, third = self.add_three()
         self.produce_until(lambda: first.reads and second.reads and third.reads, "all three read")
         fourth = self.add()
         self.produce_until(lambda: fourth.reads, "the fourth member reads")

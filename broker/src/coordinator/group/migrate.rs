@@ -43,11 +43,7 @@ pub fn upgrade(
             "the group size exceeds the consumer group maximum size",
         ));
     }
-    if classic
-        .members
-        .values()
-        .any(|m| has_user_data(&m.assignment))
-    {
+    if needs_user_data(classic) {
         // A consumer group could not distribute the user data.
         return Err(cannot(
             "an unsupported custom assignor is in use. Please refer to the documentation or switch \
@@ -70,6 +66,14 @@ pub fn upgrade(
     };
     ConsumerGroup::from_classic(&converted, &cx.turn.image, changes)
         .map_err(|_| cannot("the embedded consumer protocol is malformed"))
+}
+
+/// librdkafka copies a member's own user data into its assignment, where the `cooperative-sticky`
+/// assignor never reads it.
+fn needs_user_data(classic: &ClassicGroup) -> bool {
+    let mut members = classic.members.values();
+    classic.protocol.as_deref() != Some("cooperative-sticky")
+        && members.any(|m| has_user_data(&m.assignment))
 }
 
 /// Shuts down a classic group that has been upgraded. Members with parked requests are asked to

@@ -302,11 +302,11 @@ impl World {
     /// Creates a stable classic group whose one member has all partitions. Returns the member's id
     /// and generation.
     fn classic_group(&mut self) -> (String, i32) {
-        self.classic_group_with(assignment(&[0, 1, 2, 3]))
+        self.classic_group_with("range", assignment(&[0, 1, 2, 3]))
     }
 
-    fn classic_group_with(&mut self, assignment: Bytes) -> (String, i32) {
-        let token = self.join("", "range");
+    fn classic_group_with(&mut self, assignor: &str, assignment: Bytes) -> (String, i32) {
+        let token = self.join("", assignor);
         let joined = self.joined(token);
         let id = joined.member_id.to_string();
         let synced = self.sync(&id, joined.generation_id, &[(&id, assignment)]);
@@ -423,15 +423,28 @@ fn the_migration_policy_is_enforced() {
     assert_eq!(error, ResponseError::GroupIdNotFound.code());
 }
 
-/// Kafka Streams sends its tasks with the assignment, which a consumer group cannot carry.
-#[test]
-fn a_group_with_assignment_user_data_stays_classic() {
+fn assignment_with_user_data() -> Bytes {
     let mut with_data = assignment(&[0, 1, 2, 3]).to_vec();
     let none = with_data.split_off(with_data.len() - 4);
     assert_eq!(none, [0xff; 4]);
     with_data.extend([0, 0, 0, 1, 9]);
+    with_data.into()
+}
+
+#[test]
+fn a_cooperative_sticky_group_of_librdkafka_upgrades_despite_its_user_data() {
     let mut world = World::new(&[]);
-    let (old, generation) = world.classic_group_with(with_data.into());
+    world.classic_group_with("cooperative-sticky", assignment_with_user_data());
+    assert_eq!(world.consumer_heartbeat("new", 0).error_code, 0);
+    assert_eq!(world.listed(), [("Reconciling", "consumer")]);
+    world.check_replay();
+}
+
+/// Kafka Streams sends its tasks with the assignment, which a consumer group cannot carry.
+#[test]
+fn a_group_with_assignment_user_data_stays_classic() {
+    let mut world = World::new(&[]);
+    let (old, generation) = world.classic_group_with("stream", assignment_with_user_data());
     let rejected = world.consumer_heartbeat("new", 0);
     assert_eq!(rejected.error_code, ResponseError::GroupIdNotFound.code());
     assert_eq!(world.heartbeat(&old, generation), Ok(()));
