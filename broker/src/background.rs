@@ -6,7 +6,7 @@
 //! deprioritizes when CPU is scarce. These threads still get a tenth of the CPU share of a request
 //! thread, so that a busy broker keeps accepting clients.
 
-use rustix::process::setpriority_process;
+use rustix::process::{getpid, getpriority_process, setpriority_process};
 use std::sync::LazyLock;
 use std::thread::available_parallelism;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
@@ -30,8 +30,10 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
 });
 
 fn lower_priority() {
-    // On Linux, this call sets the priority of the calling thread only.
-    if let Err(error) = setpriority_process(None, NICENESS) {
+    // On Linux, priorities are per thread. The main thread's is the reference, because this thread
+    // may have inherited that of another background thread.
+    let main = getpriority_process(Some(getpid()));
+    if let Err(error) = main.and_then(|main| setpriority_process(None, main + NICENESS)) {
         tracing::debug!("cannot lower the priority of a background thread: {error}");
     }
 }
@@ -68,7 +70,6 @@ pub async fn in_background<T: Send + 'static>(work: impl Future<Output = T> + Se
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rustix::process::getpriority_process;
     use std::sync::Arc;
     use std::time::Duration;
     use tokio::time::timeout;
@@ -88,6 +89,18 @@ mod tests {
         });
         let least = (usual + NICENESS).min(19);
         assert_eq!(background.await, (least, least));
+    }
+
+    #[test]
+    fn the_priority_is_relative_to_that_of_the_process() {
+        let output = std::process::Command::new("nice")
+            .args(["-n", "3"])
+            .arg(std::env::current_exe().unwrap())
+            .arg("only_background_threads_have_lower_priority")
+            .output()
+            .unwrap();
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert!(report.contains("ok. 1 passed"), "{report}");
     }
 
     #[tokio::test(flavor = "multi_thread")]
