@@ -134,10 +134,11 @@ has_namespaces() {
 } > /dev/null 2>&1
 
 # partition_failures MINUTES [OPTION...]: all workloads and all faults that this machine supports, against brokers in
-# network namespaces. The limit is generous: other work may share the machine.
+# network namespaces. The limit is generous: other work may share the machine. Each step keeps its own report.
 partition_failures() {
   system_packages libfaketime || echo "without libfaketime clocks are not moved"
-  target/debug/tidelog-jepsen run --minutes "$1" --seed "${JEPSEN_SEED:-1}" --recovery-limit-ms 20000 --binary "$TIDELOG" "${@:2}"
+  target/debug/tidelog-jepsen run --minutes "$1" --seed "${JEPSEN_SEED:-1}" --recovery-limit-ms 20000 --binary "$TIDELOG" \
+    --out "target/jepsen/step-${#TABLE[@]}" "${@:2}"
 }
 
 # fuzz SECONDS: runs each target for SECONDS. Fuzzer output goes to a file.

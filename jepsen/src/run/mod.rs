@@ -318,6 +318,9 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
         ..Verdict::default()
     };
     final_reads::read_everything(&options, &nemesis, &mut verdict).await;
+    // Written first, so that it survives a checker that panics or is interrupted.
+    let history = recorder.observed().history.to_json_lines();
+    std::fs::write(options.dir.join("history.jsonl"), history).context("write history.jsonl")?;
     verdict.evaluate(&recorder, &nemesis, &options);
     verdict.write(&recorder.observed(), &options.dir)?;
     Ok(verdict)

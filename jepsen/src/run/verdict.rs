@@ -147,7 +147,7 @@ impl Verdict {
         self.long_stalls = found;
     }
 
-    /// Writes `report.txt`, `report.json`, `report.html` and `history.jsonl`.
+    /// Writes `report.txt`, `report.json` and `report.html`.
     ///
     /// # Errors
     /// Fails if a file cannot be written.
@@ -157,8 +157,7 @@ impl Verdict {
         };
         put("report.txt", self.to_string())?;
         put("report.json", serde_json::to_string_pretty(self)?)?;
-        put("report.html", html::page(self, &observed.timed))?;
-        put("history.jsonl", observed.history.to_json_lines())
+        put("report.html", html::page(self, &observed.timed))
     }
 }
 
