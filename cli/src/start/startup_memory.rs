@@ -30,7 +30,8 @@ fn flush_thread_cache() -> io::Result<()> {
 /// the broker uses return with a minor fault.
 fn unmap_executable_pages() -> io::Result<()> {
     let executable = std::env::current_exe()?;
-    let smaps = std::fs::read_to_string("/proc/self/smaps")?;
+    let smaps = std::fs::read("/proc/self/smaps")?;
+    let smaps = String::from_utf8_lossy(&smaps);
     for range in unmodified_mappings(&smaps, &executable.to_string_lossy()) {
         let start = with_exposed_provenance_mut(range.start);
         // SAFETY: the executable stays mapped for the life of the process. The range is read-only
@@ -40,7 +41,7 @@ fn unmap_executable_pages() -> io::Result<()> {
     Ok(())
 }
 
-/// The code and constants of the file at `path`, unless a debugger has written breakpoints to them.
+/// The first segment and the code of the file at `path`, unless a debugger has set breakpoints.
 fn unmodified_mappings(smaps: &str, path: &str) -> Vec<Range<usize>> {
     let mut ranges = Vec::new();
     let mut candidate = None;

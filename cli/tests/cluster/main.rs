@@ -91,6 +91,7 @@ mod share_fetch;
 mod share_groups;
 mod sqs;
 mod stale_replicas;
+mod startup_memory;
 mod stomp;
 mod streams_groups;
 mod text_files;
