@@ -4,15 +4,18 @@
     input.py REPO > records.jsonl
 
 One line is {"partition", "key", "value", "headers", "timestamp"}; the same files give the same
-records. Text lines and JSON documents alternate by file; empty lines stay as empty values, every
-41st record has no key, every 97th has no value, so that null and empty are told apart.
+records, apart from their timestamps. Text lines and JSON documents alternate by file;
+empty lines stay as empty values, every 41st record has no key, every 97th has no value, so that
+null and empty are told apart.
 """
 import json
 import pathlib
 import sys
+import time
 
 PARTITIONS = 6
-START_MS = 1_700_000_000_000
+# Recent, or retention would delete the records before they are read back.
+START_MS = (int(time.time()) - 300) * 1000
 
 
 def source_lines(repo):
