@@ -88,7 +88,7 @@ class Run:
         return member
 
     def add_three(self):
-        if " | " not in self.command:
+        if self.library != "confluent-kafka-both":
             return self.add(), self.add(), self.add()
         # The group rebalances before its upgrade, because librdkafka's assignments have user data only from then on.
         first = self.add(0)
