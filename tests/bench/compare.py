@@ -16,15 +16,18 @@ Prints a Markdown table with the median and the range of all rounds, and keeps t
   compare.py --cases common                      the common loads, after one warm-up per JVM; up to an hour
   compare.py --cases produce1k,latency           some of them
   compare.py --systems tidelog,kafka,kafka-fsync also beside Kafka that syncs before it acknowledges
+  compare.py --systems tidelog --baseline FILE   beside another build of Tidelog
   compare.py --cases produce1k --work /dev/shm/b with all systems' data on tmpfs
   compare.py --cases queue                       share groups, and RabbitMQ's quorum queues beside them
   compare.py --scale 0.01 --samples 1 --warm-up 0 --warm-up-limit 0 --settle 2 --recovery-gb 0.1 --waiting 10000
                                                  to try the program
 """
 import pathlib
+import shutil
 import sys
 
 from measure import cases, catalog, load, options, processes, rounds, space
+from measure.baseline import Baseline
 from measure.report import Samples, table
 
 
@@ -33,6 +36,8 @@ def parse():
     parser.add_argument("--cases", type=options.named([*catalog.names(), "common"]), default=catalog.names(),
                         metavar="NAME,...", help=f"of {', '.join(catalog.names())}; default all. common stands for "
                                                  f"{', '.join(catalog.COMMON)}")
+    parser.add_argument("--baseline", type=pathlib.Path, metavar="FILE",
+                        help="another build of Tidelog, measured as an additional system")
     parser.add_argument("--samples", type=options.number(int, 1), default=3, help="rounds; default 3")
     parser.add_argument("--scale", type=options.number(float, 0.0001, 100), default=1, metavar="FACTOR",
                         help="of how many records are written and read; default 1")
@@ -52,6 +57,10 @@ def parse():
     arguments.cases = catalog.expand(arguments.cases)
     if arguments.warm_up_limit < arguments.warm_up:
         parser.error("--warm-up-limit must not be less than --warm-up")
+    if arguments.baseline:
+        arguments.baseline = arguments.baseline.absolute()
+        if not shutil.which(arguments.baseline):
+            parser.error(f"--baseline: {arguments.baseline} is not an executable file")
     if arguments.recovery_gb is None:
         arguments.recovery_gb = 2 if space.is_tmpfs(arguments.work) else 5
     return arguments
@@ -62,7 +71,7 @@ def main():
     processes.end_on_signals()
     options.install(arguments)
     catalog.install(arguments)
-    systems = options.systems(arguments)
+    systems = options.systems(arguments) + ([Baseline] if arguments.baseline else [])
     scenes = catalog.scenes(arguments.cases)
     guests = [guest for scene in scenes if isinstance(scene, cases.WarmScene) for guest in scene.beside]
     for guest in guests:
