@@ -365,8 +365,11 @@ async fn a_group_changes_its_protocol_while_it_reads_and_changes_it_back() -> Re
 
     // That member leaves, so only classic members remain.
     new.leave().await?;
-    let (kind, state) = group.type_and_state(&cluster).await?;
-    ensure!(kind == "classic", "{kind} {state}");
+    wait::until("the group is downgraded", RECOVERY_TIMEOUT, async || {
+        let (kind, _) = group.type_and_state(&cluster).await?;
+        Ok((kind == "classic").then_some(()))
+    })
+    .await?;
     group.wait_for_records(STEP).await?;
 
     // Upgrade again, and this time the classic members leave.

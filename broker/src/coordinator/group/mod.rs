@@ -205,7 +205,7 @@ impl GroupShard {
     ) {
         let id = request.group.clone();
         if self.is_consumer(&id) {
-            let response = self.sync_consumer(turn, &request);
+            let response = self.sync_consumer(turn, &request, effects);
             effects.respond_as_leader(token, GroupResponse::Sync(response));
             return;
         }

@@ -5,7 +5,7 @@
 pub(in crate::coordinator::group) mod tests;
 
 use super::classic::{Identity, Join, Joined, PROTOCOL_TYPE};
-use super::group::ConsumerGroup;
+use super::group::{ConsumerGroup, GroupState};
 use super::heartbeat::{Context, Heartbeat, validate};
 use super::records::{Change, GroupRecord, decode};
 use super::settings::ConsumerGroupSettings;
@@ -96,9 +96,6 @@ impl GroupShard {
             group.heartbeat(cx, heartbeat, &mut changes)?
         };
         write(id, &changes, effects);
-        if heartbeat.is_leaving() {
-            self.maybe_downgrade(cx, id, effects);
-        }
         Ok(response)
     }
 
@@ -138,25 +135,23 @@ impl GroupShard {
         Ok(response)
     }
 
-    /// Downgrades the group to a classic group if only classic members are left.
-    fn maybe_downgrade(
-        &mut self,
-        cx: Context<'_>,
-        id: &str,
-        effects: &mut Effects<GroupResponse>,
-    ) -> bool {
+    /// Downgrades the group to a classic group if only classic members are left, and all have
+    /// reconciled. Before that, their generations can differ from the group epoch, and a classic
+    /// group would fence them. Reconciliation always ends with a SyncGroup.
+    fn maybe_downgrade(&mut self, cx: Context<'_>, id: &str, effects: &mut Effects<GroupResponse>) {
         let max_size = self.config.max_size;
         let Some(group) = self.consumer(id) else {
-            return false;
+            return;
         };
         if !group.is_all_classic()
+            || group.state() != GroupState::Stable
             || !cx.settings.migration.allows_downgrade()
             || group.member_count() > max_size
         {
-            return false;
+            return;
         }
         let Some(stored) = migrate::downgrade(group, cx.turn) else {
-            return false;
+            return;
         };
         let tombstones = group.tombstones();
         write(id, &tombstones, effects);
@@ -173,7 +168,6 @@ impl GroupShard {
             // All members rejoin, and report their other protocols again.
             classic::prepare_rebalance(&mut ctx, group);
         }
-        true
     }
 
     /// Handles JoinGroup for a consumer group.
@@ -209,16 +203,11 @@ impl GroupShard {
         let mut changes = Vec::new();
         let joined = group.classic_join(cx, &join, &mut changes);
         write(id, &changes, effects);
-        let downgraded = joined.is_ok() && self.maybe_downgrade(cx, id, effects);
         self.reschedule_member_timer(id);
         match joined {
             Err(rejection) => classic::join_error(&request.member_id, rejection.error),
             Ok(Joined::MemberIdRequired(member)) => {
                 classic::join_error(&member, ResponseError::MemberIdRequired)
-            }
-            // A static member has replaced the last member that used the consumer protocol.
-            Ok(Joined::Joined { member_id, .. }) if downgraded => {
-                classic::join_error(&member_id, ResponseError::RebalanceInProgress)
             }
             Ok(Joined::Joined {
                 member_id,
@@ -237,6 +226,7 @@ impl GroupShard {
         &mut self,
         turn: &Turn,
         request: &SyncRequest,
+        effects: &mut Effects<GroupResponse>,
     ) -> SyncGroupResponse {
         let id = request.group.as_str();
         let settings = self.consumer_settings(turn, id);
@@ -258,6 +248,9 @@ impl GroupShard {
                 .map_err(|r| r.error),
             None => Err(ResponseError::UnknownMemberId),
         };
+        if result.is_ok() {
+            self.maybe_downgrade(cx, id, effects);
+        }
         self.reschedule_member_timer(id);
         match result {
             Err(error) => classic::sync_error(error),
@@ -322,7 +315,6 @@ impl GroupShard {
         let mut changes = Vec::new();
         group.classic_leave(cx, &ids, &mut changes);
         write(id, &changes, effects);
-        self.maybe_downgrade(cx, id, effects);
         self.reschedule_member_timer(id);
         results
     }
@@ -334,11 +326,6 @@ impl GroupShard {
         id: &str,
         effects: &mut Effects<GroupResponse>,
     ) {
-        let settings = self.consumer_settings(turn, id);
-        let cx = Context {
-            turn,
-            settings: &settings,
-        };
         let Some(group) = self.consumer(id) else {
             return;
         };
@@ -351,7 +338,6 @@ impl GroupShard {
             let mut changes = Vec::new();
             group.fence(turn, &ids, &mut changes);
             write(id, &changes, effects);
-            self.maybe_downgrade(cx, id, effects);
         }
         self.reschedule_member_timer(id);
     }

@@ -10,6 +10,8 @@ use crate::coordinator::group::consumer::partitions::{PartitionEpochs, Partition
 use crate::coordinator::group::consumer::records::{Change, GroupMetadata};
 use crate::metadata::MetadataImage;
 use bytes::Bytes;
+use std::collections::BTreeSet;
+use uuid::Uuid;
 
 /// The member data that both group types have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,6 +40,9 @@ impl ConsumerGroup {
     /// Converts a classic group to a consumer group. All members are stable with their last
     /// assignment; the next member to join triggers a new assignment.
     ///
+    /// During a cooperative rebalance, members also own partitions that are assigned to nobody.
+    /// Each member keeps those that its last JoinGroup reported, until it rejoins.
+    ///
     /// # Errors
     /// Fails if a member's subscription or assignment is not in the consumer format.
     pub fn from_classic(
@@ -49,10 +54,22 @@ impl ConsumerGroup {
         let mut converted = ConsumerGroup::default();
         let mut parts: Vec<Change> = Vec::new();
         let mut currents: Vec<Change> = Vec::new();
-        for member in &group.members {
+        let decode = |m: &ConvertedMember| embedded::decode_assignment(&m.assignment, image);
+        let assignments = group
+            .members
+            .iter()
+            .map(decode)
+            .collect::<Result<Vec<_>, _>>()?;
+        let mut taken: BTreeSet<_> = assignments.iter().flat_map(each_partition).collect();
+        for (member, assigned) in group.members.iter().zip(assignments) {
             let (_, metadata) = member.protocols.first().ok_or(Malformed("no protocol"))?;
             let subscription = Subscription::decode(metadata)?;
-            let assigned = embedded::decode_assignment(&member.assignment, image)?;
+            let mut owned = assigned.clone();
+            for (topic, partition) in each_partition(&subscription.owned_partitions(image)) {
+                if taken.insert((topic, partition)) {
+                    owned.entry(topic).or_default().insert(partition);
+                }
+            }
             parts.push(Change::Member(
                 member.id.clone(),
                 Some(MemberMetadata {
@@ -76,7 +93,7 @@ impl ConsumerGroup {
                     epoch,
                     previous_epoch: epoch,
                     state: MemberState::Stable,
-                    assigned: with_epoch(&assigned, epoch),
+                    assigned: with_epoch(&owned, epoch),
                     revoking: PartitionEpochs::new(),
                 }),
             ));
@@ -94,7 +111,7 @@ impl ConsumerGroup {
     }
 
     /// Converts the group to a classic group in which each member has its target assignment.
-    /// Requires [`ConsumerGroup::is_all_classic`].
+    /// Requires a stable group, and [`ConsumerGroup::is_all_classic`].
     pub fn to_classic(&self, image: &MetadataImage) -> ConvertedGroup {
         let empty = Partitions::new();
         let members = self.members.iter().filter_map(|(id, member)| {
@@ -117,6 +134,12 @@ impl ConsumerGroup {
             members: members.collect(),
         }
     }
+}
+
+fn each_partition(partitions: &Partitions) -> impl Iterator<Item = (Uuid, i32)> {
+    partitions
+        .iter()
+        .flat_map(|(topic, partitions)| partitions.iter().map(|p| (*topic, *p)))
 }
 
 fn with_epoch(partitions: &Partitions, epoch: i32) -> PartitionEpochs {

@@ -189,6 +189,48 @@ fn a_group_upgrades_member_by_member_and_downgrades() {
 }
 
 #[test]
+fn an_upgrade_waits_for_a_cooperative_revocation() {
+    // The first assignment takes three partitions away; the second is not computed yet.
+    for kept in [&[0, 1, 2][..], &[]] {
+        let mut world = World::new(&[("t", 6)]);
+        let t = world.id_of("t");
+        let mut before = classic_group(&world, &[("x", kept), ("y", &[])]);
+        let all = [(t, (0..6).collect())].into();
+        before.members[0].protocols[0].1 = subscription(&world, &["t"], &all);
+        world.group =
+            ConsumerGroup::from_classic(&before, &world.turn.image, &mut world.written).unwrap();
+
+        let (mut x, mut y) = (Classic::new("x"), Classic::new("y"));
+        let mut z = Client::new("z", &["t"]);
+        z.heartbeat(&mut world).unwrap();
+        z.apply_assignment();
+        y.join(&mut world).unwrap();
+        assert_eq!((y.count(), z.count()), (0, 0));
+        assert_same(&world.group, &world.replayed());
+
+        (x.generation, x.owned) = (7, [(t, [0, 1, 2].into())].into());
+        for _ in 0..3 {
+            x.beat(&mut world).unwrap();
+            y.beat(&mut world).unwrap();
+            z.heartbeat(&mut world).unwrap();
+            z.apply_assignment();
+        }
+        assert_eq!((x.count(), y.count(), z.count()), (2, 2, 2));
+    }
+}
+
+#[test]
+fn an_upgrade_ignores_claims_to_partitions_of_other_members() {
+    let mut world = World::new(&[("t", 2)]);
+    let t = world.id_of("t");
+    let mut before = classic_group(&world, &[("x", &[0]), ("y", &[1])]);
+    before.members[0].protocols[0].1 = subscription(&world, &["t"], &[(t, [0, 1].into())].into());
+    let group =
+        ConsumerGroup::from_classic(&before, &world.turn.image, &mut world.written).unwrap();
+    assert!(!group.is_owned_by_other("y", t, 1));
+}
+
+#[test]
 fn a_classic_member_joins_a_consumer_group() {
     let mut world = World::new(&[("t", 4)]);
     let mut a = Client::new("a", &["t"]);

@@ -1,5 +1,7 @@
 //! Tests both protocols in one shard: requests in, records and responses out.
 
+mod migration;
+
 use crate::cluster::Settings;
 use crate::config::{BrokerConfig, Source};
 use crate::coordinator::group::consumer::classic::PROTOCOL_TYPE;
@@ -326,129 +328,6 @@ fn assignment(partitions: &[i32]) -> Bytes {
     });
     w.i32(-1);
     w.finish()
-}
-
-#[test]
-fn a_classic_group_upgrades_online_and_downgrades() {
-    let mut world = World::new(&[]);
-    let (old, generation) = world.classic_group();
-    let response = world.consumer_heartbeat("new", 0);
-    assert_eq!(
-        (response.error_code, response.member_epoch),
-        (0, generation + 1)
-    );
-    assert_eq!(world.listed(), [("Reconciling", "consumer")]);
-    world.check_replay();
-
-    // The classic member is asked to rejoin, revokes two partitions and keeps the rest.
-    let again = Err(ResponseError::RebalanceInProgress);
-    assert_eq!(world.heartbeat(&old, generation), again);
-    let token = world.join(&old, "range");
-    let joined = world.joined(token);
-    assert_eq!(
-        (joined.error_code, joined.generation_id),
-        (0, generation + 1)
-    );
-    let synced = world.sync(&old, joined.generation_id, &[]);
-    assert_eq!(synced.assignment, assignment(&[0, 1]));
-    let response = world.consumer_heartbeat("new", generation + 1);
-    let assigned = response.assignment.unwrap().topic_partitions;
-    assert_eq!(assigned[0].partitions, [2, 3]);
-    assert_eq!(world.listed(), [("Stable", "consumer")]);
-    assert_eq!(world.commit(&old, generation + 1, 7), None);
-    world.check_replay();
-
-    // The new member leaves, so the group is downgraded and starts a rebalance.
-    assert_eq!(world.consumer_heartbeat("new", -1).error_code, 0);
-    assert_eq!(world.listed(), [("PreparingRebalance", "classic")]);
-    world.check_replay();
-    assert_eq!(world.heartbeat(&old, generation + 2), again);
-    let token = world.join(&old, "range");
-    let joined = world.joined(token);
-    assert_eq!(
-        (joined.error_code, joined.generation_id),
-        (0, generation + 3)
-    );
-    assert_eq!(&*joined.leader, old.as_str());
-    let fetched = world.call(Request::Fetch(FetchRequest {
-        group: "g".to_owned(),
-        ..FetchRequest::default()
-    }));
-    let GroupResponse::Fetched(Ok(topics)) = fetched else {
-        panic!("{fetched:?}");
-    };
-    assert_eq!(topics[0].1[0].committed.as_ref().unwrap().offset, 3);
-}
-
-#[test]
-fn parked_joins_fail_when_the_group_is_upgraded() {
-    let mut world = World::new(&[]);
-    let (_, _) = world.classic_group();
-    // A second member waits until the first joins again.
-    let parked = world.join("", "range");
-    assert!(!world.responses.contains_key(&parked));
-    assert_eq!(world.consumer_heartbeat("new", 0).error_code, 0);
-    let error = world.joined(parked).error_code;
-    assert_eq!(error, ResponseError::RebalanceInProgress.code());
-    world.check_replay();
-}
-
-#[test]
-fn the_migration_policy_is_enforced() {
-    let mut world = World::new(&[("group.consumer.migration.policy", "downgrade")]);
-    let (old, generation) = world.classic_group();
-    let error = world.consumer_heartbeat("new", 0).error_code;
-    assert_eq!(error, ResponseError::GroupIdNotFound.code());
-    assert_eq!(world.heartbeat(&old, generation), Ok(()));
-
-    let mut world = World::new(&[("group.consumer.migration.policy", "upgrade")]);
-    world.classic_group();
-    assert_eq!(world.consumer_heartbeat("new", 0).error_code, 0);
-    world.consumer_heartbeat("new", -1);
-    assert_eq!(world.listed(), [("Assigning", "consumer")]);
-
-    // A group with another protocol type cannot be upgraded.
-    let mut world = World::new(&[]);
-    let token = world.start(Request::Join(JoinRequest {
-        group: "g".to_owned(),
-        new_member_id: "m".to_owned(),
-        session_timeout_ms: 10_000,
-        rebalance_timeout_ms: 10_000,
-        protocol_type: "connect".to_owned(),
-        protocols: vec![("p".to_owned(), Bytes::new())],
-        ..JoinRequest::default()
-    }));
-    assert_eq!(world.joined(token).error_code, 0);
-    let error = world.consumer_heartbeat("new", 0).error_code;
-    assert_eq!(error, ResponseError::GroupIdNotFound.code());
-}
-
-fn assignment_with_user_data() -> Bytes {
-    let mut with_data = assignment(&[0, 1, 2, 3]).to_vec();
-    let none = with_data.split_off(with_data.len() - 4);
-    assert_eq!(none, [0xff; 4]);
-    with_data.extend([0, 0, 0, 1, 9]);
-    with_data.into()
-}
-
-#[test]
-fn a_cooperative_sticky_group_of_librdkafka_upgrades_despite_its_user_data() {
-    let mut world = World::new(&[]);
-    world.classic_group_with("cooperative-sticky", assignment_with_user_data());
-    assert_eq!(world.consumer_heartbeat("new", 0).error_code, 0);
-    assert_eq!(world.listed(), [("Reconciling", "consumer")]);
-    world.check_replay();
-}
-
-/// Kafka Streams sends its tasks with the assignment, which a consumer group cannot carry.
-#[test]
-fn a_group_with_assignment_user_data_stays_classic() {
-    let mut world = World::new(&[]);
-    let (old, generation) = world.classic_group_with("stream", assignment_with_user_data());
-    let rejected = world.consumer_heartbeat("new", 0);
-    assert_eq!(rejected.error_code, ResponseError::GroupIdNotFound.code());
-    assert_eq!(world.heartbeat(&old, generation), Ok(()));
-    assert_eq!(world.listed(), [("Stable", "classic")]);
 }
 
 #[test]
