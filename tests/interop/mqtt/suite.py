@@ -10,6 +10,7 @@ import unittest
 from unittest import mock
 
 from dev_cluster import cluster
+from paho.mqtt.client import Client
 from report import check, expect, failures
 
 EXCLUDED = {
@@ -18,11 +19,42 @@ EXCLUDED = {
 }
 
 
+class DeferredLoopClient(Client):
+    """Starts its network thread only once it has been told to connect.
+
+    The suite starts the thread before it connects. The thread then sleeps for half of
+    the suite's timeout, drops the new connection, and connects again.
+    """
+
+    is_deferred = False
+
+    def loop_start(self):
+        self.is_deferred = not self.host
+        return None if self.is_deferred else super().loop_start()
+
+    def connect(self, *args, **kwargs):
+        with self.starting_afterwards():
+            return super().connect(*args, **kwargs)
+
+    def connect_async(self, *args, **kwargs):
+        with self.starting_afterwards():
+            return super().connect_async(*args, **kwargs)
+
+    @contextlib.contextmanager
+    def starting_afterwards(self):
+        # `connect` calls `connect_async`, which must not start the thread then.
+        was_deferred, self.is_deferred = self.is_deferred, False
+        yield
+        if was_deferred:
+            self.loop_start()
+
+
 def main(binary: str, built: str) -> None:
     sys.path.append(f"{built}/sources/tests")
     tests = importlib.import_module("test_mqttv5").Test
     # The suite would start Paho's own broker, which is not in the package.
     sys.modules["mqtt"] = sys.modules["mqtt.brokers"] = mock.Mock()
+    tests.ClientClass = DeferredLoopClient
     tests._start_broker = mock.Mock()
     with cluster(binary) as brokers:
         tests._test_broker_port = brokers[0].port
