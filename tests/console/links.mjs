@@ -10,7 +10,8 @@ export const link = async ({ tidelog, source }) => {
     await source.tidelog(["topic", "create", topic, "--partitions", "1"]);
     await source.tidelog(["produce", topic, "first"]);
   }
-  await tidelog(["link", "create", "standby", "--source", "far", "--topics", "remote-.*", "--groups", HOSTILE]);
+  await tidelog(["link", "create", "standby", "--source", "far", "--topics", "remote-.*", "--groups", HOSTILE,
+    "--throttle", "20KiB"]);
 };
 
 export const links = (page, { address, tidelog, source }) =>
@@ -28,8 +29,9 @@ export const links = (page, { address, tidelog, source }) =>
     await shows(/remote-a standby mirroring 0 .*remote-b standby mirroring 0 /);
     await source.tidelog(["topic", "delete", "remote-b"]);
     await shows(/remote-b standby source-gone .*remote-a/);
-    await tidelog(["link", "alter", "standby", "--throttle", "10KiB"]);
     await source.tidelog(["produce", "remote-a"], `${"x".repeat(10_000)}\n`.repeat(2000));
+    // The mirror learns the source's end from its next fetch, which a change of the throttle starts at once.
+    await tidelog(["link", "alter", "standby", "--throttle", "10KiB"]);
     await shows(/remote-a standby mirroring [1-9]/);
     await tidelog(["link", "failover", "standby"]);
     await shows(/standby far ended .*remote-a standby failed-over/);
