@@ -104,8 +104,21 @@ has_release() {
 
 # console BINARY WORDS...: the console in Chromium.
 console() {
-  system_packages chromium && (cd tests/console && npm ci --silent --no-audit --no-fund) &&
-    tests/console/run.mjs --binary "$@"
+  install_console && tests/console/run.mjs --binary "$@"
+}
+
+install_console() {
+  system_packages chromium && (cd tests/console && npm ci --silent --no-audit --no-fund)
+}
+
+# beside INSTALLER COMMAND...: runs both, and fails if either fails. An installer alone leaves the processors half idle.
+beside() {
+  local installer status=0
+  "$1" > "$LOGS/$1.txt" 2>&1 &
+  installer=$!
+  "${@:2}" || status=1
+  wait "$installer" || { tail -n 20 "$LOGS/$1.txt"; status=1; }
+  return $status
 }
 
 # Sends the same requests to Apache Kafka and Tidelog, and compares the responses.
@@ -141,19 +154,23 @@ partition_failures() {
     --out "target/jepsen/step-${#TABLE[@]}" "${@:2}"
 }
 
-# fuzz SECONDS: runs each target for SECONDS. Fuzzer output goes to a file.
-fuzz() {
-  local target log
+# fuzz SECONDS: runs each target for SECONDS, one per processor at a time.
+fuzz() (
   install_tool cargo-fuzz || return 1
-  for target in $(cargo +nightly metadata --no-deps --format-version 1 --manifest-path tests/fuzz/Cargo.toml |
-    python3 -c 'import json, sys; [print(t["name"]) for p in json.load(sys.stdin)["packages"] for t in p["targets"] if "bin" in t["kind"]]'); do
-    log=$LOGS/fuzz-$target.txt
-    if ! PATH="$TOOLS/bin:$PATH" cargo +nightly fuzz run --fuzz-dir tests/fuzz "$target" -- -max_total_time="$1" -rss_limit_mb=2048 -print_final_stats=1 > "$log" 2>&1; then
-      tail -n 40 "$log"
-      return 1
-    fi
-    echo "$target: $(grep -oE 'Done [0-9]+ runs in [0-9]+ second' "$log")s"
-  done
+  export PATH=$TOOLS/bin:$PATH LOGS
+  export -f fuzz_target
+  cargo +nightly fuzz build --fuzz-dir tests/fuzz || return 1
+  cargo +nightly fuzz list --fuzz-dir tests/fuzz | xargs -n 1 -P "$(nproc)" bash -c 'fuzz_target "$@"' fuzz "$1"
+)
+
+# fuzz_target SECONDS TARGET: the fuzzer's output goes to a file.
+fuzz_target() {
+  local log=$LOGS/fuzz-$2.txt
+  if ! cargo +nightly fuzz run --fuzz-dir tests/fuzz "$2" -- -max_total_time="$1" -rss_limit_mb=2048 -print_final_stats=1 > "$log" 2>&1; then
+    printf '%s\nFAIL %s: the failing input is named in %s\n' "$(tail -n 40 "$log")" "$2" "$log"
+    return 1
+  fi
+  echo "$2: $(grep -oE 'Done [0-9]+ runs in [0-9]+ second' "$log")s"
 }
 
 has_nightly() {
