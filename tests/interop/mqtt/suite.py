@@ -9,8 +9,8 @@ import sys
 import unittest
 from unittest import mock
 
+import paho.mqtt.client
 from dev_cluster import cluster
-from paho.mqtt.client import Client
 from report import check, expect, failures
 
 EXCLUDED = {
@@ -19,7 +19,7 @@ EXCLUDED = {
 }
 
 
-class DeferredLoopClient(Client):
+class DeferredLoopClient(paho.mqtt.client.Client):
     """Starts its network thread only once it has been told to connect.
 
     The suite starts the thread before it connects. The thread then sleeps for half of
@@ -29,7 +29,7 @@ class DeferredLoopClient(Client):
     is_deferred = False
 
     def loop_start(self):
-        self.is_deferred = not self.host
+        self.is_deferred = self.socket() is None
         return None if self.is_deferred else super().loop_start()
 
     def connect(self, *args, **kwargs):
@@ -46,15 +46,15 @@ class DeferredLoopClient(Client):
         was_deferred, self.is_deferred = self.is_deferred, False
         yield
         if was_deferred:
-            self.loop_start()
+            super().loop_start()
 
 
 def main(binary: str, built: str) -> None:
     sys.path.append(f"{built}/sources/tests")
+    paho.mqtt.client.Client = DeferredLoopClient
     tests = importlib.import_module("test_mqttv5").Test
     # The suite would start Paho's own broker, which is not in the package.
     sys.modules["mqtt"] = sys.modules["mqtt.brokers"] = mock.Mock()
-    tests.ClientClass = DeferredLoopClient
     tests._start_broker = mock.Mock()
     with cluster(binary) as brokers:
         tests._test_broker_port = brokers[0].port
