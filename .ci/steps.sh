@@ -160,14 +160,15 @@ fuzz() (
   export PATH=$TOOLS/bin:$PATH LOGS
   export -f fuzz_target
   cargo +nightly fuzz build --fuzz-dir tests/fuzz || return 1
-  cargo +nightly fuzz list --fuzz-dir tests/fuzz | xargs -n 1 -P "$(nproc)" bash -c 'fuzz_target "$@"' fuzz "$1"
+  cargo +nightly fuzz list --fuzz-dir tests/fuzz | xargs -r -n 1 -P "$(nproc)" bash -c 'fuzz_target "$@"' fuzz "$1"
 )
 
 # fuzz_target SECONDS TARGET: the fuzzer's output goes to a file.
 fuzz_target() {
   local log=$LOGS/fuzz-$2.txt
   if ! cargo +nightly fuzz run --fuzz-dir tests/fuzz "$2" -- -max_total_time="$1" -rss_limit_mb=2048 -print_final_stats=1 > "$log" 2>&1; then
-    printf '%s\nFAIL %s: the failing input is named in %s\n' "$(tail -n 40 "$log")" "$2" "$log"
+    printf 'FAIL %s: see %s\n%s\n' "$2" "$log" \
+      "$(grep -E -A 1 'panicked at|^SUMMARY|Test unit written' "$log"; tail -n 40 "$log")"
     return 1
   fi
   echo "$2: $(grep -oE 'Done [0-9]+ runs in [0-9]+ second' "$log")s"
