@@ -136,6 +136,10 @@ fn a_leader_that_restarts_without_its_last_entries_is_replaced() {
     for offset in 5..10 {
         until("a write", || restarted.write(9) == Some(offset));
     }
+    // Broker 1 is about to lose these entries, so the followers alone must be their majority.
+    until("both followers have all records", || {
+        others.iter().all(|m| m.end() == 10)
+    });
     restarted.crash();
     for member in others {
         member.crash();
