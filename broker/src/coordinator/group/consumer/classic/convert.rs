@@ -40,7 +40,7 @@ impl ConsumerGroup {
     /// Converts a classic group to a consumer group. All members are stable with their last
     /// assignment; the next member to join triggers a new assignment.
     ///
-    /// During a cooperative rebalance, members also own partitions that are assigned to nobody.
+    /// During a cooperative rebalance, members also own partitions that are in no assignment.
     /// Each member keeps those that its last JoinGroup reported, until it rejoins.
     ///
     /// # Errors
