@@ -1,6 +1,8 @@
 //! Record batches encoded field by field, so that a test can build an invalid one.
 
 use bytes::{BufMut, Bytes, BytesMut};
+// The broker uses another implementation of the checksum.
+use crc32c::crc32c;
 
 /// Bytes before the fields that the checksum covers.
 const ATTRIBUTES_POSITION: usize = 21;
@@ -127,27 +129,4 @@ pub fn put_varint(to: &mut BytesMut, value: i32) {
         zigzag >>= 7;
     }
     to.put_u8(zigzag as u8);
-}
-
-/// A bitwise CRC-32C, independent of the broker's implementation.
-fn crc32c(bytes: &[u8]) -> u32 {
-    const REFLECTED: u32 = 0x82f6_3b78;
-    let mut crc = u32::MAX;
-    for byte in bytes {
-        crc ^= u32::from(*byte);
-        for _ in 0..8 {
-            crc = (crc >> 1) ^ (REFLECTED & (crc & 1).wrapping_neg());
-        }
-    }
-    !crc
-}
-
-#[cfg(test)]
-mod tests {
-    use super::crc32c;
-
-    #[test]
-    fn the_checksum_is_crc32c() {
-        assert_eq!(crc32c(b"123456789"), 0xe306_9283);
-    }
 }
