@@ -274,29 +274,38 @@ proptest! {
     }
 }
 
-/// Replaces every count and length of every request with very large values.
 #[test]
 fn enormous_counts_are_rejected() {
-    for (api, version) in all_versions() {
-        for seed in 0..seeds() {
-            let (valid, header) = frame(api, version, seed);
-            for at in header..valid.len() {
-                for enormous in [
-                    &[0x7f, 0xff, 0xff, 0xff][..],
-                    &[0x00, 0xff, 0xff, 0xff],
-                    &[0xff, 0xff, 0xff, 0xff, 0x07],
-                ] {
-                    let mut corrupted = valid.clone();
-                    let end = valid.len().min(at + enormous.len());
-                    corrupted.splice(at..end, enormous.iter().copied());
-                    let (_, bytes) = decode(&corrupted);
-                    assert!(
-                        bytes <= allowed_bytes(&corrupted),
-                        "{} v{version}: {bytes} bytes for {corrupted:02x?}",
-                        api.name()
-                    );
+    // This is the longest test of its binary, so it uses every processor.
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    std::thread::scope(|scope| {
+        for first in 0..threads {
+            scope.spawn(move || {
+                for (api, version) in all_versions().skip(first).step_by(threads) {
+                    (0..seeds()).for_each(|seed| decode_with_enormous_counts(api, version, seed));
                 }
-            }
+            });
+        }
+    });
+}
+
+/// Replaces every count and length of a request with very large values.
+fn decode_with_enormous_counts(api: &'static Api, version: i16, seed: u64) {
+    let (valid, header) = frame(api, version, seed);
+    for at in header..valid.len() {
+        for enormous in [
+            &[0x7f, 0xff, 0xff, 0xff][..],
+            &[0x00, 0xff, 0xff, 0xff],
+            &[0xff, 0xff, 0xff, 0xff, 0x07],
+        ] {
+            let end = valid.len().min(at + enormous.len());
+            let corrupted = [&valid[..at], enormous, &valid[end..]].concat();
+            let (_, bytes) = decode(&corrupted);
+            assert!(
+                bytes <= allowed_bytes(&corrupted),
+                "{} v{version}: {bytes} bytes for {corrupted:02x?}",
+                api.name()
+            );
         }
     }
 }
