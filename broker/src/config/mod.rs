@@ -176,7 +176,8 @@ impl BrokerConfig {
             config.load_file(path)?;
             config.file = Some(path.to_owned());
         }
-        for (variable, value) in environment {
+        // Each lookup spells out the variable of every setting.
+        for (variable, value) in environment.filter(|(name, _)| name.starts_with("TIDELOG_")) {
             let name = setting_for_env_variable(&variable).map(str::to_owned);
             let name = name.or_else(|| link_sources::setting_for_env_variable(&variable));
             if let Some(name) = name.or_else(|| per_listener::setting_for_env_variable(&variable)) {
