@@ -1,19 +1,18 @@
-# Shared by .ci/run and .ci/full: counted and timed steps.
+# Shared by .ci/quick, .ci/run and .ci/full: counted and timed steps. Steps that need brokers run the binary TIDELOG.
 # shellcheck shell=bash
 . .ci/tools.sh
 PASSED=0 FAILED=0
 # Runs at the same time need different directories.
 LOGS=${CI_LOGS:-$PWD/target/ci-logs}
-# The release build produced by the README's commands, reused by all steps that need brokers.
-README_TARGET=$PWD/target/readme
-TIDELOG=$README_TARGET/release/tidelog
+rm -rf "$LOGS"
+mkdir -p "$LOGS"
+. .ci/tests.sh
 TABLE=() FAILURES=() LOG=
 export CARGO_TERM_COLOR=never
 # Without debug information, the backtrace of a test's error only pushes its message out of the summary.
 export RUST_LIB_BACKTRACE=0
-# CI needs neither incremental builds nor debug information, which take a fifth of our crates' compile time.
-# Every command that shares target/debug must use the same settings.
-export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=none CARGO_PROFILE_DEV_BUILD_OVERRIDE_DEBUG=none
+# A CI service builds once, so the state for incremental compilation would only cost time.
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 # step NAME COMMAND...: runs and counts a step. Continues after a failure, so that one run reports all failures.
 step() {
@@ -53,8 +52,9 @@ failures() {
   done
 }
 
-# Prints the table of steps and the totals.
+# Prints the times of the tests, the failures, the table of steps and the totals.
 finish() {
+  print_test_times
   failures
   echo "== steps"
   printf '%s\n' "${TABLE[@]}"
@@ -63,30 +63,17 @@ finish() {
   [ "$FAILED" = 0 ]
 }
 
-# The README's commands as printed, from an empty directory.
+# readme OPTION...: the commands of the README and of the getting-started guide, from an empty directory.
 readme() {
-  system_packages kcat && CARGO_TARGET_DIR=$README_TARGET tests/readme.py
+  system_packages kcat && tests/readme.py "$@"
 }
 
 interop() {
   TIDELOG_BIN=$TIDELOG tests/interop/run "$@"
 }
 
-# linted COMMAND...: runs clippy as part of the build to avoid a second compilation. Every command that shares
-# the build must use this wrapper, or cargo recompiles our crates.
-linted() {
-  RUSTC_WORKSPACE_WRAPPER=$(rustup which clippy-driver) "$@"
-}
-
-# Fails on compiler or clippy warnings in any crate. Cargo replays them for crates that are already compiled.
-lints() {
-  local said
-  said=$(cargo build --workspace --all-targets 2>&1) || { echo "$said"; return 1; }
-  ! grep -E -A 12 '^(warning|error)' <<< "$said"
-}
-
 # upgrades "VERSION..." FILTER...: the upgrade tests, which `cargo test` ignores because they need older releases. The
-# current build comes first, because tests/previous reuses its dependencies; no compiler runs beside the tests.
+# current build comes first, because tests/previous reuses its dependencies.
 upgrades() {
   local version versions=$1
   shift
@@ -177,6 +164,3 @@ fuzz_target() {
 has_nightly() {
   rustup toolchain list 2> /dev/null | grep -q '^nightly'
 }
-
-rm -rf "$LOGS"
-mkdir -p "$LOGS"

@@ -1,0 +1,82 @@
+# The cheap checks, which .ci/quick runs alone and .ci/run runs first.
+# shellcheck shell=bash
+
+# The first of these need no compiler.
+CHEAP_PARTS=(format python mutants examples deny clippy unit documents layers)
+
+part_format() {
+  step "cargo fmt --all --check" cargo fmt --all --check
+}
+
+part_python() {
+  step "ruff and mypy, on Python" .ci/python
+}
+
+part_mutants() {
+  step "the injected faults apply to the Raft core" tests/mutants/run.py --check
+}
+
+# Only the client crate has doc examples. The other crates set `doctest = false` to avoid another compiler pass, so an
+# example there would never run.
+no_examples() {
+  git ls-files '*.rs' ':!client' | xargs awk '
+    FNR == 1 {inside = 0}
+    /^ *\/\/[\/!] *```/ {
+      if (!inside && !/```(text|toml)$/) {print FILENAME ":" FNR ": nobody runs this example"; found = 1}
+      inside = !inside
+    }
+    END {exit found}'
+}
+
+part_examples() {
+  step "no untested doc examples" no_examples
+}
+
+deny() {
+  install_tool cargo-deny && "$TOOLS/bin/cargo-deny" check bans licenses sources
+}
+
+part_deny() {
+  step "cargo deny check bans licenses sources" deny
+}
+
+# built_step NAME COMMAND...: a step that needs the test build. The first one builds, with the command BUILD. If that
+# fails, all are skipped, so that the compiler's errors are reported once.
+built_step() {
+  if [ -z "${BUILD_WAS_TRIED:-}" ]; then
+    BUILD_WAS_TRIED=1
+    step "the test build" "${BUILD[@]}"
+  fi
+  if has_test_build; then step "$@"; else skip "$1" "the test build failed"; fi
+}
+
+# Fails on compiler or clippy warnings in any crate. Cargo replays them for crates that are already compiled.
+lints() {
+  local output
+  output=$(cargo build --workspace --all-targets 2>&1) || { echo "$output"; return 1; }
+  ! grep -E -A 12 '^(warning|error)' <<< "$output"
+}
+
+part_clippy() {
+  built_step "clippy warnings" linted lints
+}
+
+part_unit() {
+  built_step "unit tests" cargo_test --lib --bins
+}
+
+# The checks of the metrics reference and of Pub/Sub's generated code are unit tests, because they use private items.
+documents() {
+  local status=0
+  cargo_test --test documents --test generated || status=1
+  cargo_test --lib -- exposition::tests:: generated_code_matches_the_proto_file || status=1
+  return $status
+}
+
+part_documents() {
+  built_step "generated tables, documents and code" documents
+}
+
+part_layers() {
+  built_step "the layer rules" cargo_test --test layers
+}

@@ -1,0 +1,41 @@
+# The command line of .ci/run and .ci/full, whose parts can be run singly.
+# shellcheck shell=bash
+
+# select_parts ARGUMENT...: sets PARTS to the named parts, in the order of DEFAULT_PARTS and OTHER_PARTS.
+select_parts() {
+  local known=("${DEFAULT_PARTS[@]}" "${OTHER_PARTS[@]}") part
+  case "$*" in
+    "") set -- "${DEFAULT_PARTS[@]}" ;;
+    all) set -- "${known[@]}" ;;
+    --list) printf '%s\n' "${known[@]}"; exit ;;
+    -h | --help) print_usage; exit ;;
+  esac
+  for part in "$@"; do
+    if ! contains "$part" "${known[@]}"; then
+      echo "$0: unknown part '$part'; the parts are: ${known[*]}" >&2
+      exit 2
+    fi
+  done
+  PARTS=()
+  for part in "${known[@]}"; do
+    if contains "$part" "$@"; then PARTS+=("$part"); fi
+  done
+}
+
+is_selected() {
+  contains "$1" "${PARTS[@]}"
+}
+
+# contains WORD WORDS...
+contains() {
+  local word
+  for word in "${@:2}"; do
+    [ "$word" != "$1" ] || return 0
+  done
+  return 1
+}
+
+# Prints the first comment of the running script.
+print_usage() {
+  sed -n '2,/^[^#]/s/^# \?//p' ".ci/${0##*/}"
+}
