@@ -7,7 +7,7 @@ mod event_grid;
 mod events;
 mod failover;
 mod produce;
-mod receiver;
+pub mod receiver;
 mod tools;
 mod webhooks;
 

@@ -7,6 +7,7 @@ use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
+use std::net::SocketAddr;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -20,6 +21,7 @@ pub fn status(code: u16) -> Option<Response> {
 }
 
 pub struct Receiver {
+    pub address: SocketAddr,
     pub url: String,
     policy: watch::Sender<Policy>,
     /// The answered requests, each with its `status`.
@@ -30,7 +32,8 @@ pub struct Receiver {
 impl Receiver {
     pub async fn start(policy: Policy) -> Result<Receiver> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let url = format!("http://{}/hook", listener.local_addr()?);
+        let address = listener.local_addr()?;
+        let url = format!("http://{address}/hook");
         let ((policy, mut current), requests) =
             (watch::channel(policy), watch::Sender::new(Vec::new()));
         let log = requests.clone();
@@ -49,6 +52,7 @@ impl Receiver {
         let mut server = JoinSet::new();
         server.spawn(axum::serve(listener, Router::new().fallback(respond)).into_future());
         Ok(Receiver {
+            address,
             url,
             policy,
             requests,
