@@ -6,6 +6,13 @@ mod access;
 mod commands;
 mod queues;
 pub(crate) mod tiering;
+mod v7;
+#[allow(
+    warnings,
+    reason = "released code is never edited, and this module is only compiled"
+)]
+#[path = "../../../tests/released/v7/api.rs"]
+mod v7_api;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -74,8 +81,14 @@ impl Fixture {
         })
     }
 
-    /// Starts the current build on the data directory, with the settings of the older release.
-    async fn open(&self) -> Result<Cluster> {
+    /// A directory of the archive. Before version 7, the archive is the data directory.
+    fn directory(&self, name: &str) -> PathBuf {
+        let relative = self.manifest["directories"][name].as_str();
+        self.dir.path().join(relative.unwrap_or_default())
+    }
+
+    /// The options of a broker on one of the directories, with the settings of the older release.
+    fn options(&self, directory: &str) -> Result<ClusterOptions> {
         let settings = self.manifest["settings"].as_object().context("settings")?;
         // JSON numbers and plain strings are also valid TOML.
         let settings = settings
@@ -83,13 +96,21 @@ impl Fixture {
             .map(|(name, value)| (name.clone(), value.to_string()));
         let store = self.store.iter();
         let tiered = store.flat_map(|store| tiering::broker_settings(store.path()));
-        Cluster::start_with(ClusterOptions {
+        Ok(ClusterOptions {
             brokers: 1,
             settings: settings.chain(tiered).collect(),
-            data_dirs: vec![(1, self.dir.path().to_owned())],
+            data_dirs: vec![(1, self.directory(directory))],
             ..ClusterOptions::default()
         })
-        .await
+    }
+
+    /// Starts the current build on the data directory, and the services that the data refers to.
+    async fn open(&self) -> Result<(Cluster, Option<v7::Services>)> {
+        if self.manifest.get("directories").is_some() {
+            let (cluster, services) = v7::open(self).await?;
+            return Ok((cluster, Some(services)));
+        }
+        Ok((Cluster::start_with(self.options("data")?).await?, None))
     }
 
     fn list(&self, name: &str) -> Result<&Vec<Value>> {
@@ -117,6 +138,17 @@ impl Fixture {
             (0..count as i32).map(|partition| (name.clone(), partition))
         });
         Ok(partitions.collect())
+    }
+
+    /// Like [`Fixture::partitions`], with those of the topics whose records [`v7`] checks.
+    fn all_partitions(&self) -> Result<BTreeSet<(String, i32)>> {
+        let mut all = BTreeSet::from_iter(self.partitions()?);
+        if let Some(topics) = self.manifest.get("all_topics") {
+            for (name, count) in serde_json::from_value::<BTreeMap<String, i32>>(topics.clone())? {
+                all.extend((0..count).map(|partition| (name.clone(), partition)));
+            }
+        }
+        Ok(all)
     }
 }
 
@@ -236,7 +268,7 @@ async fn check_contents(cluster: &Cluster, fixture: &Fixture, new_records: usize
     let topics = topics.iter().filter(|topic| !topic.internal);
     let found = topics.flat_map(|t| t.partitions.iter().map(|p| (t.name.clone(), p.index)));
     let found: BTreeSet<_> = found.collect();
-    ensure!(found == partitions.into_iter().collect(), "{found:?}");
+    ensure!(found == fixture.all_partitions()?, "{found:?}");
     check_configs(&admin, fixture).await?;
     for group in fixture.list("groups")? {
         let id = text(&group["group"])?;
@@ -400,7 +432,7 @@ async fn tier_topics(cluster: &Cluster, fixture: &Fixture) -> Result<()> {
 
 async fn check_upgrade(version: u32) -> Result<()> {
     let fixture = Fixture::unpack(version)?;
-    let mut cluster = fixture.open().await?;
+    let (mut cluster, services) = fixture.open().await?;
     let found = level(&cluster, 1, METADATA).await?.0;
     ensure!(
         u32::try_from(found)? == version,
@@ -460,6 +492,9 @@ async fn check_upgrade(version: u32) -> Result<()> {
     check_contents(&cluster, &fixture, new_records).await?;
     if let Some(queues) = fixture.manifest.get("queues") {
         queues::resume(&cluster, queues).await?;
+    }
+    if let Some(services) = &services {
+        v7::check(&cluster, services, &fixture).await?;
     }
     Ok(())
 }

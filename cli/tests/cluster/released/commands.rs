@@ -8,7 +8,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tidelog_tests::{Cluster, ClusterOptions};
 
-use super::fixtures_dir;
+use super::{Fixture, fixtures_dir, tiering};
+use crate::rest::receiver::{Receiver, status};
 use crate::tour::{Step, cluster_and_dir, matches, run, steps};
 
 /// The prefix of an error message in a manual page.
@@ -23,7 +24,7 @@ fn is_error(line: &str) -> bool {
 
 /// Whether a printed value contains everything in the documented one. Objects may have additional
 /// fields, and `…` matches anything.
-fn contains_documented(printed: &Value, documented: &Value) -> bool {
+pub(super) fn contains_documented(printed: &Value, documented: &Value) -> bool {
     match (printed, documented) {
         (Value::Object(printed), Value::Object(documented)) => {
             documented.iter().all(|(name, value)| {
@@ -59,10 +60,23 @@ fn json(line: &str) -> Option<Value> {
 /// Machine-readable output must be preserved: every JSON object with all its fields, and `--format`
 /// output exactly. Human-readable output may differ in wording and length, but must not disappear.
 fn check_page(page: &str, at_least: usize, dir: &Path, bootstrap: &str) -> Result<()> {
+    check_page_with(page, at_least, dir, bootstrap, &[])
+}
+
+/// Like [`check_page`], for a page whose commands need environment variables.
+fn check_page_with(
+    page: &str,
+    at_least: usize,
+    dir: &Path,
+    bootstrap: &str,
+    variables: &[(&str, String)],
+) -> Result<()> {
+    let export = |(name, value): &(&str, String)| format!("export {name}='{value}'; ");
+    let exports: String = variables.iter().map(export).collect();
     let steps = steps(&fs::read_to_string(fixtures_dir().join(page))?);
     ensure!(steps.len() >= at_least, "only {} steps", steps.len());
     for Step { command, expected } in steps {
-        let (succeeds, printed) = run(&command, dir, bootstrap)?;
+        let (succeeds, printed) = run(&format!("{exports}{command}"), dir, bootstrap)?;
         let report = || format!("`{command}` prints:\n{}", printed.join("\n"));
         let succeeded = !expected.iter().any(|line| is_error(line));
         ensure!(succeeds == succeeded, "succeeds: {succeeds}; {}", report());
@@ -120,6 +134,48 @@ async fn the_json_output_of_version_6_keeps_its_fields() -> Result<()> {
     .await?;
     let dir = TempDir::new()?;
     check_page("v6/json.md", 25, dir.path(), &cluster.bootstrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_commands_of_version_7_still_work_and_keep_their_fields() -> Result<()> {
+    let (fixture, receiver) = (Fixture::unpack(7)?, Receiver::start(|_| status(200)).await?);
+    let targets = format!("'{}'", receiver.address);
+    let options = || {
+        let settings = [
+            ("delegation.token.secret.key", "'a shared secret'"),
+            ("offsets.topic.num.partitions", "1"),
+            ("rest.enable", "true"),
+            ("schema.registry.enable", "true"),
+            ("webhook.targets", &targets),
+        ];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        ClusterOptions {
+            brokers: 1,
+            settings: settings.into(),
+            listeners: &["amqp.management.listeners"],
+            ..ClusterOptions::default()
+        }
+    };
+    let mut tiered = options();
+    let store = fixture.directory("store");
+    tiered.settings.extend(tiering::broker_settings(&store));
+    let [source, cluster] = Cluster::start_linked([options(), tiered]).await?;
+    let broker = cluster.broker(1);
+    let management = broker.listener("amqp.management.listeners")?;
+    let variables = [
+        ("TIDELOG_REGISTRY", format!("http://{}", broker.http)),
+        ("TIDELOG_REST", format!("http://{}", broker.http)),
+        ("MANAGEMENT", format!("http://{management}")),
+        ("RECEIVER", receiver.url.clone()),
+        ("SOURCE", source.bootstrap()),
+        (
+            "SOURCE_REGISTRY",
+            format!("http://{}", source.broker(1).http),
+        ),
+    ];
+    let (dir, bootstrap) = (TempDir::new()?, cluster.bootstrap());
+    check_page_with("v7/cli.md", 34, dir.path(), &bootstrap, &variables)?;
+    check_page_with("v7/json.md", 55, dir.path(), &bootstrap, &variables)
 }
 
 #[test]

@@ -1,0 +1,150 @@
+//! The stored formats that `metadata.version` 7 added. Each module checks what the module of the
+//! same name in `tests/released/makers/` wrote.
+
+mod access_keys;
+mod amqp;
+mod descriptions;
+mod link;
+mod mqtt;
+mod pubsub;
+mod queues;
+mod redis_streams;
+mod schemas;
+mod service_bus;
+mod sqs;
+mod tiering;
+mod webhooks;
+
+use std::net::SocketAddr;
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+use tidelog_client::{Admin, Isolation};
+use tidelog_tests::Cluster;
+use tidelog_tests::client_suite::ground::client;
+use tidelog_tests::cluster::free_port;
+
+use super::{Fixture, read_all, text};
+use crate::amqp::run_all;
+use crate::rest::receiver::{Receiver, status};
+
+/// The release wrote most state twice, under these names: before a clean stop, and before its kill.
+const STAGES: [&str; 2] = ["checkpoint", "journal"];
+const LISTENERS: &[&str] = &[
+    "amqp.listeners",
+    "amqp.management.listeners",
+    "mqtt.listeners",
+    "pubsub.listeners",
+    "redis.listeners",
+];
+
+/// What runs beside the broker.
+pub(super) struct Services {
+    /// The link's source, on the data directory that the release's source left.
+    source: Cluster,
+    /// The only address that the broker may call. The stored URLs are therefore never called.
+    receiver: Receiver,
+    sqs: SocketAddr,
+    /// An SQS listener that checks signatures.
+    signed_sqs: SocketAddr,
+}
+
+/// Starts the current build on both data directories of the archive.
+pub(super) async fn open(fixture: &Fixture) -> Result<(Cluster, Services)> {
+    let receiver = Receiver::start(|_| status(200)).await?;
+    let [sqs, signed_sqs] =
+        [free_port()?, free_port()?].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+    let mut options = fixture.options("data")?;
+    options.listeners = LISTENERS;
+    let store = super::tiering::broker_settings(&fixture.directory("store"));
+    options.settings.extend(store);
+    let sqs_listeners = format!("'PLAINTEXT://{sqs},SASL_PLAINTEXT://{signed_sqs}'");
+    options.settings.extend([
+        ("sqs.listeners".into(), sqs_listeners),
+        ("webhook.targets".into(), format!("'{}'", receiver.address)),
+    ]);
+    let [source, cluster] = Cluster::start_linked([fixture.options("source")?, options]).await?;
+    let services = Services {
+        source,
+        receiver,
+        sqs,
+        signed_sqs,
+    };
+    Ok((cluster, services))
+}
+
+/// The running data directory, as the checks see it.
+struct Opened<'a> {
+    cluster: &'a Cluster,
+    services: &'a Services,
+    fixture: &'a Fixture,
+    admin: Admin,
+}
+
+impl Opened<'_> {
+    /// A value that the release chose, such as an id or a secret.
+    fn value(&self, name: &str) -> Result<&Value> {
+        let value = self.fixture.manifest["values"].get(name);
+        value.with_context(|| format!("the manifest has no value {name}"))
+    }
+
+    fn text(&self, name: &str) -> Result<String> {
+        text(self.value(name)?)
+    }
+
+    fn listener(&self, setting: &str) -> Result<SocketAddr> {
+        match setting {
+            "http.listener" => Ok(self.cluster.broker(1).http),
+            _ => self.cluster.broker(1).listener(setting),
+        }
+    }
+
+    /// Runs a command whose arguments have no spaces.
+    fn run(&self, line: &str) -> Result<String> {
+        self.cluster.command(&Vec::from_iter(line.split(' ')))
+    }
+
+    /// The values of the records in a topic with one partition.
+    async fn values(&self, topic: &str, isolation: Isolation) -> Result<Vec<String>> {
+        let (records, _) = read_all(self.cluster, &[(topic.to_owned(), 0)], isolation).await?;
+        records
+            .values()
+            .map(|record| text(&record["value"]))
+            .collect()
+    }
+}
+
+/// Checks all features, and changes their state in doing so.
+pub(super) async fn check(cluster: &Cluster, services: &Services, fixture: &Fixture) -> Result<()> {
+    let opened = &Opened {
+        cluster,
+        services,
+        fixture,
+        admin: Admin::new(client(&cluster.bootstrap())).await?,
+    };
+    descriptions::check(opened).await?;
+    run_all(vec![
+        ("access keys", Box::pin(access_keys::check(opened))),
+        ("AMQP", Box::pin(amqp::check(opened))),
+        ("link", Box::pin(link::check(opened))),
+        ("MQTT", Box::pin(mqtt::check(opened))),
+        ("Pub/Sub", Box::pin(pubsub::check(opened))),
+        ("queues", Box::pin(queues::check(opened))),
+        ("Redis", Box::pin(redis_streams::check(opened))),
+        ("schemas", Box::pin(schemas::check(opened))),
+        ("Service Bus", Box::pin(service_bus::check(opened))),
+        ("SQS", Box::pin(sqs::check(opened))),
+        ("tiering", Box::pin(tiering::check(opened))),
+        ("webhooks", Box::pin(webhooks::check(opened))),
+    ])
+    .await
+}
+
+/// The test of all data directories repeats these checks after it has raised `metadata.version` and
+/// killed the broker.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_features_of_version_7_continue_from_their_stored_state() -> Result<()> {
+    let fixture = Fixture::unpack(7)?;
+    let (cluster, services) = open(&fixture).await?;
+    check(&cluster, &services, &fixture).await
+}

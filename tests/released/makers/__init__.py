@@ -1,0 +1,1 @@
+"""Writes the stored formats that `metadata.version` 7 added, with one module for each feature."""
