@@ -31,9 +31,13 @@ use super::tool_requests::alter;
 use super::{RECOVERY_TIMEOUT, verify_topic_history};
 
 mod latest;
+mod loaded_cluster;
+mod messaging;
 mod queue_load;
 mod queues;
+mod secured_cluster;
 mod security;
+mod tiering;
 
 /// The `metadata.version` of the oldest build that can be upgraded from.
 const OLDEST: u32 = 1;
