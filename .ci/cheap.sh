@@ -40,16 +40,6 @@ part_deny() {
   step "cargo deny check bans licenses sources" deny
 }
 
-# built_step NAME COMMAND...: a step that needs the test build. The first one builds, with the command BUILD. If that
-# fails, all are skipped, so that the compiler's errors are reported once.
-built_step() {
-  if [ -z "${BUILD_WAS_TRIED:-}" ]; then
-    BUILD_WAS_TRIED=1
-    step "the test build" "${BUILD[@]}"
-  fi
-  if has_test_build; then step "$@"; else skip "$1" "the test build failed"; fi
-}
-
 # Fails on compiler or clippy warnings in any crate. Cargo replays them for crates that are already compiled.
 lints() {
   local output
@@ -65,11 +55,20 @@ part_unit() {
   built_step "unit tests" cargo_test --lib --bins
 }
 
-# The checks of the metrics reference and of Pub/Sub's generated code are unit tests, because they use private items.
+# These checks of generated files are unit tests, because they use private items.
+GENERATED_UNIT_TESTS=(exposition::tests::the_metrics_reference_is_current
+  exposition::tests::dashboard_and_alerts_use_existing_metrics wire::tests::generated_code_matches_the_proto_file)
+
 documents() {
-  local status=0
+  local status=0 name
   cargo_test --test documents --test generated || status=1
-  cargo_test --lib -- exposition::tests:: generated_code_matches_the_proto_file || status=1
+  cargo_test --lib -- --exact "${GENERATED_UNIT_TESTS[@]}" || status=1
+  for name in "${GENERATED_UNIT_TESTS[@]}"; do
+    if ! grep -qF "test $name " "$TEST_RECORDS"/*.output; then
+      echo "error: no test is called $name; update GENERATED_UNIT_TESTS in .ci/cheap.sh"
+      status=1
+    fi
+  done
   return $status
 }
 

@@ -2,8 +2,8 @@
 # shellcheck shell=bash
 . .ci/tools.sh
 PASSED=0 FAILED=0
-# Runs at the same time need different directories.
-LOGS=${CI_LOGS:-$PWD/target/ci-logs}
+# Two runs of the same script at the same time need different directories.
+LOGS=$(realpath -m "${CI_LOGS:-target/ci-logs/${0##*/}}")
 rm -rf "$LOGS"
 mkdir -p "$LOGS"
 . .ci/tests.sh
@@ -86,7 +86,7 @@ upgrades() {
 
 # has_release VERSION: false only in a checkout that lacks the commit of that release and cannot fetch it.
 has_release() {
-  tests/previous --check "$1"
+  tests/previous --check "$1" || [ $? != 3 ]
 }
 
 # console BINARY WORDS...: the console in Chromium.
@@ -96,16 +96,6 @@ console() {
 
 install_console() {
   system_packages chromium && (cd tests/console && npm ci --silent --no-audit --no-fund)
-}
-
-# beside INSTALLER COMMAND...: runs both, and fails if either fails. An installer alone leaves the processors half idle.
-beside() {
-  local installer status=0
-  "$1" > "$LOGS/$1.txt" 2>&1 &
-  installer=$!
-  "${@:2}" || status=1
-  wait "$installer" || { tail -n 20 "$LOGS/$1.txt"; status=1; }
-  return $status
 }
 
 # Sends the same requests to Apache Kafka and Tidelog, and compares the responses.

@@ -1,7 +1,12 @@
 # Builds and runs the Rust tests, and reports their times.
 # shellcheck shell=bash
-export TEST_RECORDS=$LOGS/tests
-mkdir -p "$TEST_RECORDS"
+
+# The settings of .ci/test-runner. Its records decide which tests are skipped, so no other run may share them.
+TEST_RECORDS=$(mktemp -d "$LOGS/tests.XXXXXX")
+export TEST_RECORDS
+unset TEST_PACKAGES
+# The state of the test build: empty before it was tried, and then `passed` or `failed`.
+TEST_BUILD='' TEST_BUILD_SECONDS=''
 
 # linted COMMAND...: runs clippy as part of the build to avoid a second compilation. Every command that shares
 # the build must use this wrapper, or cargo recompiles our crates.
@@ -11,30 +16,30 @@ linted() {
 
 # cargo_test ARGUMENT...: `cargo test --workspace`, which starts the test binaries through .ci/test-runner.
 cargo_test() {
-  local host
-  host=$(rustc --print host-tuple | tr 'a-z.-' 'A-Z__')
-  linted env "CARGO_TARGET_${host}_RUNNER=$PWD/.ci/test-runner" cargo test --workspace --no-fail-fast "$@"
+  linted cargo test --workspace --no-fail-fast --config "target.'cfg(all())'.runner = ['$PWD/.ci/test-runner']" "$@"
 }
 
-# Builds everything that `cargo test --workspace` builds, and the benchmarks, which clippy also checks.
-build_tests() {
-  local began=$SECONDS
-  linted cargo build --workspace --all-targets --timings || return 1
-  echo $((SECONDS - began)) > "$TEST_RECORDS/build-seconds"
-}
-
-has_test_build() {
-  [ -e "$TEST_RECORDS/build-seconds" ]
+# built_step NAME COMMAND...: a step that needs the test build. The first one builds what `cargo test --workspace`
+# builds, and the benchmarks, which clippy also checks. If that fails, all are skipped, so that the compiler's errors are
+# reported once.
+built_step() {
+  if [ -z "$TEST_BUILD" ]; then
+    local began=$SECONDS failed=$FAILED
+    step "the test build" linted cargo build --workspace --all-targets --timings
+    TEST_BUILD_SECONDS=$((SECONDS - began))
+    if [ "$FAILED" = "$failed" ]; then TEST_BUILD=passed; else TEST_BUILD=failed; fi
+  fi
+  if [ "$TEST_BUILD" = passed ]; then step "$@"; else skip "$1" "the test build failed"; fi
 }
 
 # Prints the time of the test build, of each test binary and of the twenty slowest tests.
 print_test_times() {
-  has_test_build || return 0
+  [ "$TEST_BUILD" = passed ] || return 0
   echo "== the test build (target/cargo-timings/cargo-timing.html has each crate)"
-  printf '%8.1f s\n' "$(cat "$TEST_RECORDS/build-seconds")"
+  printf '%8.1f s\n' "$TEST_BUILD_SECONDS"
   compgen -G "$TEST_RECORDS/*.time" > /dev/null || return 0
   echo "== test binaries: elapsed time, CPU time, package, target"
-  awk '{printf "%8.1f s %8.1f s  %s %s\n", $1, $2 + $3, $4, $5}' "$TEST_RECORDS"/*.time | sort -rn
+  awk '/^[0-9]/ {printf "%8.1f s %8.1f s  %s %s\n", $1, $2 + $3, $4, $5}' "$TEST_RECORDS"/*.time | sort -rn
   echo "== the twenty slowest tests"
   awk '/^test .* <[0-9.]+s>$/ {
     target = FILENAME; sub(/.*\//, "", target); sub(/-[^-]*$/, "", target)

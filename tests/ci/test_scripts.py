@@ -12,7 +12,10 @@ import unittest
 from pathlib import Path
 
 CHECKOUT = Path(__file__).resolve().parents[2]
-CHEAP_TESTS = ["documents", "generated", "layers", "metrics"]
+METRICS = "the_metrics_reference_is_current"
+DASHBOARD = "dashboard_and_alerts_use_existing_metrics"
+WIRE = "generated_code_matches_the_proto_file"
+CHEAP_TESTS = sorted(["documents", "generated", "layers", METRICS, DASHBOARD, WIRE])
 
 
 def rust_test(name):
@@ -22,8 +25,10 @@ fn {name}() {{
     use std::io::Write;
     let path = std::env::var("RAN").unwrap();
     let mut file = std::fs::File::options().append(true).open(path).unwrap();
-    file.write_all(b"{name}\\n").unwrap();
-    assert_ne!(std::env::var("FAILING").unwrap(), "{name}");
+    let line = b"{name}\\n";
+    file.write_all(line).unwrap();
+    let failing = std::env::var("FAILING").unwrap();
+    assert_ne!(failing, "{name}");
 }}
 """
 
@@ -37,9 +42,11 @@ FILES = {
     ".gitignore": "/target\n",
     "README.md": "A workspace.\n",
     "outer/Cargo.toml": manifest("outer"),
-    "outer/src/lib.rs": "#[cfg(test)]\nmod exposition;\n" + rust_test("outer_unit"),
-    "outer/src/exposition.rs": "mod tests;\n",
-    "outer/src/exposition/tests.rs": rust_test("metrics"),
+    "outer/src/lib.rs": "mod exposition;\nmod wire;\n" + rust_test("outer_unit"),
+    "outer/src/exposition.rs": "#[cfg(test)]\nmod tests;\n",
+    "outer/src/exposition/tests.rs": rust_test(METRICS) + rust_test(DASHBOARD),
+    "outer/src/wire.rs": "#[cfg(test)]\nmod tests;\n",
+    "outer/src/wire/tests.rs": rust_test(WIRE),
     "outer/tests/cluster.rs": rust_test("cluster"),
     "outer/tests/documents.rs": rust_test("documents"),
     "outer/tests/generated.rs": rust_test("generated"),
@@ -59,7 +66,8 @@ SUCCEEDING_PROGRAMS = [
 class Scripts(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.root = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        directory = tempfile.TemporaryDirectory(prefix="with space ")
+        cls.root = Path(cls.enterClassContext(directory))
         shutil.copytree(CHECKOUT / ".ci", cls.root / ".ci")
         shutil.copy(CHECKOUT / "rust-toolchain.toml", cls.root)
         for name, text in FILES.items():
@@ -100,13 +108,13 @@ class Scripts(unittest.TestCase):
         cls.command("git", "add", ".")
         cls.command("git", *author, "commit", "--no-gpg-sign", "-m", "Change")
 
-    def check(self, *words, status=0, failing=""):
+    def check(self, *words, status=0, failing="", **variables):
         """Runs a script, and returns its output and the Rust tests that ran."""
         ran = self.write("target/ran", "")
         finished = subprocess.run(
             words,
             cwd=self.root,
-            env=self.environment | {"RAN": str(ran), "FAILING": failing},
+            env=self.environment | {"RAN": str(ran), "FAILING": failing} | variables,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
@@ -130,7 +138,7 @@ class Scripts(unittest.TestCase):
         self.write("outer/data.txt", "")
         self.commit()
         output, ran = self.check(".ci/quick", "first", status=1, failing="outer_unit")
-        self.assertEqual(ran, [*CHEAP_TESTS, "outer_unit"])
+        self.assertEqual(ran, sorted([*CHEAP_TESTS, "outer_unit"]))
         self.assertIn("== FAILED: unit tests", output)
 
     def test_the_root_manifest_changes_every_crate(self):
@@ -139,7 +147,7 @@ class Scripts(unittest.TestCase):
         self.assertEqual(output, "inner outer\n")
 
     def test_quick_fails_on_a_stale_table_of_an_unchanged_crate(self):
-        output, _ = self.check(".ci/quick", status=1, failing="metrics")
+        output, _ = self.check(".ci/quick", status=1, failing=METRICS)
         self.assertIn("== FAILED: generated tables", output)
 
     def test_quick_fails_on_a_clippy_warning(self):
@@ -160,7 +168,7 @@ class Scripts(unittest.TestCase):
         self.assertRegex(output, r"== the test build .*\n +[\d.]+ s\n")
         binaries, slowest = output.split("== the twenty slowest tests\n")
         self.assertRegex(binaries, r"\n +[\d.]+ s +[\d.]+ s  outer cluster\n")
-        self.assertRegex(slowest, r" +[\d.]+ s  outer exposition::tests::metrics\n")
+        self.assertRegex(slowest, rf" +[\d.]+ s  outer wire::tests::{WIRE}\n")
 
     def test_a_filtered_run_does_not_count_for_the_other_tests_of_its_binary(self):
         _, ran = self.check(".ci/run", "documents", "tests")
@@ -184,6 +192,30 @@ class Scripts(unittest.TestCase):
     def test_a_failure_of_a_long_test_fails_the_run(self):
         output, _ = self.check(".ci/run", "tests", status=1, failing="cluster")
         self.assertIn("== FAILED: cargo test --workspace", output)
+
+    def test_a_renamed_check_of_a_generated_file_is_noticed(self):
+        self.write("outer/src/wire/tests.rs", rust_test("renamed"))
+        output, _ = self.check(".ci/run", "documents", status=1)
+        self.assertIn(f"no test is called wire::tests::{WIRE}", output)
+
+    def test_another_run_in_the_same_checkout_hides_no_failure(self):
+        self.write("tests/package.py", "#!/bin/sh\n.ci/quick && .ci/run format\n")
+        self.write("tests/compare/run.py", "#!/bin/sh\necho compared; exit 1\n")
+        self.command("chmod", "+x", "tests/package.py", "tests/compare/run.py")
+        output, _ = self.check(".ci/run", "packages", "compare", status=1)
+        self.assertRegex(output, r"passed  packages.*\n.*FAILED  response comparison")
+
+    def test_the_environment_hides_no_failure(self):
+        variables = {
+            "CI_LOGS": "target/logs",
+            "TEST_PACKAGES": "none",
+            "CARGO_TARGET_DIR": "target/other",
+        }
+        _, ran = self.check(
+            ".ci/run", "tests", status=1, failing="cluster", **variables
+        )
+        self.assertIn("cluster", ran)
+        self.assertFalse((self.root / "target/other").exists())
 
     def test_wrong_arguments_are_refused(self):
         output, _ = self.check(".ci/run", "test", status=2)
