@@ -244,23 +244,19 @@ pub async fn read_by_client(
     }
     consumer.assign(topic, (0..partitions).collect()).await?;
     let mut seen: Vec<Vec<(i64, u64)>> = vec![Vec::new(); ends.len()];
-    wait::until(
-        "every record read by the client",
-        READ_TIMEOUT,
-        async || {
+    let next = |read: &[(i64, u64)]| read.last().map_or(0, |(offset, _)| offset + 1);
+    let what = "every record read by the client";
+    wait::until(what, READ_TIMEOUT, async || {
+        // A poll returns at most 500 records, so a pause after each would take most of the time.
+        while seen.iter().zip(&ends).any(|(read, end)| next(read) < *end) {
             for record in consumer.poll(Duration::from_millis(200)).await? {
                 let value = record.value.context("a value")?;
                 let read = &mut seen[usize::try_from(record.partition)?];
                 read.push((record.offset, number(&value)?));
             }
-            let next = |read: &Vec<(i64, u64)>| read.last().map_or(0, |(offset, _)| offset + 1);
-            Ok(seen
-                .iter()
-                .zip(&ends)
-                .all(|(read, end)| next(read) >= *end)
-                .then_some(()))
-        },
-    )
+        }
+        Ok(Some(()))
+    })
     .await?;
     consumer.close().await?;
     Ok(seen)

@@ -4,10 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// The bounds of the interval between checks of a condition. The interval is a tenth of the time
-/// waited so far, because a check may start a process, and so takes CPU time from the other tests.
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
+/// The interval between checks of a condition.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Calls `attempt` until it returns `Some`. An error does not end the wait, so assert on the result
 /// what must hold for every attempt.
@@ -35,7 +33,6 @@ pub async fn until<T>(
                 None => bail!("timed out after {limit:?} waiting for: {what}"),
             }
         }
-        let interval = (started.elapsed() / 10).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX);
-        tokio::time::sleep(interval).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
