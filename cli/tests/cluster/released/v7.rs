@@ -38,7 +38,7 @@ const LISTENERS: &[&str] = &[
     "redis.listeners",
 ];
 
-/// What runs beside the broker.
+/// The services that run beside the broker.
 pub(super) struct Services {
     /// The link's source, on the data directory that the release's source left.
     source: Cluster,
