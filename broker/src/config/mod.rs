@@ -176,7 +176,7 @@ impl BrokerConfig {
             config.load_file(path)?;
             config.file = Some(path.to_owned());
         }
-        // Each lookup spells out the variable of every setting.
+        // Other variables are skipped, because a lookup builds the variable name of every setting.
         for (variable, value) in environment.filter(|(name, _)| name.starts_with("TIDELOG_")) {
             let name = setting_for_env_variable(&variable).map(str::to_owned);
             let name = name.or_else(|| link_sources::setting_for_env_variable(&variable));
