@@ -139,6 +139,9 @@ impl RetryPolicy {
     /// # Errors
     /// The last error if it is not transient or no attempts remain; [`Error::Timeout`] when the
     /// time limit is reached, even during an attempt.
+    ///
+    /// # Cancel safety
+    /// Cancelling the call drops the running attempt, so it is as cancel safe as that attempt.
     pub async fn run<T, F: Future<Output = Result<T>>>(
         &self,
         operation: &str,
@@ -151,6 +154,9 @@ impl RetryPolicy {
     ///
     /// # Errors
     /// As [`RetryPolicy::run`].
+    ///
+    /// # Cancel safety
+    /// Cancelling the call drops the running attempt, so it is as cancel safe as that attempt.
     pub async fn run_if<T, F: Future<Output = Result<T>>>(
         &self,
         operation: &str,

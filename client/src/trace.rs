@@ -50,6 +50,9 @@ impl TraceContext {
     }
 
     /// Runs `work` in this context and in a `tracing` span of this name.
+    ///
+    /// # Cancel safety
+    /// Cancelling the call drops `work`, so it is as cancel safe as `work`.
     pub async fn scope<F: Future>(self, name: &str, work: F) -> F::Output {
         let span = tracing::info_span!(
             "trace",

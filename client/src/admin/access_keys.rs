@@ -38,6 +38,10 @@ impl Admin {
     /// [`ErrorCode::POLICY_VIOLATION`] if it has too many keys, and
     /// [`ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED`] if the broker has no
     /// `delegation.token.secret.key`.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the key may still be created, and its secret is then unknown.
+    /// Delete such a key.
     #[boxed]
     pub async fn create_access_key(&self, user: &str) -> Result<(AccessKey, String)> {
         const OPERATION: &str = "create an access key";
@@ -57,6 +61,9 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::CLUSTER_AUTHORIZATION_FAILED`] without Describe on the cluster, and
     /// [`ErrorCode::UNSUPPORTED_VERSION`] if the broker has no access keys.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn list_access_keys(&self) -> Result<Vec<AccessKey>> {
         const OPERATION: &str = "list the access keys";
@@ -73,6 +80,10 @@ impl Admin {
     ///
     /// # Errors
     /// [`ErrorCode::RESOURCE_NOT_FOUND`] if the key does not exist.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn delete_access_key(&self, id: &str) -> Result<()> {
         let requested = AccessKeyEntry {
@@ -88,6 +99,10 @@ impl Admin {
     ///
     /// # Errors
     /// [`ErrorCode::RESOURCE_NOT_FOUND`] if the user of a key does not exist.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn import_access_keys(&self, keys: &[AccessKey]) -> Result<()> {
         for keys in keys.chunks(KEYS_PER_REQUEST) {

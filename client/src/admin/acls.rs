@@ -235,6 +235,9 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::SECURITY_DISABLED`](crate::ErrorCode) if authorization is disabled, or another
     /// error if the cluster rejects the request.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_acls(&self, filter: &AclBindingFilter) -> Result<Vec<AclBinding>> {
         let incoming = filter.encoded();
@@ -277,6 +280,10 @@ impl Admin {
     /// # Errors
     /// Returns the error of the first ACL that the cluster rejects. The other ACLs are still
     /// created, and repeating the call is safe.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn create_acls(&self, acls: &[AclBinding]) -> Result<()> {
         let creations = acls.iter().map(|acl| {
@@ -309,6 +316,10 @@ impl Admin {
     /// # Errors
     /// Fails if the cluster rejects a filter; the matches of the other filters are still deleted.
     /// After a lost connection, the result may omit ACLs that an earlier attempt deleted.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn delete_acls(&self, filters: &[AclBindingFilter]) -> Result<Vec<AclBinding>> {
         let filters = filters.iter().map(AclBindingFilter::encoded).collect();

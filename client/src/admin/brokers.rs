@@ -26,6 +26,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the broker cannot be reached.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn api_versions(&self, broker: i32) -> Result<Vec<ApiRange>> {
         let mut retry = self.cluster.retry("list the API versions");
@@ -54,6 +57,10 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::BROKER_ID_NOT_REGISTERED`](crate::ErrorCode) if the cluster does not know the
     /// broker. After a lost connection, this may mean that an earlier attempt succeeded.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn unregister_broker(&self, id: i32) -> Result<()> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(id));

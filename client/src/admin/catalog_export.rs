@@ -27,6 +27,9 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::CLUSTER_AUTHORIZATION_FAILED`] without DescribeConfigs on the cluster, or
     /// without Alter if it has webhooks or other forwarders, whose secrets the export contains.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn export_catalog(&self) -> Result<ExportedCatalog> {
         const OPERATION: &str = "export the catalog";
@@ -48,6 +51,10 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::UNSUPPORTED_VERSION`] if the broker has no catalog, and
     /// [`ErrorCode::CLUSTER_AUTHORIZATION_FAILED`] without Alter on the cluster.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn import_catalog(&self, parts: &[Bytes]) -> Result<()> {
         const OPERATION: &str = "import the catalog";

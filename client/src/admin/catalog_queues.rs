@@ -173,6 +173,10 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::TOPIC_ALREADY_EXISTS`] if the queue exists with other settings, and
     /// [`ErrorCode::UNSUPPORTED_VERSION`] if the cluster has no declared queues.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn create_queue(
         &self,
@@ -197,6 +201,10 @@ impl Admin {
     /// # Errors
     /// As for [`Admin::create_queue`], and [`ErrorCode::INVALID_REQUEST`] if the topic does not
     /// exist or the filter is malformed.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn create_subscription(
         &self,
@@ -221,6 +229,10 @@ impl Admin {
     ///
     /// # Errors
     /// [`ErrorCode::GROUP_ID_NOT_FOUND`] if there is no such declared queue.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn seek_queue(&self, name: &str, position: &QueuePosition) -> Result<()> {
         let mut request = request(SEEK, name);
@@ -239,6 +251,10 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::GROUP_ID_NOT_FOUND`] if there is no such declared queue, and
     /// [`ErrorCode::TOPIC_ALREADY_EXISTS`] if a queue has the snapshot's name.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn snapshot_queue(&self, name: &str, snapshot: &str) -> Result<()> {
         let failure = |code, message: String| Error::Broker {
@@ -272,6 +288,10 @@ impl Admin {
     ///
     /// # Errors
     /// [`ErrorCode::GROUP_ID_NOT_FOUND`] if there is no such declared queue.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn alter_queue(&self, name: &str, changes: &QueueSettings) -> Result<()> {
         let request = QueueRequest {
@@ -285,6 +305,10 @@ impl Admin {
     ///
     /// # Errors
     /// [`ErrorCode::GROUP_ID_NOT_FOUND`] if there is no such declared queue.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn purge_queue(&self, name: &str) -> Result<u64> {
         let request = request(PURGE, name);
@@ -298,6 +322,10 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::GROUP_ID_NOT_FOUND`] if there is no such declared queue, and
     /// [`ErrorCode::NON_EMPTY_GROUP`] if a condition is not met.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn delete_queue(&self, name: &str, conditions: QueueDeletion) -> Result<u64> {
         let request = QueueRequest {
@@ -314,6 +342,9 @@ impl Admin {
     ///
     /// # Errors
     /// [`ErrorCode::UNSUPPORTED_VERSION`] if the cluster has no declared queues.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_queue(&self, name: &str) -> Result<Option<DeclaredQueue>> {
         let request = request(DESCRIBE, name);
@@ -325,6 +356,9 @@ impl Admin {
     ///
     /// # Errors
     /// [`ErrorCode::UNSUPPORTED_VERSION`] if the cluster has no declared queues.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn list_queues(&self) -> Result<Vec<DeclaredQueue>> {
         let request = request(LIST, "");

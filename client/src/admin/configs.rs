@@ -217,6 +217,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the broker rejects the request.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_configs(&self, target: &ConfigResource) -> Result<Vec<ConfigEntry>> {
         let found = self.fetch_configs(target, false).await?;
@@ -228,6 +231,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the broker rejects the request.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn explain_configs(&self, target: &ConfigResource) -> Result<Vec<ConfigDescription>> {
         let found = self.fetch_configs(target, true).await?;
@@ -277,6 +283,10 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the broker rejects the request.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn alter_configs(
         &self,
@@ -341,6 +351,9 @@ impl Admin {
     ///
     /// # Errors
     /// [`Error::Unsupported`] from brokers older than Apache Kafka 4.1.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn list_config_resources(&self) -> Result<Vec<ConfigResource>> {
         let request = ListConfigResourcesRequest::default();

@@ -54,6 +54,9 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::CLUSTER_AUTHORIZATION_FAILED`] unless the client is a super user, and
     /// [`ErrorCode::UNSUPPORTED_VERSION`] if the broker cannot export credentials.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn export_credentials(&self) -> Result<Vec<ExportedCredential>> {
         let operation = "export the users' credentials";
@@ -86,6 +89,10 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::UNSUPPORTED_VERSION`] if the broker cannot import credentials, and otherwise
     /// as [`Admin::set_password`].
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn import_credentials(&self, credentials: &[ExportedCredential]) -> Result<()> {
         // Other brokers would ignore the keys, and derive a credential from the salted password.

@@ -40,6 +40,10 @@ impl Admin {
     /// # Errors
     /// The outer result fails if no broker could be reached. Each partition has its own result,
     /// such as `ELECTION_NOT_NEEDED` (84) if the preferred replica is already the leader.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn elect_leaders(
         &self,

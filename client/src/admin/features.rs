@@ -30,6 +30,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if no broker responds.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_features(&self) -> Result<(Vec<Feature>, i64)> {
         let request = ApiVersionsRequest::default()
@@ -74,6 +77,10 @@ impl Admin {
     /// # Errors
     /// Fails if the cluster rejects the update, for example because a broker does not support the
     /// level.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn update_feature(
         &self,

@@ -37,6 +37,9 @@ impl Admin {
     /// Returns the members and offsets of consumer groups that were just listed. Omits groups that
     /// have since been deleted or moved to another coordinator, and groups whose coordinator does
     /// not respond to the first attempt.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn summarize_groups(&self, groups: &[GroupListing]) -> Vec<GroupSummary> {
         let mut parts: BTreeMap<(i32, &str), Vec<&str>> = BTreeMap::new();

@@ -111,6 +111,9 @@ impl Admin {
     ///
     /// # Errors
     /// [`Error::NoBroker`] if no bootstrap server responds.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It only connects.
     #[boxed]
     pub async fn new(client: ClientConfig) -> Result<Admin> {
         let cluster = Cluster::connect(client).await?;
@@ -126,6 +129,10 @@ impl Admin {
     /// # Errors
     /// The outer result fails if no broker could be reached. Otherwise each topic has its own
     /// result.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn delete_topics(&self, names: &[String]) -> Result<Vec<(String, Result<()>)>> {
         let all = names.iter().cloned().collect();
@@ -146,6 +153,10 @@ impl Admin {
     /// # Errors
     /// [`Error::UnknownTopic`] if no topic has this ID; [`Error::Unsupported`] if the broker cannot
     /// delete topics by ID (before Kafka 2.8).
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn delete_topic_by_id(&self, id: [u8; 16]) -> Result<()> {
         let id = uuid::Uuid::from_bytes(id);
@@ -205,6 +216,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if no broker responds.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn list_topics(&self) -> Result<Vec<Arc<TopicInfo>>> {
         self.cluster.all_topics().await
@@ -214,6 +228,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if no broker responds.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn existing_topics(&self, names: &[String]) -> Result<Vec<Arc<TopicInfo>>> {
         self.cluster.existing_topics(names).await
@@ -223,6 +240,9 @@ impl Admin {
     ///
     /// # Errors
     /// [`Error::UnknownTopic`] if the topic does not exist.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_topic(&self, name: &str) -> Result<Arc<TopicInfo>> {
         self.cluster.topic_now(name).await
@@ -232,6 +252,10 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the broker rejects the request.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn add_partitions(&self, topic: &str, total: i32) -> Result<()> {
         let request = CreatePartitionsRequest::default()
@@ -281,6 +305,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if no broker responds.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_cluster(&self) -> Result<ClusterInfo> {
         let mut retry = self.cluster.retry("describe the cluster");
@@ -318,6 +345,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if an offset cannot be found before the call's deadline.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     pub async fn offsets(
         &self,
         partitions: impl IntoIterator<Item = (String, i32, StartPosition)>,
@@ -335,6 +365,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if an offset cannot be found before the call's deadline.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     pub async fn committed_offsets(
         &self,
         partitions: impl IntoIterator<Item = (String, i32, StartPosition)>,

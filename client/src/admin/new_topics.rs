@@ -53,6 +53,10 @@ impl Admin {
     /// # Errors
     /// Fails if the broker rejects the request, for example with `TopicAlreadyExists`. After a lost
     /// connection, that error may mean that an earlier attempt succeeded.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn create_topic(&self, topic: &NewTopic, validate_only: bool) -> Result<()> {
         let topics = std::slice::from_ref(topic);
@@ -69,6 +73,10 @@ impl Admin {
     /// # Errors
     /// The outer result fails if no broker could be reached. Otherwise each topic fails as in
     /// [`Admin::create_topic`].
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn create_topics(
         &self,

@@ -73,6 +73,9 @@ impl Admin {
     /// Returns the offset range and size of each partition of these topics. Queries all leaders
     /// concurrently, without retries, and omits partitions that have no leader or whose leader does
     /// not respond within `limit`.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn contents(
         &self,
@@ -89,6 +92,9 @@ impl Admin {
     /// Returns the local and remote size of each tiered partition of these topics. Like
     /// [`Admin::contents`], it omits partitions whose leader does not respond within `limit`. The
     /// result is empty for Apache Kafka, and without the Describe permission on the cluster.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn tiered_sizes(
         &self,

@@ -58,6 +58,10 @@ impl Admin {
     /// [`ErrorCode::POLICY_VIOLATION`](crate::ErrorCode) if the topic's `cleanup.policy` does not
     /// include `delete`. Some partitions may already have been truncated; repeating the call is
     /// safe.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn delete_records(
         &self,
@@ -134,6 +138,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the partition does not exist or its leader cannot be reached.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_producers(
         &self,
@@ -188,6 +195,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the broker cannot be reached.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_log_dirs(&self, broker: i32) -> Result<Vec<ReplicaOnDisk>> {
         let mut retry = self.cluster.retry("describe the log directories");

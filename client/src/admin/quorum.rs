@@ -58,6 +58,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if no leader can be reached before the call's deadline.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_quorum(&self) -> Result<MetadataQuorum> {
         let topic = TopicData::default()

@@ -105,6 +105,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the cluster rejects the request.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_quotas(&self, target: &QuotaEntity) -> Result<Vec<Quota>> {
         const MATCH_EXACT: i8 = 0;
@@ -157,6 +160,10 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the cluster rejects the request.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn alter_quotas(
         &self,

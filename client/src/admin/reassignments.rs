@@ -71,6 +71,10 @@ impl Admin {
     /// such as [`ErrorCode::INVALID_REPLICA_ASSIGNMENT`](crate::ErrorCode) for an unknown broker,
     /// or [`ErrorCode::NO_REASSIGNMENT_IN_PROGRESS`](crate::ErrorCode) if there is nothing to
     /// cancel.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn alter_reassignments(
         &self,
@@ -109,6 +113,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if no broker could be reached.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn list_reassignments(
         &self,

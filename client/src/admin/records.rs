@@ -132,6 +132,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the topic does not exist or no broker responds.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn read(
         &self,

@@ -28,6 +28,10 @@ impl Admin {
     /// # Errors
     /// Fails if the broker rejects the request. After a lost connection the batch is sent again,
     /// which may duplicate the records.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the records may still be written, and repeating it may duplicate
+    /// them.
     #[boxed]
     pub async fn write_for_share_group(
         &self,

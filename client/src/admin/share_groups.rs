@@ -131,6 +131,9 @@ impl Admin {
     ///
     /// # Errors
     /// [`Error::Unsupported`] if the cluster does not support share groups.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn share_group_progress(
         &self,
@@ -176,6 +179,10 @@ impl Admin {
     ///
     /// # Errors
     /// [`ErrorCode::NON_EMPTY_GROUP`] if the group has members.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn alter_share_group_offsets(
         &self,
@@ -203,6 +210,10 @@ impl Admin {
     ///
     /// # Errors
     /// [`ErrorCode::UNSUPPORTED_VERSION`] if the cluster does not report queue status.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn redeliver(
         &self,
@@ -282,6 +293,10 @@ impl Admin {
     ///
     /// # Errors
     /// [`ErrorCode::NON_EMPTY_GROUP`] if the group has members.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn delete_share_group_offsets(
         &self,

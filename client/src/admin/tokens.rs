@@ -85,6 +85,10 @@ impl Admin {
     /// # Errors
     /// Fails if the cluster rejects the request, for example with
     /// [`DELEGATION_TOKEN_AUTH_DISABLED`](crate::ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED).
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the token may still be created.
+    /// [`Admin::describe_delegation_tokens`] finds it.
     #[boxed]
     pub async fn create_delegation_token(
         &self,
@@ -126,6 +130,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the cluster rejects the request.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_delegation_tokens(
         &self,
@@ -169,6 +176,10 @@ impl Admin {
     /// # Errors
     /// Fails if the cluster rejects the request, for example because the token has expired or
     /// belongs to another user.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn renew_delegation_token(
         &self,
@@ -192,6 +203,10 @@ impl Admin {
     /// # Errors
     /// Fails if the cluster rejects the request. After a lost connection, an unknown token may mean
     /// that an earlier attempt succeeded.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn expire_delegation_token(
         &self,

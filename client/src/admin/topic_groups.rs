@@ -46,6 +46,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if a broker cannot be reached or is too old for multi-group requests.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn readers(&self, topic: &TopicInfo) -> Result<Vec<TopicReader>> {
         self.cluster.refresh().await?;

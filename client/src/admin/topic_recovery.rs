@@ -101,6 +101,10 @@ impl Admin {
     /// [`ErrorCode::INVALID_REQUEST`] if the store is unreadable, lacks the topic, or belongs to
     /// another cluster and [`TopicRecovery::take_over`] is not set. Otherwise it fails like
     /// [`Admin::create_topic`]; it also needs the Alter permission on the cluster.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn recover_topic(
         &self,

@@ -102,6 +102,9 @@ impl Admin {
     /// # Errors
     /// Fails if a broker cannot be reached or does not support a filter, or if a state or the
     /// pattern is invalid.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn list_transactions(
         &self,
@@ -151,6 +154,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the ID does not exist or its coordinator cannot be reached.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_transaction(&self, id: &str) -> Result<TransactionDescription> {
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Transaction, id);
@@ -188,6 +194,10 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the ID does not exist or its coordinator cannot be reached.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn fence_producer(&self, id: &str) -> Result<()> {
         // InitProducerId would create an ID that does not exist.
@@ -217,6 +227,10 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if no transaction starts at `start` or the partition's leader cannot be reached.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn abort_hanging(&self, partition: &TopicPartition, start: i64) -> Result<i64> {
         let producers = self.describe_producers(partition).await?;

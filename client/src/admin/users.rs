@@ -71,6 +71,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the cluster rejects the request.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_users(&self, names: Option<&[String]>) -> Result<Vec<ScramUser>> {
         if names.is_some_and(<[String]>::is_empty) {
@@ -119,6 +122,10 @@ impl Admin {
     /// # Errors
     /// Fails if the cluster rejects the request, for example with
     /// [`ErrorCode::UNACCEPTABLE_CREDENTIAL`].
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn set_password(
         &self,
@@ -149,6 +156,10 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::RESOURCE_NOT_FOUND`] if there is no such password. After a lost connection,
     /// this may mean that an earlier attempt succeeded.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn delete_password(&self, user: &str, hash: ScramHash) -> Result<()> {
         let deletion = ScramCredentialDeletion::default()

@@ -120,6 +120,9 @@ impl Deserializer {
     ///
     /// # Errors
     /// See [`DecodeError`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn to_json(
         &self,
         part: Part,
@@ -135,6 +138,9 @@ impl Deserializer {
     ///
     /// # Errors
     /// See [`DecodeError`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn deserialize<T: DeserializeOwned>(
         &self,
         part: Part,
@@ -170,6 +176,9 @@ impl Deserializer {
     ///
     /// # Errors
     /// See [`DecodeError`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn schema(&self, id: SchemaId) -> Result<Arc<Schema>, DecodeError> {
         if let Some(schema) = self.registry.cache.get(id) {
             return Ok(schema);

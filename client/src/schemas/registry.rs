@@ -72,11 +72,17 @@ impl Registry {
     }
 
     /// The names of the formats that the registry supports, such as `AVRO`.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn formats(&self) -> Result<Vec<String>> {
         self.get("/schemas/types".to_owned()).await
     }
 
     /// The schema with this id, as it is registered.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn definition(&self, id: SchemaId) -> Result<Definition> {
         let path = match id {
             SchemaId::Id(id) => format!("/schemas/ids/{id}"),
@@ -86,6 +92,9 @@ impl Registry {
     }
 
     /// The subjects and versions that have the schema with this id.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn versions_with_id(&self, id: i32) -> Result<Vec<(String, i32)>> {
         let usages: Vec<UsageBody> = self.get(format!("/schemas/ids/{id}/versions")).await?;
         let usages = usages.into_iter();
@@ -93,6 +102,9 @@ impl Registry {
     }
 
     /// The names of the subjects, sorted.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn subjects(&self, deleted: Deleted) -> Result<Vec<String>> {
         let mut subjects: Vec<String> = self.get(format!("/subjects{}", query(deleted))).await?;
         subjects.sort_unstable();
@@ -100,6 +112,9 @@ impl Registry {
     }
 
     /// The version numbers of a subject, sorted.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn versions(&self, subject: &str, deleted: Deleted) -> Result<Vec<i32>> {
         let path = format!("/subjects/{}/versions{}", segment(subject)?, query(deleted));
         let mut versions: Vec<i32> = self.get(path).await?;
@@ -108,6 +123,9 @@ impl Registry {
     }
 
     /// One version of a subject.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn version(
         &self,
         subject: &str,
@@ -119,6 +137,9 @@ impl Registry {
     }
 
     /// The ids of the schemas that reference a version.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn referenced_by(&self, subject: &str, version: Version) -> Result<Vec<i32>> {
         let path = version_path(subject, version)? + "/referencedby";
         self.get(path).await
@@ -126,6 +147,9 @@ impl Registry {
 
     /// Registers a schema unless the subject has it already, and returns its id. An incompatible
     /// schema is rejected with the status 409.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the change may still take effect in the registry.
     pub async fn register(
         &self,
         subject: &str,
@@ -140,6 +164,9 @@ impl Registry {
 
     /// Registers a version of another registry with its id and number, and returns the id. The
     /// subject must be in [`Mode::Import`](super::Mode::Import).
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the change may still take effect in the registry.
     pub async fn import(&self, version: &SubjectVersion) -> Result<i32> {
         let mut body = version.definition.to_body();
         body["id"] = version.id.into();
@@ -150,6 +177,9 @@ impl Registry {
     }
 
     /// The version of a subject that has this schema, if there is one.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn look_up(
         &self,
         subject: &str,
@@ -169,6 +199,9 @@ impl Registry {
     }
 
     /// Checks a schema against one version of a subject or, for `None`, as a registration would.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn check(
         &self,
         subject: &str,
@@ -202,6 +235,9 @@ impl Registry {
     }
 
     /// Deletes a subject and returns its versions. A `permanent` deletion must follow a soft one.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the change may still take effect in the registry.
     pub async fn delete_subject(&self, subject: &str, permanent: bool) -> Result<Vec<i32>> {
         let path = format!(
             "/subjects/{}{}",
@@ -213,6 +249,9 @@ impl Registry {
 
     /// Deletes a version. A `permanent` deletion must follow a soft one. There is no deletion of
     /// the latest version without its number, because a retry would delete another one.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the change may still take effect in the registry.
     pub async fn delete_version(&self, subject: &str, version: i32, permanent: bool) -> Result<()> {
         let path = version_path(subject, Version::Number(version))? + &flag("permanent", permanent);
         let deleted = self.call(Method::Delete, path, None);

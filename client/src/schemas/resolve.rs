@@ -39,6 +39,9 @@ impl Registry {
     ///
     /// # Errors
     /// As [`Registry::parse`]; [`Error::is_not_found`] if the id is unknown.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     #[boxed]
     pub async fn schema(&self, id: SchemaId) -> Result<Arc<Schema>> {
         if let Some(schema) = self.cache.get(id) {
@@ -55,6 +58,9 @@ impl Registry {
     /// # Errors
     /// [`Error::Schema`] if the schema is invalid, a referenced version does not exist, or they
     /// exceed the [limits](super::limits).
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     #[boxed]
     pub async fn parse(&self, definition: &Definition) -> Result<Schema> {
         Ok(self.resolve(definition.clone()).await?.0)

@@ -26,6 +26,9 @@ impl Serializer {
     ///
     /// # Errors
     /// Fails if the version does not exist or cannot be parsed.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn new(registry: &Registry, subject: &str, version: Version) -> Result<Serializer> {
         let found = registry.version(subject, version, Deleted::Exclude).await?;
         Serializer::with_id(registry, found.id).await
@@ -35,6 +38,9 @@ impl Serializer {
     ///
     /// # Errors
     /// Fails if the schema is invalid or incompatible.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the change may still take effect in the registry.
     pub async fn register(
         registry: &Registry,
         subject: &str,
@@ -48,6 +54,9 @@ impl Serializer {
     ///
     /// # Errors
     /// Fails if the id is unknown or its schema cannot be parsed.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn with_id(registry: &Registry, id: i32) -> Result<Serializer> {
         Ok(Serializer {
             id,

@@ -135,24 +135,36 @@ fn optional<T>(result: Result<T>, unset_code: u32) -> Result<Option<T>> {
 
 impl Registry {
     /// The configuration that is set for a subject, or the global one for `None`.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn config(&self, subject: Option<&str>) -> Result<Option<Config>> {
         let config = self.get(path("config", subject)?).await;
         optional(config, codes::CONFIG_NOT_FOUND)
     }
 
     /// Changes the configuration of a subject, or the global one for `None`.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the change may still take effect in the registry.
     pub async fn set_config(&self, subject: Option<&str>, config: &Config) -> Result<()> {
         let set = self.call(Method::Put, path("config", subject)?, Some(json!(config)));
         set.await.map(|_: IgnoredAny| ())
     }
 
     /// Makes a subject use the global configuration, or resets that for `None`.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the change may still take effect in the registry.
     pub async fn delete_config(&self, subject: Option<&str>) -> Result<()> {
         let deleted = self.call(Method::Delete, path("config", subject)?, None);
         optional::<IgnoredAny>(deleted.await, codes::CONFIG_NOT_FOUND).map(drop)
     }
 
     /// The mode that is set for a subject, or the global one for `None`.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing in the registry.
     pub async fn mode(&self, subject: Option<&str>) -> Result<Option<Mode>> {
         let body = self.get::<ModeBody>(path("mode", subject)?).await;
         optional(body.map(|body| body.mode), codes::MODE_NOT_FOUND)
@@ -160,6 +172,9 @@ impl Registry {
 
     /// Sets the mode of a subject, or the global one for `None`. [`Mode::Import`] needs `force`
     /// where schemas exist.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the change may still take effect in the registry.
     pub async fn set_mode(&self, subject: Option<&str>, mode: Mode, force: bool) -> Result<()> {
         let path = path("mode", subject)? + &flag("force", force);
         let set = self.call(Method::Put, path, Some(json!({"mode": mode})));
@@ -167,6 +182,9 @@ impl Registry {
     }
 
     /// Makes a subject use the global mode.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the change may still take effect in the registry.
     pub async fn delete_mode(&self, subject: &str) -> Result<()> {
         let deleted = self.call(Method::Delete, path("mode", Some(subject))?, None);
         optional::<IgnoredAny>(deleted.await, codes::MODE_NOT_FOUND).map(drop)
