@@ -20,6 +20,8 @@ use tidelog_records::batch::{
     sequence_add,
 };
 
+/// Stands for an unknown leader epoch.
+pub(crate) const NO_EPOCH: i32 = -1;
 /// The smallest valid length: a magic 0 message without key or value.
 const LENGTH_MIN: usize = 14;
 /// No partition reaches this offset, and sums of smaller offsets cannot overflow.
@@ -241,6 +243,8 @@ pub(crate) struct FetchedBatch {
     magic: i8,
     pub base_offset: i64,
     pub last_offset: i64,
+    /// The epoch of the leader that appended the batch; [`NO_EPOCH`] in the older formats.
+    pub leader_epoch: i32,
     attributes: i16,
     base_timestamp_ms: i64,
     max_timestamp_ms: i64,
@@ -308,6 +312,7 @@ fn take_batch(bytes: &mut Bytes) -> Result<Option<FetchedBatch>, CorruptBatch> {
         magic: MAGIC,
         base_offset,
         last_offset: header.last_offset(),
+        leader_epoch: header.leader_epoch,
         attributes: header.attributes,
         base_timestamp_ms: header.base_timestamp,
         max_timestamp_ms: header.max_timestamp,

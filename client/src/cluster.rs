@@ -131,7 +131,7 @@ impl Cluster {
                 .fetch_metadata(TopicSelection::Some(&names), create)
                 .await;
             let error = match attempt {
-                Ok(errors) => match (self.metadata().topics.get(name), errors.get(name)) {
+                Ok(errors) => match (self.metadata().topic(name), errors.get(name)) {
                     (Some(topic), _) if !topic.partitions.is_empty() => return Ok(topic.clone()),
                     (_, Some(code)) if !code.is_unknown_topic() => {
                         Error::broker(format!("topic {name:?}"), *code)
@@ -151,7 +151,7 @@ impl Cluster {
         self.fetch_metadata(TopicSelection::Some(names), false)
             .await?;
         let metadata = self.metadata();
-        let found = names.iter().filter_map(|name| metadata.topics.get(name));
+        let found = names.iter().filter_map(|name| metadata.topic(name));
         Ok(found.cloned().collect())
     }
 
@@ -167,13 +167,12 @@ impl Cluster {
         }
     }
 
-    /// Returns `None` if the topic is not cached or the cache is stale.
+    /// Returns `None` if the topic is not cached or its metadata is too old.
     pub(crate) fn cached_topic(&self, name: &str) -> Option<Arc<TopicInfo>> {
         let metadata = self.inner.metadata.read();
-        if metadata.fetched_at.elapsed() > self.inner.config.metadata_age_max {
-            return None;
-        }
-        metadata.topics.get(name).cloned()
+        let cached = metadata.topics.get(name)?;
+        let is_fresh = cached.fetched_at.elapsed() <= self.inner.config.metadata_age_max;
+        is_fresh.then(|| cached.info.clone())
     }
 
     /// Refreshes the metadata of the brokers and of every topic requested so far.
@@ -190,7 +189,8 @@ impl Cluster {
     /// Fetches all topics of the cluster, sorted by name.
     pub(crate) async fn all_topics(&self) -> Result<Vec<Arc<TopicInfo>>> {
         self.fetch_metadata(TopicSelection::All, false).await?;
-        let mut topics: Vec<_> = self.metadata().topics.values().cloned().collect();
+        let metadata = self.metadata();
+        let mut topics: Vec<_> = metadata.topics.values().map(|t| t.info.clone()).collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
@@ -205,7 +205,7 @@ impl Cluster {
         partition: i32,
     ) -> Result<(Arc<TopicInfo>, PartitionInfo, i32)> {
         let metadata = self.metadata();
-        let info = metadata.topics.get(topic).cloned();
+        let info = metadata.topic(topic).cloned();
         let info = info.ok_or_else(|| Error::UnknownTopic {
             topic: topic.to_owned(),
         })?;

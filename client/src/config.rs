@@ -32,7 +32,8 @@ pub struct ClientConfig {
     /// The backoff after retriable errors. The policy's limits apply to each call in addition to
     /// the call timeout. Background work such as fetching uses its delays but not its limits.
     pub retry: RetryPolicy,
-    /// The age after which cached metadata is refreshed.
+    /// The age after which a topic's cached metadata is fetched again when it is needed. A producer
+    /// notices added partitions within this time.
     pub metadata_age_max: Duration,
     /// The maximum size of a response.
     pub response_bytes_max: usize,

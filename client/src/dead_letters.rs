@@ -5,7 +5,6 @@ use crate::TopicPartition;
 use crate::boxed;
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
-use crate::offsets::StartPosition;
 use crate::producer::Producer;
 use crate::record::{ConsumerRecord, Header, Record};
 use crate::retry::RetryPolicy;
@@ -43,7 +42,9 @@ pub enum Handled {
 /// `dlq.partition`, `dlq.offset`).
 ///
 /// A record counts as processed once the handler has succeeded or the record has been forwarded. No
-/// record is lost, but some may be handled twice after a crash.
+/// record is lost, but some may be handled or forwarded twice after a crash, a cancelled call or a
+/// rebalance. The attempts in place for one record must take less time than
+/// [`GroupConfig::max_poll_interval`](crate::GroupConfig::max_poll_interval).
 ///
 /// ```no_run
 /// # async fn example(consumer: tidelog_client::Consumer, producer: tidelog_client::Producer)
@@ -96,6 +97,9 @@ impl DeadLetters {
     ///
     /// # Errors
     /// As [`Consumer::subscribe`].
+    ///
+    /// # Cancel safety
+    /// As [`Consumer::subscribe`].
     pub async fn subscribe<T: Into<String>>(
         &mut self,
         topics: impl IntoIterator<Item = T>,
@@ -106,8 +110,9 @@ impl DeadLetters {
             all.extend((1..=self.delays.len()).map(|round| retry_topic(&topic, round)));
             all.push(topic);
         }
+        self.consumer.subscribe(all).await?;
         self.waiting.clear();
-        self.consumer.subscribe(all).await
+        Ok(())
     }
 
     /// Returns the underlying consumer.
@@ -118,24 +123,33 @@ impl DeadLetters {
     /// Waits for a record and handles it.
     ///
     /// # Errors
-    /// Fails if a record cannot be read or forwarded; it is then delivered again after a restart.
-    /// Handler errors are never returned.
+    /// Fails if a record cannot be read or forwarded. The record is then not committed, and the next
+    /// call or the partition's next owner handles it again. Handler errors are never returned.
+    ///
+    /// # Cancel safety
+    /// Cancelling the call drops the handler's future. As after an error, the record is not
+    /// committed, and is handled again from its first attempt.
     pub async fn next<E, F>(&mut self, mut handler: F) -> Result<Handled>
     where
         E: Display,
         F: AsyncFnMut(&ConsumerRecord) -> Result<(), E>,
     {
         let record = self.due_record().await?;
-        let Err(reason) = self.try_in_place(&record, &mut handler).await else {
-            return Ok(Handled::Done);
+        let handled = match self.try_in_place(&record, &mut handler).await {
+            Ok(()) => Handled::Done,
+            Err(reason) => self.forward(&record, &reason).await?,
         };
-        self.forward(&record, &reason).await
+        self.consumer.finish_record();
+        Ok(handled)
     }
 
     /// Handles records until an error occurs or the future is dropped.
     ///
     /// # Errors
     /// As [`DeadLetters::next`].
+    ///
+    /// # Cancel safety
+    /// As [`DeadLetters::next`]. Drop the future to stop, and then call [`DeadLetters::close`].
     pub async fn run<E, F>(&mut self, mut handler: F) -> Result<()>
     where
         E: Display,
@@ -150,12 +164,16 @@ impl DeadLetters {
     ///
     /// # Errors
     /// As [`Consumer::close`].
+    ///
+    /// # Cancel safety
+    /// As [`Consumer::close`].
     #[boxed]
     pub async fn close(self) -> Result<()> {
         self.consumer.close().await
     }
 
-    /// Returns the next record that is due, pausing each partition whose next record is not.
+    /// Returns the next record that is due, pausing each partition whose next record is not. The
+    /// consumer's position stays before the record.
     #[boxed]
     async fn due_record(&mut self) -> Result<ConsumerRecord> {
         loop {
@@ -170,16 +188,14 @@ impl DeadLetters {
             }
             let next = self.waiting.values().min().copied();
             let record = tokio::select! {
-                record = self.consumer.next_record() => record?,
+                record = self.consumer.peek_record() => record?,
                 () = wait_until(next) => continue,
             };
-            let wait = number(&record, DUE).map_or(0, |due| due - now_ms());
+            let wait = number(&record, DUE).map_or(0, |due| due.saturating_sub(now_ms()));
             if wait <= 0 {
                 return Ok(record);
             }
             let topic_partition = TopicPartition::new(record.topic.clone(), record.partition);
-            self.consumer
-                .seek(&topic_partition, StartPosition::Offset(record.offset))?;
             self.consumer.pause([&topic_partition]);
             let until = Instant::now() + Duration::from_millis(wait as u64);
             self.waiting.insert(topic_partition, until);

@@ -131,6 +131,35 @@ pub enum Error {
         /// What is wrong with the batch.
         reason: String,
     },
+    /// The partition has lost records that this consumer, or its group, has read: its new leader has
+    /// a shorter or a different log (KIP-320). Only [`OffsetReset::Fail`](crate::OffsetReset::Fail)
+    /// reports this, until the consumer seeks.
+    #[error(
+        "{topic}-{partition} was truncated: its log diverges at offset {divergent_offset} from the \
+         records that were read up to offset {position}; seek to {divergent_offset} to continue"
+    )]
+    Truncated {
+        /// The topic's name.
+        topic: String,
+        /// The partition index.
+        partition: i32,
+        /// The offset that the consumer would have read next.
+        position: i64,
+        /// The first offset whose record, if there is one now, is not the one that was read.
+        divergent_offset: i64,
+    },
+    /// The topic was deleted and created again, so the consumer's position has no meaning in it. Only
+    /// [`OffsetReset::Fail`](crate::OffsetReset::Fail) reports this, until the consumer seeks.
+    #[error(
+        "topic {topic:?} was deleted and created again, so the position in partition {partition} \
+         is invalid; seek to continue"
+    )]
+    TopicRecreated {
+        /// The topic's name.
+        topic: String,
+        /// The partition index.
+        partition: i32,
+    },
     /// A setting is invalid, or the call conflicts with the settings.
     #[error("{setting}: {reason}")]
     Config {

@@ -5,6 +5,11 @@
 //! transport, [`RetryPolicy`] controls retries, and a [`WaitHook`] is notified of the reason for
 //! each wait. The feature `schemas` adds a module with a schema registry client and serializers.
 //!
+//! A call is *cancelled* when its future is dropped, for example by `select!` or a timeout. Every
+//! async method has a section "Cancel safety". No cancelled call skips a record, commits one that
+//! does not count as processed, or leaves a transaction that a later call commits. A future that was
+//! never polled has done nothing, except that dropping it drops the arguments that it owns.
+//!
 //! Internally, `connection` is one broker connection, `versions` negotiates API versions, and
 //! `cluster` holds the connection pool and the metadata cache. `group` implements consumer group
 //! membership, `security` TLS and SASL, and `batch` the record batch format.
@@ -21,6 +26,8 @@ mod connection;
 mod connector;
 mod consumer;
 mod dead_letters;
+#[cfg(test)]
+mod documentation_tests;
 mod error;
 mod error_code;
 mod former_names;

@@ -114,13 +114,19 @@ fn decode_partition(partition: MetadataResponsePartition) -> PartitionInfo {
     }
 }
 
+/// A topic in the cache. Each has its own age, because topics are looked up one at a time.
+#[derive(Debug, Clone)]
+pub(crate) struct CachedTopic {
+    pub info: Arc<TopicInfo>,
+    pub fetched_at: Instant,
+}
+
 /// An immutable snapshot of the cluster metadata.
 #[derive(Debug, Clone)]
 pub(crate) struct Metadata {
     pub brokers: BTreeMap<i32, BrokerInfo>,
     pub controller: Option<i32>,
-    pub topics: HashMap<String, Arc<TopicInfo>>,
-    pub fetched_at: Instant,
+    pub topics: HashMap<String, CachedTopic>,
 }
 
 impl Metadata {
@@ -129,8 +135,12 @@ impl Metadata {
             brokers: BTreeMap::new(),
             controller: None,
             topics: HashMap::new(),
-            fetched_at: Instant::now(),
         }
+    }
+
+    /// Returns a cached topic of any age.
+    pub(crate) fn topic(&self, name: &str) -> Option<&Arc<TopicInfo>> {
+        self.topics.get(name).map(|cached| &cached.info)
     }
 
     /// Returns a new snapshot with the response merged in, and the per-topic errors. Topics missing
@@ -155,6 +165,7 @@ impl Metadata {
             self.topics.clone()
         };
         let mut errors = HashMap::new();
+        let fetched_at = Instant::now();
         for topic in response.topics {
             let Some(name) = topic.name.as_ref().map(|n| n.0.to_string()) else {
                 continue;
@@ -164,15 +175,19 @@ impl Metadata {
                 Some(code) if topic.partitions.is_empty() => {
                     if code.is_unknown_topic() {
                         topics.remove(&name);
+                    } else if let Some(cached) = topics.get_mut(&name) {
+                        // Otherwise every record would cause another request while the error lasts.
+                        cached.fetched_at = fetched_at;
                     }
                     errors.insert(name, code);
                 }
                 _ => {
                     let mut topic = TopicInfo::decode(topic);
-                    if let Some(known) = self.topics.get(&name) {
+                    if let Some(known) = self.topic(&name) {
                         topic.keep_newer_leaders(known);
                     }
-                    topics.insert(name, Arc::new(topic));
+                    let info = Arc::new(topic);
+                    topics.insert(name, CachedTopic { info, fetched_at });
                 }
             }
         }
@@ -180,7 +195,6 @@ impl Metadata {
             brokers: brokers.collect(),
             controller: (response.controller_id.0 >= 0).then_some(response.controller_id.0),
             topics,
-            fetched_at: Instant::now(),
         };
         (merged, errors)
     }
@@ -212,7 +226,7 @@ mod tests {
             topic.partitions[0].leader_epoch = epoch;
             MetadataResponse::default().with_topics(vec![topic])
         };
-        let leader = |view: &Metadata| view.topics["a"].partitions[0].leader;
+        let leader = |view: &Metadata| view.topics["a"].info.partitions[0].leader;
         let (view, _) = Metadata::empty().merge(led(1, 5, 9), false);
         let (view, _) = view.merge(led(2, 4, 9), false);
         assert_eq!(leader(&view), Some(1));
@@ -241,7 +255,7 @@ mod tests {
         assert!(errors.is_empty());
         assert_eq!(view.controller, Some(7));
         assert_eq!(view.brokers[&7].address(), "[::1]:9092");
-        let a = &view.topics["a"];
+        let a = &view.topics["a"].info;
         assert_eq!(a.partition(0).unwrap().leader, None);
         assert_eq!(a.partition(1).unwrap().leader, Some(7));
         assert_eq!(a.partition(2), None);

@@ -25,7 +25,9 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_proto_kafka::{ShareAcknowledgeRequest, ShareFetchRequest};
+use tidelog_proto_kafka::{
+    OffsetCommitRequest, ShareAcknowledgeRequest, ShareFetchRequest, TxnOffsetCommitRequest,
+};
 use tidelog_records::Compression;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
@@ -82,6 +84,8 @@ impl MockRequest {
                     }
                     ApiKey::ShareFetch => ShareFetchRequest::VERSIONS,
                     ApiKey::ShareAcknowledge => ShareAcknowledgeRequest::VERSIONS,
+                    ApiKey::OffsetCommit => OffsetCommitRequest::VERSIONS,
+                    ApiKey::TxnOffsetCommit => TxnOffsetCommitRequest::VERSIONS,
                     other => other.valid_versions(),
                 };
                 ApiVersion::default()

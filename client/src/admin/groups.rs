@@ -6,6 +6,7 @@ use crate::TopicPartition;
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, ErrorCode, Result};
+use crate::group::commit::Commit;
 use crate::group::coordinator::{Coordinator, Kind};
 use crate::group::{CommittedOffset, Group, decode_assignment};
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
@@ -93,6 +94,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if any broker cannot be reached.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>> {
         let mut listings = BTreeMap::new();
@@ -138,6 +142,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the group's coordinator cannot be reached.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_group(&self, group_id: &str) -> Result<GroupDescription> {
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Group, group_id);
@@ -165,6 +172,9 @@ impl Admin {
     ///
     /// # Errors
     /// Fails if the group's coordinator cannot be reached.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn group_offsets(
         &self,
@@ -178,6 +188,10 @@ impl Admin {
     ///
     /// # Errors
     /// [`ErrorCode::NON_EMPTY_GROUP`] if the group has members.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn alter_group_offsets(
         &self,
@@ -185,13 +199,19 @@ impl Admin {
         offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<()> {
         let group = Group::new(self.cluster.clone(), group_id, None);
-        group.commit(offsets).await.map_err(|error| match error {
-            Error::Rebalanced { .. } => {
-                let operation = format!("set the offsets of group {group_id:?}");
-                Error::broker(operation, ErrorCode::NON_EMPTY_GROUP)
-            }
-            error => error,
-        })
+        let commits = offsets
+            .iter()
+            .map(|(partition, &offset)| (partition.clone(), Commit::at(offset)));
+        group
+            .commit(&commits.collect())
+            .await
+            .map_err(|error| match error {
+                Error::Rebalanced { .. } => {
+                    let operation = format!("set the offsets of group {group_id:?}");
+                    Error::broker(operation, ErrorCode::NON_EMPTY_GROUP)
+                }
+                error => error,
+            })
     }
 
     /// Commits offsets with metadata for a group that has no members. The offsets are retained for
@@ -201,6 +221,10 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::NON_EMPTY_GROUP`] if the group has members; `OffsetMetadataTooLarge` if the
     /// metadata exceeds the broker's `offset.metadata.max.bytes`.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn keep_group_offsets(
         &self,
@@ -255,6 +279,10 @@ impl Admin {
     ///
     /// # Errors
     /// [`ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC`] while members are subscribed to the topic.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn delete_group_offsets(
         &self,
@@ -299,6 +327,10 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::UNKNOWN_MEMBER_ID`] if a member is not in the group. The other members are
     /// still removed.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn remove_group_members(
         &self,
@@ -335,6 +367,10 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::NON_EMPTY_GROUP`] if the group has members; [`ErrorCode::GROUP_ID_NOT_FOUND`]
     /// if it does not exist.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
     #[boxed]
     pub async fn delete_group(&self, group_id: &str) -> Result<()> {
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Group, group_id);

@@ -118,6 +118,7 @@ pub(super) fn take_batch(set: &mut Bytes) -> Result<Option<FetchedBatch>, Corrup
         magic: first.magic,
         base_offset: first.offset,
         last_offset,
+        leader_epoch: super::NO_EPOCH,
         attributes: first.attributes,
         base_timestamp_ms: first.timestamp_ms,
         max_timestamp_ms: first.timestamp_ms,

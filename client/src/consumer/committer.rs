@@ -1,8 +1,10 @@
 //! Committing offsets for a group.
 
+use super::history::ReadHistory;
 use crate::TopicPartition;
 use crate::boxed;
-use crate::error::Result;
+use crate::error::{Error, ErrorCode, Result};
+use crate::group::commit::Commits;
 use crate::group::{CommittedOffset, Group};
 use std::collections::BTreeMap;
 
@@ -11,6 +13,9 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone)]
 pub struct Committer {
     pub(crate) group: Group,
+    pub(crate) history: ReadHistory,
+    /// Whether the group assigns the partitions.
+    pub(super) is_member: bool,
 }
 
 impl Committer {
@@ -22,21 +27,66 @@ impl Committer {
         generation.filter(|&generation| generation > 0)
     }
 
-    /// Commits, for each partition, the offset of the next record to read.
+    /// Commits, for each partition, the offset of the next record to read. An offset that the
+    /// consumer has read is committed with its leader epoch and, where the broker supports it, its
+    /// topic ID.
     ///
     /// # Errors
-    /// [`Error::Rebalanced`](crate::Error::Rebalanced) if a partition now belongs to another
-    /// member; [`Error::Timeout`](crate::Error::Timeout) if the coordinator was unreachable for the
-    /// call timeout.
+    /// [`Error::Rebalanced`] if a partition now belongs to another member; [`Error::Timeout`] if the
+    /// coordinator was unreachable for the call timeout; [`ErrorCode::UNKNOWN_TOPIC_ID`] if the
+    /// topic that was read has been deleted.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the offsets may or may not be committed. It can be repeated.
     #[boxed]
     pub async fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<()> {
-        self.group.commit(offsets).await
+        self.commit_all(&self.history.commits(offsets)).await
+    }
+
+    pub(super) async fn commit_all(&self, commits: &Commits) -> Result<()> {
+        // The coordinator checks only the generation, which is current again after a rebalance.
+        if commits
+            .keys()
+            .any(|partition| self.history.is_released(partition))
+        {
+            return Err(self.rebalanced());
+        }
+        self.history.record_committing(commits);
+        self.group.commit(commits).await?;
+        self.history.record_committed(commits);
+        Ok(())
+    }
+
+    /// Checks that a transaction with these offsets covers all records that the member has returned,
+    /// and that no other member can have read them.
+    pub(crate) fn check_no_rebalance(&self, commits: &Commits) -> Result<()> {
+        // A member that was removed has no generation, and the coordinator would accept its offsets
+        // like those of a consumer without a subscription.
+        let is_lost = |partition| {
+            let was_owned =
+                self.history.is_assigned(partition) || self.history.is_released(partition);
+            was_owned && !self.group.identity.lock().owned.contains(partition)
+        };
+        if self.history.take_abandoned() || self.is_member && commits.keys().any(is_lost) {
+            return Err(self.rebalanced());
+        }
+        Ok(())
+    }
+
+    fn rebalanced(&self) -> Error {
+        Error::Rebalanced {
+            group: self.group.coordinator.name().to_string(),
+            code: ErrorCode::ILLEGAL_GENERATION,
+        }
     }
 
     /// Returns the group's committed offsets for these partitions, omitting partitions without one.
     ///
     /// # Errors
     /// Fails if the coordinator cannot be reached before the call's deadline.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn committed(
         &self,

@@ -4,11 +4,15 @@ use crate::error::{Error, Result};
 use crate::group::Assignor;
 use std::time::Duration;
 
-/// Where to start when the group has no committed offset for a partition, or the position is out of
-/// range.
+/// Where to start when the group has no committed offset for a partition, the position is out of
+/// range, or the topic was deleted and created again.
+///
+/// If a new leader lacks records that were read, both `Earliest` and `Latest` log a warning and
+/// continue at the offset where its log diverges, as Kafka's Java client does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OffsetReset {
-    /// [`Consumer::next`](crate::Consumer::next) fails.
+    /// [`Consumer::next`](crate::Consumer::next) keeps failing until the partition is
+    /// [moved](crate::Consumer::seek). In between it returns the records of other partitions.
     Fail,
     /// At the log start offset, so that no record is skipped.
     #[default]
@@ -72,8 +76,8 @@ pub struct GroupConfig {
     /// The time between heartbeats; use at most a third of the session timeout. With
     /// [`GroupProtocol::Consumer`], the broker's setting applies instead.
     pub heartbeat_interval: Duration,
-    /// The maximum time between calls of [`Consumer::next`](crate::Consumer::next). If it is
-    /// exceeded, the member leaves the group and rejoins on the next call.
+    /// The maximum time between calls of [`Consumer::next`](crate::Consumer::next) or
+    /// [`Consumer::next_record`](crate::Consumer::next_record). If it is exceeded, the member leaves the group and rejoins on the next call.
     pub max_poll_interval: Duration,
     /// The interval for committing the records returned before the latest call of
     /// [`Consumer::next`](crate::Consumer::next). With `None`, only

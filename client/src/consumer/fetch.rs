@@ -34,6 +34,8 @@ pub(crate) struct Target {
 pub(crate) struct PartitionResponse {
     /// The topic ID in the response; nil if the request used topic names.
     pub topic_id: Uuid,
+    /// The leader epoch in the request, which the broker has checked.
+    pub leader_epoch: i32,
     pub batches: VecDeque<FetchedBatch>,
     pub high_watermark: i64,
     /// The end offset for `read_committed` consumers.
@@ -212,6 +214,7 @@ fn read_partition(
         .filter(|b| b.last_offset >= target.offset);
     Ok(PartitionResponse {
         topic_id,
+        leader_epoch: target.leader_epoch,
         batches: in_range.collect(),
         high_watermark: data.high_watermark,
         last_stable_offset: data.last_stable_offset,

@@ -5,33 +5,38 @@
 //! so a response for a partition that has since been removed is recognized and dropped.
 //!
 //! A failing partition does not block the others. It is skipped until the next metadata refresh,
-//! and `fetch_errors` decides when to report the failure.
+//! and `fetch_errors` decides when to report the failure. `starts` finds where a partition begins,
+//! `validation` checks that its position is still valid, and `decode` turns responses into records.
 
+mod decode;
+mod starts;
+mod validation;
+
+use super::epoch_ends::{EpochEnd, EpochQuery};
 use super::fetch::{self, FetchDone, PartitionResponse, Target};
 use super::fetch_errors::{Outage, PartitionFailure};
-use super::{ConsumerConfig, Fetched, OffsetReset};
+use super::history::ReadHistory;
+use super::partition::{Partition, Position, Start};
+use super::{ConsumerConfig, Fetched};
 use crate::TopicPartition;
-use crate::batch::{CorruptBatch, FetchedBatch};
+use crate::batch::FetchedBatch;
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorCode, Result};
-use crate::offsets::{self, PartitionMap, StartPosition};
-use crate::record::ConsumerRecord;
+use crate::offsets::StartPosition;
 use crate::retry::Backoff;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use starts::CommittedStarts;
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
-
-/// Decoded records are returned once they reach this size.
-const YIELD_BYTES: usize = 8 << 20;
-/// Compressed data of at least this size is decompressed on a blocking thread.
-const READ_INLINE_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Debug)]
 pub(super) struct Fetcher {
     cluster: Cluster,
     config: ConsumerConfig,
+    pub history: ReadHistory,
     partitions: BTreeMap<u64, Partition>,
     ids: HashMap<TopicPartition, u64>,
     next_id: u64,
@@ -65,29 +70,33 @@ enum Event {
     Fetched(FetchDone),
     /// Resolved start offsets: the partition ID, the lookup ID and the result.
     Found(Vec<(u64, u64, Result<i64>)>),
+    /// The result of the lookup with this ID, for these partitions.
+    Committed(u64, Vec<u64>, Result<CommittedStarts>),
+    /// The results of the validation with this lookup ID.
+    Validated(u64, Vec<(EpochQuery, Result<EpochEnd>)>),
     Refreshed(Result<()>),
 }
 
+/// Decoded records of one partition.
 #[derive(Debug)]
-pub(super) struct Partition {
-    pub topic_partition: TopicPartition,
-    /// The next fetch offset; `None` until `start` is resolved.
-    fetch_from: Option<i64>,
-    start: StartPosition,
-    /// The ID of the in-flight lookup of `start`.
-    lookup_id: Option<u64>,
-    /// Set while fetches of this partition fail.
-    failure: Option<PartitionFailure>,
-    pub paused: bool,
-    end_reported: bool,
-    /// The end offset as last reported by the leader.
-    pub end: Option<i64>,
-    /// The offset of the next record to return; `None` until `start` is resolved.
-    pub position: Option<i64>,
-    /// The offset after the last processed record, which auto-commit may commit.
-    pub processed: Option<i64>,
-    /// The offset last committed by this consumer, or the committed offset found at assignment.
-    pub committed: Option<i64>,
+pub(super) struct Prefetched {
+    /// The partition's ID in the fetcher.
+    pub id: u64,
+    /// The leader epoch of the records.
+    pub epoch: i32,
+    pub fetched: Fetched,
+}
+
+/// The requests that the partitions need next. The maps are keyed by leader.
+#[derive(Default)]
+struct Plan {
+    committed: Vec<u64>,
+    lookups: HashMap<i32, Vec<u64>>,
+    validations: HashMap<i32, Vec<EpochQuery>>,
+    fetches: HashMap<i32, Vec<Target>>,
+    /// Partitions whose topic has another ID in the metadata.
+    other_topics: Vec<u64>,
+    failed: Vec<(u64, Error)>,
 }
 
 /// A response that has not been decoded yet.
@@ -95,7 +104,7 @@ pub(super) struct Partition {
 struct Ready {
     id: u64,
     topic_id: Uuid,
-    from: i64,
+    from: Position,
     batches: VecDeque<FetchedBatch>,
     high_watermark: i64,
     last_stable_offset: i64,
@@ -107,6 +116,7 @@ impl Fetcher {
         Fetcher {
             cluster,
             config,
+            history: ReadHistory::default(),
             partitions: BTreeMap::new(),
             ids: HashMap::new(),
             next_id: 0,
@@ -124,31 +134,26 @@ impl Fetcher {
     }
 
     /// Adds a partition, to be read from `start`.
-    pub(super) fn add(&mut self, topic_partition: TopicPartition, start: StartPosition) {
+    pub(super) fn add(&mut self, topic_partition: TopicPartition, start: Start) {
         self.remove(&topic_partition);
-        let id = self.next_id;
-        self.next_id += 1;
+        let id = self.new_id();
         self.ids.insert(topic_partition.clone(), id);
-        let partition = Partition {
-            topic_partition,
-            fetch_from: None,
-            start,
-            lookup_id: None,
-            failure: None,
-            paused: false,
-            end_reported: false,
-            end: None,
-            position: None,
-            processed: None,
-            committed: None,
-        };
-        self.partitions.insert(id, partition);
+        self.history.assign(&topic_partition);
+        self.partitions
+            .insert(id, Partition::new(topic_partition, start));
+    }
+
+    /// Returns an ID for a partition or a lookup.
+    fn new_id(&mut self) -> u64 {
+        self.next_id += 1;
+        self.next_id - 1
     }
 
     pub(super) fn remove(&mut self, topic_partition: &TopicPartition) {
         if let Some(id) = self.ids.remove(topic_partition) {
             self.failing = None;
             self.partitions.remove(&id);
+            self.history.remove(topic_partition);
             self.drop_ready(id);
         }
     }
@@ -157,12 +162,22 @@ impl Fetcher {
         self.failing = None;
         self.ids.clear();
         self.partitions.clear();
+        self.history.clear();
         self.ready.clear();
         self.ready_bytes = 0;
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.partitions.values()
+    }
+
+    /// The offset after the last processed record of each partition that has one.
+    pub(super) fn processed(&self) -> BTreeMap<TopicPartition, i64> {
+        let known = self.partitions().filter_map(|partition| {
+            let offset = partition.processed?;
+            Some((partition.topic_partition.clone(), offset))
+        });
+        known.collect()
     }
 
     pub(super) fn by_id(&mut self, id: u64) -> Option<&mut Partition> {
@@ -196,14 +211,13 @@ impl Fetcher {
         };
         self.drop_ready(id);
         if let Some(partition) = self.partitions.get_mut(&id) {
-            partition.start_over(start);
-            partition.end_reported = false;
+            partition.seek(start);
         }
         true
     }
 
     /// Waits for the next records or for the end of a partition. Cancel safe.
-    pub(super) async fn next(&mut self) -> Result<(u64, Fetched)> {
+    pub(super) async fn next(&mut self) -> Result<Prefetched> {
         loop {
             self.check_overdue();
             self.refresh_if_due();
@@ -225,6 +239,8 @@ impl Fetcher {
         match event {
             Event::Fetched(done) => self.on_fetch_done(done),
             Event::Found(found) => self.on_positions(found),
+            Event::Committed(number, ids, starts) => self.on_committed(number, ids, starts),
+            Event::Validated(number, ends) => self.on_validated(number, ends),
             Event::Refreshed(result) => {
                 self.refreshing = false;
                 match result {
@@ -337,68 +353,67 @@ impl Fetcher {
         result
     }
 
-    /// Starts a fetch from every leader that has none in flight, as far as the prefetch buffer
-    /// allows, and starts lookups of unresolved start offsets.
-    fn launch(&mut self) -> Result<()> {
-        for partition in self.partitions.values_mut() {
-            if let (None, StartPosition::Offset(offset)) = (partition.position, partition.start) {
-                partition.start_at(offset);
-            }
+    /// Returns an error that only the caller can resolve, and skips the partition until the next
+    /// metadata refresh, so that the other partitions are read before the error is repeated.
+    fn report_later_again(&mut self, id: u64, error: Error) -> Result<()> {
+        if let Some(partition) = self.partitions.get_mut(&id) {
+            partition.failure = Some(PartitionFailure::new());
+            self.schedule_refresh();
         }
-        let mut targets: HashMap<i32, Vec<Target>> = HashMap::new();
-        let mut unknown: HashMap<i32, Vec<u64>> = HashMap::new();
-        let mut failed = Vec::new();
+        Err(error)
+    }
+
+    /// Starts a fetch from every leader that has none in flight, as far as the prefetch buffer
+    /// allows, and the requests that must precede a partition's fetch.
+    fn launch(&mut self) -> Result<()> {
+        let plan = self.plan();
+        self.look_up_committed(plan.committed);
+        for (leader, ids) in plan.lookups {
+            self.look_up_positions(leader, ids);
+        }
+        for (leader, queries) in plan.validations {
+            self.validate(leader, queries);
+        }
+        self.fetch(plan.fetches);
+        let mut result = Ok(());
+        for (id, error) in plan.failed {
+            result = result.and(self.on_partition_error(id, error));
+        }
+        if plan.other_topics.is_empty() {
+            return result;
+        }
+        for id in plan.other_topics {
+            result = result.and(self.on_other_topic(id));
+        }
+        // Those partitions now either start over or wait for a refresh.
+        result.and_then(|()| self.launch())
+    }
+
+    fn plan(&mut self) -> Plan {
+        let mut plan = Plan::default();
         let round_start = self.round_start;
         let first = self.partitions.range(round_start + 1..).next();
         self.round_start = first.map_or(0, |(&id, _)| id);
         let has_capacity = self.free_bytes() > 0;
-        let (before, from) = (
-            self.partitions.range(..round_start),
-            self.partitions.range(round_start..),
-        );
-        for (&id, partition) in from.chain(before) {
-            let is_eligible = match partition.fetch_from {
-                Some(_) => has_capacity && !partition.paused,
-                None => partition.lookup_id.is_none(),
-            };
-            if !is_eligible || partition.failure.as_ref().is_some_and(|t| t.awaits_refresh) {
-                continue;
-            }
-            let topic_partition = &partition.topic_partition;
-            let (info, partition_info, leader) = match self
-                .cluster
-                .leader(&topic_partition.topic, topic_partition.partition)
-            {
-                Ok(partition_info) => partition_info,
-                Err(error) => {
-                    failed.push((id, error));
-                    continue;
+        for ids in [
+            (Included(round_start), Unbounded),
+            (Unbounded, Excluded(round_start)),
+        ] {
+            for (&id, partition) in self.partitions.range_mut(ids) {
+                if partition.position.is_none()
+                    && let Start::At(StartPosition::Offset(offset)) = partition.start
+                {
+                    partition.start_at(Position::at(offset));
                 }
-            };
-            match partition.fetch_from {
-                None => unknown.entry(leader).or_default().push(id),
-                Some(offset) if !self.in_flight.contains_key(&leader) => {
-                    targets.entry(leader).or_default().push(Target {
-                        id,
-                        topic: topic_partition.topic.clone(),
-                        topic_id: info.uuid(),
-                        partition: topic_partition.partition,
-                        leader_epoch: partition_info.leader_epoch,
-                        offset,
-                    });
+                let may_fetch = has_capacity && !partition.paused;
+                let is_waiting = partition.lookup_id.is_some()
+                    || partition.failure.as_ref().is_some_and(|f| f.awaits_refresh);
+                if !is_waiting && (partition.fetch_from.is_none() || may_fetch) {
+                    plan.add(id, partition, &self.cluster, &self.in_flight);
                 }
-                Some(_) => {}
             }
         }
-        for (leader, ids) in unknown {
-            self.look_up_positions(leader, ids);
-        }
-        self.fetch(targets);
-        let mut result = Ok(());
-        for (id, error) in failed {
-            result = result.and(self.on_partition_error(id, error));
-        }
-        result
+        plan
     }
 
     fn fetch(&mut self, targets: HashMap<i32, Vec<Target>>) {
@@ -422,49 +437,6 @@ impl Fetcher {
         }
     }
 
-    /// Looks up the start offsets of these partitions on their leader.
-    fn look_up_positions(&mut self, leader: i32, ids: Vec<u64>) {
-        let number = self.next_id;
-        self.next_id += 1;
-        let mut lookups = PartitionMap::new();
-        let mut requested = Vec::new();
-        for id in ids {
-            if let Some(partition) = self.partitions.get_mut(&id) {
-                partition.lookup_id = Some(number);
-                let topic_partition = &partition.topic_partition;
-                let topic_partition =
-                    (topic_partition.topic.to_string(), topic_partition.partition);
-                lookups.insert(topic_partition.clone(), partition.start);
-                requested.push((id, topic_partition));
-            }
-        }
-        let (cluster, isolation) = (self.cluster.clone(), self.config.isolation);
-        self.events.push(Box::pin(async move {
-            let mut found = offsets::find_at_leader(&cluster, leader, lookups, isolation).await;
-            let found = requested.into_iter().filter_map(|(id, topic_partition)| {
-                let offset = found.remove(&topic_partition)?;
-                Some((id, number, offset))
-            });
-            Event::Found(found.collect())
-        }));
-    }
-
-    fn on_positions(&mut self, found: Vec<(u64, u64, Result<i64>)>) -> Result<()> {
-        let mut result = Ok(());
-        for (id, number, offset) in found {
-            let partition = self.partitions.get_mut(&id);
-            let Some(partition) = partition.filter(|p| p.lookup_id == Some(number)) else {
-                continue;
-            };
-            partition.lookup_id = None;
-            match offset {
-                Ok(offset) => partition.start_at(offset),
-                Err(error) => result = result.and(self.on_partition_error(id, error)),
-            }
-        }
-        result
-    }
-
     fn free_bytes(&self) -> usize {
         let taken = self.ready_bytes + self.reserved_bytes;
         self.config.prefetch_bytes_max.saturating_sub(taken)
@@ -479,44 +451,47 @@ impl Fetcher {
             let Some(partition) = self.partitions.get_mut(&id) else {
                 continue;
             };
-            if partition.fetch_from != Some(from) || partition.paused {
+            let fetch_from = partition
+                .fetch_from
+                .filter(|position| position.offset == from);
+            let Some(position) = fetch_from.filter(|_| !partition.paused) else {
                 continue;
-            }
+            };
             match response {
+                // The partition has started over in a new topic since the request was sent.
+                Ok(response) if partition.is_other_topic(response.topic_id) => {}
                 Ok(response) => {
                     self.failing = None;
                     // A download that keeps failing may alternate errors with empty responses.
                     if !response.is_deferred(from, self.config.isolation) {
                         partition.failure = None;
                     }
-                    self.buffer_response(id, from, response);
+                    self.buffer_response(id, position, response);
                 }
                 Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
-                    match self.config.offset_reset {
-                        OffsetReset::Fail => first_error = Some(error),
-                        OffsetReset::Earliest => partition.start_over(StartPosition::Earliest),
-                        OffsetReset::Latest => partition.start_over(StartPosition::Latest),
-                    }
+                    first_error = self.reset_position(id, error).err().or(first_error);
                 }
                 Err(error) => {
-                    if let Err(error) = self.on_partition_error(id, error) {
-                        first_error = Some(error);
-                    }
+                    partition.was_topic_rejected |= error.is_unknown_topic();
+                    first_error = self.on_partition_error(id, error).err().or(first_error);
                 }
             }
         }
         first_error.map_or(Ok(()), Err)
     }
 
-    fn buffer_response(&mut self, id: u64, from: i64, response: PartitionResponse) {
+    fn buffer_response(&mut self, id: u64, from: Position, response: PartitionResponse) {
         let Some(partition) = self.partitions.get_mut(&id) else {
             return;
         };
         let end = response.end(self.config.isolation);
-        let next = response.batches.back().map_or(from, |b| b.last_offset + 1);
-        partition.fetch_from = Some(next.max(from));
+        let next = response.batches.back().map_or(from, |batch| Position {
+            offset: batch.last_offset + 1,
+            epoch: batch.leader_epoch,
+        });
+        partition.record_fetch(response.leader_epoch, next);
         partition.end = Some(end);
-        let at_end = next >= end;
+        let at_end = next.offset >= end;
         let has_update = !response.batches.is_empty() || (at_end && !partition.end_reported);
         partition.end_reported = at_end;
         if has_update {
@@ -536,70 +511,11 @@ impl Fetcher {
         }
     }
 
-    /// Decodes part of the oldest response. The response is dequeued only after decoding, for
-    /// cancel safety.
-    async fn read_ready(&mut self) -> Result<Option<(u64, Fetched)>> {
-        let Some(ready) = self.ready.front() else {
-            return Ok(None);
-        };
-        let id = ready.id;
-        let Some(topic_partition) = self.partitions.get(&id).map(|p| p.topic_partition.clone())
-        else {
-            self.drop_ready(id);
-            return Ok(None);
-        };
-        let (from, max) = (ready.from, self.config.decompressed_batch_bytes_max);
-        let batches = ready.batches.clone();
-        let sent_bytes: usize = batches.iter().map(FetchedBatch::len).sum();
-        let compressed = batches.iter().any(FetchedBatch::is_compressed);
-        let read = if compressed && sent_bytes >= READ_INLINE_BYTES_MAX {
-            let topic_partition = topic_partition.clone();
-            let reading = move || read_some(&batches, &topic_partition, from, max);
-            let reading = tokio::task::spawn_blocking(reading);
-            reading.await.map_err(|_| Error::Closed)?
-        } else {
-            read_some(&batches, &topic_partition, from, max)
-        };
-        let (records, count) = match read {
-            Ok(read) => read,
-            Err(corrupt) => {
-                self.discard_prefetched(id);
-                return Err(Error::DamagedBatch {
-                    topic: topic_partition.topic.to_string(),
-                    partition: topic_partition.partition,
-                    offset: corrupt.offset,
-                    reason: corrupt.reason,
-                });
-            }
-        };
-        let Some(mut ready) = self.ready.pop_front() else {
-            return Ok(None);
-        };
-        let mut next_offset = ready.from;
-        for batch in ready.batches.drain(..count) {
-            self.ready_bytes -= batch.len();
-            next_offset = next_offset.max(batch.last_offset + 1);
-        }
-        let fetched = Fetched {
-            topic: topic_partition.topic,
-            topic_id: ready.topic_id.into_bytes(),
-            partition: topic_partition.partition,
-            records,
-            next_offset,
-            high_watermark: ready.high_watermark,
-            last_stable_offset: ready.last_stable_offset,
-        };
-        if !ready.batches.is_empty() {
-            ready.from = next_offset;
-            self.ready.push_front(ready);
-        }
-        Ok(Some((id, fetched)))
-    }
-
     /// Discards a partition's prefetched data so that it is fetched again.
     fn discard_prefetched(&mut self, id: u64) {
         if let Some(partition) = self.partitions.get_mut(&id) {
             partition.fetch_from = partition.position;
+            partition.lookup_id = partition.lookup_id.filter(|_| partition.position.is_none());
             partition.end_reported = false;
         }
         self.drop_ready(id);
@@ -612,52 +528,55 @@ impl Fetcher {
     }
 }
 
-impl Partition {
-    fn start_over(&mut self, start: StartPosition) {
-        self.start = start;
-        self.lookup_id = None;
-        self.fetch_from = None;
-        self.position = None;
-    }
-
-    fn start_at(&mut self, offset: i64) {
-        self.position = Some(offset);
-        self.fetch_from = Some(offset);
-    }
-}
-
-type Read = std::result::Result<(Vec<ConsumerRecord>, usize), CorruptBatch>;
-
-/// Decodes the first batches and returns their records and the batch count. Records before a
-/// corrupt batch are returned first.
-fn read_some(
-    batches: &VecDeque<FetchedBatch>,
-    topic_partition: &TopicPartition,
-    from: i64,
-    max: usize,
-) -> Read {
-    let mut records = Vec::new();
-    let mut bytes = 0;
-    let mut count = 0;
-    for batch in batches {
-        let first = records.len();
-        if let Err(corrupt) = batch.read(topic_partition, from, max, &mut records) {
-            if count == 0 {
-                return Err(corrupt);
+impl Plan {
+    /// Adds the next request of a partition.
+    fn add(
+        &mut self,
+        id: u64,
+        partition: &mut Partition,
+        cluster: &Cluster,
+        in_flight: &HashMap<i32, InFlightFetch>,
+    ) {
+        if partition.fetch_from.is_none() && matches!(partition.start, Start::Committed(_)) {
+            return self.committed.push(id);
+        }
+        let topic_partition = &partition.topic_partition;
+        let (info, partition_info, leader) =
+            match cluster.leader(&topic_partition.topic, topic_partition.partition) {
+                Ok(found) => found,
+                Err(error) => return self.failed.push((id, error)),
+            };
+        if partition.is_other_topic(info.uuid()) {
+            return self.other_topics.push(id);
+        }
+        if partition.topic_id.is_nil() {
+            partition.topic_id = info.uuid();
+        }
+        let leader_epoch = partition_info.leader_epoch;
+        match partition.fetch_from {
+            None => self.lookups.entry(leader).or_default().push(id),
+            Some(from) if partition.needs_validation(leader_epoch) => {
+                self.validations
+                    .entry(leader)
+                    .or_default()
+                    .push(EpochQuery {
+                        id,
+                        topic_partition: topic_partition.clone(),
+                        leader_epoch,
+                        epoch: from.epoch,
+                    });
             }
-            records.truncate(first);
-            break;
-        }
-        count += 1;
-        bytes += records[first..].iter().map(record_bytes).sum::<usize>();
-        if bytes >= YIELD_BYTES {
-            break;
+            Some(from) if !in_flight.contains_key(&leader) => {
+                self.fetches.entry(leader).or_default().push(Target {
+                    id,
+                    topic: topic_partition.topic.clone(),
+                    topic_id: info.uuid(),
+                    partition: topic_partition.partition,
+                    leader_epoch,
+                    offset: from.offset,
+                });
+            }
+            Some(_) => {}
         }
     }
-    Ok((records, count))
-}
-
-fn record_bytes(record: &ConsumerRecord) -> usize {
-    let key = record.key.as_ref().map_or(0, |k| k.len());
-    key + record.value.as_ref().map_or(0, |v| v.len()) + size_of::<ConsumerRecord>()
 }

@@ -14,6 +14,9 @@ pub trait RebalanceHook: Send {
 
     /// Called before these partitions are revoked, after any auto-commit. This is the last chance
     /// to commit their offsets; they are released when the future completes.
+    ///
+    /// If the call of [`Consumer::next`](crate::Consumer::next) is cancelled meanwhile, the future is
+    /// dropped, and the next call invokes this method again with the same partitions.
     fn revoked<'a>(
         &'a mut self,
         partitions: &'a [TopicPartition],

@@ -1,60 +1,34 @@
 //! The consumer's group operations: subscribing, applying assignment changes and committing.
 
-use super::fetcher::Fetcher;
-use super::{Committer, Consumer, GroupConfig, OffsetReset, RebalanceHook};
+use super::commit_queue::CommitQueue;
+use super::partition::Start;
+use super::{Committer, Consumer, GroupConfig, RebalanceHook};
 use crate::TopicPartition;
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::group::{ChangeKind, CommittedOffset, Group, Membership};
-use crate::offsets::StartPosition;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
-use tokio::sync::{Notify, oneshot};
-use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::sync::oneshot;
 
 /// The consumer's link to a group, either as a member or only for committing offsets.
 #[derive(Debug)]
 pub(super) struct Member {
-    group: Group,
-    auto_commit: Option<Duration>,
-    /// The auto-commit timer.
-    timer: Option<CommitTimer>,
-    pending_commit: Option<PendingCommit>,
+    pub commits: CommitQueue,
     /// `None` with manual assignment.
     membership: Option<Membership>,
     /// The assignment change being applied, stored here for cancel safety.
-    change: Option<(ChangeKind, oneshot::Sender<()>)>,
+    change: Option<PendingChange>,
 }
 
-/// An auto-commit in flight.
 #[derive(Debug)]
-struct PendingCommit {
-    offsets: BTreeMap<TopicPartition, i64>,
-    task: JoinHandle<Result<()>>,
-}
-
-impl Drop for PendingCommit {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
+struct PendingChange {
+    kind: ChangeKind,
+    done: oneshot::Sender<()>,
+    /// Whether the auto-commit before a revocation has been started.
+    has_committed: bool,
 }
 
 impl Member {
-    fn new(group: Group, config: &GroupConfig, membership: Option<Membership>) -> Member {
-        let auto_commit = config.auto_commit;
-        Member {
-            group,
-            auto_commit,
-            timer: auto_commit.map(CommitTimer::start),
-            pending_commit: None,
-            membership,
-            change: None,
-        }
-    }
-
     /// Whether the group controls the assignment.
     pub(super) fn has_joined(&self) -> bool {
         self.membership.is_some()
@@ -64,134 +38,32 @@ impl Member {
         self.membership.as_ref().map(Membership::polling)
     }
 
-    /// Waits for the next assignment change.
-    pub(super) async fn next_change(&mut self) {
-        match &mut self.membership {
-            Some(membership) => {
-                let change = membership.change().await;
-                self.change = Some((change.kind, change.done));
-            }
-            None => std::future::pending().await,
-        }
+    /// Records a poll that does not wait, and returns whether an assignment change is pending.
+    pub(super) fn poll_for_change(&self) -> bool {
+        self.membership.as_ref().is_some_and(|membership| {
+            membership.record_poll();
+            self.change.is_some() || membership.has_change()
+        })
     }
 
-    /// Waits until an auto-commit is due.
-    pub(super) async fn commit_due(timer: Option<CommitTimer>) {
-        match timer {
-            Some(timer) => timer.fired.notified().await,
-            None => std::future::pending().await,
-        }
-    }
-
-    pub(super) fn timer(&self) -> Option<CommitTimer> {
-        self.timer.clone()
-    }
-
-    /// Starts an auto-commit if one is due.
-    pub(super) fn commit_if_due(&mut self, fetcher: &mut Fetcher) {
-        let due = self.timer.as_ref().is_some_and(CommitTimer::take);
-        if due {
-            self.begin_commit(fetcher);
-        }
-    }
-
-    fn begin_commit(&mut self, fetcher: &mut Fetcher) {
-        if let Some(pending_commit) = &self.pending_commit {
-            if !pending_commit.task.is_finished() {
-                return;
-            }
-            // A failed commit is logged by its task; the new commit supersedes it.
-            self.pending_commit = None;
-        }
-        let offsets = uncommitted(fetcher, |partition| partition.processed);
-        if offsets.is_empty() {
+    /// Waits until an assignment change is pending or an auto-commit may be due. Cancel safe.
+    pub(super) async fn next_event(&mut self) {
+        let Some(membership) = &mut self.membership else {
+            return self.commits.due().await;
+        };
+        if self.change.is_some() {
             return;
         }
-        // If the commit fails, a later position is committed next time, or on revocation.
-        record_committed(fetcher, &offsets);
-        let (group, sent) = (self.group.clone(), offsets.clone());
-        let task = tokio::spawn(async move {
-            let done = group.commit(&sent).await;
-            if let Err(error) = &done {
-                tracing::warn!("auto-commit failed: {error}");
+        tokio::select! {
+            biased;
+            change = membership.change() => {
+                self.change = Some(PendingChange {
+                    kind: change.kind,
+                    done: change.done,
+                    has_committed: false,
+                });
             }
-            done
-        });
-        self.pending_commit = Some(PendingCommit { offsets, task });
-    }
-
-    /// Waits for the auto-commit in flight, if any.
-    async fn finish_commit(&mut self, fetcher: &mut Fetcher) {
-        if let Some(pending_commit) = &mut self.pending_commit {
-            let done = (&mut pending_commit.task).await;
-            if !matches!(done, Ok(Ok(()))) {
-                for topic_partition in pending_commit.offsets.keys() {
-                    if let Some(partition) = fetcher.get_mut(topic_partition) {
-                        partition.committed = None;
-                    }
-                }
-            }
-            self.pending_commit = None;
-        }
-    }
-}
-
-/// A periodic timer that is polled by reading a flag. It stops when its last handle is dropped.
-#[derive(Debug, Clone)]
-pub(super) struct CommitTimer {
-    due: Arc<AtomicBool>,
-    fired: Arc<Notify>,
-    _task: Arc<TimerTask>,
-}
-
-#[derive(Debug)]
-struct TimerTask(JoinHandle<()>);
-
-impl Drop for TimerTask {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-impl CommitTimer {
-    fn start(every: Duration) -> CommitTimer {
-        let (due, fired) = (Arc::new(AtomicBool::new(false)), Arc::new(Notify::new()));
-        let (due_flag, notifier) = (due.clone(), fired.clone());
-        let task = tokio::spawn(async move {
-            loop {
-                sleep(every.max(Duration::from_millis(1))).await;
-                due_flag.store(true, Ordering::Relaxed);
-                notifier.notify_one();
-            }
-        });
-        CommitTimer {
-            due,
-            fired,
-            _task: Arc::new(TimerTask(task)),
-        }
-    }
-
-    fn take(&self) -> bool {
-        self.due.load(Ordering::Relaxed) && self.due.swap(false, Ordering::Relaxed)
-    }
-}
-
-fn uncommitted(
-    fetcher: &Fetcher,
-    upto: impl Fn(&super::fetcher::Partition) -> Option<i64>,
-) -> BTreeMap<TopicPartition, i64> {
-    let partitions = fetcher.partitions().filter_map(|partition| {
-        let offset = upto(partition)?;
-        let new = partition.committed != Some(offset);
-        new.then(|| (partition.topic_partition.clone(), offset))
-    });
-    partitions.collect()
-}
-
-fn record_committed(fetcher: &mut Fetcher, offsets: &BTreeMap<TopicPartition, i64>) {
-    for (topic_partition, offset) in offsets {
-        if let Some(partition) = fetcher.get_mut(topic_partition) {
-            partition.committed = Some(*offset);
+            () = self.commits.due() => {}
         }
     }
 }
@@ -202,7 +74,12 @@ impl Consumer {
     /// Topics that do not exist yet are read once they are created.
     ///
     /// # Errors
-    /// [`Error::Config`] if no group is configured or `topics` is empty.
+    /// [`Error::Config`] if no group is configured or `topics` is empty. Also fails as
+    /// [`Consumer::unsubscribe`], which ends the previous subscription.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the consumer has not subscribed to these topics, and is in the state
+    /// after a cancelled [`Consumer::unsubscribe`].
     pub async fn subscribe<T: Into<String>>(
         &mut self,
         topics: impl IntoIterator<Item = T>,
@@ -220,8 +97,26 @@ impl Consumer {
         let group = Group::new(self.cluster.clone(), &config.group_id, instance);
         let topics = topics.into_iter().collect();
         let membership = Membership::join(group.clone(), config.clone(), topics);
-        self.member = Some(Member::new(group, &config, Some(membership)));
+        self.member = Some(self.new_member(group, &config, Some(membership)));
         Ok(())
+    }
+
+    fn new_member(
+        &self,
+        group: Group,
+        config: &GroupConfig,
+        membership: Option<Membership>,
+    ) -> Member {
+        let committer = Committer {
+            group,
+            history: self.fetcher.history.clone(),
+            is_member: membership.is_some(),
+        };
+        Member {
+            commits: CommitQueue::new(committer, config.auto_commit),
+            membership,
+            change: None,
+        }
     }
 
     /// Sets the hook that is notified of assignment changes.
@@ -241,7 +136,7 @@ impl Consumer {
         if self.member.is_none() {
             let config = self.group_config()?.clone();
             let group = Group::new(self.cluster.clone(), &config.group_id, None);
-            self.member = Some(Member::new(group, &config, None));
+            self.member = Some(self.new_member(group, &config, None));
         }
         self.member.as_mut().ok_or(Error::Closed)
     }
@@ -251,31 +146,35 @@ impl Consumer {
     /// # Errors
     /// [`Error::Config`] if [`ConsumerConfig::group`](crate::ConsumerConfig::group) is not set.
     pub fn committer(&mut self) -> Result<Committer> {
-        let group = self.member_mut()?.group.clone();
-        Ok(Committer { group })
+        Ok(self.member_mut()?.commits.committer.clone())
     }
 
     /// Commits all records returned so far, including the latest ones.
     ///
     /// # Errors
     /// As [`Committer::commit`]; [`Error::Config`] without a group.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the returned records count as processed, and a commit that has begun
+    /// continues in the background. Call the method again to learn whether they are committed.
     #[boxed]
     pub async fn commit(&mut self) -> Result<()> {
-        let group = self.member_mut()?.group.clone();
-        if let Some(member) = &mut self.member {
-            member.finish_commit(&mut self.fetcher).await;
-        }
+        self.member_mut()?;
         self.mark_processed();
-        let offsets = uncommitted(&self.fetcher, |partition| partition.processed);
-        group.commit(&offsets).await?;
-        record_committed(&mut self.fetcher, &offsets);
-        Ok(())
+        let commits = &mut self.member.as_mut().ok_or(Error::Closed)?.commits;
+        // If the earlier commit fails, this one includes its offsets.
+        let _ = commits.finish().await;
+        commits.start(&self.fetcher, None);
+        commits.finish().await
     }
 
     /// Returns the group's committed offsets for these partitions, omitting partitions without one.
     ///
     /// # Errors
     /// As [`Committer::committed`]; [`Error::Config`] without a group.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes no position.
     #[boxed]
     pub async fn committed(
         &mut self,
@@ -285,70 +184,65 @@ impl Consumer {
     }
 
     /// Seeks to the group's committed offsets, for example after an aborted transaction, so that
-    /// uncommitted records are returned again. Partitions without a committed offset follow
-    /// [`ConsumerConfig::offset_reset`](crate::ConsumerConfig::offset_reset).
+    /// uncommitted records are returned again. Waits for transactions that commit offsets of these
+    /// partitions. Partitions without a committed offset follow
+    /// [`ConsumerConfig::offset_reset`](crate::ConsumerConfig::offset_reset); one that has started at
+    /// the end for that reason returns to the same offset.
     ///
     /// # Errors
     /// As [`Committer::committed`]; [`Error::Config`] without a group.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. If it is cancelled or fails, the next read completes the rewind,
+    /// and the old positions are never committed.
     #[boxed]
     pub async fn rewind(&mut self) -> Result<()> {
-        let topic_partitions = self.assignment();
-        let group = self.member_mut()?.group.clone();
-        let committed = group.committed(Some(&topic_partitions)).await?;
-        for topic_partition in &topic_partitions {
-            let start = self.start_of(&group, topic_partition, committed.get(topic_partition))?;
-            self.drop_current(topic_partition);
-            self.fetcher.seek(topic_partition, start);
-            if let Some(partition) = self.fetcher.get_mut(topic_partition) {
-                partition.processed = None;
-                partition.committed = committed.get(topic_partition).map(|c| c.offset);
-            }
-        }
-        self.last = None;
-        Ok(())
-    }
-
-    fn start_of(
-        &self,
-        group: &Group,
-        topic_partition: &TopicPartition,
-        committed: Option<&CommittedOffset>,
-    ) -> Result<StartPosition> {
-        match (committed, self.config.offset_reset) {
-            (Some(committed), _) => Ok(StartPosition::Offset(committed.offset)),
-            (None, OffsetReset::Earliest) => Ok(StartPosition::Earliest),
-            (None, OffsetReset::Latest) => Ok(StartPosition::Latest),
-            (None, OffsetReset::Fail) => Err(no_offset(group, topic_partition)),
-        }
+        let group = self.committer()?.group;
+        self.current = None;
+        self.fetcher.begin_rewind(&group);
+        // The caller has discarded its results for all uncommitted records.
+        self.fetcher.history.take_abandoned();
+        // Whether or not a commit in flight succeeds, the offsets are looked up afterwards.
+        let _ = self.member_mut()?.commits.finish().await;
+        self.fetcher.finish_rewind(group).await
     }
 
     /// Stops consuming: commits the remaining offsets if auto-commit is enabled, and leaves the
     /// group. A static member keeps its membership.
     ///
     /// # Errors
-    /// Fails if the final commit fails. The consumer still leaves the group.
+    /// Fails if the final commit fails. The consumer still leaves the group. It is no error if the
+    /// group has already given the partitions to other members, which read the uncommitted records
+    /// again.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled during the commit, the consumer is in the state after a cancelled
+    /// [`Consumer::commit`]. If it is cancelled later, the consumer has no partitions, and the group
+    /// removes it after the session timeout at the latest. The call can be repeated.
     #[boxed]
     pub async fn unsubscribe(&mut self) -> Result<()> {
         let automatic = self
             .member
             .as_ref()
-            .is_some_and(|m| m.auto_commit.is_some());
+            .is_some_and(|m| m.commits.is_automatic());
         let committed = if automatic {
             self.commit().await
         } else {
             Ok(())
         };
+        let membership = self.member.take().and_then(|member| member.membership);
+        if membership.is_some() {
+            self.release_partitions(&self.assignment());
+        }
         self.current = None;
         self.last = None;
         self.fetcher.clear();
-        if let Some(member) = self.member.take()
-            && let Some(membership) = member.membership
+        if let Some(membership) = membership
             && let Err(error) = membership.leave().await
         {
             tracing::warn!("cannot leave the group: {error}");
         }
         match committed {
-            // The partitions already belong to other members.
             Err(Error::Rebalanced { .. }) => Ok(()),
             other => other,
         }
@@ -358,93 +252,92 @@ impl Consumer {
     ///
     /// # Errors
     /// As [`Consumer::unsubscribe`].
+    ///
+    /// # Cancel safety
+    /// Cancelling the call drops the consumer. The last processed records may then be uncommitted
+    /// and read again, and the group removes the member after the session timeout.
     #[boxed]
     pub async fn close(mut self) -> Result<()> {
         self.unsubscribe().await
     }
 
-    /// Applies the pending assignment change, if any.
+    /// Applies the pending assignment changes, if any. Cancel safe.
+    #[boxed]
+    pub(super) async fn apply_changes(&mut self) -> Result<()> {
+        let _polling = self.member.as_ref().and_then(Member::polling);
+        while let Some(member) = self.member.as_mut().filter(|m| m.poll_for_change()) {
+            member.next_event().await;
+            self.finish_change().await?;
+        }
+        Ok(())
+    }
+
+    /// Applies the assignment change that has been received, if any. Cancel safe.
     pub(super) async fn finish_change(&mut self) -> Result<()> {
-        let change = self.member.as_ref().and_then(|m| m.change.as_ref());
-        let Some((kind, _)) = change else {
+        let Some(member) = &mut self.member else {
             return Ok(());
         };
-        match kind.clone() {
-            ChangeKind::Assigned(topic_partitions) => self.add_partitions(topic_partitions).await?,
-            ChangeKind::Revoked(topic_partitions) => self.revoke_partitions(topic_partitions).await,
-            ChangeKind::Lost(topic_partitions) => {
-                self.remove_partitions(&topic_partitions);
+        let Some(change) = &member.change else {
+            return Ok(());
+        };
+        match change.kind.clone() {
+            ChangeKind::Assigned(partitions) => {
+                let start = Start::Committed(member.commits.committer.group.clone());
+                let partitions = Vec::from_iter(partitions);
+                for partition in &partitions {
+                    self.add_partition(partition.clone(), start.clone());
+                }
                 if let Some(hook) = &mut self.hook.0 {
-                    hook.lost(&topic_partitions.into_iter().collect::<Vec<_>>());
+                    hook.assigned(&partitions);
                 }
             }
-            ChangeKind::Failed(error) => {
-                // The change stays pending, so every later call returns the same error.
-                return Err(error);
+            ChangeKind::Revoked(partitions) => self.revoke(&Vec::from_iter(partitions)).await,
+            ChangeKind::Lost(partitions) => {
+                // A retry in a later generation could replace another member's offsets.
+                member.commits.cancel();
+                let partitions = Vec::from_iter(partitions);
+                self.release_partitions(&partitions);
+                if let Some(hook) = &mut self.hook.0 {
+                    hook.lost(&partitions);
+                }
             }
+            // The change stays pending, so every later call returns the same error.
+            ChangeKind::Failed(error) => return Err(error),
         }
-        if let Some((_, done)) = self.member.as_mut().and_then(|m| m.change.take()) {
+        if let Some(change) = self.member.as_mut().and_then(|m| m.change.take()) {
             // The membership task may have ended.
-            let _ = done.send(());
+            let _ = change.done.send(());
         }
         Ok(())
     }
 
-    async fn add_partitions(&mut self, topic_partitions: BTreeSet<TopicPartition>) -> Result<()> {
-        let topic_partitions: Vec<_> = topic_partitions.into_iter().collect();
-        let group = self.member_mut()?.group.clone();
-        let committed = group.committed(Some(&topic_partitions)).await?;
-        for topic_partition in &topic_partitions {
-            let start = self.start_of(&group, topic_partition, committed.get(topic_partition))?;
-            // The leaders of new topics may not be cached yet.
-            self.cluster.topic(&topic_partition.topic, false).await?;
-            self.fetcher.add(topic_partition.clone(), start);
-            if let Some(partition) = self.fetcher.get_mut(topic_partition) {
-                partition.committed = committed.get(topic_partition).map(|c| c.offset);
-            }
-        }
-        if let Some(hook) = &mut self.hook.0 {
-            hook.assigned(&topic_partitions);
-        }
-        Ok(())
-    }
-
-    async fn revoke_partitions(&mut self, topic_partitions: BTreeSet<TopicPartition>) {
-        let topic_partitions: Vec<_> = topic_partitions.into_iter().collect();
-        if let Some(member) = &mut self.member {
-            if member.auto_commit.is_some() {
-                member.finish_commit(&mut self.fetcher).await;
-                let mut offsets = uncommitted(&self.fetcher, |partition| partition.processed);
-                offsets.retain(|topic_partition, _| topic_partitions.contains(topic_partition));
-                match member.group.commit(&offsets).await {
-                    Ok(()) => record_committed(&mut self.fetcher, &offsets),
-                    Err(error) => {
-                        tracing::warn!("commit before partition revocation failed: {error}")
-                    }
-                }
+    async fn revoke(&mut self, partitions: &[TopicPartition]) {
+        if let Some(Member {
+            commits,
+            change: Some(change),
+            ..
+        }) = &mut self.member
+        {
+            // A failure is logged, and the next owner reads the records again.
+            let _ = commits.finish().await;
+            if commits.is_automatic() && !std::mem::replace(&mut change.has_committed, true) {
+                commits.start(&self.fetcher, Some("the commit before a revocation"));
+                let _ = commits.finish().await;
             }
             if let Some(hook) = &mut self.hook.0 {
-                let group = member.group.clone();
-                hook.revoked(&topic_partitions, &Committer { group }).await;
+                hook.revoked(partitions, &commits.committer).await;
             }
         }
-        self.remove_partitions(&topic_partitions.into_iter().collect());
+        self.release_partitions(partitions);
     }
 
-    fn remove_partitions(&mut self, topic_partitions: &BTreeSet<TopicPartition>) {
-        for topic_partition in topic_partitions {
-            self.drop_current(topic_partition);
-            self.fetcher.remove(topic_partition);
+    /// Removes partitions that other members will read.
+    fn release_partitions(&mut self, partitions: &[TopicPartition]) {
+        for topic_partition in partitions {
+            let partition = self.fetcher.get(topic_partition);
+            let returned_end = partition.and_then(|partition| partition.returned_end);
+            self.fetcher.history.release(topic_partition, returned_end);
         }
-    }
-}
-
-fn no_offset(group: &Group, topic_partition: &TopicPartition) -> Error {
-    Error::Config {
-        setting: "offset_reset",
-        reason: format!(
-            "group {:?} has committed no offset for {topic_partition}",
-            group.coordinator.name()
-        ),
+        self.unassign(partitions);
     }
 }

@@ -1,17 +1,22 @@
 //! The consumer. It reads partitions in offset order by long-polling their leaders. Partitions are
 //! assigned either by the caller ([`Consumer::assign`]) or by a group ([`Consumer::subscribe`]).
 //!
-//! `fetcher` prefetches records, `fetch` sends one Fetch request, and `fetch_errors` decides when
-//! to report a failure. `membership` handles group membership, `committer` commits offsets, and
-//! `hook` notifies the caller of rebalances.
+//! `fetcher` prefetches records for each `partition`. `fetch` and `epoch_ends` send its requests, and
+//! `fetch_errors` decides when to report a failure. `membership` handles group membership, and `hook`
+//! notifies the caller of rebalances. `committer` commits offsets with what `history` knows about
+//! them, and `commit_queue` orders the consumer's own commits.
 
+mod commit_queue;
 mod committer;
 mod config;
+mod epoch_ends;
 pub(crate) mod fetch;
 mod fetch_errors;
 mod fetcher;
+mod history;
 mod hook;
 mod membership;
+mod partition;
 
 pub use committer::Committer;
 pub use config::{ConsumerConfig, GroupConfig, GroupProtocol, Isolation, OffsetReset};
@@ -24,9 +29,10 @@ use crate::config::ClientConfig;
 use crate::error::{Error, Result};
 use crate::offsets::{self, StartPosition};
 use crate::record::ConsumerRecord;
-use fetcher::Fetcher;
+use fetcher::{Fetcher, Prefetched};
 use futures_util::stream::{self, Stream};
 use membership::Member;
+use partition::{Position, Start};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -66,6 +72,12 @@ impl Fetched {
 /// either method is called again. Auto-commit commits only processed records. Call
 /// [`Consumer::close`] at the end to commit the remainder and leave the group immediately.
 ///
+/// `commit` and `close` count all returned records as processed. A program that has abandoned a
+/// record, for example on Ctrl-C, must first [seek](Consumer::seek) back to it.
+///
+/// The consumer keeps the topic ID and the leader epoch with each position. If the topic is recreated
+/// or a new leader lacks records that were read, it applies [`ConsumerConfig::offset_reset`].
+///
 /// ```no_run
 /// # async fn example() -> tidelog_client::Result<()> {
 /// use tidelog_client::{ClientConfig, Consumer, ConsumerConfig, GroupConfig};
@@ -96,6 +108,8 @@ pub struct Consumer {
 #[derive(Debug)]
 struct Current {
     id: u64,
+    /// The leader epoch of the records.
+    epoch: i32,
     records: std::vec::IntoIter<ConsumerRecord>,
     fetched: Fetched,
 }
@@ -106,6 +120,9 @@ impl Consumer {
     /// # Errors
     /// [`Error::NoBroker`] if no bootstrap server responds; [`Error::Config`] if the configuration
     /// is invalid.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It only connects.
     #[boxed]
     pub async fn new(client: ClientConfig, config: ConsumerConfig) -> Result<Consumer> {
         config.check()?;
@@ -122,10 +139,15 @@ impl Consumer {
     }
 
     /// Replaces the assignment with these partitions, without joining a group. Offsets can still be
-    /// committed if [`ConsumerConfig::group`] is set.
+    /// committed if [`ConsumerConfig::group`] is set; auto-commit then begins with the first call
+    /// that uses the group, such as [`Consumer::commit`] or [`Consumer::rewind`].
     ///
     /// # Errors
-    /// Fails if a topic or partition does not exist.
+    /// Fails if a topic or partition does not exist, and as [`Consumer::unsubscribe`].
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, none of these partitions is assigned. The consumer is unchanged, or
+    /// in the state after a cancelled [`Consumer::unsubscribe`].
     pub async fn assign<T: Into<Arc<str>>>(
         &mut self,
         partitions: impl IntoIterator<Item = (T, i32, StartPosition)>,
@@ -133,7 +155,7 @@ impl Consumer {
         let assigned = existing(&self.cluster, partitions).await?;
         self.unsubscribe().await?;
         for (topic_partition, start) in assigned {
-            self.fetcher.add(topic_partition, start);
+            self.add_partition(topic_partition, Start::At(start));
         }
         Ok(())
     }
@@ -143,6 +165,9 @@ impl Consumer {
     /// # Errors
     /// Fails if a topic or partition does not exist, and with [`Error::Config`] if the consumer has
     /// a subscription.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the assignment is unchanged.
     pub async fn assign_also<T: Into<Arc<str>>>(
         &mut self,
         partitions: impl IntoIterator<Item = (T, i32, StartPosition)>,
@@ -154,9 +179,14 @@ impl Consumer {
             });
         }
         for (topic_partition, start) in existing(&self.cluster, partitions).await? {
-            self.fetcher.add(topic_partition, start);
+            self.add_partition(topic_partition, Start::At(start));
         }
         Ok(())
+    }
+
+    fn add_partition(&mut self, topic_partition: TopicPartition, start: Start) {
+        self.drop_current(&topic_partition);
+        self.fetcher.add(topic_partition, start);
     }
 
     /// Removes these partitions from the assignment.
@@ -171,6 +201,9 @@ impl Consumer {
     ///
     /// # Errors
     /// Fails if the topic does not exist.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     pub async fn partitions(&self, topic: &str) -> Result<Vec<i32>> {
         let info = self.cluster.topic(topic, false).await?;
         Ok(info.partitions.iter().map(|p| p.index).collect())
@@ -180,6 +213,9 @@ impl Consumer {
     ///
     /// # Errors
     /// Fails if an offset cannot be found before the call's deadline.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     pub async fn offsets(
         &self,
         lookups: impl IntoIterator<Item = (String, i32, StartPosition)>,
@@ -194,58 +230,129 @@ impl Consumer {
     /// it is reached. Marks previously returned records as processed.
     ///
     /// Continues across leader changes, lost connections and rebalances, and keeps reading the
-    /// other partitions while one has no leader. This method is cancel safe.
+    /// other partitions while one has no leader.
     ///
     /// # Errors
     /// [`Error::Timeout`] if no broker was reachable for the call timeout, or if one partition's
-    /// leader rejected fetches for that long, even while other partitions progress. Also fails on
-    /// non-retriable errors: a deleted topic, a corrupt batch, an offset out of range, or a member
-    /// fenced by another instance. The next call resumes where this one stopped.
+    /// leader rejected fetches or its topic was missing for that long, even while other partitions
+    /// progress. Also fails on non-retriable errors, such as a corrupt batch or a member fenced by
+    /// another instance. With [`OffsetReset::Fail`], it fails on an offset out of range,
+    /// [`Error::Truncated`] and [`Error::TopicRecreated`]. The next call resumes where this one
+    /// stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. If it is cancelled, no record is skipped, and a rebalance
+    /// continues in the next call. The records returned before count as processed.
     pub async fn next(&mut self) -> Result<Fetched> {
-        self.mark_processed();
-        if let Some(current) = self.current.take() {
-            let mut fetched = current.fetched;
-            fetched.records = current.records.collect();
-            self.advance_position(current.id, fetched.next_offset);
-            return Ok(fetched);
+        if self.begin_poll() {
+            self.apply_changes().await?;
         }
-        let (id, fetched) = self.fetch().await?;
-        self.advance_position(id, fetched.next_offset);
+        let Prefetched { id, epoch, fetched } = match self.current.take() {
+            Some(Current {
+                id,
+                epoch,
+                records,
+                mut fetched,
+            }) => {
+                fetched.records = records.collect();
+                Prefetched { id, epoch, fetched }
+            }
+            None => self.fetch().await?,
+        };
+        let position = Position {
+            offset: fetched.next_offset,
+            epoch,
+        };
+        self.advance_position(id, position, fetched.records.last());
         Ok(fetched)
     }
 
-    /// Like [`Consumer::next`], but returns one record at a time.
+    /// Like [`Consumer::next`], but returns one record at a time. Every call counts as a poll of the
+    /// group and applies its rebalances.
     ///
     /// # Errors
     /// As [`Consumer::next`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe, as [`Consumer::next`] is.
     pub async fn next_record(&mut self) -> Result<ConsumerRecord> {
-        self.mark_processed();
-        loop {
-            if let Some(current) = &mut self.current {
-                let id = current.id;
-                if let Some(record) = current.records.next() {
-                    let next_offset = match current.records.len() {
-                        0 => current.fetched.next_offset,
-                        _ => record.offset + 1,
-                    };
-                    self.advance_position(id, next_offset);
-                    return Ok(record);
-                }
-                self.current = None;
-            }
-            let (id, mut fetched) = self.fetch().await?;
-            let records = std::mem::take(&mut fetched.records).into_iter();
-            if records.len() == 0 {
-                // Only control records were fetched, which need no processing.
-                self.advance_position(id, fetched.next_offset);
-                self.mark_processed();
-            }
-            self.current = Some(Current {
-                id,
-                records,
-                fetched,
-            });
+        if self.begin_poll() {
+            self.apply_changes().await?;
         }
+        loop {
+            if let Some(record) = self.take_record() {
+                return Ok(record);
+            }
+            self.buffer_records().await?;
+        }
+    }
+
+    /// Like [`Consumer::next_record`], but the record stays the next one, and cannot be committed,
+    /// until [`Consumer::finish_record`] is called.
+    pub(crate) async fn peek_record(&mut self) -> Result<ConsumerRecord> {
+        if self.begin_poll() {
+            self.apply_changes().await?;
+        }
+        loop {
+            let current = self.current.as_ref();
+            if let Some(record) = current.and_then(|current| current.records.as_slice().first()) {
+                return Ok(record.clone());
+            }
+            self.buffer_records().await?;
+        }
+    }
+
+    /// Marks the record from [`Consumer::peek_record`] as processed.
+    pub(crate) fn finish_record(&mut self) {
+        self.take_record();
+        self.mark_processed();
+    }
+
+    /// Does what every read does before it returns records. Returns whether an assignment change
+    /// must be applied first.
+    fn begin_poll(&mut self) -> bool {
+        self.mark_processed();
+        self.member.as_mut().is_some_and(|member| {
+            member.commits.start_if_due(&self.fetcher);
+            member.poll_for_change()
+        })
+    }
+
+    /// Returns the next buffered record, if there is one.
+    fn take_record(&mut self) -> Option<ConsumerRecord> {
+        let current = self.current.as_mut()?;
+        let record = current.records.next()?;
+        let offset = match current.records.len() {
+            0 => current.fetched.next_offset,
+            _ => record.offset + 1,
+        };
+        let (id, epoch) = (current.id, current.epoch);
+        self.advance_position(id, Position { offset, epoch }, Some(&record));
+        Some(record)
+    }
+
+    /// Replaces the exhausted buffer with the result of the next fetch, which may have no records.
+    async fn buffer_records(&mut self) -> Result<()> {
+        self.current = None;
+        let Prefetched {
+            id,
+            epoch,
+            mut fetched,
+        } = self.fetch().await?;
+        let records = std::mem::take(&mut fetched.records).into_iter();
+        if records.len() == 0 {
+            // Only control records were fetched, which need no processing.
+            let offset = fetched.next_offset;
+            self.advance_position(id, Position { offset, epoch }, None);
+            self.mark_processed();
+        }
+        self.current = Some(Current {
+            id,
+            epoch,
+            records,
+            fetched,
+        });
+        Ok(())
     }
 
     /// Returns the results of [`Consumer::next`] as an endless stream, which continues after an
@@ -268,27 +375,30 @@ impl Consumer {
 
     /// Waits for the next fetched records while handling rebalances and auto-commits.
     #[boxed]
-    async fn fetch(&mut self) -> Result<(u64, Fetched)> {
+    async fn fetch(&mut self) -> Result<Prefetched> {
         let _polling = self.member.as_ref().and_then(Member::polling);
         loop {
             self.finish_change().await?;
             let Some(member) = &mut self.member else {
                 return self.fetcher.next().await;
             };
-            member.commit_if_due(&mut self.fetcher);
-            let clock = member.timer();
+            member.commits.start_if_due(&self.fetcher);
             tokio::select! {
                 biased;
-                () = member.next_change() => {}
-                () = Member::commit_due(clock) => {}
-                fetched = self.fetcher.next() => return fetched,
+                () = member.next_event() => {}
+                prefetched = self.fetcher.next() => return prefetched,
             }
         }
     }
 
-    fn advance_position(&mut self, id: u64, next_offset: i64) {
+    /// Moves a partition's position past the records that are being returned, which end with `last`.
+    fn advance_position(&mut self, id: u64, position: Position, last: Option<&ConsumerRecord>) {
         if let Some(partition) = self.fetcher.by_id(id) {
-            partition.position = Some(next_offset);
+            partition.position = Some(position);
+            partition.processing = Some(position.offset);
+            if let Some(last) = last {
+                partition.returned_end = Some(last.offset + 1);
+            }
             self.last = Some(id);
         }
     }
@@ -298,11 +408,7 @@ impl Consumer {
         if let Some(id) = self.last.take()
             && let Some(partition) = self.fetcher.by_id(id)
         {
-            // The position is `None` after a seek; the processed offset then stays unchanged.
-            partition.processed = partition.position.or(partition.processed);
-        }
-        if let Some(member) = &mut self.member {
-            member.commit_if_due(&mut self.fetcher);
+            partition.processed = partition.processing.take().or(partition.processed);
         }
     }
 
@@ -327,7 +433,7 @@ impl Consumer {
     /// Returns the offset of a partition's next record, or `None` while the offset is being looked
     /// up or if the partition is not assigned.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
-        self.fetcher.get(partition)?.position
+        Some(self.fetcher.get(partition)?.position?.offset)
     }
 
     /// Returns the position of every partition from which records have been returned. Pass these to
@@ -335,24 +441,21 @@ impl Consumer {
     /// returned records.
     pub fn positions(&mut self) -> BTreeMap<TopicPartition, i64> {
         self.mark_processed();
-        let known = self.fetcher.partitions().filter_map(|partition| {
-            let position = partition.processed?;
-            Some((partition.topic_partition.clone(), position))
-        });
-        known.collect()
+        self.fetcher.processed()
     }
 
     /// Returns the distance from each partition's position to its end offset, as last reported by
     /// the leader. Omits partitions that have not been fetched yet.
     pub fn lag(&self) -> BTreeMap<TopicPartition, i64> {
         let known = self.fetcher.partitions().filter_map(|partition| {
-            let lag = partition.end? - partition.position?;
+            let lag = partition.end? - partition.position?.offset;
             Some((partition.topic_partition.clone(), lag.max(0)))
         });
         known.collect()
     }
 
-    /// Moves a partition's position and discards its prefetched records.
+    /// Moves a partition's position and discards its prefetched records. The records that will be
+    /// returned again no longer count as processed.
     ///
     /// # Errors
     /// [`Error::Config`] if the partition is not assigned.
@@ -418,4 +521,10 @@ async fn existing<T: Into<Arc<str>>>(
 }
 
 #[cfg(test)]
+mod group_tests;
+#[cfg(test)]
+pub(crate) mod mock_cluster;
+#[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod validation_tests;

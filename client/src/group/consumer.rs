@@ -22,13 +22,17 @@ const LEAVE_EPOCH: i32 = -1;
 /// The leave epoch of a static member that intends to return.
 const LEAVE_STATIC_EPOCH: i32 = -2;
 
+/// Partitions with the IDs of their topics. A topic that is recreated has other partitions, although
+/// they have the same names.
+type Partitions = BTreeMap<TopicPartition, Uuid>;
+
 pub(super) struct ConsumerGroupMember {
     group: Group,
     config: GroupConfig,
     assignor: Option<String>,
     topics: Vec<String>,
     notifier: Notifier,
-    owned: BTreeSet<TopicPartition>,
+    owned: Partitions,
     /// The target assignment, by topic ID.
     target: Option<Vec<(Uuid, Vec<i32>)>>,
     /// The names of the topics seen so far, by ID.
@@ -38,7 +42,7 @@ pub(super) struct ConsumerGroupMember {
     /// Whether the next heartbeat carries all fields instead of only the changed ones.
     send_full_heartbeat: bool,
     /// The owned partitions last reported to the broker.
-    reported: Option<BTreeSet<TopicPartition>>,
+    reported: Option<Partitions>,
 }
 
 impl ConsumerGroupMember {
@@ -57,7 +61,7 @@ impl ConsumerGroupMember {
             assignor,
             topics,
             notifier,
-            owned: BTreeSet::new(),
+            owned: Partitions::new(),
             target: None,
             names: BTreeMap::new(),
             backoff,
@@ -152,7 +156,7 @@ impl ConsumerGroupMember {
     }
 
     async fn lose_all(&mut self) -> bool {
-        let lost = std::mem::take(&mut self.owned);
+        let lost: BTreeSet<_> = std::mem::take(&mut self.owned).into_keys().collect();
         self.reset();
         lost.is_empty() || self.notify_without_heartbeats(ChangeKind::Lost(lost)).await
     }
@@ -168,7 +172,7 @@ impl ConsumerGroupMember {
     }
 
     /// Sends one heartbeat that reports `owned`.
-    async fn send_heartbeat(&mut self, owned: &BTreeSet<TopicPartition>) -> Result<()> {
+    async fn send_heartbeat(&mut self, owned: &Partitions) -> Result<()> {
         let (member_id, epoch) = self.group.member();
         let mut request = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(self.group.id())
@@ -189,7 +193,7 @@ impl ConsumerGroupMember {
             request.server_assignor = self.assignor.clone().map(StrBytes::from_string);
         }
         if owned_changed || self.send_full_heartbeat || epoch == 0 {
-            request.topic_partitions = Some(self.by_id(owned));
+            request.topic_partitions = Some(by_id(owned));
         }
         let response = heartbeat(&self.group, &request).await?;
         self.send_full_heartbeat = false;
@@ -210,27 +214,6 @@ impl ConsumerGroupMember {
         Ok(())
     }
 
-    fn by_id(&self, owned: &BTreeSet<TopicPartition>) -> Vec<TopicPartitions> {
-        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        for topic_partition in owned {
-            topics
-                .entry(&topic_partition.topic)
-                .or_default()
-                .push(topic_partition.partition);
-        }
-        let id_of = |name: &str| {
-            self.names
-                .iter()
-                .find(|(_, n)| *n == name)
-                .map(|(id, _)| *id)
-        };
-        let topics = topics.into_iter().filter_map(|(name, partitions)| {
-            let topic = TopicPartitions::default().with_topic_id(id_of(name)?);
-            Some(topic.with_partitions(partitions))
-        });
-        topics.collect()
-    }
-
     /// Takes one step towards the target assignment. Returns `true` if a heartbeat should follow
     /// immediately.
     ///
@@ -247,29 +230,35 @@ impl ConsumerGroupMember {
                 self.names.insert(topic.uuid(), topic.name.clone());
             }
         }
-        let mut desired = BTreeSet::new();
+        let mut desired = Partitions::new();
         for (id, partitions) in &target {
             // A topic that is not in the metadata yet is picked up after a later heartbeat.
             if let Some(name) = self.names.get(id) {
                 let indexes = partitions.iter();
-                desired.extend(indexes.map(|&p| TopicPartition::new(name.as_str(), p)));
+                desired.extend(indexes.map(|&p| (TopicPartition::new(name.as_str(), p), *id)));
             }
         }
-        let revoked: BTreeSet<_> = self.owned.difference(&desired).cloned().collect();
-        let added: BTreeSet<_> = desired.difference(&self.owned).cloned().collect();
-        if revoked.is_empty() && added.is_empty() {
+        let (revoked, added) = (
+            missing(&self.owned, &desired),
+            missing(&desired, &self.owned),
+        );
+        if !revoked.is_empty() {
+            self.notify(ChangeKind::Revoked(revoked.clone())).await?;
+            self.owned
+                .retain(|partition, _| !revoked.contains(partition));
+            self.publish_owned();
+        } else if !added.is_empty() {
+            self.owned = desired;
+            self.publish_owned();
+            self.notify(ChangeKind::Assigned(added)).await?;
+        } else {
             return Ok(false);
         }
-        if !revoked.is_empty() {
-            self.notify(ChangeKind::Revoked(revoked)).await?;
-            self.owned = self.owned.intersection(&desired).cloned().collect();
-        } else {
-            self.owned = desired;
-            self.group.identity.lock().owned = self.owned.clone();
-            self.notify(ChangeKind::Assigned(added)).await?;
-        }
-        self.group.identity.lock().owned = self.owned.clone();
         Ok(true)
+    }
+
+    fn publish_owned(&self) {
+        self.group.identity.lock().owned = self.owned.keys().cloned().collect();
     }
 
     /// Notifies the consumer, meanwhile sending heartbeats that report no change.
@@ -314,6 +303,30 @@ impl ConsumerGroupMember {
             NotifyOutcome::ConsumerDropped => Err(None),
         }
     }
+}
+
+/// Returns the partitions of `all` that `others` does not have.
+fn missing(all: &Partitions, others: &Partitions) -> BTreeSet<TopicPartition> {
+    let missing = all
+        .iter()
+        .filter(|(partition, id)| others.get(partition) != Some(*id));
+    missing.map(|(partition, _)| partition.clone()).collect()
+}
+
+fn by_id(owned: &Partitions) -> Vec<TopicPartitions> {
+    let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
+    for (topic_partition, id) in owned {
+        topics
+            .entry(*id)
+            .or_default()
+            .push(topic_partition.partition);
+    }
+    let topics = topics.into_iter().map(|(id, partitions)| {
+        TopicPartitions::default()
+            .with_topic_id(id)
+            .with_partitions(partitions)
+    });
+    topics.collect()
 }
 
 async fn heartbeat(

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -36,8 +37,15 @@ pub(crate) struct Change {
     pub done: oneshot::Sender<()>,
 }
 
-/// When the consumer last polled; `None` during a poll.
-pub(super) type LastPoll = Arc<Mutex<Option<Instant>>>;
+/// When the consumer last polled.
+#[derive(Debug)]
+struct LastPoll {
+    /// `None` during a poll that waits.
+    at: Mutex<Option<Instant>>,
+    /// Set by a poll that returns a buffered record, for which reading the clock would cost too
+    /// much. The membership task converts it to a time, at most one heartbeat later.
+    is_recent: AtomicBool,
+}
 
 /// A group membership. Dropping it stops the heartbeats, and the group removes the member after the
 /// session timeout.
@@ -46,7 +54,7 @@ pub(crate) struct Membership {
     pub(crate) group: Group,
     config: GroupConfig,
     changes: mpsc::Receiver<Change>,
-    last_poll: LastPoll,
+    last_poll: Arc<LastPoll>,
     task: JoinHandle<()>,
 }
 
@@ -60,7 +68,10 @@ impl Membership {
     /// Starts joining the group in the background.
     pub(crate) fn join(group: Group, config: GroupConfig, topics: Vec<String>) -> Membership {
         let (sender, changes) = mpsc::channel(1);
-        let last_poll = LastPoll::new(Mutex::new(Some(Instant::now())));
+        let last_poll = Arc::new(LastPoll {
+            at: Mutex::new(Some(Instant::now())),
+            is_recent: AtomicBool::new(false),
+        });
         let notifier = Notifier {
             changes: sender,
             last_poll: last_poll.clone(),
@@ -105,9 +116,19 @@ impl Membership {
         }
     }
 
+    /// Whether [`Membership::change`] would return a change at once.
+    pub(crate) fn has_change(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    /// Records a poll that does not wait.
+    pub(crate) fn record_poll(&self) {
+        self.last_poll.is_recent.store(true, Ordering::Relaxed);
+    }
+
     /// Marks the consumer as polling until the guard is dropped.
     pub(crate) fn polling(&self) -> Polling {
-        *self.last_poll.lock() = None;
+        *self.last_poll.at.lock() = None;
         Polling(self.last_poll.clone())
     }
 
@@ -130,11 +151,11 @@ impl Membership {
 }
 
 #[derive(Debug)]
-pub(crate) struct Polling(LastPoll);
+pub(crate) struct Polling(Arc<LastPoll>);
 
 impl Drop for Polling {
     fn drop(&mut self) {
-        *self.0.lock() = Some(Instant::now());
+        *self.0.at.lock() = Some(Instant::now());
     }
 }
 
@@ -152,14 +173,17 @@ pub(super) enum NotifyOutcome {
 #[derive(Debug, Clone)]
 pub(super) struct Notifier {
     changes: mpsc::Sender<Change>,
-    last_poll: LastPoll,
+    last_poll: Arc<LastPoll>,
     max_poll_interval: Duration,
 }
 
 impl Notifier {
     /// Whether the consumer has exceeded the maximum poll interval.
     pub(super) fn is_idle(&self) -> bool {
-        let last = *self.last_poll.lock();
+        let mut last = self.last_poll.at.lock();
+        if self.last_poll.is_recent.swap(false, Ordering::Relaxed) {
+            *last = last.map(|_| Instant::now());
+        }
         last.is_some_and(|last| last.elapsed() > self.max_poll_interval)
     }
 

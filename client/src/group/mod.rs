@@ -1,12 +1,13 @@
 //! Consumer groups: membership, partition assignment and committed offsets.
 //!
-//! `coordinator` finds and calls the coordinator of a group or transaction. `offsets` commits and
-//! fetches offsets. `assign` has the assignors, as pure functions, and `subscription` encodes the
+//! `coordinator` finds and calls the coordinator of a group or transaction. `offsets` fetches
+//! offsets, and `commit` commits them. `assign` has the assignors, as pure functions, and `subscription` encodes the
 //! member metadata of the classic protocol. `classic` and `consumer` are the background tasks that
 //! maintain a membership under each protocol, and `membership` is their interface to the consumer.
 
 mod assign;
 mod classic;
+pub(crate) mod commit;
 mod consumer;
 pub(crate) mod coordinator;
 mod membership;
@@ -19,3 +20,5 @@ pub use offsets::CommittedOffset;
 pub(crate) use membership::{ChangeKind, Membership};
 pub(crate) use offsets::Group;
 pub(crate) use subscription::decode_assignment;
+#[cfg(test)]
+pub(crate) use subscription::encode_assignment;

@@ -1,26 +1,19 @@
-//! Commits and fetches a group's offsets at its coordinator.
+//! A handle to a group, and the requests that fetch its committed offsets.
 
 use super::coordinator::{Coordinator, Kind};
 use crate::TopicPartition;
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorCode, Result};
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
-use kafka_protocol::messages::{
-    GroupId, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
-    TopicName,
-};
+use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// From version 10, topics are identified by ID, which a deleted topic no longer has.
-const COMMIT_VERSION_MAX: i16 = 9;
 const FETCH_VERSION_MAX: i16 = 9;
 /// The first OffsetFetch version that takes a list of groups.
 const FIRST_BATCHED_FETCH_VERSION: i16 = 8;
@@ -77,68 +70,6 @@ impl Group {
         (member_id, identity.generation.unwrap_or(-1))
     }
 
-    /// Commits these offsets.
-    ///
-    /// # Errors
-    /// [`Error::Rebalanced`] if a partition now belongs to another member.
-    pub(crate) async fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<()> {
-        if offsets.is_empty() {
-            return Ok(());
-        }
-        let mut retry = self.coordinator.cluster.retry("commit the offsets");
-        loop {
-            let (member_id, generation) = self.member();
-            let build = |version: i16| {
-                let mut request = OffsetCommitRequest::default()
-                    .with_group_id(self.id())
-                    .with_generation_id_or_member_epoch(generation)
-                    .with_member_id(member_id.clone())
-                    .with_topics(commit_topics(offsets));
-                if version >= 7 {
-                    request.group_instance_id = self.instance();
-                }
-                request
-            };
-            let sent = self.coordinator.call(
-                "commit the offsets",
-                COMMIT_VERSION_MAX,
-                build,
-                check_commit,
-            );
-            let Err(error) = sent.await else {
-                return Ok(());
-            };
-            let error = self.as_rebalanced(error);
-            // Retry in the new generation if this member still owns the partitions.
-            let Error::Rebalanced { .. } = &error else {
-                return Err(error);
-            };
-            if !self.still_owns(offsets, generation, error.code()) {
-                return Err(error);
-            }
-            let retriable =
-                Error::broker("commit the offsets", ErrorCode::COORDINATOR_NOT_AVAILABLE);
-            if retry.pause(retriable).await.is_err() {
-                return Err(error);
-            }
-        }
-    }
-
-    fn still_owns(
-        &self,
-        offsets: &BTreeMap<TopicPartition, i64>,
-        generation: i32,
-        code: Option<ErrorCode>,
-    ) -> bool {
-        let identity = self.identity.lock();
-        let generation_changed = identity.generation.is_some_and(|now| now != generation);
-        let is_rebalancing = code == Some(ErrorCode::REBALANCE_IN_PROGRESS);
-        (generation_changed || is_rebalancing)
-            && offsets
-                .keys()
-                .all(|topic_partition| identity.owned.contains(topic_partition))
-    }
-
     pub(crate) fn as_rebalanced(&self, error: Error) -> Error {
         match error.code() {
             Some(code @ ErrorCode::FENCED_INSTANCE_ID) => Error::Fenced {
@@ -168,6 +99,20 @@ impl Group {
         &self,
         topic_partitions: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, CommittedOffset>> {
+        let committed = self
+            .committed_with_epochs(topic_partitions)
+            .await?
+            .into_iter();
+        Ok(committed
+            .map(|(topic_partition, (offset, _))| (topic_partition, offset))
+            .collect())
+    }
+
+    /// Like [`Group::committed`], with each offset's leader epoch, which is -1 if it has none.
+    pub(crate) async fn committed_with_epochs(
+        &self,
+        topic_partitions: Option<&[TopicPartition]>,
+    ) -> Result<Committed> {
         let build = |version: i16| {
             let mut request = OffsetFetchRequest::default();
             if version >= 7 {
@@ -226,51 +171,14 @@ fn by_topic(topic_partitions: &[TopicPartition]) -> Vec<(TopicName, Vec<i32>)> {
     topics.collect()
 }
 
-fn commit_topics(offsets: &BTreeMap<TopicPartition, i64>) -> Vec<OffsetCommitRequestTopic> {
-    let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
-    for (topic_partition, &offset) in offsets {
-        let partition = OffsetCommitRequestPartition::default()
-            .with_partition_index(topic_partition.partition)
-            .with_committed_offset(offset)
-            .with_committed_metadata(Some(StrBytes::from_static_str("")));
-        match topics
-            .last_mut()
-            .filter(|t| *t.name.0 == *topic_partition.topic)
-        {
-            Some(topic) => topic.partitions.push(partition),
-            None => topics.push(
-                OffsetCommitRequestTopic::default()
-                    .with_name(TopicName(StrBytes::from_string(
-                        topic_partition.topic.to_string(),
-                    )))
-                    .with_partitions(vec![partition]),
-            ),
-        }
-    }
-    topics
-}
-
-fn check_commit(response: &OffsetCommitResponse) -> Result<()> {
-    for topic in &response.topics {
-        for partition in &topic.partitions {
-            let operation = format!(
-                "commit the offset of {}-{}",
-                topic.name.0.as_str(),
-                partition.partition_index
-            );
-            Error::check(operation, partition.error_code, None)?;
-        }
-    }
-    Ok(())
-}
-
-type Committed = BTreeMap<TopicPartition, CommittedOffset>;
+/// Committed offsets, each with the leader epoch that was committed with it.
+type Committed = BTreeMap<TopicPartition, (CommittedOffset, i32)>;
 
 fn read_committed(response: &OffsetFetchResponse) -> Result<Committed> {
     const OPERATION: &str = "fetch the committed offsets";
     let mut found = Committed::new();
     let mut record_offset =
-        |topic: &TopicName, index, offset, metadata: &Option<StrBytes>, code| {
+        |topic: &TopicName, index, (offset, epoch), metadata: &Option<StrBytes>, code| {
             let name: &str = &topic.0;
             Error::check(format!("{OPERATION} of {name}-{index}"), code, None)?;
             if offset >= 0 {
@@ -279,7 +187,7 @@ fn read_committed(response: &OffsetFetchResponse) -> Result<Committed> {
                     offset,
                     metadata: metadata.map(str::to_owned),
                 };
-                found.insert(TopicPartition::new(name, index), committed);
+                found.insert(TopicPartition::new(name, index), (committed, epoch));
             }
             Ok::<(), Error>(())
         };
@@ -289,7 +197,7 @@ fn read_committed(response: &OffsetFetchResponse) -> Result<Committed> {
             record_offset(
                 &topic.name,
                 p.partition_index,
-                p.committed_offset,
+                (p.committed_offset, p.committed_leader_epoch),
                 &p.metadata,
                 p.error_code,
             )?;
@@ -302,7 +210,7 @@ fn read_committed(response: &OffsetFetchResponse) -> Result<Committed> {
                 record_offset(
                     &topic.name,
                     p.partition_index,
-                    p.committed_offset,
+                    (p.committed_offset, p.committed_leader_epoch),
                     &p.metadata,
                     p.error_code,
                 )?;

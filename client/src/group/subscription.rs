@@ -142,7 +142,7 @@ fn read_user_data(
 }
 
 /// Encodes one member's assignment for SyncGroup.
-pub(super) fn encode_assignment<'a>(
+pub(crate) fn encode_assignment<'a>(
     topic_partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> Bytes {
     let topics = by_topic(topic_partitions)

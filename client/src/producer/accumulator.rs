@@ -1,6 +1,7 @@
 //! Buffers records in one open batch per partition until the sender takes them.
 
 use super::buffer_pool::BufferPool;
+use super::failures::Failures;
 use super::outcome::{BatchError, Notifier, Outcome, Written};
 use super::partition_state::{Batch, Payload};
 use super::{Delivery, ProducerConfig, Progress};
@@ -45,19 +46,13 @@ pub(super) struct Accumulator {
     /// The number of callers waiting for buffer space.
     waiting: AtomicUsize,
     delivered_records: AtomicU64,
-    failed: Mutex<Failed>,
+    failures: Mutex<Failures>,
     /// The error of the last send attempt; `None` after a success.
     last_error: Mutex<Option<Error>>,
     batch_bytes: usize,
     buffer_bytes: usize,
     linger: Duration,
     partitioner: Partitioner,
-}
-
-#[derive(Debug, Default)]
-struct Failed {
-    records: u64,
-    first: Option<Error>,
 }
 
 #[derive(Debug, Default)]
@@ -144,7 +139,7 @@ impl Accumulator {
             buffered: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
             delivered_records: AtomicU64::new(0),
-            failed: Mutex::default(),
+            failures: Mutex::default(),
             last_error: Mutex::default(),
             batch_bytes: config.batch_bytes,
             buffer_bytes: config.buffer_bytes,
@@ -201,18 +196,14 @@ impl Accumulator {
 
     /// Publishes a batch's result and releases its buffer space.
     pub(super) fn finish(&self, batch: Batch, outcome: Result<Written, BatchError>) {
-        let records = batch.count as u64;
+        let records = batch.count as usize;
+        let outcome = outcome.map_err(BatchError::for_one_batch);
         match &outcome {
             Ok(_) => {
-                self.delivered_records.fetch_add(records, Ordering::Relaxed);
+                self.delivered_records
+                    .fetch_add(records as u64, Ordering::Relaxed);
             }
-            Err(batch_error) => {
-                let mut failed = self.failed.lock();
-                failed.records += records;
-                failed
-                    .first
-                    .get_or_insert_with(|| batch_error.error.clone());
-            }
+            Err(batch_error) => self.failures.lock().record(batch_error, records),
         }
         let is_complete = batch.notifier.notify(batch.id.first, outcome);
         {
@@ -227,8 +218,13 @@ impl Accumulator {
         self.release(batch.reserved_bytes);
     }
 
+    /// Returns the first failure since the previous call that no delivery has reported.
+    pub(super) fn take_unreported_failure(&self) -> Option<Error> {
+        self.failures.lock().take_unreported()
+    }
+
     pub(super) fn progress(&self) -> Progress {
-        let failed = self.failed.lock();
+        let failed = self.failures.lock();
         Progress {
             delivered_records: self.delivered_records.load(Ordering::Relaxed),
             failed_records: failed.records,

@@ -2,17 +2,20 @@
 //!
 //! `accumulator` holds the batches and `buffer_pool` recycles their buffers. `sender` is the task,
 //! `partition_state` its per-partition state, and `request` one Produce request. `outcome` is a
-//! batch's result, `deliveries` tracks many records, and `transaction` implements transactions.
+//! batch's result, `failures` keeps the errors that a flush must report, and `deliveries` tracks
+//! many records. `transaction` is one transaction, and `transactional` the protocol behind it.
 
 mod accumulator;
 mod buffer_pool;
 mod config;
 mod deliveries;
+mod failures;
 mod outcome;
 mod partition_state;
 mod request;
 mod sender;
 mod transaction;
+mod transactional;
 
 pub use config::{Acks, ProducerConfig};
 pub use deliveries::Deliveries;
@@ -35,7 +38,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tidelog_values::clock::now_ms;
 use tokio::task::JoinHandle;
-use transaction::Transactional;
+use transactional::Transactional;
 
 /// Where a record was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,6 +56,9 @@ pub struct RecordPosition {
 /// Resolves when a record has been written or has failed. Dropping it does not cancel the send;
 /// failures are then reported in aggregate by [`Producer::flush`] or [`Transaction::commit`].
 /// [`Deliveries`] tracks many records cheaply.
+///
+/// # Cancel safety
+/// A delivery is cancel safe: await it by reference, or await a clone, to get the result later.
 #[derive(Debug, Clone)]
 pub struct Delivery {
     outcome: Outcome,
@@ -106,6 +112,10 @@ impl Producer {
     ///
     /// # Errors
     /// [`Error::NoBroker`] if no bootstrap server responds; [`Error::Config`] if settings conflict.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, an earlier producer with the same transactional ID may have been
+    /// fenced already.
     #[boxed]
     pub async fn new(client: ClientConfig, config: ProducerConfig) -> Result<Producer> {
         config.check()?;
@@ -145,6 +155,9 @@ impl Producer {
     /// Fails if the topic or partition does not exist, the record is too large, no buffer space
     /// became free in time, or the producer is transactional and the record must go through a
     /// [`Transaction`]. Later failures are reported by the [`Delivery`].
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, the record is not sent, and sending it again causes no duplicate.
     pub async fn send(&self, record: Record) -> Result<Delivery> {
         if self.inner.transactional.is_some() {
             return Err(Error::Config {
@@ -161,6 +174,9 @@ impl Producer {
     /// # Errors
     /// As [`Producer::send`]; [`Error::Config`] unless there are records, all with the same topic and
     /// [`Record::partition`].
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, none of the records is sent.
     #[boxed]
     pub async fn send_atomic(&self, records: &[Record]) -> Result<Delivery> {
         let inner = &self.inner;
@@ -190,7 +206,11 @@ impl Producer {
     ///
     /// # Errors
     /// [`Error::Config`] without a [`ProducerConfig::transactional_id`]; [`Error::Fenced`] if
-    /// another producer has taken over the ID.
+    /// another producer has taken over the ID. Also fails if the previous transaction could not be
+    /// ended and still cannot be aborted; the next call tries again.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. If it is cancelled, no transaction has begun.
     #[boxed]
     pub async fn begin(&self) -> Result<Transaction> {
         Transaction::begin(self.inner.clone()).await
@@ -199,7 +219,13 @@ impl Producer {
     /// Waits until every record sent before this call has been written or has failed.
     ///
     /// # Errors
-    /// Returns the first failure among the batches that were still pending.
+    /// Returns the first failure since the previous flush that no [`Delivery`] has reported, or
+    /// else a failure of the records that it has waited for. All clones of a producer share the
+    /// unreported failures, and only one flush returns them.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. If it is cancelled, the records are still sent, and the next flush
+    /// reports their failures.
     #[boxed]
     pub async fn flush(&self) -> Result<()> {
         self.inner.flush().await
@@ -209,6 +235,11 @@ impl Producer {
     ///
     /// # Errors
     /// As [`Producer::flush`].
+    ///
+    /// # Cancel safety
+    /// Cancelling the call drops this handle. If it is the last one, the records that are not yet
+    /// acknowledged may not be written, and their deliveries fail with [`Error::Closed`]. To limit
+    /// the wait without that risk, put the timeout around [`Producer::flush`].
     #[boxed]
     pub async fn close(self) -> Result<()> {
         self.flush().await
@@ -280,7 +311,9 @@ impl Inner {
             let written = outcome.await.map_err(|_| Error::Closed);
             first = first.and(written.and_then(|result| result.check()));
         }
-        first
+        self.accumulator
+            .take_unreported_failure()
+            .map_or(first, Err)
     }
 }
 
@@ -299,3 +332,5 @@ pub struct Progress {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod transaction_tests;

@@ -4,7 +4,7 @@ use crate::error::{Error, Result};
 use futures_util::FutureExt;
 use futures_util::future::Shared;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 use uuid::Uuid;
@@ -24,6 +24,8 @@ pub(super) struct BatchError {
     pub error: Error,
     /// The errors of individual records by index, if the broker identified them.
     record_errors: Arc<BTreeMap<i32, Error>>,
+    /// The indexes of the records whose error a caller has received. Clones share them.
+    reported: Arc<Mutex<BTreeSet<i32>>>,
 }
 
 impl BatchError {
@@ -34,7 +36,27 @@ impl BatchError {
         BatchError {
             error,
             record_errors: Arc::new(record_errors),
+            reported: Arc::default(),
         }
+    }
+
+    /// Returns the error for one batch, so that its records are not confused with those of another
+    /// batch that failed for the same reason.
+    pub(super) fn for_one_batch(self) -> BatchError {
+        BatchError {
+            reported: Arc::default(),
+            ..self
+        }
+    }
+
+    /// The number of records whose error a caller has received.
+    pub(super) fn reported_records(&self) -> usize {
+        self.reported.lock().len()
+    }
+
+    /// Whether a delivery exists that can still report this error.
+    pub(super) fn has_deliveries(&self) -> bool {
+        Arc::strong_count(&self.reported) > 1
     }
 }
 
@@ -55,7 +77,7 @@ pub(super) enum BatchResult {
 }
 
 impl BatchResult {
-    /// Returns the topic ID and offset of the record at `index`.
+    /// Returns the topic ID and offset of the record at `index`. An error then counts as reported.
     pub(super) fn for_record(&self, index: i32) -> Result<(Uuid, Option<i64>)> {
         let (first, part) = match self {
             BatchResult::Whole(whole) => (0, whole),
@@ -71,6 +93,7 @@ impl BatchResult {
                 Ok((written.topic_id, offset))
             }
             Err(batch_error) => {
+                batch_error.reported.lock().insert(index);
                 let own = batch_error.record_errors.get(&index);
                 Err(own.unwrap_or(&batch_error.error).clone())
             }

@@ -4,7 +4,7 @@
 use super::ProducerConfig;
 use super::outcome::{BatchError, Written};
 use super::partition_state::Batch;
-use super::transaction::Transactional;
+use super::transactional::Transactional;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorCode, Result};
 use crate::record_limit;

@@ -10,7 +10,7 @@ use super::accumulator::{Accumulator, FilledBatch};
 use super::outcome::{BatchError, Written};
 use super::partition_state::{Batch, BatchId, PartitionState, Payload};
 use super::request::{self, BatchResults, Part};
-use super::transaction::Transactional;
+use super::transactional::Transactional;
 use crate::batch::{ClosedBatch, ProducerStamp};
 use crate::cluster::{Cluster, Lane};
 use crate::connection::Connection;
@@ -229,7 +229,11 @@ impl Sender {
     }
 
     fn fail(&self, batch: Batch, batch_error: impl Into<BatchError>) {
-        self.accumulator.finish(batch, Err(batch_error.into()));
+        let batch_error = batch_error.into();
+        if let Some(transactional) = &self.transactional {
+            transactional.fail(&batch_error.error);
+        }
+        self.accumulator.finish(batch, Err(batch_error));
     }
 
     fn close_gaps(&mut self) {

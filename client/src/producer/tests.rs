@@ -262,3 +262,64 @@ async fn missing_replicas_are_reported_while_waiting_and_on_timeout() {
         "{causes:?}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_reports_an_earlier_failure_that_no_caller_has_awaited() {
+    let (producer, _log) = producer(ProducerConfig::default()).await;
+    let fail = async || {
+        let sent = producer.send(Record::new("t", "none")).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        sent
+    };
+    drop(fail().await.unwrap());
+    let error = producer.flush().await.unwrap_err();
+    assert_eq!(error.code(), Some(INVALID_RECORD));
+    producer.flush().await.unwrap();
+
+    fail().await.unwrap().await.unwrap_err();
+    producer.flush().await.unwrap();
+    let mut deliveries = Deliveries::default();
+    deliveries.push(fail().await.unwrap());
+    deliveries.next_known().unwrap().1.unwrap_err();
+    producer.flush().await.unwrap();
+
+    let _kept = fail().await.unwrap();
+    producer.close().await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_topic_does_not_keep_the_metadata_of_a_quiet_one_fresh() {
+    let partitions = Arc::new(Mutex::new(1));
+    let count = partitions.clone();
+    let client = mock::client(move |incoming| {
+        incoming.with(|request: MetadataRequest| {
+            let mut response = mock::cluster("t", &vec![Some(1); *count.lock()]);
+            let topic = response.topics.remove(0);
+            let requested = request.topics.into_iter().flatten();
+            response.with_topics(requested.map(|t| topic.clone().with_name(t.name)).collect())
+        })
+    });
+    let age_max = client.metadata_age_max;
+    let producer = Producer::new(client, ProducerConfig::default())
+        .await
+        .unwrap();
+    let inner = &producer.inner;
+    let partition_count = async |topic| inner.prepare(topic, 0).await.unwrap().partitions.len();
+    assert_eq!(
+        (
+            partition_count("busy").await,
+            partition_count("quiet").await
+        ),
+        (1, 1)
+    );
+    *partitions.lock() = 2;
+    assert_eq!(partition_count("quiet").await, 1);
+    tokio::time::sleep(age_max + Duration::from_secs(1)).await;
+    assert_eq!(
+        (
+            partition_count("busy").await,
+            partition_count("quiet").await
+        ),
+        (2, 2)
+    );
+}

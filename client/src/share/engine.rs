@@ -332,7 +332,7 @@ impl Engine {
         for (topic_id, partitions) in &self.assignment {
             let mut topics = self.member.topics().iter();
             let topic = topics.find_map(|name| {
-                let topic = metadata.topics.get(name)?;
+                let topic = metadata.topic(name)?;
                 (topic.uuid() == *topic_id).then_some(topic)
             });
             let Some(topic) = topic else {

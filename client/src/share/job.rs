@@ -188,6 +188,9 @@ impl Drop for Job {
 ///
 /// Fails with [`Error::LockLost`] if the member no longer held the record. The record is then
 /// redelivered, unless the broker had already applied the acknowledgement.
+///
+/// # Cancel safety
+/// This future is cancel safe. Dropping it does not withdraw the acknowledgement.
 #[derive(Debug)]
 pub struct Acknowledgement {
     outcome: oneshot::Receiver<Result<()>>,

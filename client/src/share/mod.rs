@@ -31,9 +31,9 @@ use crate::config::ClientConfig;
 use crate::error::{Error, Result};
 use config::ErrorHook;
 use engine::Engine;
-use parking_lot::Mutex;
 use ready::Ready;
 use std::sync::Arc;
+use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
 /// Consumes records as a member of a share group. A member holds each record until it acknowledges
@@ -80,6 +80,9 @@ impl ShareConsumer {
     /// # Errors
     /// [`Error::NoBroker`] if no bootstrap server responds; [`Error::Config`] if the configuration
     /// is invalid or `topics` is empty.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. If it is cancelled, the consumer has not joined the group.
     pub async fn new<T: Into<String>>(
         client: ClientConfig,
         config: ShareConfig,
@@ -104,13 +107,16 @@ impl ShareConsumer {
         })
     }
 
-    /// Waits for the next record. Continues across leader changes and lost connections. This method
-    /// is cancel safe.
+    /// Waits for the next record. Continues across leader changes and lost connections.
     ///
     /// # Errors
     /// [`Error::Timeout`] if no broker was reachable for the call timeout; [`Error::DamagedBatch`]
     /// for undecodable records, which are released; and any non-retriable error. The next call
     /// resumes where this one stopped, except after [`ShareConsumer::close`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. A record that was fetched for a cancelled call goes to the next
+    /// call, or back to the group.
     pub async fn next(&self) -> Result<Job> {
         self.ready.next(1).await
     }
@@ -123,12 +129,17 @@ impl ShareConsumer {
     /// Stops fetching, sends pending acknowledgements, releases the remaining records and leaves
     /// the group. Brokers that cannot be reached within a few seconds detect the departure by
     /// themselves.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, closing continues in the background while the runtime keeps running.
+    /// Another call waits for it.
     pub async fn close(&self) {
         self.ready.close();
-        let engine = self.engine.lock().take();
-        if let Some(engine) = engine {
-            // The task returns no result, and a second `close` has nothing to wait for.
-            let _ = engine.await;
+        let mut engine = self.engine.lock().await;
+        if let Some(task) = engine.as_mut() {
+            // The task returns no result.
+            let _ = task.await;
+            *engine = None;
         }
     }
 }

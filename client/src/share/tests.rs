@@ -9,6 +9,7 @@ use kafka_protocol::messages::{
     BrokerId, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest,
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
+use parking_lot::Mutex;
 use std::time::Duration;
 use tidelog_proto_kafka::share_acknowledge::{self, ShareAcknowledgeTopicResponse};
 use tidelog_proto_kafka::share_fetch::{

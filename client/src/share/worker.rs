@@ -93,12 +93,16 @@ where
     }
 
     /// Runs until `stop` completes, then stops taking jobs, lets the handlers finish and leaves the
-    /// group. Dropping the future instead cancels the handlers and releases their jobs.
+    /// group.
     ///
     /// # Errors
     /// Fails on a non-retriable error, such as a group authorization failure, after shutting down
     /// in the same way. Retriable errors and undecodable records go to the hook of
     /// [`ShareConfig::with_error_hook`](crate::ShareConfig::with_error_hook).
+    ///
+    /// # Cancel safety
+    /// Cancelling the call cancels the handlers and releases their jobs, which are delivered again.
+    /// The consumer sends the verdicts of finished handlers and leaves the group in the background.
     pub async fn run_until(self, stop: impl Future) -> Result<()> {
         let mut running = JoinSet::new();
         let ended = tokio::select! {
