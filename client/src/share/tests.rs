@@ -50,6 +50,8 @@ struct MockShareGroup {
     next_error: Option<ErrorCode>,
     /// The partition's error code in a fetch.
     partition_error: i16,
+    /// Whether the first delivery of each record has a wrong checksum.
+    is_corrupt: bool,
     has_left: bool,
 }
 
@@ -64,6 +66,7 @@ impl MockShareGroup {
             released: Vec::new(),
             next_error: None,
             partition_error: 0,
+            is_corrupt: false,
             has_left: false,
         }
     }
@@ -166,6 +169,7 @@ impl MockShareGroup {
             *deliveries += 1;
             let mut batch = mock::batch("v").to_vec();
             batch[7] = offset;
+            batch[17] ^= u8::from(self.is_corrupt && *deliveries == 1);
             bytes.extend(batch);
             acquired_records.push(AcquiredRecords {
                 first_offset: i64::from(offset),
@@ -481,3 +485,6 @@ async fn a_storage_error_is_reported_to_the_wait_hook_and_retried() {
     queue.lock().records.push((State::Free, 0));
     assert_eq!(next(&consumer).await.offset, 0);
 }
+
+#[path = "worker_tests.rs"]
+mod workers;

@@ -7,6 +7,7 @@ use super::{ShareConsumer, config::ErrorHook};
 use crate::error::{Error, Result};
 use std::fmt::Display;
 use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::{JoinError, JoinSet};
@@ -142,7 +143,10 @@ where
     fn start(&self, job: Job, running: &mut JoinSet<()>) {
         job.set_lock_policy(LockPolicy::AutoRenew);
         let job = Arc::new(job);
-        let handling = (self.handler)(job.clone());
+        // The part of the handler that creates its future runs outside the job's task.
+        let Ok(handling) = catch_unwind(AssertUnwindSafe(|| (self.handler)(job.clone()))) else {
+            return tracing::warn!("a handler panicked; its job is released");
+        };
         running.spawn(async move {
             match handling.await.into() {
                 Verdict::Done => drop(job.acknowledge(AcknowledgeType::Accept)),
