@@ -18,19 +18,25 @@ pub struct ClientConfig {
     pub bootstrap: Vec<String>,
     /// The client ID, which brokers show in their logs.
     pub client_id: String,
-    /// The timeout for opening a TCP connection and negotiating API versions.
+    /// The timeout for opening a connection, including the TLS handshake, the negotiation of API
+    /// versions and authentication.
     pub connect_timeout: Duration,
-    /// The timeout for one request, after which its connection is closed.
+    /// The timeout for one request, after which its connection is closed. A fetch gets its maximum
+    /// wait in addition, and a request of a producer up to five more seconds.
     pub request_timeout: Duration,
     /// The timeout for a metadata request, after which another broker is tried. When any response
     /// is overdue by half of this, the client also checks whether the leader has changed.
     pub metadata_timeout: Duration,
-    /// The timeout for one call of this crate, including all retries.
+    /// The timeout for one operation, including all retries. A call that consists of several
+    /// operations, such as one per broker, has this time for each. Opening a connection and
+    /// fetching metadata have their own timeouts, and can exceed it. It does not limit the wait for
+    /// new records, or for deliveries.
     pub call_timeout: Duration,
     /// How long to retry an unknown topic, since a new topic takes a moment to reach every broker.
     pub unknown_topic_timeout: Duration,
     /// The backoff after retriable errors. The policy's limits apply to each call in addition to
-    /// the call timeout. Background work such as fetching uses its delays but not its limits.
+    /// the call timeout. Background work such as producing and fetching uses its delays but not its
+    /// limits.
     pub retry: RetryPolicy,
     /// The age after which a topic's cached metadata is fetched again when it is needed. A producer
     /// notices added partitions within this time.

@@ -39,12 +39,14 @@ pub enum Handled {
 /// Wraps a consumer and handles its records one at a time. A failed record is retried according to
 /// a policy, first in place and then optionally through retry topics. It is finally written to
 /// `TOPIC.dlq` with the reason and its original position in headers (`dlq.reason`, `dlq.topic`,
-/// `dlq.partition`, `dlq.offset`).
+/// `dlq.partition`, `dlq.offset`). A forwarded record keeps its key, value, headers and timestamp.
+/// If a record already has the header `dlq.topic`, that is its `TOPIC`, so a dead letter that fails
+/// again returns to the same dead-letter topic.
 ///
-/// A record counts as processed once the handler has succeeded or the record has been forwarded. No
-/// record is lost, but some may be handled or forwarded twice after a crash, a cancelled call or a
-/// rebalance. The attempts in place for one record must take less time than
-/// [`GroupConfig::max_poll_interval`](crate::GroupConfig::max_poll_interval).
+/// A record counts as processed once the handler has succeeded or the record has been forwarded.
+/// With [`Acks::All`](crate::Acks::All) no record is lost, but some may be handled or forwarded
+/// twice after a crash, a cancelled call or a rebalance. The attempts in place for one record must
+/// take less time than [`GroupConfig::max_poll_interval`](crate::GroupConfig::max_poll_interval).
 ///
 /// ```no_run
 /// # async fn example(consumer: tidelog_client::Consumer, producer: tidelog_client::Producer)
@@ -160,7 +162,7 @@ impl DeadLetters {
         }
     }
 
-    /// Commits the processed records and leaves the group.
+    /// Commits the processed records if auto-commit is enabled, and leaves the group.
     ///
     /// # Errors
     /// As [`Consumer::close`].
@@ -307,3 +309,7 @@ fn text(record: &ConsumerRecord, key: &str) -> Option<String> {
 fn number(record: &ConsumerRecord, key: &str) -> Option<i64> {
     text(record, key)?.parse().ok()
 }
+
+#[cfg(test)]
+#[path = "dead_letters_tests.rs"]
+mod tests;

@@ -97,8 +97,8 @@ pub enum Error {
         /// Why the last attempt failed.
         last: String,
     },
-    /// The outcome of a produce request is unknown: its response was lost, and a retry could
-    /// duplicate the records.
+    /// The outcome of a produce request is unknown: its response was lost or had a retriable error,
+    /// and the producer has stopped retrying. Sending the records again could duplicate them.
     #[error("records for {topic}-{partition} may or may not have been written: {reason}")]
     Uncertain {
         /// The topic's name.
@@ -251,6 +251,7 @@ impl Error {
     }
 
     /// Whether the error is retriable: the same call may succeed later without intervention.
+    /// [`Error::Timeout`] is not, because the call has already used up its time for retries.
     pub fn is_transient(&self) -> bool {
         match self {
             Error::NoBroker { .. } | Error::Connection { .. } | Error::NoLeader { .. } => true,

@@ -22,6 +22,8 @@ mod admin;
 mod batch;
 mod cluster;
 mod config;
+#[cfg(test)]
+mod config_tests;
 mod connection;
 mod connector;
 mod consumer;
@@ -36,6 +38,8 @@ mod group;
 mod metadata;
 #[cfg(test)]
 mod mock;
+#[cfg(test)]
+mod mock_topics;
 mod offsets;
 mod partitioner;
 mod producer;

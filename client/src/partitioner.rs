@@ -31,8 +31,9 @@ pub enum Partitioner {
     /// Rotates through the partitions, which yields smaller batches. Ignores keys, and avoids
     /// leaderless partitions as long as any partition has a leader.
     RoundRobin,
-    /// A custom function of the record and the partition count. It is called with the topic's queue
-    /// locked, so it should do nothing else.
+    /// A custom function of the record and the partition count. It is called under a lock that
+    /// every send of the producer needs, so it should do nothing else. A result outside the range
+    /// fails the send with [`Error::UnknownPartition`](crate::Error::UnknownPartition).
     Own(Arc<Choose>),
 }
 

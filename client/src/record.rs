@@ -21,8 +21,8 @@ pub struct Record {
     pub topic: Arc<str>,
     /// The partition. With `None`, the partitioner chooses one.
     pub partition: Option<i32>,
-    /// The key, if any. Records with equal keys go to the same partition, in order, and compaction
-    /// keeps the latest of them.
+    /// The key, if any. With the default partitioner, records with equal keys go to the same
+    /// partition, in order, until partitions are added. Compaction keeps the latest of them.
     pub key: Option<Bytes>,
     /// The value. `None` is a tombstone, which makes compaction delete the key.
     pub value: Option<Bytes>,

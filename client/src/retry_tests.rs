@@ -131,3 +131,31 @@ async fn an_unknown_topic_is_retried_only_until_its_timeout() {
     assert!(started.elapsed() >= config.unknown_topic_timeout - 8 * MS);
     assert!(started.elapsed() < config.call_timeout);
 }
+
+#[test]
+fn settings_outside_their_range_are_clamped() {
+    let exponential = RetryPolicy::exponential(5 * MS, 30 * MS);
+    assert_eq!(first(exponential.with_factor(0.5), 3), [5, 5, 5]);
+    let fixed = || RetryPolicy::fixed(MS);
+    assert_eq!(fixed().with_factor(3.0), fixed());
+    assert_eq!(fixed().with_jitter(7.0), fixed().with_jitter(1.0));
+    assert_eq!(fixed().with_jitter(-1.0), fixed().with_jitter(0.0));
+    assert_eq!(fixed().with_tries(0), fixed().with_tries(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_predicate_replaces_the_classification_of_errors() {
+    let timeout = timed_out("t", Instant::now(), &FailureHistory::default());
+    for (error, is_transient) in [(retriable(), true), (fatal(), false), (timeout, false)] {
+        assert_eq!(error.is_transient(), is_transient, "{error}");
+        let attempts = Cell::new(0);
+        let attempt = || {
+            attempts.set(attempts.get() + 1);
+            std::future::ready(Err::<(), _>(error.clone()))
+        };
+        let policy = RetryPolicy::fixed(MS).with_tries(3);
+        let inverted = policy.run_if("t", |error| !error.is_transient(), attempt);
+        inverted.await.unwrap_err();
+        assert_eq!(attempts.get(), if is_transient { 1 } else { 3 });
+    }
+}

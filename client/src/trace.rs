@@ -1,7 +1,8 @@
 //! Propagates traces from producers to consumers through the W3C `traceparent` record header.
 //!
 //! Records sent within [`TraceContext::scope`] carry the trace, unless the producer has tracing
-//! disabled. A consumer reads the context from the record and continues the trace.
+//! disabled or they are sent with `send_atomic`. A consumer reads the context from the record and
+//! continues the trace.
 
 use crate::record::{ConsumerRecord, Header, Record};
 use bytes::Bytes;

@@ -40,20 +40,23 @@ pub struct ProducerConfig {
     pub compression: Compression,
     /// Chooses the partition for records that do not specify one.
     pub partitioner: Partitioner,
-    /// A batch is sent once it reaches this uncompressed size, or after `linger`. If a topic's
-    /// limit is lower, rejected batches are split and resent, and later batches are smaller.
+    /// A batch is sent once the next record would take it beyond this uncompressed size, or after
+    /// `linger`. The range is 1 KiB to 1 GiB. If a topic's limit is lower, rejected batches are
+    /// split and resent, and later batches are smaller.
     pub batch_bytes: usize,
-    /// How long a batch waits for more records before it is sent.
+    /// How long a batch waits for more records before it is sent. It keeps growing beyond that
+    /// while earlier batches of its partition are waiting.
     pub linger: Duration,
-    /// The maximum size of the records that are queued or in flight. [`Producer::send`] waits while
-    /// the buffer is full.
+    /// The maximum size of the records that are queued or in flight, from 1 KiB to 1 GiB.
+    /// [`Producer::send`](crate::Producer::send) waits while the buffer is full, up to the call
+    /// timeout.
     pub buffer_bytes: usize,
     /// Batches of several partitions share a request up to this size.
     pub request_bytes_max: usize,
-    /// The maximum number of in-flight requests per broker. Brokers can preserve ordering for at
-    /// most 5.
+    /// The maximum number of in-flight requests per broker, from 1 to 5. Brokers cannot preserve
+    /// ordering for more.
     pub in_flight_max: usize,
-    /// The time limit from [`Producer::send`] to the last attempt.
+    /// The time limit from the first record of a batch to its last attempt.
     pub delivery_timeout: Duration,
     /// Lets the broker create missing topics, if it has `auto.create.topics.enable` set.
     pub create_topics: bool,

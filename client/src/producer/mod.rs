@@ -331,6 +331,8 @@ pub struct Progress {
 }
 
 #[cfg(test)]
+mod send_tests;
+#[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod transaction_tests;
