@@ -92,7 +92,8 @@ pub struct ClusterInfo {
     pub brokers: Vec<BrokerInfo>,
 }
 
-/// The admin client. The deadline of each call is the client's call timeout.
+/// The admin client. [`ClientConfig::call_timeout`] limits each operation; a call that needs
+/// several, such as [`Admin::list_groups`] with one per broker, can take longer.
 #[derive(Debug, Clone)]
 pub struct Admin {
     cluster: Cluster,
@@ -341,7 +342,9 @@ impl Admin {
         })
     }
 
-    /// Looks up the offset for each (topic, partition, position).
+    /// Looks up the offset for each (topic, partition, position). The result is sorted, and has one
+    /// offset per partition: of several positions in the same partition, only the last is looked
+    /// up.
     ///
     /// # Errors
     /// Fails if an offset cannot be found before the call's deadline.
@@ -474,3 +477,8 @@ fn missing_from_response(connection: &crate::connection::Connection, name: &str)
         reason: format!("{name:?} is missing from the response"),
     }
 }
+
+#[cfg(test)]
+mod group_tests;
+#[cfg(test)]
+mod tests;

@@ -12,6 +12,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tidelog_records::Compression;
+use tokio::time::Instant;
 
 /// The header, last in each record, that names the target group.
 const GROUP_HEADER: &str = "__dlq.redrive.group";
@@ -61,7 +62,8 @@ impl Admin {
                     .leader(&topic_partition.topic, topic_partition.partition)?;
                 let connection = self.cluster.broker(leader, Lane::Main).await?;
                 let version = connection.version::<ProduceRequest>(PRODUCE_VERSION_MAX)?;
-                let limit = self.cluster.config().request_timeout;
+                let left = retry.deadline().saturating_duration_since(Instant::now());
+                let limit = self.cluster.config().request_timeout.min(left);
                 let response = connection.send(version, &request, limit).await?;
                 check(&response, topic_partition)
             };
