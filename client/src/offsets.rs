@@ -20,8 +20,8 @@ pub enum StartPosition {
     Latest,
     /// This offset, 0 or greater. It is validated only when it is read.
     Offset(i64),
-    /// The first record with this timestamp or a later one, in milliseconds since the Unix epoch.
-    /// Resolves to the end if there is none.
+    /// The first record with this timestamp or a later one, in milliseconds since the Unix epoch, 0
+    /// or greater. Resolves to the end if there is none.
     Timestamp(i64),
 }
 

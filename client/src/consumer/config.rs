@@ -80,8 +80,9 @@ pub struct GroupConfig {
     /// [`Consumer::next_record`](crate::Consumer::next_record). If it is exceeded, the member leaves the group and rejoins on the next call.
     pub max_poll_interval: Duration,
     /// The interval for committing the records returned before the latest call of
-    /// [`Consumer::next`](crate::Consumer::next). With `None`, only
-    /// [`Consumer::commit`](crate::Consumer::commit) commits.
+    /// [`Consumer::next`](crate::Consumer::next). A commit that is due starts during such a call.
+    /// With `None`, only explicit calls such as [`Consumer::commit`](crate::Consumer::commit)
+    /// commit.
     pub auto_commit: Option<Duration>,
 }
 

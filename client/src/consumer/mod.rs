@@ -70,7 +70,8 @@ impl Fetched {
 ///
 /// Records returned by [`Consumer::next`] or [`Consumer::next_record`] count as processed once
 /// either method is called again. Auto-commit commits only processed records. Call
-/// [`Consumer::close`] at the end to commit the remainder and leave the group immediately.
+/// [`Consumer::close`] at the end to leave the group immediately and, with auto-commit, to commit
+/// the remainder.
 ///
 /// `commit` and `close` count all returned records as processed. A program that has abandoned a
 /// record, for example on Ctrl-C, must first [seek](Consumer::seek) back to it.
@@ -197,7 +198,8 @@ impl Consumer {
         }
     }
 
-    /// Returns a topic's partition indexes.
+    /// Returns a topic's partition indexes, from metadata that may be as old as
+    /// [`ClientConfig::metadata_age_max`].
     ///
     /// # Errors
     /// Fails if the topic does not exist.
@@ -209,7 +211,9 @@ impl Consumer {
         Ok(info.partitions.iter().map(|p| p.index).collect())
     }
 
-    /// Looks up the offset for each (topic, partition, position).
+    /// Looks up the offset for each (topic, partition, position). The result is sorted, and has one
+    /// offset per partition: of several positions in the same partition, only the last is looked
+    /// up.
     ///
     /// # Errors
     /// Fails if an offset cannot be found before the call's deadline.
@@ -520,6 +524,8 @@ async fn existing<T: Into<Arc<str>>>(
     Ok(existing)
 }
 
+#[cfg(test)]
+mod assignment_tests;
 #[cfg(test)]
 mod group_tests;
 #[cfg(test)]
