@@ -253,8 +253,8 @@ impl Admin {
     /// [`ErrorCode::TOPIC_ALREADY_EXISTS`] if a queue has the snapshot's name.
     ///
     /// # Cancel safety
-    /// If the call is cancelled, some or all of its changes may still take effect, as after a
-    /// timeout.
+    /// If the call is cancelled, an incomplete snapshot may remain, and a seek to it would skip
+    /// messages. Delete it before repeating the call.
     #[boxed]
     pub async fn snapshot_queue(&self, name: &str, snapshot: &str) -> Result<()> {
         let failure = |code, message: String| Error::Broker {

@@ -153,7 +153,7 @@ impl fmt::Display for ConfigSource {
 pub struct ConfigEntry {
     /// Kafka's name for the config, such as `retention.ms`.
     pub name: String,
-    /// The value, or `None` if it is sensitive.
+    /// The value, or `None` if it is sensitive or has no value.
     pub value: Option<String>,
     /// The source of the effective value.
     pub source: ConfigSource,

@@ -57,7 +57,7 @@ impl Admin {
     /// [`ErrorCode::OFFSET_OUT_OF_RANGE`](crate::ErrorCode) for an offset past the end;
     /// [`ErrorCode::POLICY_VIOLATION`](crate::ErrorCode) if the topic's `cleanup.policy` does not
     /// include `delete`. Some partitions may already have been truncated; repeating the call is
-    /// safe.
+    /// safe, except that `None` then also deletes the records written in between.
     ///
     /// # Cancel safety
     /// If the call is cancelled, some or all of its changes may still take effect, as after a

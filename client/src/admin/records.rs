@@ -127,8 +127,9 @@ impl Reads {
 
 impl Admin {
     /// Reads committed records from partitions of a topic, each from the given offset. Returns a
-    /// result per partition with at least one batch and at most about `bytes_max` bytes as stored.
-    /// Waits up to the call timeout for records that the broker downloads from remote storage.
+    /// result per partition with at most about `bytes_max` bytes as stored, but at least one batch
+    /// unless the offset is the end. Waits up to the call timeout for records that the broker
+    /// downloads from remote storage.
     ///
     /// # Errors
     /// Fails if the topic does not exist or no broker responds.

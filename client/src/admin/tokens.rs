@@ -44,8 +44,7 @@ pub struct DelegationToken {
     pub owner: String,
     /// The user who created the token.
     pub requester: String,
-    /// Users other than the owner who may renew the token. The response to a creation does not
-    /// report them.
+    /// Users other than the owner who may renew the token.
     pub renewers: Vec<String>,
     /// When the token was issued, in milliseconds since the Unix epoch.
     pub issued_ms: i64,

@@ -69,8 +69,9 @@ impl RegistryConfig {
         self
     }
 
-    /// Sets the retries after connection errors and the statuses 408, 429 and 5xx. One attempt
-    /// tries every URL. By default there are six attempts, of which none starts after 20 seconds.
+    /// Sets the retries after connection errors and the statuses 408, 429 and 5xx other than 501.
+    /// One attempt tries every URL. By default there are six attempts, of which none starts after
+    /// 20 seconds.
     #[must_use]
     pub fn with_retry(mut self, retry: RetryPolicy) -> RegistryConfig {
         self.retry = retry;

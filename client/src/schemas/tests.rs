@@ -354,3 +354,39 @@ async fn calls_can_be_spawned() {
     });
     assert_eq!(task.await.unwrap(), Err(DecodeError::NoSchemaId));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_status_not_implemented_is_not_retried() {
+    let mock = Mock::always(501, error(1));
+    assert!(!mock.registry().formats().await.unwrap_err().is_transient());
+    assert_eq!(mock.take_requests().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn subjects_and_versions_are_sorted() {
+    let registry = Mock::always(200, json!(["b", "a"])).registry();
+    assert_eq!(
+        registry.subjects(Deleted::Exclude).await.unwrap(),
+        ["a", "b"]
+    );
+    let registry = Mock::always(200, json!([10, 9])).registry();
+    assert_eq!(
+        registry.versions("s", Deleted::Exclude).await.unwrap(),
+        [9, 10]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_credentials_of_a_broker_connection_are_reused_except_for_a_delegation_token() {
+    use crate::{Sasl, ScramHash::Sha256};
+    let bearer = Sasl::oauth_bearer(async || Ok("token".to_owned()));
+    for (sasl, expected) in [
+        (Sasl::plain("u", "p"), "Basic dTpw"),
+        (Sasl::scram(Sha256, "u", "p"), "Basic dTpw"),
+        (bearer, "Bearer token"),
+    ] {
+        let credentials = Credentials::from_sasl(&sasl).unwrap();
+        assert_eq!(credentials.authorization().await.unwrap(), expected);
+    }
+    assert!(Credentials::from_sasl(&Sasl::delegation_token(Sha256, "id", b"hmac")).is_none());
+}

@@ -47,7 +47,8 @@ pub enum Sasl {
         /// The token's HMAC in base64, which serves as the password.
         password: String,
     },
-    /// An OAuth bearer token (RFC 7628), requested for each new connection. Use it only over TLS.
+    /// An OAuth bearer token (RFC 7628), requested for each new connection and each
+    /// reauthentication. Use it only over TLS.
     OAuthBearer {
         /// Gets a token.
         token: Arc<FetchToken>,
@@ -90,7 +91,7 @@ impl Sasl {
         }
     }
 
-    /// [`Sasl::OAuthBearer`], calling `token` for each new connection.
+    /// [`Sasl::OAuthBearer`], calling `token` for each new connection and each reauthentication.
     pub fn oauth_bearer<F>(token: impl Fn() -> F + Send + Sync + 'static) -> Sasl
     where
         F: Future<Output = Result<String>> + Send + 'static,

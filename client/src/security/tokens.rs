@@ -26,13 +26,15 @@ const CACHED_LIFETIME_FRACTION: f64 = 0.8;
 /// block each of them in turn.
 const FAILURE_CACHE_TIME: Duration = Duration::from_secs(1);
 
-/// A source of bearer tokens. All connections of a client share one token while it is valid.
+/// A source of bearer tokens. All connections of a client share one token, if its lifetime is
+/// known; see [`Sasl::tokens`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TokenSource {
     /// A file that contains a token and is refreshed externally.
     File(PathBuf),
-    /// An `sh` command that prints a token.
+    /// An `sh` command that prints a token. Error messages quote the command, so it should contain
+    /// no secret.
     Command(String),
     /// An identity provider, using the client credentials grant.
     ClientCredentials(ClientCredentials),
@@ -91,8 +93,9 @@ struct Token {
 type Cached = Option<(Result<String>, Instant)>;
 
 impl Sasl {
-    /// Creates a [`Sasl::OAuthBearer`] that gets tokens from `source` and reuses each until shortly
-    /// before it expires.
+    /// Creates a [`Sasl::OAuthBearer`] that gets tokens from `source` and reuses each for four
+    /// fifths of its remaining lifetime, according to the provider's `expires_in` or the claim
+    /// `exp` of a JWT. A token with neither is not reused.
     pub fn tokens(source: TokenSource) -> Sasl {
         let (source, cached) = (Arc::new(source), Arc::new(Mutex::new(None)));
         Sasl::oauth_bearer(move || {
@@ -314,7 +317,8 @@ mod tests {
         let ended = signed("{\"exp\":1}");
         // This expiry time overflows the clock.
         let endless = signed("{\"exp\":1.5e19}");
-        for (printed, runs) in [(good, 1), (ended, 3), (endless, 3)] {
+        let opaque = "opaque".to_owned();
+        for (printed, runs) in [(good, 1), (ended, 3), (endless, 3), (opaque, 3)] {
             let line = format!("echo x >> {file}; echo {printed}");
             let sasl = Sasl::tokens(TokenSource::Command(line));
             for _ in 0..3 {

@@ -127,8 +127,8 @@ impl ShareConsumer {
     }
 
     /// Stops fetching, sends pending acknowledgements, releases the remaining records and leaves
-    /// the group. Brokers that cannot be reached within a few seconds detect the departure by
-    /// themselves.
+    /// the group. Brokers that cannot be reached within ten seconds, or a shorter call timeout,
+    /// detect the departure by themselves.
     ///
     /// # Cancel safety
     /// If the call is cancelled, closing continues in the background while the runtime keeps running.
