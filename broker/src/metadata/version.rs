@@ -9,6 +9,7 @@
 //! | 5 | broker addresses per listener; users, ACLs, quotas and delegation tokens |
 //! | 6 | share group state in partition logs |
 //! | 7 | tiered storage: remote ranges in partition logs; tiered, recovered and unpurged topics. The schema registry: RPCs for state topics; schema id validation. Messaging: the catalog, broker runs, the state and RPCs of its queues; `cleanup.policy=consumed`; access keys. Cluster links, and the modes and mirrored batches of partition logs |
+//! | 8 | transactional batches whose producer continues its sequence after a marker |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -35,7 +36,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// The version of clusters that predate versioning.
 pub const FIRST: u32 = 1;
 /// The newest version that this build supports.
-pub const NEWEST: u32 = 7;
+pub const NEWEST: u32 = 8;
 /// The first version that stores feature levels.
 pub const FIRST_WITH_FEATURES: u32 = 2;
 /// The first version with requests to spread replicas.
@@ -58,6 +59,9 @@ pub const FIRST_WITH_STATE_TOPICS: u32 = 7;
 pub const FIRST_WITH_MESSAGING: u32 = 7;
 /// The first version with cluster links.
 pub const FIRST_WITH_LINKS: u32 = 7;
+/// The first version in which a producer that a partition knows only from a marker may continue its
+/// sequence there.
+pub const FIRST_WITH_KEPT_SEQUENCES: u32 = 8;
 
 impl MetadataImage {
     /// The `metadata.version` in use.

@@ -306,3 +306,35 @@ async fn records_outside_of_a_transaction_are_rejected() -> Result<()> {
     ensure!(read.high_watermark == 0, "{read:?}");
     Ok(())
 }
+
+/// The marker reaches the new topic, where the producer has written nothing. A producer of
+/// transaction version 1 then continues with the sequence that it had in the old topic.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_continues_after_its_topic_was_recreated_during_a_transaction() -> Result<()> {
+    const TOPIC: &str = "recreated";
+    let mut cluster = Cluster::start().await?;
+    topics::create(&cluster, TOPIC, 1, 3).await?;
+    let mut producer = TxnProducer::init(&cluster, TOPIC, TIMEOUT_MS, true).await?;
+    ensure!(producer.produce(&cluster, TOPIC, 0, &["old"]).await?.0 == 0);
+    topics::delete(&cluster, 1, TOPIC).await?;
+    for broker in 1..=3 {
+        wait::until("the deletion", RECOVERY_TIMEOUT, async || {
+            let leaders = topics::leaders(&cluster, broker, TOPIC).await?;
+            Ok(leaders.is_empty().then_some(()))
+        })
+        .await?;
+    }
+    topics::create(&cluster, TOPIC, 1, 3).await?;
+    ensure!(producer.end(&cluster, true).await? == 0);
+
+    let written = producer.produce(&cluster, TOPIC, 0, &["first"]).await?;
+    ensure!(written == (0, 1), "error code and offset: {written:?}");
+    // The followers have decided as the leader has.
+    let leader = topics::leader_of(&cluster, TOPIC, 0).await?;
+    cluster.broker_mut(leader).kill()?;
+    ensure!(producer.produce(&cluster, TOPIC, 0, &["second"]).await? == (0, 2));
+    ensure!(producer.end(&cluster, true).await? == 0);
+    let read = wait_until_stable(&cluster, TOPIC, 0).await?;
+    ensure!(read.values == ["first", "second"], "{read:?}");
+    Ok(())
+}

@@ -162,9 +162,19 @@ impl Partition {
 
     /// Like [`Partition::propose`], for a transactional batch after the coordinator has verified
     /// that the transaction includes this partition. `last_marker` is the result of
-    /// [`PartitionLog::transaction_standing`] from before the verification.
-    pub fn propose_verified(&self, batch: Bytes, last_marker: Option<i64>) -> Proposal {
-        self.propose_command(Command::ProduceVerified { last_marker, batch })
+    /// [`PartitionLog::transaction_status`] from before the verification. `keeps_sequence` is as
+    /// in [`BatchOrigin::Verified`](tidelog_storage::log::BatchOrigin), and needs `metadata.version` 8.
+    pub fn propose_verified(
+        &self,
+        batch: Bytes,
+        last_marker: Option<i64>,
+        keeps_sequence: bool,
+    ) -> Proposal {
+        self.propose_command(Command::ProduceVerified {
+            last_marker,
+            keeps_sequence,
+            batch,
+        })
     }
 
     /// Proposes the control batch that ends a transaction here; `bumped` as in

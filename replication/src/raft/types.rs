@@ -18,9 +18,10 @@ pub enum Command {
     /// One v2 record batch whose header specifies the offset and leader epoch that it must get.
     ProduceFenced(Bytes),
     /// One v2 record batch that may begin a transaction, if the producer's last marker is still
-    /// this one.
+    /// this one; `keeps_sequence` as in [`BatchOrigin::Verified`].
     ProduceVerified {
         last_marker: Option<i64>,
+        keeps_sequence: bool,
         batch: Bytes,
     },
     /// A control batch that ends a transaction; `bumped` as in [`BatchOrigin::Coordinator`].
@@ -52,9 +53,16 @@ impl Command {
         match self {
             Command::Produce(batch) => Some((batch, BatchOrigin::Client)),
             Command::ProduceFenced(batch) => Some((batch, BatchOrigin::Fenced)),
-            Command::ProduceVerified { last_marker, batch } => {
-                let last_marker = *last_marker;
-                Some((batch, BatchOrigin::Verified { last_marker }))
+            Command::ProduceVerified {
+                last_marker,
+                keeps_sequence,
+                batch,
+            } => {
+                let origin = BatchOrigin::Verified {
+                    last_marker: *last_marker,
+                    keeps_sequence: *keeps_sequence,
+                };
+                Some((batch, origin))
             }
             Command::Marker { bumped, batch } => {
                 let bumped = *bumped;
@@ -157,6 +165,7 @@ const KIND_SHARE: u8 = 11;
 const KIND_REMOTE: u8 = 12;
 const KIND_MIRRORED: u8 = 13;
 const KIND_MIRROR_STATE: u8 = 14;
+const KIND_PRODUCE_CONTINUED: u8 = 15;
 
 /// The display name of a journal entry kind.
 #[must_use]
@@ -177,6 +186,7 @@ pub fn entry_kind_name(kind: u8) -> &'static str {
         KIND_REMOTE => "remote",
         KIND_MIRRORED => "mirrored",
         KIND_MIRROR_STATE => "mirror-state",
+        KIND_PRODUCE_CONTINUED => "produce-continued",
         _ => "unknown",
     }
 }
@@ -208,12 +218,21 @@ pub fn entry_to_record(entry: &RaftEntry) -> EntryRecord {
         ),
         Payload::Normal(Command::Produce(batch)) => (KIND_PRODUCE, batch.clone()),
         Payload::Normal(Command::ProduceFenced(batch)) => (KIND_PRODUCE_FENCED, batch.clone()),
-        Payload::Normal(Command::ProduceVerified { last_marker, batch }) => {
+        Payload::Normal(Command::ProduceVerified {
+            last_marker,
+            keeps_sequence,
+            batch,
+        }) => {
             // Copies the batch, but only once per transaction and partition.
             let mut body = BytesMut::with_capacity(8 + batch.len());
             body.put_i64_le(last_marker.unwrap_or(NO_MARKER));
             body.put_slice(batch);
-            (KIND_PRODUCE_VERIFIED, body.freeze())
+            let kind = if *keeps_sequence {
+                KIND_PRODUCE_CONTINUED
+            } else {
+                KIND_PRODUCE_VERIFIED
+            };
+            (kind, body.freeze())
         }
         Payload::Normal(Command::Marker { bumped, batch }) if *bumped => {
             (KIND_MARKER_BUMPED, batch.clone())
@@ -267,10 +286,14 @@ pub fn entry_from_parts(
         }
         KIND_PRODUCE => Payload::Normal(Command::Produce(body)),
         KIND_PRODUCE_FENCED => Payload::Normal(Command::ProduceFenced(body)),
-        KIND_PRODUCE_VERIFIED if body.len() > 8 => {
+        KIND_PRODUCE_VERIFIED | KIND_PRODUCE_CONTINUED if body.len() > 8 => {
             let mut batch = body;
             let last_marker = Some(batch.get_i64_le()).filter(|m| *m != NO_MARKER);
-            Payload::Normal(Command::ProduceVerified { last_marker, batch })
+            Payload::Normal(Command::ProduceVerified {
+                last_marker,
+                keeps_sequence: kind == KIND_PRODUCE_CONTINUED,
+                batch,
+            })
         }
         KIND_MARKER | KIND_MARKER_BUMPED => Payload::Normal(Command::Marker {
             bumped: kind == KIND_MARKER_BUMPED,

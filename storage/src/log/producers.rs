@@ -22,8 +22,12 @@ pub enum BatchOrigin {
     /// A producer whose transaction includes this partition, as verified by the coordinator
     /// (KIP-890). The batch may start the transaction here. `last_marker` is the offset of the
     /// producer's last marker at verification time; a newer marker means that the transaction has
-    /// ended.
-    Verified { last_marker: Option<Offset> },
+    /// ended. With `keeps_sequence` (transaction version 1, from `metadata.version` 8), the producer
+    /// does not restart its sequence after a marker.
+    Verified {
+        last_marker: Option<Offset>,
+        keeps_sequence: bool,
+    },
     /// A transaction coordinator's marker. With `bumped` (transaction version 2) it carries the
     /// epoch of the *next* transaction, so a marker that finds an open transaction of its own epoch
     /// is a late duplicate.
@@ -150,10 +154,16 @@ impl Producers {
             return ProducerCheck::Append;
         }
         match state {
-            Some(state) => state.check_batch(header, origin),
+            Some(state) => state.check_batch(header, origin, self.is_new(header.producer_id)),
             // A transaction may start only if the coordinator has verified it.
             None if header.is_transactional()
-                && origin != (BatchOrigin::Verified { last_marker: None }) =>
+                && !matches!(
+                    origin,
+                    BatchOrigin::Verified {
+                        last_marker: None,
+                        ..
+                    }
+                ) =>
             {
                 ProducerCheck::Reject(ProducerRejection::InvalidTxnState)
             }
@@ -167,7 +177,8 @@ impl Producers {
         }
     }
 
-    /// Whether an unknown producer has certainly never written to this partition.
+    /// Whether the producer has certainly written no other batches to a partition of this name than
+    /// those that its state records.
     fn is_new(&self, id: ProducerId) -> bool {
         self.requires_first && id >= self.expired_below
     }
@@ -379,7 +390,12 @@ impl ProducerState {
         ProducerCheck::Append
     }
 
-    fn check_batch(&self, header: &BatchHeader, origin: BatchOrigin) -> ProducerCheck {
+    fn check_batch(
+        &self,
+        header: &BatchHeader,
+        origin: BatchOrigin,
+        is_new: bool,
+    ) -> ProducerCheck {
         if header.producer_epoch < self.epoch {
             return ProducerCheck::Reject(ProducerRejection::StaleEpoch {
                 current: self.epoch,
@@ -398,12 +414,25 @@ impl ProducerState {
             BatchOrigin::Coordinator { .. } | BatchOrigin::Fenced | BatchOrigin::Mirrored => false,
             _ if !header.is_transactional() => self.txn_first_offset.is_none(),
             BatchOrigin::Client => same_epoch && self.txn_first_offset.is_some(),
-            BatchOrigin::Verified { last_marker } => last_marker == self.last_marker,
+            BatchOrigin::Verified { last_marker, .. } => last_marker == self.last_marker,
         };
         if !in_order {
             return ProducerCheck::Reject(ProducerRejection::InvalidTxnState);
         }
         let newest = self.batches.last().filter(|_| same_epoch);
+        let keeps_sequence = matches!(
+            origin,
+            BatchOrigin::Verified {
+                keeps_sequence: true,
+                ..
+            }
+        );
+        if keeps_sequence && same_epoch && newest.is_none() && !is_new {
+            // This epoch is known only from a marker. The producer's earlier batches went to a
+            // deleted topic of the same name, or their state has expired, so its sequence is as
+            // unknown as that of a producer without any state.
+            return ProducerCheck::Append;
+        }
         self.check_sequence(header, newest)
     }
 

@@ -9,6 +9,7 @@
 use super::TransactionShard;
 use super::remote::{self, Retry};
 use crate::coordinator::Coordinator;
+use crate::metadata::version::FIRST_WITH_KEPT_SEQUENCES;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use parking_lot::Mutex;
@@ -79,6 +80,8 @@ pub struct Verification {
     adds_partitions: bool,
     /// `transaction.partition.verification.enable`
     verification_enabled: bool,
+    /// The `metadata.version` in use.
+    metadata_version: u32,
     partitions: Vec<PendingPartition>,
 }
 
@@ -86,6 +89,7 @@ struct PendingPartition {
     partition: Arc<Partition>,
     topic: String,
     producer: (i64, i16),
+    keeps_sequence: bool,
 }
 
 impl Verification {
@@ -94,12 +98,14 @@ impl Verification {
         timeout: Duration,
         adds_partitions: bool,
         verification_enabled: bool,
+        metadata_version: u32,
     ) -> Verification {
         Verification {
             transactional_id,
             timeout: timeout.min(MAX_WAIT),
             adds_partitions,
             verification_enabled,
+            metadata_version,
             partitions: Vec::new(),
         }
     }
@@ -112,7 +118,14 @@ impl Verification {
             self.timeout,
             self.adds_partitions,
             self.verification_enabled,
+            self.metadata_version,
         )
+    }
+
+    /// Whether replicas are told that the producer keeps its sequence across transactions, as in
+    /// transaction version 1.
+    fn keeps_sequence(&self) -> bool {
+        !self.adds_partitions && self.metadata_version >= FIRST_WITH_KEPT_SEQUENCES
     }
 
     /// Whether there is nothing to verify.
@@ -161,7 +174,11 @@ impl Verifier {
                         .is_some_and(|e| (e.epoch, e.last_marker) == (epoch, last_marker));
                 if confirmed {
                     let proposal = partition.in_time_order(header, batch, |_, batch| {
-                        partition.propose_verified(batch, last_marker)
+                        partition.propose_verified(
+                            batch,
+                            last_marker,
+                            verification.keeps_sequence(),
+                        )
                     });
                     return Ok(Admitted::Proposed(proposal));
                 }
@@ -176,6 +193,7 @@ impl Verifier {
                     partition: partition.clone(),
                     topic: partition.spec().topic.clone(),
                     producer: (id, epoch),
+                    keeps_sequence: verification.keeps_sequence(),
                 });
                 Ok(Admitted::Waiting(admitted))
             }
@@ -211,7 +229,9 @@ impl Verifier {
         for (header, batch, reply) in entry.waiting.take().into_iter().flatten() {
             let result = outcome.map(|()| {
                 pending.partition.in_time_order(&header, batch, |_, batch| {
-                    pending.partition.propose_verified(batch, last_marker)
+                    pending
+                        .partition
+                        .propose_verified(batch, last_marker, pending.keeps_sequence)
                 })
             });
             let _ = reply.send(result);

@@ -150,7 +150,10 @@ impl Run {
         sample.attributes = TRANSACTIONAL;
         let origin = match self.log.transaction_status(producer, 0) {
             TxnStatus::Open => BatchOrigin::Client,
-            TxnStatus::Unverified { last_marker } => BatchOrigin::Verified { last_marker },
+            TxnStatus::Unverified { last_marker } => BatchOrigin::Verified {
+                last_marker,
+                keeps_sequence: false,
+            },
         };
         let base = self.append(sample.build(), origin);
         let open = self.open.entry(producer).or_default();

@@ -66,7 +66,10 @@ fn a_sealed_log_ends_its_transactions_and_then_stays_as_it_is() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let (verified, marker) = (
-        BatchOrigin::Verified { last_marker: None },
+        BatchOrigin::Verified {
+            last_marker: None,
+            keeps_sequence: false,
+        },
         BatchOrigin::Coordinator { bumped: false },
     );
     offer(&log, in_transaction(1), verified);

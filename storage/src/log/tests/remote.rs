@@ -175,9 +175,10 @@ impl World {
                 *sequence += 1;
                 let origin = match self.plain.log.transaction_status(id, 0) {
                     super::super::TxnStatus::Open => BatchOrigin::Client,
-                    super::super::TxnStatus::Unverified { last_marker } => {
-                        BatchOrigin::Verified { last_marker }
-                    }
+                    super::super::TxnStatus::Unverified { last_marker } => BatchOrigin::Verified {
+                        last_marker,
+                        keeps_sequence: false,
+                    },
                 };
                 self.commit(Entry::Batch(sample.build(), origin));
             }

@@ -32,7 +32,10 @@ fn records(count: usize, (id, epoch, sequence): (i64, i16, i32)) -> Bytes {
 pub(super) fn send(log: &PartitionLog, count: usize, producer: (i64, i16, i32)) -> AppendOutcome {
     let origin = match log.transaction_status(producer.0, producer.1) {
         TxnStatus::Open => BatchOrigin::Client,
-        TxnStatus::Unverified { last_marker } => BatchOrigin::Verified { last_marker },
+        TxnStatus::Unverified { last_marker } => BatchOrigin::Verified {
+            last_marker,
+            keeps_sequence: false,
+        },
     };
     append_one(log, records(count, producer), origin)
 }
@@ -143,12 +146,45 @@ fn records_outside_a_verified_transaction_are_rejected() {
         invalid_state
     );
     // Verified before the marker arrived, so that transaction has ended.
-    let late = BatchOrigin::Verified { last_marker: None };
+    let late = BatchOrigin::Verified {
+        last_marker: None,
+        keeps_sequence: false,
+    };
     assert_eq!(append_one(&log, records(1, (1, 0, 2)), late), invalid_state);
     // A duplicate gets its original offset even after its transaction has ended.
     let again = append_one(&log, records(1, (1, 0, 1)), BatchOrigin::Client);
     assert_eq!(again, duplicate(1, 1));
     assert_eq!(send(&log, 1, (1, 0, 2)), appended(3, 3));
+}
+
+/// The topic was recreated during a transaction, whose marker is the first that the new partition
+/// learns of the producer.
+#[test]
+fn a_producer_known_only_from_a_marker_continues_its_sequence() {
+    let send = |log: &PartitionLog, last_marker, keeps_sequence, producer| {
+        let origin = BatchOrigin::Verified {
+            last_marker: Some(last_marker),
+            keeps_sequence,
+        };
+        append_one(log, records(1, producer), origin)
+    };
+    let gap = |expected, got| rejected(OutOfOrderSequence { expected, got });
+    let dir = scratch();
+    let log = open(dir.path(), None);
+    assert_eq!(mark(&log, (1, 0), true, 1, false), appended(0, 0));
+    assert_eq!(send(&log, 0, false, (1, 0, 7)), gap(0, 7));
+    assert_eq!(send(&log, 0, true, (1, 1, 7)), gap(0, 7), "a new epoch");
+    assert_eq!(send(&log, 0, true, (1, 0, 7)), appended(1, 1));
+    assert_eq!(send(&log, 0, true, (1, 0, 7)), duplicate(1, 1));
+    assert_eq!(mark(&log, (1, 0), true, 1, false), appended(2, 2));
+    assert_eq!(send(&log, 2, true, (1, 0, 9)), gap(8, 9));
+
+    // In a topic whose name is new, the producer cannot have written before.
+    let dir = scratch();
+    let log = open(dir.path(), None);
+    log.require_first_sequences();
+    assert_eq!(mark(&log, (1, 0), true, 1, false), appended(0, 0));
+    assert_eq!(send(&log, 0, true, (1, 0, 7)), gap(0, 7));
 }
 
 #[test]

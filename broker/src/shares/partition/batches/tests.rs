@@ -37,7 +37,10 @@ fn append(log: &PartitionLog, bytes: Bytes, origin: BatchOrigin) {
 fn log(dir: &tempfile::TempDir) -> PartitionLog {
     let config = LogConfig::default();
     let log = PartitionLog::open(dir.path(), [7; 16], config, None).expect("a log");
-    let begins = BatchOrigin::Verified { last_marker: None };
+    let begins = BatchOrigin::Verified {
+        last_marker: None,
+        keeps_sequence: false,
+    };
     let ends = BatchOrigin::Coordinator { bumped: false };
     append(&log, batch(3, None), BatchOrigin::Client);
     append(&log, batch(2, Some(5)), begins);

@@ -128,7 +128,13 @@ fn propose(
     let verification = |id: &kafka_protocol::messages::TransactionalId| {
         let verifies = settings.broker.transaction_partition_verification_enable;
         let adds = version >= FIRST_WITH_IMPLICIT_ADD;
-        Verification::new(id.to_string(), timeout, adds, verifies)
+        Verification::new(
+            id.to_string(),
+            timeout,
+            adds,
+            verifies,
+            image.metadata_version(),
+        )
     };
     let mut produce_context = ProduceContext {
         appender: &broker.appender,
