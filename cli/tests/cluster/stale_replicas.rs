@@ -4,8 +4,11 @@
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use kafka_protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
 use tidelog_tests::broker::BrokerId;
 use tidelog_tests::produce::{batch, produce};
 use tidelog_tests::read::{fetch, topic_name};
@@ -49,6 +52,16 @@ async fn reported_end(wire: &mut Wire, partition: i32) -> Result<i64> {
         Ok(is_end.then_some(end))
     })
     .await
+}
+
+/// Asks for the end of an epoch that no leader has reached, and returns the error code.
+async fn request_epoch_end(wire: &mut Wire) -> Result<i16> {
+    let partition = OffsetForLeaderPartition::default().with_leader_epoch(i32::MAX);
+    let topic = OffsetForLeaderTopic::default()
+        .with_topic(topic_name(TOPIC))
+        .with_partitions(vec![partition]);
+    let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
+    Ok(wire.call(&request, 4).await?.topics[0].partitions[0].error_code)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,6 +119,7 @@ async fn an_idle_leader_without_a_majority_serves_its_records_and_reports_no_end
     let leader = topics::leader_of(&cluster, TOPIC, 0).await?;
     let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
     let end = reported_end(&mut wire, 0).await?;
+    ensure!(request_epoch_end(&mut wire).await? == 0);
     let others = || cluster.brokers.iter().filter(|broker| broker.id != leader);
     others().try_for_each(|broker| broker.pause())?;
 
@@ -116,6 +130,7 @@ async fn an_idle_leader_without_a_majority_serves_its_records_and_reports_no_end
     .await?;
     let data = fetch(&mut wire, TOPIC, 0, 0).await?;
     ensure!(data.records.is_some_and(|records| !records.is_empty()));
+    ensure!(request_epoch_end(&mut wire).await? == ResponseError::NotLeaderOrFollower.code());
 
     others().try_for_each(|broker| broker.resume())?;
     ensure!(reported_end(&mut wire, 0).await? == end);
