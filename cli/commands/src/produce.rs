@@ -9,6 +9,7 @@
 mod encode;
 mod input;
 mod json;
+mod line_ends;
 mod line_set;
 mod lines;
 mod meter;

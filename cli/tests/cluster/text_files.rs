@@ -1,4 +1,4 @@
-//! Input files with a byte order mark, UTF-16 encoding or CRLF line endings.
+//! Input files with a byte order mark, UTF-16 encoding or other line endings.
 
 use anyhow::{Context, Result, ensure};
 use std::path::Path;
@@ -45,6 +45,28 @@ async fn every_line_of_an_offsets_file_is_planned_or_reported() -> Result<()> {
             ensure!(reported.contains(expected), "{reported}");
         }
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn produce_reads_every_encoding_with_every_line_ending() -> Result<()> {
+    const TEXT: &str = "Jörg Müller\nΖωή\n上海\n";
+    let (cluster, dir) = (one_broker().await?, TempDir::new()?);
+    cluster.command(&["topic", "create", "names", "--partitions", "1"])?;
+    let path = dir.path().join("names.txt");
+    let mut files = 0;
+    for line_end in ["\n", "\r\n", "\r"] {
+        let text = TEXT.replace('\n', line_end);
+        let little = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for bytes in [little, big, text.into_bytes()] {
+            std::fs::write(&path, bytes)?;
+            cluster.command(&["produce", "names", "--file", &path.to_string_lossy()])?;
+            files += 1;
+        }
+    }
+    let read = cluster.command(&["consume", "names"])?;
+    ensure!(read == TEXT.repeat(files), "{read:?}");
     Ok(())
 }
 

@@ -36,8 +36,10 @@ const MARKS: [(&[u8], Encoding); 5] = [
     (&[0xfe, 0xff], HIGH_FIRST),
 ];
 
-/// Number of bytes examined to detect UTF-16 without a mark, unless the input is shorter.
+/// Without a mark, this many bytes of ASCII in UTF-16 suffice to detect it.
 const HEURISTIC_BYTES: usize = 16;
+/// The most bytes that are examined if the first characters are not ASCII.
+pub const EXAMINED_BYTES_MAX: usize = 4096;
 
 /// Detects the encoding from the first bytes of an input. Returns `None` if more bytes are needed,
 /// which never happens if `is_complete` is set.
@@ -62,7 +64,59 @@ pub fn detect(first: &[u8], is_complete: bool) -> Option<DetectedEncoding> {
         Some(encoding) if first.len() >= HEURISTIC_BYTES => start(encoding, 0),
         Some(_) if !is_complete => None,
         Some(encoding) if first.len() >= 4 && first.len().is_multiple_of(2) => start(encoding, 0),
-        _ => start(Encoding::Bytes, 0),
+        // Waiting for the end of the first line delays no line.
+        None if !is_complete && first.len() < EXAMINED_BYTES_MAX && !first.contains(&b'\n') => None,
+        None if is_complete && !first.len().is_multiple_of(2) => start(Encoding::Bytes, 0),
+        None => start(guess(&first[..first.len().min(EXAMINED_BYTES_MAX)]), 0),
+        Some(_) => start(Encoding::Bytes, 0),
+    }
+}
+
+/// Detects UTF-16 in any script by its ASCII characters, such as spaces and line ends, whose zero
+/// bytes UTF-8 text never has.
+fn guess(first: &[u8]) -> Encoding {
+    let counted =
+        [LOW_FIRST, HIGH_FIRST].map(|encoding| (ascii_characters(first, encoding), encoding));
+    let likely = counted
+        .into_iter()
+        .filter_map(|(count, encoding)| Some((count?, encoding)));
+    let Some((ascii, encoding)) = likely.max_by_key(|(count, _)| *count) else {
+        return Encoding::Bytes;
+    };
+    // Fields of ordinary text may be separated by zero bytes.
+    let is_separated_text = || {
+        let text = first.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        // The last character may be cut off.
+        text.len() + 3 >= first.len() && text.chars().all(|c| c == '\0' || is_text(c))
+    };
+    let is_mostly_ascii = 4 * ascii > first.len();
+    if first.len() >= 4 && (is_mostly_ascii || ascii > 0 && !is_separated_text()) {
+        encoding
+    } else {
+        Encoding::Bytes
+    }
+}
+
+/// Counts the ASCII characters, or returns `None` unless the bytes are text in this form of UTF-16.
+fn ascii_characters(first: &[u8], encoding: Encoding) -> Option<usize> {
+    let mut decoded = BytesMut::new();
+    Utf16::new(encoding == HIGH_FIRST)
+        .decode(first, &mut decoded)
+        .ok()?;
+    let text = str::from_utf8(&decoded).ok()?;
+    let has_line_end = text.contains(['\n', '\r']);
+    let ascii = text.bytes().filter(u8::is_ascii).count();
+    // Binary data often decodes to a few characters of unrelated scripts.
+    (text.chars().all(is_text) && (has_line_end || 4 * ascii > first.len())).then_some(ascii)
+}
+
+/// Whether a text file may contain the character: it is no control character, and not for private
+/// use.
+fn is_text(character: char) -> bool {
+    match character {
+        '\t' | '\n' | '\r' => true,
+        '\u{e000}'..='\u{f8ff}' | '\u{fffe}' | '\u{ffff}' => false,
+        other => !other.is_control(),
     }
 }
 
@@ -167,6 +221,44 @@ mod tests {
                 mark_bytes,
             };
             assert_eq!(detected, Some(expected), "{}", bytes.escape_ascii());
+        }
+    }
+
+    #[test]
+    fn utf16_without_a_mark_is_detected_in_any_script() {
+        for text in [
+            "Jörg Müller",
+            "Jörg Müller\r\nÅsa\r\n",
+            "éa\nb\n",
+            "Привет\nмир\n",
+            "上海\r東京\r",
+            "😀 ok\n",
+        ] {
+            let little: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let big: Vec<_> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            for (bytes, expected) in [(little, LOW_FIRST), (big, HIGH_FIRST)] {
+                let detected = detect(&bytes, false).or(detect(&bytes, true));
+                assert_eq!(detected.unwrap().encoding, expected, "{text:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn binary_data_and_fields_with_zero_bytes_stay_bytes() {
+        for bytes in [
+            b"key\0value\nother\0value\n" as &[u8],
+            b"ab\0\nkey\0value\n",
+            b"\0\0\0\0\x01\x06Ann\n",
+            b"\x08\x96\x01\x12\x04test\0",
+            b"f\xfcr\nJ\xf6rg\n\n",
+        ] {
+            let detected = detect(bytes, true).unwrap();
+            assert_eq!(
+                detected.encoding,
+                Encoding::Bytes,
+                "{}",
+                bytes.escape_ascii()
+            );
         }
     }
 

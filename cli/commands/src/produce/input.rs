@@ -1,18 +1,17 @@
 //! Reads ahead, in blocks of whole lines.
 
+use super::line_ends::LineEnds;
 use anyhow::{Result, bail};
 use bytes::{Bytes, BytesMut};
 use std::fmt;
 use std::io::{Chain, Cursor, Read, Take};
 use tidelog_text::TextError;
-use tidelog_text::encoding::{Encoding, Utf16, detect};
+use tidelog_text::encoding::{EXAMINED_BYTES_MAX, Encoding, Utf16, detect};
 use tokio::sync::mpsc;
 
 /// A longer line is rejected rather than held in memory.
 pub const LINE_BYTES_MAX: usize = 64 << 20;
 const BLOCK_BYTES: usize = 256 << 10;
-/// The number of bytes read at a time to detect the encoding.
-const FIRST_BYTES: usize = 64;
 
 /// The error for a line that is too long to buffer. No part of it was sent.
 #[derive(Debug)]
@@ -37,26 +36,32 @@ pub struct Block {
 }
 
 /// Reads until the end of the input or until the receiver is dropped. Unless `raw`, converts UTF-16
-/// to UTF-8 and strips a byte-order mark.
+/// to UTF-8, strips a byte-order mark, and ends lines at carriage returns if there is no line feed.
 ///
 /// # Errors
 /// Fails if the input cannot be read or a line is invalid. Earlier blocks have been sent by then.
 pub fn read_blocks(input: impl Read, raw: bool, blocks: &mpsc::Sender<Block>) -> Result<()> {
     let mut decoded = Decoded::open(input, raw)?;
+    let mut line_ends = LineEnds::new(raw);
     let mut buffer = BytesMut::new();
     loop {
         let filled = buffer.len();
-        if !decoded.read(&mut buffer)? {
+        let has_more = decoded.read(&mut buffer)?;
+        let is_final = !has_more || buffer.len() > LINE_BYTES_MAX;
+        let changed_from = line_ends.normalize(&mut buffer, filled, is_final);
+        if !has_more {
             if !buffer.is_empty() {
                 // The receiver may be gone, in which case it reports its own error.
                 let _ = blocks.blocking_send(decoded.block(buffer));
             }
             return Ok(());
         }
-        let newline = buffer[filled..].iter().rposition(|&byte| byte == b'\n');
+        let newline = buffer[changed_from..]
+            .iter()
+            .rposition(|&byte| byte == b'\n');
         match newline {
             Some(at) => {
-                let block = buffer.split_to(filled + at + 1);
+                let block = buffer.split_to(changed_from + at + 1);
                 if blocks.blocking_send(decoded.block(block)).is_err() {
                     return Ok(());
                 }
@@ -131,7 +136,7 @@ fn find_decoder(
     is_eof: &mut bool,
 ) -> Result<Option<Utf16>> {
     let start = loop {
-        *is_eof = read_more(input, first, FIRST_BYTES)? == 0;
+        *is_eof = read_more(input, first, EXAMINED_BYTES_MAX)? == 0;
         if let Some(start) = detect(first, *is_eof) {
             break start;
         }

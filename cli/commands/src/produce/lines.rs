@@ -247,11 +247,10 @@ mod tests {
         fn records_are_the_same_however_a_file_is_saved(
             pairs in prop::collection::vec(("[a-zé😀]{1,4}", "[a-z :é😀]{0,6}"), 1..8),
             encoding in 0_usize..4,
-            crlf: bool,
+            newline in prop::sample::select(&["\n", "\r\n", "\r"][..]),
             ends in 0_usize..3,
             chunk_bytes in 1_usize..40,
         ) {
-            let newline = if crlf { "\r\n" } else { "\n" };
             let lines: Vec<_> = pairs.iter().map(|(k, v)| format!("{k}:{v}")).collect();
             let text = lines.join(newline) + &newline.repeat(ends);
             let (records, done, _) = read(&save(&text, encoding), chunk_bytes, keyed());

@@ -1,0 +1,104 @@
+//! Decides which byte ends the lines of the input, and warns about a first line that may be misread.
+//!
+//! As in other text files, a carriage return alone ends a line only if the input has no line feed, so
+//! that a record can contain carriage returns.
+
+/// What is known about the line ends of the input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LineEnds {
+    /// No line feed has been read yet.
+    Undecided,
+    LineFeed,
+    CarriageReturn,
+}
+
+impl LineEnds {
+    pub fn new(raw: bool) -> LineEnds {
+        if raw {
+            LineEnds::LineFeed
+        } else {
+            LineEnds::Undecided
+        }
+    }
+
+    /// Makes line feeds end the lines of `text`, whose bytes from `new_from` on have just been read.
+    /// `is_final` means that the decision cannot wait for more input. Returns the position from which
+    /// on `text` may have line feeds.
+    pub fn normalize(&mut self, text: &mut [u8], mut new_from: usize, is_final: bool) -> usize {
+        if *self == LineEnds::Undecided {
+            let line_feed = text[new_from..].iter().position(|&byte| byte == b'\n');
+            if line_feed.is_none() && !is_final {
+                return new_from;
+            }
+            let first_line = &text[..line_feed.map_or(text.len(), |at| new_from + at)];
+            if let Some(notice) = notice(first_line, line_feed.is_some()) {
+                eprintln!("tidelog: {notice}");
+            }
+            *self = LineEnds::LineFeed;
+            if line_feed.is_none() && is_text_with_carriage_returns(first_line) {
+                (*self, new_from) = (LineEnds::CarriageReturn, 0);
+            }
+        }
+        if *self == LineEnds::CarriageReturn {
+            let returns = text[new_from..].iter_mut().filter(|byte| **byte == b'\r');
+            returns.for_each(|byte| *byte = b'\n');
+        }
+        new_from
+    }
+}
+
+fn is_text_with_carriage_returns(line: &[u8]) -> bool {
+    line.contains(&b'\r') && !line.contains(&0)
+}
+
+fn notice(first_line: &[u8], has_line_feed: bool) -> Option<&'static str> {
+    let line = first_line.strip_suffix(b"\r").unwrap_or(first_line);
+    if line.contains(&0) {
+        Some(
+            "line 1 has a NUL byte and is written unchanged; if the input is UTF-16, save it as \
+             UTF-8, and if it is binary, use --raw",
+        )
+    } else if !line.contains(&b'\r') {
+        None
+    } else if has_line_feed {
+        Some(
+            "line 1 has a carriage return that is part of its record, because line feeds end the lines",
+        )
+    } else {
+        Some(
+            "the input has no line feed, so carriage returns end its lines; use --raw to keep them",
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn normalized(text: &str, raw: bool) -> String {
+        let mut bytes = text.as_bytes().to_vec();
+        LineEnds::new(raw).normalize(&mut bytes, 0, true);
+        String::from_utf8(bytes).unwrap()
+    }
+
+    #[test]
+    fn carriage_returns_end_lines_only_in_text_without_line_feeds() {
+        assert_eq!(normalized("a\rb\r", false), "a\nb\n");
+        for unchanged in ["a\rb\nc", "a\r\nb\r", "a\0\rb"] {
+            assert_eq!(normalized(unchanged, false), unchanged);
+        }
+        assert_eq!(normalized("a\rb", true), "a\rb");
+    }
+
+    #[test]
+    fn a_first_line_that_may_be_misread_gets_a_notice() {
+        assert!(notice(b"a\r", true).is_none() && notice(b"a", false).is_none());
+        assert!(
+            notice(b"a\rb", true)
+                .unwrap()
+                .contains("part of its record")
+        );
+        assert!(notice(b"a\rb", false).unwrap().contains("end its lines"));
+        assert!(notice(b"a\0", true).unwrap().contains("UTF-16"));
+    }
+}
