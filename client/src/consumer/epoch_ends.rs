@@ -54,7 +54,8 @@ async fn request(
     leader: i32,
     queries: &[EpochQuery],
 ) -> Result<Vec<Result<EpochEnd>>> {
-    let connection = cluster.broker(leader, Lane::Main).await?;
+    // As with metadata, a hung broker must be noticed quickly, because the partitions may have moved.
+    let connection = cluster.broker(leader, Lane::Metadata).await?;
     let version = connection.version::<OffsetForLeaderEpochRequest>(i16::MAX)?;
     if version < FIRST_VERSION_FOR_CONSUMERS {
         return Ok(vec![Ok(EpochEnd::Unsupported); queries.len()]);
@@ -78,7 +79,7 @@ async fn request(
     let request = OffsetForLeaderEpochRequest::default()
         .with_replica_id(BrokerId(-1))
         .with_topics(topics.collect());
-    let limit = cluster.config().request_timeout;
+    let limit = cluster.config().metadata_timeout;
     let response = connection.send(version, &request, limit).await?;
     let mut ends = HashMap::new();
     for topic in &response.topics {
