@@ -12,6 +12,7 @@ mod interrupt;
 mod member;
 mod printer;
 mod reader;
+mod warnings;
 
 pub use format::insert_bytes;
 

@@ -34,6 +34,9 @@ async fn consume_reads_ranges_several_topics_and_groups() -> Result<()> {
     resumes_in_a_group(&bootstrap)
         .await
         .context("resuming in a group")?;
+    reads_a_recreated_topic_from_its_start(&bootstrap)
+        .await
+        .context("a recreated topic")?;
     for assignor in [Assignor::Range, Assignor::CooperativeSticky] {
         let shared = shares_partitions(&bootstrap, assignor).await;
         shared.with_context(|| format!("sharing partitions by {assignor}"))?;
@@ -45,6 +48,7 @@ async fn consume_reads_ranges_several_topics_and_groups() -> Result<()> {
 struct ConsumeProcess {
     process: Child,
     printed: NamedTempFile,
+    notices: NamedTempFile,
 }
 
 impl Drop for ConsumeProcess {
@@ -57,15 +61,24 @@ impl Drop for ConsumeProcess {
 
 impl ConsumeProcess {
     fn start(bootstrap: &str, args: &[&str]) -> Result<ConsumeProcess> {
-        let printed = NamedTempFile::new()?;
+        let (printed, notices) = (NamedTempFile::new()?, NamedTempFile::new()?);
         let process = Command::new(cluster::binary()?)
             .arg("consume")
             .args(args)
             .args(["--bootstrap", bootstrap])
             .stdin(Stdio::null())
             .stdout(printed.reopen()?)
+            .stderr(notices.reopen()?)
             .spawn()?;
-        Ok(ConsumeProcess { process, printed })
+        Ok(ConsumeProcess {
+            process,
+            printed,
+            notices,
+        })
+    }
+
+    fn notices(&self) -> Result<String> {
+        Ok(std::fs::read_to_string(self.notices.path())?)
     }
 
     fn lines(&self) -> Result<Vec<String>> {
@@ -90,7 +103,11 @@ impl ConsumeProcess {
             Ok(self.process.try_wait()?)
         })
         .await?;
-        ensure!(status.success(), "the process exited with {status}");
+        ensure!(
+            status.success(),
+            "the process exited with {status}: {}",
+            self.notices()?
+        );
         self.lines()
     }
 }
@@ -248,6 +265,44 @@ async fn resumes_in_a_group(bootstrap: &str) -> Result<()> {
         ensure!(stopped.finish(Some(signal)).await?.len() == 10);
         ensure!(committed(&group)? == 10);
     }
+    Ok(())
+}
+
+/// The topic is replaced while the readers are paused, so they never see it missing.
+async fn reads_a_recreated_topic_from_its_start(bootstrap: &str) -> Result<()> {
+    create(bootstrap, "again", 1).await?;
+    write(bootstrap, "again", 1, 0..5).await?;
+    let alone = ["again", "--follow", "--from-beginning"];
+    let member = [&alone[..], &["--group", "again"]].concat();
+    let mut readers = [
+        ConsumeProcess::start(bootstrap, &alone)?,
+        ConsumeProcess::start(bootstrap, &member)?,
+    ];
+    for reader in &readers {
+        reader.wait_for_lines(5).await?;
+    }
+    for reader in &readers {
+        kill_process(Pid::from_child(&reader.process), Signal::STOP)?;
+    }
+    run(bootstrap, &["topic", "delete", "again"])?;
+    create(bootstrap, "again", 1).await?;
+    write(bootstrap, "again", 1, 10..18).await?;
+    let expected: Vec<_> = (0..5).chain(10..18).map(|n| n.to_string()).collect();
+    for reader in &readers {
+        kill_process(Pid::from_child(&reader.process), Signal::CONT)?;
+    }
+    for reader in &readers {
+        reader.wait_for_lines(expected.len()).await?;
+    }
+    for reader in &mut readers {
+        let lines = reader.finish(Some(Signal::INT)).await?;
+        ensure!(lines == expected, "{lines:?}");
+    }
+    let notices = readers[0].notices()?;
+    ensure!(
+        notices.contains("was deleted and created again"),
+        "{notices}"
+    );
     Ok(())
 }
 

@@ -7,8 +7,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{
-    Assignor, ClientConfig, Committer, Consumer, Error, GroupConfig, RebalanceHook, TopicPartition,
-    WaitHook,
+    Assignor, ClientConfig, Committer, Consumer, Error, ErrorCode, GroupConfig, RebalanceHook,
+    TopicPartition, WaitHook,
 };
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -123,6 +123,8 @@ impl Member {
                 );
                 Ok(())
             }
+            // The offsets of a deleted topic are deleted with it.
+            Err(error) if error.code().is_some_and(ErrorCode::is_unknown_topic) => Ok(()),
             done => Ok(done?),
         }
     }

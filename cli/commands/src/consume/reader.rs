@@ -46,6 +46,7 @@ pub struct Reader {
 impl Reader {
     /// Resolves the partitions and their start and end offsets, and starts consuming.
     pub async fn begin(args: &Consume) -> Result<Reader> {
+        super::warnings::print();
         let mut client = args.target.client()?;
         let admin = Admin::new(client.clone()).await?;
         let selectors = selectors(args)?;
@@ -179,7 +180,12 @@ impl Reader {
             return self.subscribe(BTreeSet::new()).await;
         }
         let next = self.ends.next();
-        let selection = selection.into_iter().map(|topic_partition| {
+        // The consumer itself reports that the topic of an assigned partition was recreated.
+        let assigned = BTreeSet::from_iter(self.consumer.assignment());
+        let selection = selection
+            .into_iter()
+            .filter(|partition| !assigned.contains(partition));
+        let selection = selection.map(|topic_partition| {
             let next = next
                 .get(&topic_partition)
                 .filter(|_| reappeared.contains(&topic_partition));
@@ -264,6 +270,10 @@ impl Reader {
                 fetched = self.consumer.next() => match fetched {
                     // The next discovery scan reports the deletion.
                     Err(Error::UnknownTopic { .. }) if self.follow => continue,
+                    Err(Error::TopicRecreated { topic, partition }) if self.follow => {
+                        self.start_again(&TopicPartition::new(topic, partition))?;
+                        continue;
+                    }
                     fetched => fetched?,
                 },
             };
@@ -279,6 +289,15 @@ impl Reader {
                 self.consumer.pause([&topic_partition]);
             }
         }
+    }
+
+    /// Reads a partition of a recreated topic from its start, like any new partition.
+    fn start_again(&mut self, partition: &TopicPartition) -> Result<()> {
+        eprintln!(
+            "tidelog: topic {:?} was deleted and created again; continuing at the start of {partition}",
+            partition.topic
+        );
+        Ok(self.consumer.seek(partition, StartPosition::Earliest)?)
     }
 
     /// The next offset to read in each partition.
