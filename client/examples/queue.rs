@@ -1,33 +1,35 @@
-//! Uses a topic as a job queue (a share group). Jobs run concurrently, and each is retried until it
-//! succeeds or is rejected. Start it twice, and both processes share the work.
+//! Uses the topic `images` as a job queue (a share group), until Ctrl-C. Jobs run concurrently, and
+//! each is retried until it succeeds, is rejected, or reaches the group's delivery limit. Start it
+//! twice, and both processes share the work; the jobs of one that crashes go to the other.
+//!
+//! A job whose name starts with `large` fails once, and one that starts with `text` is rejected.
 //!
 //! `cargo run -p tidelog-client --example queue -- localhost:9092`
 
-use std::collections::BTreeMap;
 use std::error::Error;
-use std::sync::{Arc, Mutex, PoisonError};
 use tidelog_client::{
-    Admin, ClientConfig, ConfigChange, ConfigResource, Job, Producer, ProducerConfig, Record,
-    ShareConfig, ShareConsumer, Verdict, Worker,
+    Admin, ClientConfig, ConfigChange, ConfigResource, ShareConfig, ShareConsumer, Verdict, Worker,
 };
-use tokio::sync::Notify;
 
-/// The verdict and delivery count of each job.
-type Outcome = BTreeMap<String, (Verdict, u16)>;
-
-async fn resize(job: &Job) -> Result<Verdict, String> {
-    let image = String::from_utf8_lossy(job.value.as_deref().unwrap_or_default());
-    match (&*image, job.deliveries()) {
-        ("not-an-image", _) => Ok(Verdict::Reject),
+async fn resize(image: &str, deliveries: u16) -> Result<Verdict, String> {
+    if image.starts_with("text") {
+        Ok(Verdict::Reject)
+    } else if image.starts_with("large") && deliveries == 1 {
         // An error or a panic releases the job for redelivery.
-        ("large", 1) => Err("temporarily out of memory".to_owned()),
-        _ => Ok(Verdict::Done),
+        Err("temporarily out of memory".to_owned())
+    } else {
+        Ok(Verdict::Done)
     }
 }
 
-/// Processes four jobs. One succeeds on its second delivery, and one is rejected. The topic must
-/// exist.
-pub async fn run(bootstrap: &str, topic: &str) -> Result<Outcome, Box<dyn Error>> {
+/// Works on the jobs of `topic` until `stop` completes. `report` gets each finished job with its
+/// verdict and its delivery count.
+pub async fn run(
+    bootstrap: &str,
+    topic: &str,
+    report: impl Fn(&str, Verdict, u16) + Clone + Send + 'static,
+    stop: impl Future,
+) -> Result<(), Box<dyn Error>> {
     let client = ClientConfig::new(bootstrap);
     let group = format!("{topic}-workers");
     // By default a new group starts at the end of the topic.
@@ -36,33 +38,17 @@ pub async fn run(bootstrap: &str, topic: &str) -> Result<Outcome, Box<dyn Error>
     let settings = ConfigResource::Group(group.clone());
     admin.alter_configs(&settings, &[all], false).await?;
 
-    let producer = Producer::new(client.clone(), ProducerConfig::default()).await?;
-    for image in ["small", "large", "not-an-image", "tiny"] {
-        producer.send(Record::new(topic, image)).await?;
-    }
-    producer.close().await?;
-
     let consumer = ShareConsumer::new(client, ShareConfig::new(group), [topic]).await?;
-    let outcome = Arc::new(Mutex::new(Outcome::new()));
-    let all_done = Arc::new(Notify::new());
-    let (results, done) = (outcome.clone(), all_done.clone());
     let worker = Worker::new(consumer, 8, move |job| {
-        let (results, done) = (results.clone(), done.clone());
+        let report = report.clone();
         async move {
-            let verdict = resize(&job).await?;
             let image = String::from_utf8_lossy(job.value.as_deref().unwrap_or_default());
-            let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
-            results.insert(image.into_owned(), (verdict, job.deliveries()));
-            if results.len() == 4 {
-                done.notify_one();
-            }
+            let verdict = resize(&image, job.deliveries()).await?;
+            report(&image, verdict, job.deliveries());
             Ok::<_, String>(verdict)
         }
     });
-    // A service would wait for `tokio::signal::ctrl_c()`.
-    worker.run_until(all_done.notified()).await?;
-    let outcome = outcome.lock().unwrap_or_else(PoisonError::into_inner);
-    Ok(outcome.clone())
+    Ok(worker.run_until(stop).await?)
 }
 
 #[tokio::main]
@@ -70,6 +56,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let bootstrap = std::env::args()
         .nth(1)
         .unwrap_or_else(|| "localhost:9092".to_owned());
-    println!("{:#?}", run(&bootstrap, "images").await?);
-    Ok(())
+    let print = |image: &str, verdict, _| println!("{image} {verdict:?}");
+    run(&bootstrap, "images", print, tokio::signal::ctrl_c()).await
 }

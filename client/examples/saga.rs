@@ -1,13 +1,19 @@
 //! A choreographed saga. An order is paid, then stock is reserved; if there is none, the payment is
 //! refunded. No service calls another: each reacts to events and writes its own, in one transaction
-//! with its offsets.
+//! with its offsets, so that every step happens exactly once.
 //!
-//! `cargo run -p tidelog-client --example saga -- localhost:9092`
+//! Write the value `ordered`, with the order's name as the key, to the topic `orders-saga`. Orders
+//! whose name contains `rare` are out of stock. The program runs until Ctrl-C. Start several instances
+//! with different names, and restart each under its own name.
+//!
+//! `cargo run -p tidelog-client --example saga -- localhost:9092 first`
 
+use futures_util::FutureExt;
 use std::error::Error;
+use std::time::Duration;
 use tidelog_client::{
-    ClientConfig, Consumer, ConsumerConfig, GroupConfig, Isolation, Producer, ProducerConfig,
-    Record,
+    ClientConfig, Consumer, ConsumerConfig, ConsumerRecord, GroupConfig, Isolation, Producer,
+    ProducerConfig, Record,
 };
 
 /// A service, as a function from an event to the event that it emits in response.
@@ -29,82 +35,98 @@ fn stock(event: &str, order: &str) -> Option<&'static str> {
     }
 }
 
-/// Runs a service until it has seen `count` events.
+/// Runs one instance of a service until `stop` completes.
 async fn serve(
     client: ClientConfig,
     topic: &str,
-    name: &str,
-    react: React,
-    count: usize,
+    (service, react): (&str, React),
+    instance: &str,
+    mut stop: impl Future + Unpin,
 ) -> tidelog_client::Result<()> {
-    let group = GroupConfig::new(format!("{topic}-{name}")).with_auto_commit(None);
+    let config = ProducerConfig::default()
+        .with_transactional_id(format!("{topic}-{service}-{instance}"))
+        .with_transaction_timeout(Duration::from_secs(30));
+    let producer = Producer::new(client.clone(), config).await?;
+    let group = GroupConfig::new(format!("{topic}-{service}"))
+        .with_auto_commit(None)
+        .with_session_timeout(Duration::from_secs(6));
     let config = ConsumerConfig::group(group).with_isolation(Isolation::ReadCommitted);
-    let mut consumer = Consumer::new(client.clone(), config).await?;
-    let config = ProducerConfig::default().with_transactional_id(format!("{topic}-{name}"));
-    let producer = Producer::new(client, config).await?;
+    let mut consumer = Consumer::new(client, config).await?;
     consumer.subscribe([topic]).await?;
-    let committer = consumer.committer()?;
-    for _ in 0..count {
-        let record = consumer.next_record().await?;
-        let transaction = producer.begin().await?;
-        let event =
-            String::from_utf8_lossy(record.value.as_deref().unwrap_or_default()).into_owned();
-        let order = record.key.unwrap_or_default();
-        if let Some(reaction) = react(&event, &String::from_utf8_lossy(&order)) {
-            transaction
-                .send(Record::new(topic, reaction).with_key(order))
-                .await?;
+    loop {
+        let events = tokio::select! {
+            _ = &mut stop => return consumer.close().await,
+            fetched = consumer.next() => fetched?.records,
+        };
+        // A transaction without events would only write markers that cause the next one.
+        if events.is_empty() {
+            continue;
         }
-        transaction
-            .send_offsets(&committer, &consumer.positions())
-            .await?;
-        transaction.commit().await?;
+        match transact(&producer, &mut consumer, &events, react).await {
+            Ok(()) => println!("{service} committed {}", events.len()),
+            Err(error @ tidelog_client::Error::Fenced { .. }) => return Err(error),
+            Err(error) => {
+                eprintln!("{service} is rewinding: {error}");
+                consumer.rewind().await?;
+            }
+        }
     }
-    consumer.close().await
 }
 
-/// Runs one order that succeeds and one that is refunded. Returns the events of each.
-pub async fn run(bootstrap: &str, topic: &str) -> Result<[Vec<String>; 2], Box<dyn Error>> {
-    let client = ClientConfig::new(bootstrap);
-    let shop = Producer::new(client.clone(), ProducerConfig::default()).await?;
-    for order in ["order-plain", "order-rare"] {
-        shop.send(Record::new(topic, "ordered").with_key(order))
-            .await?;
-    }
-    shop.close().await?;
-
-    // ordered, paid, reserved; ordered, paid, out-of-stock, refunded.
-    const EVENTS: usize = 7;
-    let config = ConsumerConfig::group(GroupConfig::new(format!("{topic}-watch")))
-        .with_isolation(Isolation::ReadCommitted);
-    let mut watch = Consumer::new(client.clone(), config).await?;
-    watch.subscribe([topic]).await?;
-    let watching = async {
-        let mut events = [Vec::new(), Vec::new()];
-        for _ in 0..EVENTS {
-            let record = watch.next_record().await?;
-            let rare = record.key.as_deref() == Some(b"order-rare");
-            let event = record.value.unwrap_or_default();
-            events[usize::from(rare)].push(String::from_utf8_lossy(&event).into_owned());
+/// Writes the reactions to the events, and commits them together with the consumer's offsets.
+async fn transact(
+    producer: &Producer,
+    consumer: &mut Consumer,
+    events: &[ConsumerRecord],
+    react: React,
+) -> tidelog_client::Result<()> {
+    let transaction = producer.begin().await?;
+    for record in events {
+        let event = String::from_utf8_lossy(record.value.as_deref().unwrap_or_default());
+        let order = record.key.clone().unwrap_or_default();
+        if let Some(reaction) = react(&event, &String::from_utf8_lossy(&order)) {
+            transaction
+                .send(Record::new(record.topic.clone(), reaction).with_key(order))
+                .await?;
         }
-        watch.close().await?;
-        Ok::<_, tidelog_client::Error>(events)
-    };
-    let (events, paid, stocked) = futures_util::join!(
-        watching,
-        serve(client.clone(), topic, "payment", payment, EVENTS),
-        serve(client.clone(), topic, "stock", stock, EVENTS),
-    );
-    paid?;
-    stocked?;
-    Ok(events?)
+    }
+    transaction
+        .send_offsets(&consumer.committer()?, &consumer.positions())
+        .await?;
+    transaction.commit().await
+}
+
+/// Runs both services until `stop` completes.
+pub async fn run(
+    bootstrap: &str,
+    topic: &str,
+    instance: &str,
+    stop: impl Future,
+) -> Result<(), Box<dyn Error>> {
+    let (client, stop) = (ClientConfig::new(bootstrap), stop.map(drop).shared());
+    tokio::try_join!(
+        serve(
+            client.clone(),
+            topic,
+            ("payment", payment),
+            instance,
+            stop.clone()
+        ),
+        serve(client, topic, ("stock", stock), instance, stop),
+    )?;
+    Ok(())
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let bootstrap = std::env::args()
-        .nth(1)
-        .unwrap_or_else(|| "localhost:9092".to_owned());
-    println!("{:?}", run(&bootstrap, "orders-saga").await?);
-    Ok(())
+    let mut args = std::env::args().skip(1);
+    let bootstrap = args.next().unwrap_or_else(|| "localhost:9092".to_owned());
+    let instance = args.next().unwrap_or_else(|| "first".to_owned());
+    run(
+        &bootstrap,
+        "orders-saga",
+        &instance,
+        tokio::signal::ctrl_c(),
+    )
+    .await
 }

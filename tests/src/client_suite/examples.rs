@@ -1,9 +1,12 @@
-//! Runs the client's examples as users run them.
+//! Runs the client's examples as users run them. `tests/interop/rust_client/` runs them under faults.
 
-use super::ground::{DOUBLER, create, fresh, topic, write};
+use super::ground::{create, fresh, read_committed, topic, value, write, write_records};
 use anyhow::{Result, anyhow, ensure};
+use std::collections::BTreeMap;
 use std::error::Error;
-use tidelog_client::Verdict;
+use std::sync::Arc;
+use tidelog_client::{Record, Verdict};
+use tokio::sync::watch;
 
 macro_rules! example {
     ($name:ident, $path:literal) => {
@@ -60,16 +63,44 @@ pub async fn example_produce_and_consume(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
+/// Collects what an example reports.
+#[derive(Clone)]
+struct Reports<T>(Arc<watch::Sender<Vec<T>>>);
+
+impl<T: Clone> Reports<T> {
+    fn new() -> Reports<T> {
+        Reports(Arc::new(watch::Sender::new(Vec::new())))
+    }
+
+    fn push(&self, report: T) {
+        self.0.send_modify(|reports| reports.push(report));
+    }
+
+    async fn reach(&self, count: usize) {
+        // The sender outlives the wait, which therefore cannot fail.
+        let _ = self
+            .0
+            .subscribe()
+            .wait_for(|reports| reports.len() >= count)
+            .await;
+    }
+
+    fn all(&self) -> Vec<T> {
+        self.0.borrow().clone()
+    }
+}
+
 pub async fn example_group(bootstrap: &str) -> Result<()> {
-    let (servers, topic) = (
-        bootstrap.to_owned(),
-        topic(bootstrap, "example-group", 2).await?,
-    );
+    let servers = bootstrap.to_owned();
+    let topic = topic(bootstrap, "example-group", 2).await?;
     write(bootstrap, &topic, 2, 0..20).await?;
     let mut read = run(async move || {
-        let first = group_example::run(&servers, &topic, &topic, 12).await?;
-        let second = group_example::run(&servers, &topic, &topic, 8).await?;
-        Ok([first, second].concat())
+        let read = Reports::new();
+        for count in [12, 20] {
+            let process = |value: &str| read.push(value.to_owned());
+            group_example::run(&servers, &topic, process, read.reach(count)).await?;
+        }
+        Ok(read.all())
     })
     .await?;
     read.sort_by_key(|value| value.parse::<u32>().unwrap_or(u32::MAX));
@@ -79,38 +110,75 @@ pub async fn example_group(bootstrap: &str) -> Result<()> {
 }
 
 pub async fn example_exactly_once(bootstrap: &str) -> Result<()> {
-    let _guard = DOUBLER.lock().await;
     let servers = bootstrap.to_owned();
     let input = topic(bootstrap, "example-once", 2).await?;
     let output = topic(bootstrap, "example-doubles", 2).await?;
     write(bootstrap, &input, 2, 0..40).await?;
-    let mut read = run(async move || {
-        exactly_once_example::run(&servers, &input, &output, 40).await?;
-        consume_example::run(&servers, &output).await
+    let records = run(async move || {
+        let stop = read_committed(&servers, &output, 40);
+        exactly_once_example::run(&servers, (&input, &output), "first", stop).await?;
+        Ok(read_committed(&servers, &output, 0).await?)
     })
     .await?;
+    let mut read: Vec<_> = records.iter().map(value).collect();
     read.sort_by_key(|value| value.parse::<u32>().unwrap_or(u32::MAX));
     let expected: Vec<_> = (0..40).map(|n: u32| (2 * n).to_string()).collect();
     ensure!(read == expected, "{read:?}");
     Ok(())
 }
 
+/// The second run finds no event marked as sent, as after a crash.
 pub async fn example_outbox(bootstrap: &str) -> Result<()> {
-    let (servers, topic) = (
-        bootstrap.to_owned(),
-        topic(bootstrap, "example-outbox", 1).await?,
+    const EVENTS: [&str; 3] = ["order-1 created", "order-1 paid", "order-1 shipped"];
+    let servers = bootstrap.to_owned();
+    let topic = topic(bootstrap, "example-outbox", 1).await?;
+    let (seen, written) = run(async move || {
+        let mut seen = Vec::new();
+        for count in [2, 3] {
+            let directory = tempfile::tempdir()?;
+            std::fs::write(
+                directory.path().join("events"),
+                EVENTS[..count].join("\n") + "\n",
+            )?;
+            let events = Reports::new();
+            let process = |event: &str| events.push(event.to_owned());
+            let outbox = (directory.path(), topic.as_str());
+            outbox_example::run(&servers, outbox, process, events.reach(count)).await?;
+            seen = events.all();
+        }
+        Ok((seen, read_committed(&servers, &topic, 0).await?.len()))
+    })
+    .await?;
+    ensure!(
+        seen == EVENTS && written == 5,
+        "{seen:?} of {written} records"
     );
-    let seen = run(async move || outbox_example::run(&servers, &topic).await).await?;
-    ensure!(seen == ["created", "paid", "shipped"], "{seen:?}");
     Ok(())
 }
 
 pub async fn example_saga(bootstrap: &str) -> Result<()> {
-    let (servers, topic) = (
-        bootstrap.to_owned(),
-        topic(bootstrap, "example-saga", 2).await?,
-    );
-    let [plain, rare] = run(async move || saga_example::run(&servers, &topic).await).await?;
+    let servers = bootstrap.to_owned();
+    let topic = topic(bootstrap, "example-saga", 2).await?;
+    let orders = ["plain", "rare"].map(|order| Record::new(&*topic, "ordered").with_key(order));
+    write_records(bootstrap, orders).await?;
+    let records = run(async move || {
+        saga_example::run(
+            &servers,
+            &topic,
+            "first",
+            read_committed(&servers, &topic, 7),
+        )
+        .await?;
+        Ok(read_committed(&servers, &topic, 0).await?)
+    })
+    .await?;
+    let events = |order: &str| {
+        let of_order = records
+            .iter()
+            .filter(|r| r.key.as_deref() == Some(order.as_bytes()));
+        of_order.map(value).collect::<Vec<_>>()
+    };
+    let (plain, rare) = (events("plain"), events("rare"));
     ensure!(plain == ["ordered", "paid", "reserved"], "{plain:?}");
     ensure!(
         rare == ["ordered", "paid", "out-of-stock", "refunded"],
@@ -142,48 +210,62 @@ pub async fn example_event_sourcing(bootstrap: &str) -> Result<()> {
 }
 
 pub async fn example_retry_dlq(bootstrap: &str) -> Result<()> {
-    let (servers, topic) = (
-        bootstrap.to_owned(),
-        topic(bootstrap, "example-tasks", 1).await?,
-    );
+    let servers = bootstrap.to_owned();
+    let topic = topic(bootstrap, "example-tasks", 1).await?;
+    let dead_letters = format!("{topic}.dlq");
     create(bootstrap, &format!("{topic}.retry.1"), 1).await?;
-    create(bootstrap, &format!("{topic}.dlq"), 1).await?;
+    create(bootstrap, &dead_letters, 1).await?;
+    let tasks = ["a 0", "b 1", "c 3", "d 6"].map(|task| Record::new(&*topic, task));
+    write_records(bootstrap, tasks).await?;
     let name = topic.clone();
-    let (attempts, dead_letter) =
-        run(async move || retry_dlq_example::run(&servers, &topic).await).await?;
-    let attempts: Vec<_> = attempts
-        .iter()
-        .map(|(name, n)| (name.as_str(), *n))
-        .collect();
+    let (done, dead_letters) = run(async move || {
+        let done = Reports::new();
+        let report = |task: &str, attempts| done.push(format!("{task}: {attempts}"));
+        let stop = read_committed(&servers, &dead_letters, 1);
+        retry_dlq_example::run(&servers, &topic, report, stop).await?;
+        Ok((
+            done.all(),
+            read_committed(&servers, &dead_letters, 1).await?,
+        ))
+    })
+    .await?;
+    ensure!(done == ["a 0: 1", "b 1: 2", "c 3: 4"], "{done:?}");
+    let headers = dead_letters[0].headers.iter().map(|header| {
+        let value = header.value.as_deref().unwrap_or_default();
+        (header.key.as_str(), String::from_utf8_lossy(value))
+    });
+    let headers: BTreeMap<_, _> = headers.collect();
     ensure!(
-        attempts == [("fourth", 4), ("good", 1), ("never", 6), ("second", 2)],
-        "{attempts:?}"
+        headers["dlq.topic"] == name && headers["dlq.offset"] == "3",
+        "{headers:?}"
     );
-    ensure!(
-        dead_letter["dlq.topic"] == name && dead_letter["dlq.offset"] == "3",
-        "{dead_letter:?}"
-    );
-    ensure!(
-        dead_letter["dlq.reason"] == "never failed at try 6",
-        "{dead_letter:?}"
-    );
+    ensure!(headers["dlq.reason"] == "attempt 6 failed", "{headers:?}");
     Ok(())
 }
 
 pub async fn example_queue(bootstrap: &str) -> Result<()> {
-    let (servers, topic) = (
-        bootstrap.to_owned(),
-        topic(bootstrap, "example-images", 2).await?,
-    );
-    let outcome = run(async move || queue_example::run(&servers, &topic).await).await?;
-    let outcome: Vec<_> = outcome.into_iter().collect();
+    let servers = bootstrap.to_owned();
+    let topic = topic(bootstrap, "example-images", 2).await?;
+    let jobs = ["small", "large", "text", "tiny"].map(|image| Record::new(&*topic, image));
+    write_records(bootstrap, jobs).await?;
+    let mut outcome = run(async move || {
+        let finished = Reports::new();
+        let reports = finished.clone();
+        let report = move |image: &str, verdict, deliveries| {
+            reports.push((image.to_owned(), verdict, deliveries));
+        };
+        queue_example::run(&servers, &topic, report, finished.reach(4)).await?;
+        Ok(finished.all())
+    })
+    .await?;
+    outcome.sort_by(|a, b| a.0.cmp(&b.0));
     let expected = [
-        ("large", (Verdict::Done, 2)),
-        ("not-an-image", (Verdict::Reject, 1)),
-        ("small", (Verdict::Done, 1)),
-        ("tiny", (Verdict::Done, 1)),
+        ("large", Verdict::Done, 2),
+        ("small", Verdict::Done, 1),
+        ("text", Verdict::Reject, 1),
+        ("tiny", Verdict::Done, 1),
     ];
-    let expected = expected.map(|(image, result)| (image.to_owned(), result));
+    let expected = expected.map(|(image, verdict, count)| (image.to_owned(), verdict, count));
     ensure!(outcome == expected, "{outcome:?}");
     Ok(())
 }

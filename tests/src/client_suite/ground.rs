@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use tidelog_client::{
-    Admin, ClientConfig, Consumer, ConsumerConfig, GroupConfig, NewTopic, Producer, ProducerConfig,
-    Record,
+    Admin, ClientConfig, Consumer, ConsumerConfig, ConsumerRecord, GroupConfig, Isolation,
+    NewTopic, Producer, ProducerConfig, Record, StartPosition,
 };
 use tokio::sync::Mutex;
 
-/// Held while the example that doubles numbers runs. Its current and released versions use the same
-/// group and transactional ID.
+/// Held while the released example that doubles numbers runs, whose group and transactional ID are
+/// fixed.
 pub static DOUBLER: Mutex<()> = Mutex::const_new(());
 
 /// Returns a unique name.
@@ -80,6 +80,57 @@ pub async fn write(
         producer.send(record).await?;
     }
     producer.close().await.context("write the numbers")
+}
+
+/// Writes records, and waits until they are acknowledged.
+///
+/// # Errors
+/// Fails if a record cannot be written.
+pub async fn write_records(
+    bootstrap: &str,
+    records: impl IntoIterator<Item = Record>,
+) -> Result<()> {
+    let producer = Producer::new(client(bootstrap), ProducerConfig::default()).await?;
+    for record in records {
+        producer.send(record).await?;
+    }
+    producer.close().await.context("write the records")
+}
+
+/// Reads the committed records of a topic until it has at least `count` and is at the end of every
+/// partition.
+///
+/// # Errors
+/// Fails if the topic cannot be read.
+pub async fn read_committed(
+    bootstrap: &str,
+    topic: &str,
+    count: usize,
+) -> Result<Vec<ConsumerRecord>> {
+    let config = ConsumerConfig::default()
+        .with_isolation(Isolation::ReadCommitted)
+        .with_wait_max(Duration::from_millis(50));
+    let mut consumer = Consumer::new(client(bootstrap), config).await?;
+    let admin = Admin::new(client(bootstrap)).await?;
+    let partitions = admin.describe_topic(topic).await?.partitions.clone();
+    let mut at_end = vec![false; partitions.len()];
+    let starts = partitions
+        .into_iter()
+        .map(|p| (topic, p.index, StartPosition::Earliest));
+    consumer.assign(starts).await?;
+    let mut records = Vec::new();
+    while records.len() < count || at_end.contains(&false) {
+        let fetched = consumer.next().await?;
+        at_end[usize::try_from(fetched.partition)?] = fetched.at_end();
+        records.extend(fetched.records);
+    }
+    Ok(records)
+}
+
+/// Returns a record's value as text.
+#[must_use]
+pub fn value(record: &ConsumerRecord) -> String {
+    String::from_utf8_lossy(record.value.as_deref().unwrap_or_default()).into_owned()
 }
 
 /// Creates a member of `group` with a short session timeout.

@@ -5,6 +5,7 @@
 //! - [`core`]: producing and consuming without a group.
 //! - [`groups`]: consumer groups in both protocols.
 //! - [`transactions`]: transactions and reading committed records.
+//! - [`interruptions`]: cancelled calls, rebalances during a transaction, and recreated topics.
 //! - [`security`]: TLS and SASL.
 //! - [`shares`]: share groups.
 //! - [`examples`]: the client's examples.
@@ -17,6 +18,7 @@ pub mod core;
 pub mod examples;
 pub mod ground;
 pub mod groups;
+pub mod interruptions;
 #[allow(
     warnings,
     reason = "released code is never edited, even if it uses deprecated items"
@@ -121,6 +123,17 @@ checks! {
         a_newer_producer_fences_the_older,
         reading_and_writing_is_exactly_once,
         an_open_transaction_hides_later_records,
+    }
+    "transactions": interruptions {
+        the_transaction_after_a_cancelled_end_commits_only_its_own_records,
+        a_rebalance_fails_the_open_transaction,
+    }
+    "groups": interruptions {
+        a_group_reads_a_recreated_topic_from_its_start,
+    }
+    "nextgen": interruptions {
+        a_rebalance_by_the_broker_fails_the_open_transaction,
+        the_broker_assigns_a_recreated_topic,
     }
     "groups": examples {
         example_produce_and_consume,
