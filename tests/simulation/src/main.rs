@@ -6,11 +6,13 @@
 //! clients and checkers of `tidelog-jepsen`. Both use `run` (the steps of a run), `world` (the
 //! hosts), `faults` (the fault schedule) and `history` (the replica invariants). `machine` and
 //! `network` model a broker's machine, and `entropy` derives all randomness and time from the seed.
-//! `processes` runs each seed in its own process. `link` simulates a promotion between two clusters.
+//! `processes` runs each seed in its own process. `link` simulates a promotion between two clusters,
+//! and `cancellation` drops the calls of the Rust client.
 //!
 //! It is only a test, and may depend on any crate.
 
 mod broker;
+mod cancellation;
 mod entropy;
 mod faults;
 mod history;
@@ -46,6 +48,12 @@ fn seeds_of_queues_hold() {
 #[test]
 fn seeds_of_links_hold() {
     assert_seeds_pass(SimulationKind::Links, 2);
+}
+
+/// Like [`seeds_hold`], with programs whose calls of the client are cancelled.
+#[test]
+fn seeds_of_cancelled_calls_hold() {
+    assert_seeds_pass(SimulationKind::Cancellation, 2);
 }
 
 fn assert_seeds_pass(kind: SimulationKind, default_seeds: u64) {

@@ -24,14 +24,17 @@ pub enum SimulationKind {
     Queues,
     /// Two clusters and a link.
     Links,
+    /// Programs whose calls of the client are cancelled.
+    Cancellation,
 }
 
 impl SimulationKind {
-    const ALL: [SimulationKind; 4] = [
+    const ALL: [SimulationKind; 5] = [
         SimulationKind::Replication,
         SimulationKind::Brokers,
         SimulationKind::Queues,
         SimulationKind::Links,
+        SimulationKind::Cancellation,
     ];
 
     fn name(self) -> &'static str {
@@ -40,6 +43,7 @@ impl SimulationKind {
             SimulationKind::Brokers => "brokers",
             SimulationKind::Queues => "queues",
             SimulationKind::Links => "links",
+            SimulationKind::Cancellation => "cancellation",
         }
     }
 
@@ -50,6 +54,7 @@ impl SimulationKind {
             SimulationKind::Brokers => "seeds_of_brokers_hold",
             SimulationKind::Queues => "seeds_of_queues_hold",
             SimulationKind::Links => "seeds_of_links_hold",
+            SimulationKind::Cancellation => "seeds_of_cancelled_calls_hold",
         }
     }
 }
@@ -205,6 +210,7 @@ pub fn run_here() {
             SimulationKind::Brokers => broker::run(&options, broker::any_workloads),
             SimulationKind::Queues => broker::run(&options, broker::queue_workloads),
             SimulationKind::Links => crate::link::run(&options),
+            SimulationKind::Cancellation => crate::cancellation::run(&options),
         }
     });
     match thread.join() {
