@@ -192,7 +192,7 @@ pub enum Error {
         /// How the response was lost.
         reason: String,
     },
-    /// The group has assigned the partition to another member. Nothing was committed, and that
+    /// The group has assigned the partition to another member. Its offset was not committed, and that
     /// member reads the records again.
     #[error("the group {group:?} has rebalanced: {code}")]
     Rebalanced {

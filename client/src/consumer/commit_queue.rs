@@ -97,7 +97,7 @@ impl CommitQueue {
         self.in_flight = (!commits.is_empty()).then(|| {
             let committer = self.committer.clone();
             Task(tokio::spawn(async move {
-                let result = committer.commit_all(&commits).await;
+                let result = committer.commit_all(commits).await;
                 if let (Err(error), Some(operation)) = (&result, operation) {
                     tracing::warn!("{operation} failed: {error}");
                 }

@@ -32,28 +32,29 @@ impl Committer {
     /// topic ID.
     ///
     /// # Errors
-    /// [`Error::Rebalanced`] if a partition now belongs to another member; [`Error::Timeout`] if the
-    /// coordinator was unreachable for the call timeout; [`ErrorCode::UNKNOWN_TOPIC_ID`] if the
-    /// topic that was read has been deleted.
+    /// [`Error::Rebalanced`] if a partition now belongs to another member, unless its offset was
+    /// committed before; the member's own partitions may be committed nevertheless.
+    /// [`Error::Timeout`] if the coordinator was unreachable for the call timeout.
+    /// [`ErrorCode::UNKNOWN_TOPIC_ID`] if the topic that was read has been deleted. Once the consumer
+    /// has fetched the same offset of a recreated topic, the offset refers to that topic.
     ///
     /// # Cancel safety
     /// If the call is cancelled, the offsets may or may not be committed. It can be repeated.
     #[boxed]
     pub async fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<()> {
-        self.commit_all(&self.history.commits(offsets)).await
+        self.commit_all(self.history.commits(offsets)).await
     }
 
-    pub(super) async fn commit_all(&self, commits: &Commits) -> Result<()> {
-        // The coordinator checks only the generation, which is current again after a rebalance.
-        if commits
-            .keys()
-            .any(|partition| self.history.is_released(partition))
-        {
+    pub(super) async fn commit_all(&self, mut commits: Commits) -> Result<()> {
+        // The coordinator checks only the generation, which is current again after a rebalance, so it
+        // would let this member replace the offsets of the partition's new owner.
+        let loses_progress = self.history.remove_released(&mut commits);
+        self.history.record_committing(&commits);
+        self.group.commit(&commits).await?;
+        self.history.record_committed(&commits);
+        if loses_progress {
             return Err(self.rebalanced());
         }
-        self.history.record_committing(commits);
-        self.group.commit(commits).await?;
-        self.history.record_committed(commits);
         Ok(())
     }
 

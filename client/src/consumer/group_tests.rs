@@ -136,6 +136,45 @@ async fn a_partition_that_was_revoked_cannot_be_committed() {
     assert_eq!(cluster.lock().offset(0), None);
 }
 
+/// The program keeps the offsets of all partitions that it has ever had in one map.
+#[tokio::test(start_paused = true)]
+async fn a_revoked_partition_does_not_prevent_the_commit_of_the_others() {
+    for was_committed in [true, false] {
+        let (client, cluster) = mock_cluster::start(&[2, 2]);
+        let mut consumer = member(&client, GroupConfig::new("g").with_auto_commit(None)).await;
+        read(&mut consumer, 4).await;
+        let mut offsets = consumer.positions();
+        if was_committed {
+            consumer.commit().await.unwrap();
+        }
+        cluster.lock().reassign(&[0]);
+        idle(&mut consumer, 10 * SECOND).await;
+        cluster.lock().committed.insert(1, (9, 3));
+        cluster.lock().append(1);
+        read(&mut consumer, 1).await;
+        offsets.extend(consumer.positions());
+        let committed = consumer.committer().unwrap().commit(&offsets).await;
+        assert_eq!(committed.is_ok(), was_committed, "{committed:?}");
+        let cluster = cluster.lock();
+        assert_eq!((cluster.offset(0), cluster.offset(1)), (Some(3), Some(9)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_seek_by_time_limits_the_progress_only_once_it_has_gone_back() {
+    let (client, _cluster) = mock_cluster::start(&[10]);
+    let mut consumer = member(&client, GroupConfig::new("g")).await;
+    read(&mut consumer, 10).await;
+    consumer
+        .seek(&partition(0), StartPosition::Timestamp(5))
+        .unwrap();
+    assert_eq!(consumer.positions()[&partition(0)], 10);
+    // The mock finds offset 0 for every time.
+    consumer.pause([&partition(0)]);
+    idle(&mut consumer, SECOND).await;
+    assert_eq!(consumer.positions()[&partition(0)], 0);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_rewind_is_completed_by_the_next_read() {
     let (client, cluster) = mock_cluster::start(&[10]);

@@ -7,7 +7,7 @@
 use crate::TopicPartition;
 use crate::group::commit::{Commit, Commits};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 /// The ranges kept per partition. An older offset is committed without an epoch.
@@ -20,8 +20,9 @@ pub(crate) struct ReadHistory(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     assigned: HashMap<TopicPartition, PartitionHistory>,
-    /// The partitions that the group has taken away and not assigned again.
-    released: HashSet<TopicPartition>,
+    /// The partitions that the group has taken away and not assigned again, each with the offset that
+    /// was known to be committed then.
+    released: HashMap<TopicPartition, Option<i64>>,
     /// For partitions that were taken away with uncommitted records, the offset after those records.
     abandoned: HashMap<TopicPartition, i64>,
 }
@@ -104,7 +105,9 @@ impl ReadHistory {
             .assigned
             .remove(partition)
             .and_then(|history| history.committed);
-        state.released.insert(partition.clone());
+        state
+            .released
+            .insert(partition.clone(), committed.map(|commit| commit.offset));
         if let Some(end) = returned_end
             && committed.is_none_or(|committed| committed.offset < end)
         {
@@ -180,7 +183,20 @@ impl ReadHistory {
     }
 
     pub(super) fn is_released(&self, partition: &TopicPartition) -> bool {
-        self.0.lock().released.contains(partition)
+        self.0.lock().released.contains_key(partition)
+    }
+
+    /// Removes the released partitions from `commits`. Returns whether that loses any progress.
+    pub(super) fn remove_released(&self, commits: &mut Commits) -> bool {
+        let (state, mut loses_progress) = (self.0.lock(), false);
+        commits.retain(|partition, commit| {
+            let Some(committed) = state.released.get(partition) else {
+                return true;
+            };
+            loses_progress |= *committed != Some(commit.offset);
+            false
+        });
+        loses_progress
     }
 
     /// Whether a partition with uncommitted records was released since the previous call.

@@ -186,8 +186,8 @@ impl Consumer {
     /// Seeks to the group's committed offsets, for example after an aborted transaction, so that
     /// uncommitted records are returned again. Waits for transactions that commit offsets of these
     /// partitions. Partitions without a committed offset follow
-    /// [`ConsumerConfig::offset_reset`](crate::ConsumerConfig::offset_reset); one that has started at
-    /// the end for that reason returns to the same offset.
+    /// [`ConsumerConfig::offset_reset`](crate::ConsumerConfig::offset_reset); one that was reset to
+    /// its end returns to the same offset.
     ///
     /// # Errors
     /// As [`Committer::committed`]; [`Error::Config`] without a group.

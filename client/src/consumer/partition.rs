@@ -49,7 +49,7 @@ pub(super) struct Partition {
     /// Since when the metadata has contradicted the position.
     doubted_since: Option<Instant>,
     pub start: Start,
-    /// Whether `start` is the end of the partition because the group has no offset.
+    /// Whether `start` is the end of the partition because `offset_reset` says so.
     pub is_reset_to_latest: bool,
     /// The end that was found for that reason. A rewind returns to it, instead of skipping records.
     pub first_offset: Option<i64>,
@@ -126,8 +126,9 @@ impl Partition {
     pub(super) fn seek(&mut self, start: StartPosition) {
         match start {
             StartPosition::Offset(offset) => self.limit_progress(offset),
-            StartPosition::Earliest | StartPosition::Timestamp(_) => self.discard_progress(),
-            StartPosition::Latest => {}
+            StartPosition::Earliest => self.discard_progress(),
+            // The progress is limited once the offset is known.
+            StartPosition::Timestamp(_) | StartPosition::Latest => {}
         }
         self.start_over(Start::At(start));
     }

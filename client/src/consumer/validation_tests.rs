@@ -216,3 +216,24 @@ async fn metadata_that_briefly_names_an_older_topic_resets_nothing() {
     cluster.lock().stale_topic_id = None;
     assert_eq!(read(&mut consumer).await.unwrap(), [5]);
 }
+
+/// The second reset would skip the records of an aborted transaction.
+#[tokio::test(start_paused = true)]
+async fn a_rewind_after_a_reset_to_the_end_returns_the_same_records() {
+    for is_recreated in [true, false] {
+        let (client, cluster) = mock_cluster::start(&[2]);
+        if !is_recreated {
+            cluster.lock().committed.insert(0, (50, -1));
+        }
+        let mut consumer = member(&client, OffsetReset::Latest).await;
+        assert!(read(&mut consumer).await.unwrap().is_empty());
+        if is_recreated {
+            cluster.lock().recreate(2);
+            assert!(read(&mut consumer).await.unwrap().is_empty());
+        }
+        cluster.lock().append(2);
+        assert_eq!(read(&mut consumer).await.unwrap(), [2, 3]);
+        consumer.rewind().await.unwrap();
+        assert_eq!(read(&mut consumer).await.unwrap(), [2, 3]);
+    }
+}

@@ -186,6 +186,7 @@ impl Fetcher {
             }
             match (offset, self.partitions.get_mut(&id)) {
                 (Ok(offset), Some(partition)) => {
+                    partition.limit_progress(offset);
                     partition.start_at(Position::at(offset));
                     if partition.is_reset_to_latest {
                         partition.first_offset = Some(offset);

@@ -146,6 +146,16 @@ impl Fetcher {
     /// Applies `offset_reset` to a partition whose position is invalid for this reason.
     pub(super) fn reset_position(&mut self, id: u64, reason: Error) -> Result<()> {
         self.discard_prefetched(id);
+        // A rewind to an invalid committed offset must not skip what was read since the first reset.
+        if let Some(partition) = self.partitions.get_mut(&id)
+            && !partition.has_fetched
+            && matches!(partition.start, Start::Committed(_))
+            && let Some(first) = partition.first_offset.map(Position::at)
+            && partition.position != Some(first)
+        {
+            partition.start_at(first);
+            return Ok(());
+        }
         let (start, name) = match self.config.offset_reset {
             OffsetReset::Fail => return self.report_later_again(id, reason),
             OffsetReset::Earliest => (StartPosition::Earliest, "start"),
@@ -162,6 +172,8 @@ impl Fetcher {
             tracing::warn!("{reason}; continuing at the {name} of {topic_partition}");
             partition.discard_progress();
             partition.start_over(Start::At(start));
+            partition.is_reset_to_latest = start == StartPosition::Latest;
+            partition.first_offset = None;
         }
         Ok(())
     }
