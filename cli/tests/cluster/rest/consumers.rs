@@ -1,6 +1,6 @@
 //! Consumer instances.
 
-use super::{Rest, text};
+use super::{Rest, run, text};
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use tidelog_tests::{Cluster, topics};
@@ -97,4 +97,32 @@ async fn read_two(creator: &Rest, rest: &Rest, commits: [Value; 2]) -> Result<()
         assert_eq!(committed(rest, instance).await?, commit);
     }
     rest.call(&format!("DELETE {instance}"), "").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instances_and_streams_continue_in_a_recreated_topic() -> Result<()> {
+    let cluster = super::cluster(1, &[]).await?;
+    let rest = &Rest::of(&cluster, 1);
+    topics::create(&cluster, "again", 1, 1).await?;
+    let (mut stream, _) = rest.follow("/topics/again/events").await?;
+    rest.produce("again", json!([{"value": "old"}])).await?;
+    let instance = &create(rest, "again", json!({})).await?;
+    let partitions = json!({"partitions": [{"topic": "again", "partition": 0}]});
+    rest.post(&format!("{instance}/assignments"), partitions)
+        .await?;
+    assert_eq!(next_value(rest, instance).await?, "old");
+    assert_eq!(stream.event().await?.1["value"], "old");
+
+    run(&cluster, "topic delete again")?;
+    topics::create(&cluster, "again", 1, 1).await?;
+    rest.produce("again", json!([{"value": "first"}, {"value": "second"}]))
+        .await?;
+    assert_eq!(next_value(rest, instance).await?, "first");
+    stream.after("event: lag").await?;
+    assert_eq!(
+        stream.event().await?.1,
+        json!({"partition": 0, "from": 1, "to": 0})
+    );
+    assert_eq!(stream.event().await?.1["value"], "first");
+    Ok(())
 }

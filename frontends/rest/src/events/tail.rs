@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_client::schemas::Deserializer;
 use tidelog_client::{
-    Consumer, ConsumerRecord, ErrorCode, OffsetReset, StartPosition, TopicPartition,
+    Consumer, ConsumerRecord, Error, ErrorCode, OffsetReset, StartPosition, TopicPartition,
 };
 use tidelog_values::clock::now_ms;
 use tidelog_values::position::{Position, parse_position};
@@ -146,6 +146,17 @@ impl Tail {
                 Ok(Err(error)) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
                     text = self.jump().await?
                 }
+                Ok(Err(Error::TopicRecreated { partition, .. })) => {
+                    let starts = self.offsets(&[partition], StartPosition::Earliest).await?;
+                    text = self.move_to(partition, starts.get(&partition).copied().unwrap_or(0))?;
+                }
+                Ok(Err(Error::Truncated {
+                    partition,
+                    divergent_offset,
+                    ..
+                })) => {
+                    text = self.move_to(partition, divergent_offset)?;
+                }
                 Ok(fetched) => self.fetched = fetched?.records.into_iter(),
                 Err(_) => break,
             }
@@ -160,16 +171,23 @@ impl Tail {
         let ends = self.offsets(&partitions, StartPosition::Latest).await?;
         let mut text = String::new();
         for ((partition, to), end) in starts.into_iter().zip(ends.into_values()) {
-            let from = self.positions.0[&partition];
-            if !(to..=end).contains(&from) {
-                let moved = TopicPartition::new(&*self.topic, partition);
-                self.consumer.seek(&moved, StartPosition::Offset(to))?;
-                self.positions.0.insert(partition, to);
-                let data = json!({"partition": partition, "from": from, "to": to});
-                text += &format!("event: lag\nid: {}\ndata: {data}\n\n", self.positions);
+            if !(to..=end).contains(&self.positions.0[&partition]) {
+                text += &self.move_to(partition, to)?;
             }
         }
         Ok(text)
+    }
+
+    /// Moves a position that is no longer valid, and returns the event that tells the reader.
+    fn move_to(&mut self, partition: i32, to: i64) -> Result<String> {
+        let moved = TopicPartition::new(&*self.topic, partition);
+        self.consumer.seek(&moved, StartPosition::Offset(to))?;
+        let from = self.positions.0.insert(partition, to);
+        let data = json!({"partition": partition, "from": from, "to": to});
+        Ok(format!(
+            "event: lag\nid: {}\ndata: {data}\n\n",
+            self.positions
+        ))
     }
 }
 

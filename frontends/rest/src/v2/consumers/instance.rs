@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_client::{GroupConfig, StartPosition, TopicPartition};
+use tidelog_client::{ErrorCode, GroupConfig, StartPosition, TopicPartition};
 
 /// How long the group keeps the partitions of an instance whose broker has failed.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -190,7 +190,11 @@ impl Instance {
         let assigned = BTreeSet::from_iter(consumer.assignment());
         uncommitted.retain(|partition, _| assigned.contains(partition));
         if !uncommitted.is_empty() {
-            consumer.committer()?.commit(uncommitted).await?;
+            match consumer.committer()?.commit(uncommitted).await {
+                // The offsets of the other topics are committed, and that topic has none any more.
+                Err(error) if error.code().is_some_and(ErrorCode::is_unknown_topic) => {}
+                committed => committed?,
+            }
             uncommitted.clear();
         }
         Ok(())
