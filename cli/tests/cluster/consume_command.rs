@@ -274,8 +274,23 @@ async fn reads_a_recreated_topic_from_its_start(bootstrap: &str) -> Result<()> {
     write(bootstrap, "again", 1, 0..5).await?;
     let alone = ["again", "--follow", "--from-beginning"];
     let member = [&alone[..], &["--group", "again"]].concat();
+    // This group has an offset in the old topic, and would otherwise start at the end.
+    run(
+        bootstrap,
+        &[
+            "group",
+            "reset-offsets",
+            "live",
+            "--topic",
+            "again",
+            "--to",
+            "earliest",
+            "--execute",
+        ],
+    )?;
     let mut readers = [
         ConsumeProcess::start(bootstrap, &alone)?,
+        ConsumeProcess::start(bootstrap, &["again", "--follow", "--group", "live"])?,
         ConsumeProcess::start(bootstrap, &member)?,
     ];
     for reader in &readers {

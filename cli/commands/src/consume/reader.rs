@@ -8,13 +8,13 @@ use super::member::{self, Member};
 use super::printer::Printer;
 use crate::partitions::pattern::is_pattern;
 use crate::partitions::position::{self, Position};
-use crate::partitions::{self, PartitionSelector};
+use crate::partitions::{self, Existing, PartitionSelector};
 use crate::topic::names::suggest;
 use anyhow::{Result, bail};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidelog_client::{
-    Admin, Consumer, ConsumerConfig, Error, OffsetReset, StartPosition, TopicPartition,
+    Admin, Consumer, ConsumerConfig, Error, Fetched, OffsetReset, StartPosition, TopicPartition,
 };
 
 /// Timeout for leaving a group whose coordinator does not respond.
@@ -41,6 +41,9 @@ pub struct Reader {
     topics: BTreeSet<String>,
     /// `None` without a group, or until there is a topic to subscribe to.
     member: Option<Member>,
+    /// For a group that starts at the end, the partitions that are known, with their topic IDs. All
+    /// records of any other partition are new.
+    known: Option<Existing>,
 }
 
 impl Reader {
@@ -71,6 +74,11 @@ impl Reader {
             config = ConsumerConfig::group(member::config(group)).with_offset_reset(reset);
             client = member::client(client);
         }
+        let known = if from_end && args.group.is_some() {
+            Some(partitions::find_existing(&admin, &selectors).await?)
+        } else {
+            None
+        };
         let mut reader = Reader {
             consumer: Consumer::new(client, config).await?,
             partitions: existing.into_iter().collect(),
@@ -80,6 +88,7 @@ impl Reader {
             in_group: args.group.is_some(),
             topics: BTreeSet::new(),
             member: None,
+            known,
         };
         if reader.in_group {
             reader.find_ends().await?;
@@ -131,20 +140,22 @@ impl Reader {
             reappeared,
             deleted,
         } = change;
+        self.partitions.retain(|topic_partition| {
+            !deleted.contains(topic_partition) && !new.contains(topic_partition)
+        });
+        self.partitions.extend(new.iter().cloned());
         let topics: BTreeSet<&str> = deleted
             .iter()
             .map(|topic_partition| &*topic_partition.topic)
             .collect();
-        for topic in topics {
+        // A topic that was recreated with fewer partitions still exists.
+        let remaining = self.partitions.iter().map(|partition| &*partition.topic);
+        for topic in &topics - &remaining.collect() {
             eprintln!(
                 "tidelog: topic {topic:?} was deleted; it will be consumed again if it is \
                  recreated"
             );
         }
-        self.partitions.retain(|topic_partition| {
-            !deleted.contains(topic_partition) && !new.contains(topic_partition)
-        });
-        self.partitions.extend(new.iter().cloned());
         if !self.in_group {
             self.consumer.unassign(&deleted);
         }
@@ -278,9 +289,15 @@ impl Reader {
                 },
             };
             let topic_partition = TopicPartition::new(fetched.topic.clone(), fetched.partition);
+            if self.is_new_and_unread(&topic_partition, &fetched).await? {
+                eprintln!("tidelog: {topic_partition} is new, and is consumed from its start");
+                self.consumer
+                    .seek(&topic_partition, StartPosition::Earliest)?;
+                continue;
+            }
             let end = self.ends.of(&topic_partition);
             let (next, outcome) = printer.print(&fetched, end).await?;
-            if let Some(member) = member {
+            if let Some(member) = &self.member {
                 member.commit(&topic_partition, next).await?;
             }
             outcome?;
@@ -289,6 +306,28 @@ impl Reader {
                 self.consumer.pause([&topic_partition]);
             }
         }
+    }
+
+    /// Whether the group has started at the end of a partition that was created after this command
+    /// began. That is true at most once for a partition.
+    async fn is_new_and_unread(
+        &mut self,
+        partition: &TopicPartition,
+        fetched: &Fetched,
+    ) -> Result<bool> {
+        let Some(known) = &mut self.known else {
+            return Ok(false);
+        };
+        let known_id = known.insert(partition.clone(), fetched.topic_id);
+        // Older brokers send no topic IDs with records.
+        if known_id.is_some_and(|id| id == fetched.topic_id || fetched.topic_id == [0; 16]) {
+            return Ok(false);
+        }
+        let committed = self
+            .consumer
+            .committed(std::slice::from_ref(partition))
+            .await?;
+        Ok(committed.is_empty())
     }
 
     /// Reads a partition of a recreated topic from its start, like any new partition.
