@@ -67,6 +67,14 @@ async fn produce_reads_every_encoding_with_every_line_ending() -> Result<()> {
     }
     let read = cluster.command(&["consume", "names"])?;
     ensure!(read == TEXT.repeat(files), "{read:?}");
+
+    // These bytes are also text with NUL separators.
+    let ambiguous = "上海\n".encode_utf16().flat_map(u16::to_be_bytes);
+    std::fs::write(&path, Vec::from_iter(ambiguous))?;
+    let produce = ["produce", "names", "--file", &path.to_string_lossy()];
+    let output = dev::run(&[&produce[..], &["--bootstrap", &cluster.bootstrap()]].concat())?;
+    let warning = String::from_utf8(output.stderr)?;
+    ensure!(warning.contains("line 2 has a NUL byte"), "{warning}");
     Ok(())
 }
 

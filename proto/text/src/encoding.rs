@@ -83,14 +83,22 @@ fn guess(first: &[u8]) -> Encoding {
     let Some((ascii, encoding)) = likely.max_by_key(|(count, _)| *count) else {
         return Encoding::Bytes;
     };
-    // Fields of ordinary text may be separated by zero bytes.
-    let is_separated_text = || {
+    // Fields of ordinary text may be separated by zero bytes. In doubt, the bytes stay unchanged.
+    let is_field_text = |character| character == '\0' || is_text(character);
+    let is_separated_utf8 = || {
         let text = first.utf8_chunks().next().map_or("", |chunk| chunk.valid());
         // The last character may be cut off.
-        text.len() + 3 >= first.len() && text.chars().all(|c| c == '\0' || is_text(c))
+        let is_cut = str::from_utf8(first).is_err_and(|error| error.error_len().is_none());
+        (is_cut || text.len() == first.len()) && text.chars().all(is_field_text)
     };
-    let is_mostly_ascii = 4 * ascii > first.len();
-    if first.len() >= 4 && (is_mostly_ascii || ascii > 0 && !is_separated_text()) {
+    let is_separated_latin1 = || {
+        first
+            .iter()
+            .map(|&byte| char::from(byte))
+            .all(is_field_text)
+    };
+    let is_nearly_ascii = 3 * ascii >= first.len();
+    if first.len() >= 4 && !is_separated_utf8() && (is_nearly_ascii || !is_separated_latin1()) {
         encoding
     } else {
         Encoding::Bytes
@@ -231,7 +239,7 @@ mod tests {
             "Jörg Müller\r\nÅsa\r\n",
             "éa\nb\n",
             "Привет\nмир\n",
-            "上海\r東京\r",
+            "中文\r日本語\r",
             "😀 ok\n",
         ] {
             let little: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -247,6 +255,8 @@ mod tests {
     fn binary_data_and_fields_with_zero_bytes_stay_bytes() {
         for bytes in [
             b"key\0value\nother\0value\n" as &[u8],
+            b"10\0Y\0N\0\n11\0N\0Y\0\n",
+            b"J\xf6rg\0\nM\xfcller\0Bonn\n",
             b"ab\0\nkey\0value\n",
             b"\0\0\0\0\x01\x06Ann\n",
             b"\x08\x96\x01\x12\x04test\0",

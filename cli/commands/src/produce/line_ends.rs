@@ -1,4 +1,4 @@
-//! Decides which byte ends the lines of the input, and warns about a first line that may be misread.
+//! Decides which byte ends the lines of the input, and says so if that may be a surprise.
 //!
 //! As in other text files, a carriage return alone ends a line only if the input has no line feed, so
 //! that a record can contain carriage returns.
@@ -48,17 +48,13 @@ impl LineEnds {
 }
 
 fn is_text_with_carriage_returns(line: &[u8]) -> bool {
-    line.contains(&b'\r') && !line.contains(&0)
+    let is_binary = |byte: &u8| byte.is_ascii_control() && !b"\t\r".contains(byte);
+    line.contains(&b'\r') && !line.iter().any(is_binary)
 }
 
 fn notice(first_line: &[u8], has_line_feed: bool) -> Option<&'static str> {
     let line = first_line.strip_suffix(b"\r").unwrap_or(first_line);
-    if line.contains(&0) {
-        Some(
-            "line 1 has a NUL byte and is written unchanged; if the input is UTF-16, save it as \
-             UTF-8, and if it is binary, use --raw",
-        )
-    } else if !line.contains(&b'\r') {
+    if !is_text_with_carriage_returns(line) {
         None
     } else if has_line_feed {
         Some(
@@ -84,7 +80,7 @@ mod tests {
     #[test]
     fn carriage_returns_end_lines_only_in_text_without_line_feeds() {
         assert_eq!(normalized("a\rb\r", false), "a\nb\n");
-        for unchanged in ["a\rb\nc", "a\r\nb\r", "a\0\rb"] {
+        for unchanged in ["a\rb\nc", "a\r\nb\r", "a\0\rb", "\x08\r\x12"] {
             assert_eq!(normalized(unchanged, false), unchanged);
         }
         assert_eq!(normalized("a\rb", true), "a\rb");
@@ -99,6 +95,5 @@ mod tests {
                 .contains("part of its record")
         );
         assert!(notice(b"a\rb", false).unwrap().contains("end its lines"));
-        assert!(notice(b"a\0", true).unwrap().contains("UTF-16"));
     }
 }

@@ -9,6 +9,9 @@ use bytes::Bytes;
 use tidelog_client::Record;
 use tidelog_client::schemas::Part;
 
+/// The first lines are searched for signs of UTF-16 that was not recognized.
+const LINES_CHECKED_FOR_NUL: u64 = 16;
+
 /// The layout of a line.
 #[derive(Debug, Default)]
 pub enum Layout {
@@ -43,6 +46,8 @@ pub struct Lines {
     /// The first of the most recent run of blank lines. They are allowed only at the end of the
     /// input.
     blank: Option<u64>,
+    /// Whether a NUL byte would still be a surprise.
+    warns_about_nul: bool,
     /// Total size of the lines that became records.
     pub bytes: u64,
 }
@@ -59,7 +64,10 @@ pub enum Line {
 
 impl Lines {
     pub fn new(line_format: LineFormat) -> Lines {
+        let separates_by_nul =
+            matches!(&line_format.layout, Layout::KeyAndValue(separator) if separator.contains(&0));
         Lines {
+            warns_about_nul: !line_format.raw && !separates_by_nul,
             line_format,
             number: 0,
             blank: None,
@@ -83,6 +91,14 @@ impl Lines {
     /// Fails if the line is invalid; [`Lines::number`] returns its number.
     pub fn read(&mut self, line: Bytes) -> Result<Line> {
         self.number += 1;
+        if self.warns_about_nul && self.number <= LINES_CHECKED_FOR_NUL && line.contains(&0) {
+            self.warns_about_nul = false;
+            eprintln!(
+                "tidelog: line {} has a NUL byte and is read unchanged; if the input is UTF-16, save \
+                 it as UTF-8, and if it is binary, use --raw",
+                self.number
+            );
+        }
         if !self.line_format.selected.contains(self.number) {
             return Ok(Line::Skipped);
         }
