@@ -23,6 +23,8 @@ class Claim:
     topics: ClassVar[list[str]] = []
     # A group that removes a paused instance.
     group: ClassVar[str | None] = None
+    # Whether one instance may print nothing while the other does.
+    may_idle: ClassVar[bool] = False
 
     def __init__(self, cluster):
         self.cluster = cluster
@@ -108,6 +110,8 @@ class DeadLetters(Claim):
     program, text = "retry_dlq", "each task is handled or becomes a dead letter"
     topics: ClassVar = ["tasks", "tasks.retry.1", "tasks.dlq"]
     group = "tasks-handlers"
+    # An instance that has only the retry topic may dead-letter all its tasks.
+    may_idle = True
     # Tasks succeed at once, in place, through the retry topic, or never.
     FAILURES = (0, 0, 0, 0, 1, 3, 1000)
 

@@ -93,11 +93,13 @@ class Run:
     def await_progress(self, instances):
         """Waits until each of the instances has printed more."""
         before = {instance: instance.printed_bytes() for instance in instances}
-        until(
-            "the instances without progress",
-            lambda: [str(i) for i, size in before.items() if i.printed_bytes() == size],
-            [],
-        )
+
+        def without_progress():
+            idle = [i for i, size in before.items() if i.printed_bytes() == size]
+            busy = [i.claim for i in instances if i not in idle]
+            return [str(i) for i in idle if not (i.claim.may_idle and i.claim in busy)]
+
+        until("the instances without progress", without_progress, [])
 
     def members(self, group):
         # `tidelog group describe` would wait for the offsets in a paused instance's transaction.
