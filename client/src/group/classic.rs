@@ -205,9 +205,14 @@ impl ClassicMember {
             self.last = (owned, self.generation());
             self.set_owned(BTreeSet::new());
         }
+        self.group.identity.lock().is_rejoining = true;
         let joined = self.join().await?;
         let assigned = self.sync(&joined).await?;
-        self.group.identity.lock().generation = Some(joined.generation_id);
+        {
+            let mut identity = self.group.identity.lock();
+            identity.generation = Some(joined.generation_id);
+            identity.is_rejoining = false;
+        }
         let revoked: BTreeSet<_> = self.owned.difference(&assigned).cloned().collect();
         let added: BTreeSet<_> = assigned.difference(&self.owned).cloned().collect();
         let must_rejoin = !revoked.is_empty();

@@ -4,7 +4,7 @@
 //! detect a truncation (KIP-320). Where the broker allows it, topics are identified by ID, so that a
 //! position in a deleted topic cannot be committed for a new topic of the same name.
 
-use super::offsets::Group;
+use super::offsets::{Group, Identity};
 use crate::TopicPartition;
 use crate::batch::NO_EPOCH;
 use crate::error::{Error, ErrorCode, Result};
@@ -95,7 +95,7 @@ impl Group {
             let Error::Rebalanced { .. } = &error else {
                 return Err(error);
             };
-            if !self.still_owns(commits, generation, error.code()) {
+            if !can_retry(&self.identity.lock(), commits, generation, error.code()) {
                 return Err(error);
             }
             let retriable = Error::broker(OPERATION, ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -103,16 +103,6 @@ impl Group {
                 return Err(error);
             }
         }
-    }
-
-    fn still_owns(&self, commits: &Commits, generation: i32, code: Option<ErrorCode>) -> bool {
-        let identity = self.identity.lock();
-        let generation_changed = identity.generation.is_some_and(|now| now != generation);
-        let is_rebalancing = code == Some(ErrorCode::REBALANCE_IN_PROGRESS);
-        (generation_changed || is_rebalancing)
-            && commits
-                .keys()
-                .all(|topic_partition| identity.owned.contains(topic_partition))
     }
 
     /// Adds these offsets to the producer's transaction, as the member with this ID and generation.
@@ -148,6 +138,24 @@ impl Group {
         let sent = self.coordinator.call(operation, version_max, build, check);
         sent.await.map(|_| ())
     }
+}
+
+/// Whether a commit that was rejected in `generation` can succeed in the member's next one.
+fn can_retry(
+    identity: &Identity,
+    commits: &Commits,
+    generation: i32,
+    code: Option<ErrorCode>,
+) -> bool {
+    let generation_changed = identity.generation.is_some_and(|now| now != generation);
+    // The response with the new generation may arrive after the rejection.
+    let generation_will_change = match code {
+        Some(ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::STALE_MEMBER_EPOCH) => true,
+        Some(ErrorCode::ILLEGAL_GENERATION) => identity.is_rejoining,
+        _ => false,
+    };
+    let is_owned = |partition| identity.owned.contains(partition);
+    (generation_changed || generation_will_change) && commits.keys().all(is_owned)
 }
 
 /// A request identifies either all topics by ID or none.
@@ -224,4 +232,33 @@ fn check_topic(
         code,
         message,
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_is_retried_only_if_the_member_keeps_its_partitions_in_a_new_generation() {
+        let partition = TopicPartition::new("t", 0);
+        let commits = Commits::from([(partition.clone(), Commit::at(1))]);
+        for (code, generation, is_rejoining, expected) in [
+            (ErrorCode::ILLEGAL_GENERATION, 2, false, true),
+            (ErrorCode::ILLEGAL_GENERATION, 1, true, true),
+            (ErrorCode::ILLEGAL_GENERATION, 1, false, false),
+            (ErrorCode::REBALANCE_IN_PROGRESS, 1, false, true),
+            (ErrorCode::STALE_MEMBER_EPOCH, 1, false, true),
+            (ErrorCode::UNKNOWN_MEMBER_ID, 1, true, false),
+        ] {
+            let mut identity = Identity {
+                generation: Some(generation),
+                is_rejoining,
+                ..Identity::default()
+            };
+            assert!(!can_retry(&identity, &commits, 1, Some(code)), "{code:?}");
+            identity.owned.insert(partition.clone());
+            let retried = can_retry(&identity, &commits, 1, Some(code));
+            assert_eq!(retried, expected, "{code:?}");
+        }
+    }
 }

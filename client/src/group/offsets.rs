@@ -35,6 +35,9 @@ pub(crate) struct Identity {
     /// `None` for a non-member.
     pub generation: Option<i32>,
     pub owned: BTreeSet<TopicPartition>,
+    /// Whether a classic member is between JoinGroup and the SyncGroup response, during which the
+    /// coordinator may be a generation ahead of it.
+    pub is_rejoining: bool,
 }
 
 /// A handle to a group, held by a member or an admin tool. Clones share the identity.
