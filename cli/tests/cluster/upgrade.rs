@@ -344,7 +344,10 @@ async fn ensure_release_rejected(cluster: &mut Cluster, id: BrokerId, version: u
     cluster.use_binary(&previous_binary(version)?);
     cluster.start_one(id)?;
     let log = wait_for_failed_exit(cluster.broker_mut(id), before).await?;
-    let reason = format!("is {NEWEST}, and this build knows 1 to {version}");
+    let reason = match version {
+        ..=6 => format!("is {NEWEST}, and this build knows 1 to {version}"),
+        _ => format!("is {NEWEST}, but this build supports 1 to {version}"),
+    };
     ensure!(log.contains(&reason), "{log}");
     cluster.use_binary(binary()?);
     cluster.restart(id).await
