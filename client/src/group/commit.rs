@@ -95,11 +95,14 @@ impl Group {
             let Error::Rebalanced { .. } = &error else {
                 return Err(error);
             };
-            if !can_retry(&self.identity.lock(), commits, generation, error.code()) {
+            let may_succeed =
+                || can_retry(&self.identity.lock(), commits, generation, error.code());
+            if !may_succeed() {
                 return Err(error);
             }
             let retriable = Error::broker(OPERATION, ErrorCode::COORDINATOR_NOT_AVAILABLE);
-            if retry.pause(retriable).await.is_err() {
+            // A partition can be revoked during the pause.
+            if retry.pause(retriable).await.is_err() || !may_succeed() {
                 return Err(error);
             }
         }
