@@ -15,7 +15,7 @@ async fn transactional(bootstrap: &str) -> Result<Producer> {
     Ok(Producer::new(client(bootstrap), config).await?)
 }
 
-/// The calls are dropped after their first poll, when their request is on its way.
+/// The calls are dropped after their first poll, while their request is in flight.
 pub async fn the_transaction_after_a_cancelled_end_commits_only_its_own_records(
     bootstrap: &str,
 ) -> Result<()> {

@@ -122,7 +122,7 @@ impl Verification {
         )
     }
 
-    /// Whether replicas are told that the producer keeps its sequence across transactions, as in
+    /// Whether the log entry records that the producer keeps its sequence across transactions, as in
     /// transaction version 1.
     fn keeps_sequence(&self) -> bool {
         !self.adds_partitions && self.metadata_version >= FIRST_WITH_KEPT_SEQUENCES

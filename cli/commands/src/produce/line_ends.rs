@@ -3,7 +3,7 @@
 //! As in other text files, a carriage return alone ends a line only if the input has no line feed, so
 //! that a record can contain carriage returns.
 
-/// What is known about the line ends of the input.
+/// The line ending style detected in the input so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LineEnds {
     /// No line feed has been read yet.

@@ -178,7 +178,7 @@ impl Tail {
         Ok(text)
     }
 
-    /// Moves a position that is no longer valid, and returns the event that tells the reader.
+    /// Resets an invalid position, and returns the `lag` event that reports it.
     fn move_to(&mut self, partition: i32, to: i64) -> Result<String> {
         let moved = TopicPartition::new(&*self.topic, partition);
         self.consumer.seek(&moved, StartPosition::Offset(to))?;
