@@ -14,7 +14,6 @@ pub const ROOT: &str = "root";
 /// The loggers that are always listed. Loggers below them can be added by name.
 const LOGGERS: &[&str] = &[
     ROOT,
-    // Unused, but existing settings may name it.
     "openraft",
     "tidelog",
     "tidelog_broker",

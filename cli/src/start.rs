@@ -146,6 +146,11 @@ fn start_logging() {
         Some("") => "error",
         Some(filter) => filter,
     };
+    // openraft logs every election step and every retry, so it is off unless the filter names it.
+    let filter = &match filter.contains("openraft") {
+        true => filter.to_owned(),
+        false => format!("{filter},openraft=off"),
+    };
     let log = tracing_subscriber::fmt()
         .fmt_fields(log_fields::EscapedFields)
         .with_env_filter(EnvFilter::new(with_modules(filter)))

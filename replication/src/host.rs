@@ -29,6 +29,18 @@ pub trait SimulatedHost: SimulatedNetwork {
     fn open_journal(&self, config: JournalConfig) -> Result<(Journal, Recovered), StorageError>;
     /// Simulated duration of the next disk operation.
     fn disk_latency(&self) -> Duration;
+    /// The engine that this broker runs the metadata group on.
+    fn metadata_engine(&self) -> MetadataEngine;
+}
+
+/// The Raft implementation of a broker's replica of the metadata group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MetadataEngine {
+    /// The engine of every real broker.
+    Openraft,
+    /// The partitions' core. The simulation mixes both in one group, as a rolling upgrade does, and
+    /// so checks each against the other.
+    Core,
 }
 
 impl Host {
@@ -37,6 +49,13 @@ impl Host {
         match self {
             Host::System => Network::System,
             Host::Simulated(host) => Network::Simulated(host.clone()),
+        }
+    }
+
+    pub(crate) fn metadata_engine(&self) -> MetadataEngine {
+        match self {
+            Host::System => MetadataEngine::Openraft,
+            Host::Simulated(host) => host.metadata_engine(),
         }
     }
 

@@ -6,10 +6,10 @@
 //! |---|---|
 //! | [`tasks`] | starts tasks |
 //! | [`host`] | the real or simulated machine |
-//! | `raft` | the Raft core, which only decides and does no I/O |
+//! | `raft` | the Raft core of partitions, which only decides and does no I/O |
 //! | `transport` | the connections to each peer, shared by all groups |
 //! | `catch_up` | copies records from another replica after a snapshot |
-//! | `group` | one replica of one Raft group: its inbox, log store, state machine and proposals |
+//! | `group` | one replica of one Raft group: its engine (the core or openraft), log store, state machine and proposals |
 //! | [`partition`] | a replica of a partition, as the broker uses it |
 //! | `registry` | all replicas of this broker, with their checkpoints, log purging and idle handling |
 //! | `leadership` | failure detection, elections and leader balancing |

@@ -1,24 +1,23 @@
-//! The ordered event queue of a Raft group, and the handling of each event.
+//! The ordered event queue of a Raft group that runs on the core, and the handling of each event.
 //!
 //! The thread that posts an event (a client request, a peer's message, a completed journal write)
 //! handles it directly, so no task has to be woken. Meanwhile other threads leave their events in
 //! the [`Inbox`] for that thread to drain, so no thread blocks on another.
 
-use super::log_store::MESSAGE_BYTES_MAX;
+use super::engine::Input;
+use super::log_store::{GroupLog, MESSAGE_BYTES_MAX};
 use super::messages::{
     InstallSnapshot, LeaderTransfer, request_to_wire, response_to_wire, snapshot_to_wire,
 };
 use super::proposals::Proposer;
-use super::state_machine::{Machine, Manifest};
+use super::state_machine::{GroupMachine, Machine, Manifest};
 use super::timers::{Delay, TimerEvent};
 use super::usage::Activity;
 use super::workers::Work;
-use crate::group::{RaftGroup, State};
+use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::raft::types::*;
-use crate::raft::{
-    Append, LEASE, Raft, RaftIo, Request, Response, SendResult, SnapshotMeta, VoteRequest,
-};
+use crate::raft::{LEASE, Raft, RaftIo, Request, Response, SendResult, SnapshotMeta};
 use crate::transport::ReplyTo;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -36,17 +35,50 @@ const REJECTIONS_MAX: u32 = 10;
 /// A closure that runs on the Raft core, in order with other events.
 type Action = Box<dyn FnOnce(&mut Raft<ReplyTo>, &mut GroupIo<'_>) + Send>;
 
-/// An input to a Raft group.
-pub enum Event {
-    Append(Append, ReplyTo),
-    Vote(VoteRequest, ReplyTo),
-    InstallSnapshot(Box<(BrokerId, InstallSnapshot)>, ReplyTo),
-    TransferLeader(LeaderTransfer, ReplyTo),
+/// The state that events modify.
+pub(super) struct CoreState {
+    pub raft: Raft<ReplyTo>,
+    /// The commit index most recently passed to the state machine.
+    committed: u64,
+    /// A commit notification is scheduled for followers that serve no consumers.
+    is_commit_notify_scheduled: bool,
+    pub used: Activity,
+}
+
+impl CoreState {
+    /// The state of the replica on broker `me`, as the journal has recovered it.
+    pub fn recover(me: BrokerId, log: &GroupLog, machine: &GroupMachine) -> CoreState {
+        let (vote, terms, memberships) = log.recovered_state(machine.membership());
+        let applied = machine.applied_end();
+        CoreState {
+            raft: Raft::new(me, vote, terms, applied, memberships),
+            committed: applied,
+            is_commit_notify_scheduled: false,
+            used: Activity::ActiveAt(Instant::now()),
+        }
+    }
+
+    /// Purges the entries up to `applied`. With `keep_unsent`, keeps those not yet sent to a live
+    /// follower.
+    pub fn purge(&mut self, log: &GroupLog, applied: LogId, keep_unsent: bool) {
+        let sent = match keep_unsent {
+            true => self.raft.sent_to_all(),
+            false => u64::MAX,
+        };
+        if let Some(upto) = self.raft.entry_before(sent.min(applied.index + 1)) {
+            log.purge(upto);
+            self.raft.purge_before(upto.index);
+        }
+    }
+}
+
+/// An input to the core, or the result of I/O that the core has requested.
+pub(super) enum Event {
+    Input(Input),
     /// Another replica's response to a request, and whether consumers fetch from that replica.
     Response(BrokerId, u64, Response, Option<bool>),
     /// All writes up to this one are durable.
     Written(u64),
-    Propose(Command, Proposer),
     SnapshotInstalled(Box<Manifest>),
     Timer(TimerEvent),
     Other(Action),
@@ -92,9 +124,9 @@ impl Inbox {
     }
 
     fn next_proposal(&self) -> Option<(Command, Proposer)> {
-        let is_proposal = |event: &mut Event| matches!(event, Event::Propose(..));
+        let is_proposal = |event: &mut Event| matches!(event, Event::Input(Input::Propose(..)));
         match self.0.lock().events.pop_front_if(is_proposal) {
-            Some(Event::Propose(command, proposer)) => Some((command, proposer)),
+            Some(Event::Input(Input::Propose(command, proposer))) => Some((command, proposer)),
             _ => None,
         }
     }
@@ -107,14 +139,25 @@ impl Inbox {
 }
 
 impl RaftGroup {
-    pub(crate) fn post(self: &Arc<Self>, event: Event) {
+    pub(super) fn post(self: &Arc<Self>, event: Event) {
         if let Some(event) = self.inbox.put(event) {
             self.handle(event);
             self.drain_inbox();
         }
     }
 
-    /// Runs `action` in order with the other events.
+    /// Passes another replica's response to the core. `has_readers` says whether consumers fetch
+    /// from that replica.
+    pub(crate) fn on_response(
+        self: &Arc<Self>,
+        from: BrokerId,
+        request: u64,
+        (response, has_readers): (Response, Option<bool>),
+    ) {
+        self.post(Event::Response(from, request, response, has_readers));
+    }
+
+    /// Runs `action` on a partition's core, in order with the other events.
     pub(crate) fn with_core(
         self: &Arc<Self>,
         action: impl FnOnce(&mut Raft<ReplyTo>, &mut GroupIo<'_>) + Send + 'static,
@@ -160,11 +203,12 @@ impl RaftGroup {
 
     fn handle(self: &Arc<Self>, event: Event) {
         // Dropping the event rejects any request that waits for a response.
-        if self.has_failed() || self.is_stopping() {
+        let is_running = !self.has_failed() && !self.is_stopping();
+        let Some(state) = self.engine.core().filter(|_| is_running) else {
             return;
-        }
+        };
         let handled = catch_unwind(AssertUnwindSafe(|| {
-            let mut state = self.state.lock();
+            let mut state = state.lock();
             let mut group_io = GroupIo {
                 group: self,
                 now: Instant::now(),
@@ -186,21 +230,10 @@ pub struct GroupIo<'a> {
 }
 
 impl GroupIo<'_> {
-    fn dispatch(&mut self, state: &mut State, event: Event) {
+    fn dispatch(&mut self, state: &mut CoreState, event: Event) {
         let (now, raft) = (self.now, &mut state.raft);
         match event {
-            Event::Append(append, to) => raft.append(now, append, to, self),
-            Event::Vote(vote_request, to) => raft.handle_vote_request(now, &vote_request, to, self),
-            Event::InstallSnapshot(snapshot, to) => {
-                let (from, InstallSnapshot { vote, manifest }) = *snapshot;
-                if raft.handle_snapshot(now, vote, &snapshot_meta(&manifest), to, self) {
-                    self.group.schedule_snapshot(from, manifest);
-                }
-            }
-            Event::TransferLeader(LeaderTransfer { from, to, last }, reply_to) => {
-                let accepted = raft.handle_leader_transfer(now, (from, to), last, self);
-                reply_to.send_transfer_reply(accepted, "");
-            }
+            Event::Input(input) => self.handle_input(state, input),
             Event::Response(from, request, response, has_readers) => {
                 if let Some(has_readers) = has_readers {
                     raft.set_has_readers(from, has_readers);
@@ -215,7 +248,6 @@ impl GroupIo<'_> {
                 self.group.response_waiters.wake();
             }
             Event::Written(io) => raft.written(now, io, self),
-            Event::Propose(command, proposer) => self.propose(state, command, proposer),
             Event::SnapshotInstalled(manifest) => {
                 self.group.log.purge(manifest.last);
                 raft.snapshot_installed(snapshot_meta(&manifest), self);
@@ -229,8 +261,47 @@ impl GroupIo<'_> {
         }
     }
 
+    fn handle_input(&mut self, state: &mut CoreState, input: Input) {
+        let (now, group, raft) = (self.now, self.group, &mut state.raft);
+        match input {
+            Input::Append(append, to) => raft.append(now, append, to, self),
+            Input::Vote(vote_request, to) => raft.handle_vote_request(now, &vote_request, to, self),
+            Input::InstallSnapshot(snapshot, to) => {
+                let (from, InstallSnapshot { vote, manifest }) = *snapshot;
+                if raft.handle_snapshot(now, vote, &snapshot_meta(&manifest), to, self) {
+                    group.schedule_snapshot(from, manifest);
+                }
+            }
+            Input::TransferLeader(LeaderTransfer { from, to, last }, reply_to) => {
+                let accepted = raft.handle_leader_transfer(now, (from, to), last, self);
+                reply_to.send_transfer_reply(accepted, "");
+            }
+            Input::Survey(request) => {
+                raft.reset_follower(now, request.from, self);
+                request.respond(raft, group.context.broker, &group.machine);
+            }
+            Input::Propose(command, proposer) => self.propose(state, command, proposer),
+            Input::ChangeMembers(change, proposer) => match raft.change_members(now, &change, self)
+            {
+                Ok(entry) => group.proposers.register(entry, vec![proposer]),
+                Err(reason) => tracing::debug!(
+                    group = group.id.0,
+                    "membership change {change:?} rejected: {reason}"
+                ),
+            },
+            Input::Bootstrap => {
+                raft.bootstrap(&group.initial_voters, self);
+            }
+            Input::Campaign => raft.pre_vote(now, self),
+            Input::AdvanceTerm(term) => raft.advance_term(term, self),
+            Input::BeginTransfer(to) => raft.transfer_leadership(to, self),
+            Input::SendHeartbeats => raft.send_heartbeats(now, self),
+            Input::Connected(peer) => raft.connected(now, peer, self),
+        }
+    }
+
     /// Writes a command together with the proposals queued directly behind it.
-    fn propose(&mut self, state: &mut State, command: Command, proposer: Proposer) {
+    fn propose(&mut self, state: &mut CoreState, command: Command, proposer: Proposer) {
         let (now, raft) = (self.now, &mut state.raft);
         let mut payloads = vec![Payload::Normal(command)];
         let mut proposers = vec![proposer];
@@ -255,7 +326,7 @@ impl GroupIo<'_> {
     }
 
     /// Publishes changes of the leader and the commit index.
-    fn publish_changes(&mut self, state: &mut State) {
+    fn publish_changes(&mut self, state: &mut CoreState) {
         let raft = &mut state.raft;
         self.group.publish_leader(raft.leader(), raft.term());
         if raft.committed() > state.committed {
@@ -267,7 +338,7 @@ impl GroupIo<'_> {
             &self.group.machine.machine,
         ) {
             (None, _) => return,
-            // Followers of the metadata group act on commits immediately.
+            // Only the simulation runs the metadata group here, as released brokers do.
             (_, Machine::Metadata(_)) => raft.notify_commit(self.now, |_| Duration::ZERO, self),
             (Some(true), _) => raft.notify_commit(self.now, commit_notify_delay, self),
             (Some(false), _) => {}

@@ -5,6 +5,7 @@
 //! reject is never committed.
 
 use crate::group::RaftGroup;
+use crate::group::engine::Input;
 use crate::raft::LEASE;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +61,7 @@ impl RaftGroup {
             if remaining.is_zero() {
                 return false;
             }
-            self.with_core(|raft, group_io| raft.send_heartbeats(group_io.now, group_io));
+            self.submit(Input::SendHeartbeats);
             let responded = async {
                 loop {
                     self.response_waiters.register(&wakeup);

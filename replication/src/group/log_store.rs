@@ -11,7 +11,7 @@ use super::log_bytes::LogBytes;
 use super::speculative_writes::SpeculativeWrites;
 use super::state_machine::leader_epoch;
 use crate::raft::Terms;
-use crate::raft::configuration::GroupMembership;
+use crate::raft::configuration::{GroupMembership, Memberships};
 use crate::raft::types::*;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -474,18 +474,30 @@ impl GroupLog {
         entries.references.shrink_to_fit();
     }
 
+    /// The last vote that was saved, even if it is not yet synced.
+    pub fn vote(&self) -> Option<Vote> {
+        self.entries.lock().vote
+    }
+
+    /// The last entry that is purged.
+    pub fn purged(&self) -> Option<LogId> {
+        self.entries.lock().purged
+    }
+
+    /// The index of the first entry in memory; 0 if there is none.
+    pub fn first_index(&self) -> u64 {
+        let entries = self.entries.lock();
+        entries.queue.front().map_or(0, |entry| entry.log_id.index)
+    }
+
     /// The state recovered from the journal: the vote, the entries' terms, and the configurations
-    /// in them.
-    pub fn recovered_state(&self) -> (Option<Vote>, Terms, Vec<GroupMembership>) {
+    /// from the `applied` one on.
+    pub fn recovered_state(&self, applied: GroupMembership) -> (Option<Vote>, Terms, Memberships) {
         let entries = self.entries.lock();
         let terms = Terms::new(entries.purged, entries.queue.iter().map(|e| e.log_id));
-        let memberships = entries.queue.iter().filter_map(|entry| {
-            Some(GroupMembership {
-                log_id: Some(entry.log_id),
-                members: entry.members()?.clone(),
-            })
-        });
-        (entries.vote, terms, memberships.collect())
+        let mut memberships = Memberships::new(applied);
+        entries.queue.iter().for_each(|e| memberships.on_append(e));
+        (entries.vote, terms, memberships)
     }
 }
 

@@ -1,7 +1,9 @@
 //! One replica of one Raft group.
 //!
-//! - Execution: [`events`] queues and handles the group's events, [`workers`] runs longer work, and
-//!   [`timers`] delayed actions. [`messages`] converts Raft messages to and from the wire format.
+//! - Engines: [`engine`] is the interface to both Raft implementations. [`events`] drives the core
+//!   for a partition, and `metadata_raft` drives openraft for the metadata group.
+//! - Execution: [`workers`] runs longer work, and [`timers`] delayed actions. [`messages`] converts
+//!   Raft messages to and from the wire format.
 //! - Log: [`log_store`] holds the entries, [`log_bytes`] counts their memory, and [`checkpoint`]
 //!   lets the journal release them. [`speculative_writes`] decides which batches bypass the
 //!   journal. [`snapshot`] installs a snapshot from the leader.
@@ -15,6 +17,7 @@
 
 pub mod apply;
 pub mod checkpoint;
+pub mod engine;
 pub mod events;
 pub(crate) mod guard;
 pub(crate) mod in_sync_checks;
@@ -23,6 +26,7 @@ pub mod lease;
 pub mod log_bytes;
 pub mod log_store;
 pub mod messages;
+mod metadata_raft;
 pub mod offset_prediction;
 pub mod proposals;
 pub mod snapshot;
@@ -36,13 +40,12 @@ pub mod workers;
 use crate::catch_up::CatchUp;
 use crate::error::ProposeError;
 use crate::ids::BrokerId;
-use crate::raft::Raft;
-use crate::raft::configuration::Memberships;
 use crate::raft::types::*;
-use crate::transport::{ReplyTo, Transport};
+use crate::transport::Transport;
 use crate::waiters::Waiters;
 use apply::ApplyState;
-use events::{Event, Inbox};
+use engine::{Engine, Input};
+use events::Inbox;
 use guard::VoteGuard;
 use leaders::LeaderInfo;
 use leaders::LeaderTable;
@@ -58,7 +61,6 @@ use std::time::Duration;
 use tidelog_storage::ids::GroupId;
 use timers::Timers;
 use tokio::time::Instant;
-use usage::Activity;
 use workers::Workers;
 
 /// Broker-wide services that a Raft group uses.
@@ -82,26 +84,17 @@ pub struct GroupReplicas {
     pub initial_voters: Vec<BrokerId>,
 }
 
-/// The state that events modify.
-pub struct State {
-    pub raft: Raft<ReplyTo>,
-    /// The commit index most recently passed to the state machine.
-    pub committed: u64,
-    /// A commit notification is scheduled for followers that serve no consumers.
-    pub is_commit_notify_scheduled: bool,
-    pub used: Activity,
-}
-
 pub struct RaftGroup {
     pub id: GroupId,
     pub log: Arc<GroupLog>,
     pub machine: Arc<GroupMachine>,
-    pub(crate) inbox: Inbox,
-    pub(crate) state: Mutex<State>,
+    engine: Engine,
+    /// The core's events, proposals and entries to apply. openraft has its own queues.
+    inbox: Inbox,
+    proposers: Proposers,
+    applying: Mutex<ApplyState>,
     /// The current leader and epoch, as a [`PackedLeader`].
     packed_leader: AtomicU64,
-    pub(crate) proposers: Proposers,
-    pub(crate) applying: Mutex<ApplyState>,
     /// Woken when another replica responds.
     pub(crate) response_waiters: Waiters,
     /// Replicas in preference order, as listed in the metadata. During a reassignment, includes
@@ -154,14 +147,9 @@ impl RaftGroup {
         guard: VoteGuard,
         context: GroupContext,
     ) -> Arc<RaftGroup> {
-        let (vote, terms, in_log) = log.recovered_state();
-        let mut memberships = Memberships::new(machine.membership());
-        in_log
-            .into_iter()
-            .for_each(|membership| memberships.push(membership));
-        let applied = machine.applied_end();
-        let raft = Raft::new(context.broker, vote, terms, applied, memberships);
-        let packed_leader = PackedLeader::new(raft.leader(), leader_epoch(raft.term()));
+        let engine = Engine::recover(id, &log, &machine, &context);
+        let packed_leader =
+            engine.inspect(|raft| PackedLeader::new(raft.leader(), leader_epoch(raft.term())));
         if let Some(leader) = packed_leader.info() {
             context.leaders.record_recovered(id, leader);
             if let Machine::Partition(log) = &machine.machine {
@@ -174,12 +162,7 @@ impl RaftGroup {
             machine,
             inbox: Inbox::default(),
             packed_leader: AtomicU64::new(packed_leader.0),
-            state: Mutex::new(State {
-                raft,
-                committed: applied,
-                is_commit_notify_scheduled: false,
-                used: Activity::ActiveAt(Instant::now()),
-            }),
+            engine,
             proposers: Proposers::default(),
             applying: Mutex::default(),
             response_waiters: Waiters::default(),
@@ -190,11 +173,6 @@ impl RaftGroup {
             round: Mutex::default(),
             failed: AtomicBool::new(false),
         })
-    }
-
-    /// Runs `inspect` with read access to the Raft core.
-    pub(crate) fn inspect<T>(&self, inspect: impl FnOnce(&Raft<ReplyTo>) -> T) -> T {
-        inspect(&self.state.lock().raft)
     }
 
     /// Publishes a leader change to the leader table and to waiting requests.
@@ -275,15 +253,12 @@ impl RaftGroup {
         if self.initial_voters.is_empty() || self.guard.is_lost() {
             return;
         }
-        self.with_core(|raft, group_io| {
-            let initial_voters = &group_io.group.clone().initial_voters;
-            raft.bootstrap(initial_voters, group_io);
-        });
+        self.submit(Input::Bootstrap);
     }
 
     /// Starts a pre-vote, and campaigns if it succeeds.
     pub fn campaign(self: &Arc<Self>) {
-        self.with_core(|raft, group_io| raft.pre_vote(group_io.now, group_io));
+        self.submit(Input::Campaign);
     }
 
     /// `(leader, epoch)` as known to this replica.
@@ -312,7 +287,7 @@ impl RaftGroup {
         self.leader().0.is_some_and(is_alive) && self.inspect(|raft| raft.is_caught_up(applied))
     }
 
-    /// Queues a command; the order of calls is the order in the log.
+    /// Queues a command. In a partition, the order of calls is the order in the log.
     pub fn propose(
         self: &Arc<Self>,
         command: Command,
@@ -328,7 +303,7 @@ impl RaftGroup {
     ) -> impl Future<Output = Result<Reply, ProposeError>> + Send + use<> {
         let limit = self.context.propose_timeout;
         let (proposer, written) = Proposer::new(in_flight);
-        self.post(Event::Propose(command, proposer));
+        self.submit(Input::Propose(command, proposer));
         async move {
             match tokio::time::timeout(limit, written).await {
                 Ok(Ok(Ok(reply))) => Ok(reply),
@@ -341,14 +316,17 @@ impl RaftGroup {
 
     /// Transfers leadership to `to`.
     pub fn transfer_leader(self: &Arc<Self>, to: BrokerId) {
-        self.with_core(move |raft, group_io| raft.transfer_leadership(to, group_io));
+        self.submit(Input::BeginTransfer(to));
     }
 
     /// The match index of each member; `None` unless this replica leads.
     pub fn matched(&self) -> Option<BTreeMap<BrokerId, u64>> {
         self.inspect(|raft| {
             let own = (self.context.broker, raft.durable_end()?);
-            let others = raft.followers().iter().map(|f| (f.id, f.matched));
+            let others = raft
+                .follower_statuses()
+                .into_iter()
+                .map(|f| (f.id, f.matched));
             let index = |(id, end): (BrokerId, u64)| (id, end.saturating_sub(1));
             Some(others.chain([own]).map(index).collect())
         })
@@ -361,22 +339,22 @@ impl RaftGroup {
 
     /// Id of the last local log entry, even if it is purged or not yet synced.
     pub fn last_log_id(&self) -> Option<LogId> {
-        self.inspect(Raft::last)
+        self.inspect(|raft| raft.last())
     }
 
     /// One past the index of the last local log entry.
     pub fn log_end(&self) -> u64 {
-        self.inspect(Raft::end)
+        self.inspect(|raft| raft.end())
     }
 
     /// One past the last index known to be committed.
     pub fn committed_end(&self) -> u64 {
-        self.inspect(Raft::committed)
+        self.inspect(|raft| raft.committed())
     }
 
     /// Highest term that this replica has voted in or seen.
     pub fn term(&self) -> u64 {
-        self.inspect(Raft::term)
+        self.inspect(|raft| raft.term())
     }
 
     /// Whether this replica has a log, or has voted.
@@ -408,7 +386,7 @@ impl RaftGroup {
             is_transfer: false,
             is_pre_vote: false,
         };
-        self.post(Event::Vote(request, ReplyTo::discard()));
+        self.submit(Input::Vote(request, crate::transport::ReplyTo::discard()));
     }
 
     /// For tests: receives a probe from a leader that then disappears.
@@ -424,7 +402,7 @@ impl RaftGroup {
             commit: None,
             entries: Vec::new(),
         };
-        self.post(Event::Append(append, ReplyTo::discard()));
+        self.submit(Input::Append(append, crate::transport::ReplyTo::discard()));
     }
 
     pub fn is_stopping(&self) -> bool {
@@ -450,28 +428,11 @@ impl RaftGroup {
         self.machine.waiters.wake();
     }
 
-    /// Purges applied entries. With `keep_unsent`, keeps those not yet sent to a live follower.
-    pub(crate) fn purge(&self, keep_unsent: bool) {
-        let Some(applied) = self.machine.applied_log_id() else {
-            return;
-        };
-        let mut state = self.state.lock();
-        let sent = if keep_unsent {
-            state.raft.sent_to_all()
-        } else {
-            u64::MAX
-        };
-        let end = sent.min(applied.index + 1);
-        if let Some(upto) = state.raft.entry_before(end) {
-            self.log.purge(upto);
-            state.raft.purge_before(upto.index);
-        }
-    }
-
     /// Stops the replica. No entries are applied after this returns.
     pub async fn stop(&self) {
         const POLL_INTERVAL: Duration = Duration::from_millis(2);
         self.machine.stop();
+        self.stop_engine().await;
         while self.is_applying() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }

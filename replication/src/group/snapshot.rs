@@ -26,29 +26,23 @@ impl SnapshotInstaller {
     /// # Errors
     /// Fails if the replica is stopped or its log cannot be written.
     pub async fn run(self, leader: BrokerId, manifest: &Manifest) -> io::Result<()> {
-        match &self.machine.machine {
-            Machine::Partition(log) => {
-                let voters = manifest.membership.members.configs.iter().flatten();
-                let others = voters.copied().filter(|voter| *voter != leader);
-                let mut sources = vec![leader];
-                for voter in others {
-                    if !sources.contains(&voter) {
-                        sources.push(voter);
-                    }
+        if let Machine::Partition(log) = &self.machine.machine {
+            let voters = manifest.membership.members.configs.iter().flatten();
+            let others = voters.copied().filter(|voter| *voter != leader);
+            let mut sources = vec![leader];
+            for voter in others {
+                if !sources.contains(&voter) {
+                    sources.push(voter);
                 }
-                self.close_for_refresh(log, &manifest.bytes).await?;
-                let (last, bytes) = (manifest.last, manifest.bytes.clone());
-                let copy = self
-                    .catch_up
-                    .copy(self.group, log.clone(), sources, last, bytes);
-                self.machine.unless_stopped(copy).await?;
             }
-            Machine::Metadata(machine) => {
-                let restored = machine.lock().restore(&manifest.bytes);
-                restored.map_err(io::Error::other)?;
-            }
+            self.close_for_refresh(log, &manifest.bytes).await?;
+            let (last, bytes) = (manifest.last, manifest.bytes.clone());
+            let copy = self
+                .catch_up
+                .copy(self.group, log.clone(), sources, last, bytes);
+            self.machine.unless_stopped(copy).await?;
         }
-        self.machine.set_applied(manifest);
+        self.machine.install(manifest)?;
         self.log.set_applied(manifest.last.index);
         // The leader will count this replica as matching up to the snapshot, so it must be durable.
         self.checkpoint().await?;

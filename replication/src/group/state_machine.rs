@@ -178,19 +178,29 @@ impl GroupMachine {
         })
     }
 
-    /// Records that the snapshot described by `manifest` is installed.
-    pub(crate) fn set_applied(&self, manifest: &Manifest) {
+    /// Records that the snapshot described by `manifest` is installed. A partition must have copied
+    /// its batches. The metadata is restored here, under the same lock as the applied index, so that
+    /// no checkpoint pairs the new state with the old index.
+    ///
+    /// # Errors
+    /// Fails if the metadata cannot be decoded.
+    pub(crate) fn install(&self, manifest: &Manifest) -> io::Result<()> {
         {
             let mut applied = self.applied.lock();
+            match &self.machine {
+                Machine::Partition(log) => log.end_catch_up(),
+                Machine::Metadata(machine) => {
+                    let restored = machine.lock().restore(&manifest.bytes);
+                    restored.map_err(io::Error::other)?;
+                }
+            }
             applied.last = Some(manifest.last);
             applied.membership = manifest.membership.clone();
-            if let Machine::Partition(log) = &self.machine {
-                log.end_catch_up();
-            }
         }
         let (index, term) = position(&manifest.last);
         self.applied_index.store(index, Ordering::Release);
         self.applied_term.store(term, Ordering::Release);
+        Ok(())
     }
 
     /// Applies a run of entries and returns the replies in order. `None` means that the disk is

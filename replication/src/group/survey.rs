@@ -2,7 +2,7 @@
 
 use super::guard::Phase;
 use crate::ids::BrokerId;
-use crate::raft::Raft;
+use crate::raft::RaftView;
 use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ pub struct ReplicaState {
 
 impl ReplicaState {
     /// The state of the replica on broker `me`, whose last applied entry is of `applied_term`.
-    pub fn of<A>(raft: &Raft<A>, me: BrokerId, phase: Phase, applied_term: u64) -> ReplicaState {
+    pub fn of(raft: &dyn RaftView, me: BrokerId, phase: Phase, applied_term: u64) -> ReplicaState {
         let (committed, pending) = raft.committed_and_pending_members();
         let is_bootstrapped = !raft.members().configs.is_empty();
         ReplicaState {

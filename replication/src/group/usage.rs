@@ -1,7 +1,10 @@
-//! Tracks when a replica was last used, and releases the memory and files of an idle one.
+//! Tracks when a replica was last used, and releases the memory and files of an idle one. The whole
+//! cluster depends on the metadata group, so it never goes idle.
 
+use super::RaftGroup;
+use super::events::CoreState;
 use super::state_machine::Machine;
-use super::{RaftGroup, State};
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -14,10 +17,12 @@ pub enum Activity {
 
 impl RaftGroup {
     pub(crate) fn release_if_idle(&self, after: Duration) {
-        let mut state = self.state.lock();
+        let Some(mut state) = self.engine.core().map(Mutex::lock) else {
+            return;
+        };
         let is_idle = matches!(state.used, Activity::ActiveAt(at) if at.elapsed() >= after);
         if is_idle && !self.is_applying() {
-            let State { raft, used, .. } = &mut *state;
+            let CoreState { raft, used, .. } = &mut *state;
             *used = Activity::Idle;
             raft.shrink();
             self.log.shrink();
@@ -30,14 +35,17 @@ impl RaftGroup {
 
     /// Whether the replica has been unused for at least `time`.
     pub(crate) fn is_unused_for(&self, time: Duration) -> bool {
-        match self.state.lock().used {
-            Activity::ActiveAt(at) => at.elapsed() >= time,
-            Activity::Idle => true,
-        }
+        self.engine
+            .core()
+            .is_some_and(|state| match state.lock().used {
+                Activity::ActiveAt(at) => at.elapsed() >= time,
+                Activity::Idle => true,
+            })
     }
 
     /// Whether the replica is idle and has released its resources.
     pub(crate) fn is_quiescent(&self) -> bool {
-        matches!(self.state.lock().used, Activity::Idle)
+        let state = self.engine.core();
+        state.is_some_and(|state| matches!(state.lock().used, Activity::Idle))
     }
 }

@@ -154,7 +154,7 @@ async fn scan(
         if is_over && group.has_live_majority() {
             let start_at = campaign_time(
                 state.since,
-                group.inspect(Raft::campaign_blocked_until),
+                group.inspect(|raft| raft.campaign_blocked_until()),
                 rank,
             );
             let election = run_election(shared.clone(), group.clone(), start_at, permits.clone());
@@ -190,7 +190,8 @@ async fn run_election(
         _ => permits.acquire().await.ok(),
     };
     let is_over = || is_leader_alive(&shared, &group) || group.is_stopping();
-    let is_lease_active = group.inspect(Raft::campaign_blocked_until) > Some(Instant::now());
+    let is_lease_active =
+        group.inspect(|raft| raft.campaign_blocked_until()) > Some(Instant::now());
     if is_over() || is_lease_active {
         return;
     }
@@ -204,8 +205,9 @@ async fn run_election(
     let elected = async {
         // Release the permit as soon as the votes are in, so that a rejected candidate blocks no
         // other group.
-        until(&group, || !group.inspect(Raft::awaits_votes)).await;
-        drop(slot);
+        if let Some(_permit) = slot {
+            until(&group, || !group.inspect_partition(Raft::awaits_votes)).await;
+        }
         until(&group, is_over).await;
     };
     let _ = timeout(retry_delay + jitter(&group), elected).await;

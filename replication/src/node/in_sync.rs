@@ -115,7 +115,7 @@ impl Partition {
             })
             .collect();
         let mut tracker = self.in_sync.lock();
-        let (epoch, log_end, is_new, is_voter) = group.inspect(|raft| {
+        let (epoch, log_end, is_new, is_voter) = group.inspect_partition(|raft| {
             for follower in &mut followers {
                 follower.is_voter = raft.members().is_voter(follower.id);
                 if let Some(known) = raft.followers().iter().find(|f| f.id == follower.id) {

@@ -1,13 +1,12 @@
 //! Handles messages from peers.
 
 use crate::group::RaftGroup;
-use crate::group::events::Event;
+use crate::group::engine::{Input, SurveyRequest};
 use crate::group::lease::CONFIRMATION_TIMEOUT;
 use crate::group::messages::{
     append_from_wire, leader_transfer_from_wire, response_from_wire, snapshot_from_wire,
     vote_request_from_wire,
 };
-use crate::group::survey::ReplicaState;
 use crate::ids::BrokerId;
 use crate::raft::types::*;
 use crate::registry::NodeShared;
@@ -76,8 +75,7 @@ impl Handler for Incoming {
     fn on_response(&self, from: BrokerId, group: u64, request: u64, body: &Body) {
         let shared = self.shared.upgrade();
         if let Some(group) = shared.and_then(|shared| shared.group(GroupId(group))) {
-            let (response, has_readers) = response_from_wire(body);
-            group.post(Event::Response(from, request, response, has_readers));
+            group.on_response(from, request, response_from_wire(body));
         }
     }
 
@@ -111,9 +109,7 @@ impl Handler for Incoming {
             for group in shared.groups() {
                 // A replica that has just been elected receives this event after its election.
                 if group.is_leader() || group.leader().0.is_none() {
-                    group.with_core(move |raft, group_io| {
-                        raft.connected(group_io.now, peer, group_io)
-                    });
+                    group.submit(Input::Connected(peer));
                 }
                 tokio::task::consume_budget().await;
             }
@@ -151,12 +147,12 @@ fn dispatch_to_group(
     }
     match body {
         Body::Append(append) => match append_from_wire(append) {
-            Ok(append) => group.post(Event::Append(append, to)),
+            Ok(append) => group.submit(Input::Append(append, to)),
             Err(error) => to.reject(&error.to_string()),
         },
-        Body::Vote(vote) => group.post(Event::Vote(vote_request_from_wire(&vote), to)),
+        Body::Vote(vote) => group.submit(Input::Vote(vote_request_from_wire(&vote), to)),
         Body::Snapshot(snapshot) => match snapshot_from_wire(snapshot) {
-            Some(install) => group.post(Event::InstallSnapshot(Box::new((from, install)), to)),
+            Some(install) => group.submit(Input::InstallSnapshot(Box::new((from, install)), to)),
             None => to.reject("snapshot has no last log id"),
         },
         Body::TransferLeader(transfer) => {
@@ -164,7 +160,7 @@ fn dispatch_to_group(
             if leader_transfer.to == shared.transport.identity.broker && shared.is_stopping() {
                 return to.send_transfer_reply(false, "this broker is stopping");
             }
-            group.post(Event::TransferLeader(leader_transfer, to));
+            group.submit(Input::TransferLeader(leader_transfer, to));
         }
         _ => to.reject("not a request"),
     }
@@ -180,15 +176,7 @@ fn rebuild_state(group: &Arc<RaftGroup>, from: BrokerId, request: wire::RebuildS
             "the replica of Raft group {id} on this broker is also being rebuilt"
         ));
     }
-    group.with_core(move |raft, group_io| {
-        raft.reset_follower(group_io.now, from, group_io);
-        let (me, applied_term) = (
-            group_io.group.context.broker,
-            group_io.group.machine.applied_term(),
-        );
-        let state = ReplicaState::of(raft, me, phase, applied_term);
-        to.send(Body::RebuildStateReply(state.to_wire()));
-    });
+    group.submit(Input::Survey(SurveyRequest { from, phase, to }));
 }
 
 /// Confirms leadership with a majority and responds with the last log index.

@@ -8,6 +8,7 @@
 
 use crate::boxed;
 use crate::group::RaftGroup;
+use crate::group::engine::Input;
 use crate::group::proposals::Proposer;
 use crate::ids::BrokerId;
 use crate::leadership::balance;
@@ -210,15 +211,7 @@ impl RaftGroup {
     /// Proposes the next configuration. Returns true once it is committed.
     async fn change(self: &Arc<Self>, change: Change) -> bool {
         let (proposer, written) = Proposer::new(None);
-        self.with_core(move |raft, group_io| {
-            match raft.change_members(group_io.now, &change, group_io) {
-                Ok(entry) => group_io.group.proposers.register(entry, vec![proposer]),
-                Err(refused) => tracing::debug!(
-                    group = group_io.group.id.0,
-                    "membership change {change:?} rejected: {refused}"
-                ),
-            }
-        });
+        self.submit(Input::ChangeMembers(change, proposer));
         matches!(written.await, Ok(Ok(_)))
     }
 }

@@ -189,6 +189,16 @@ impl Node {
         self.wait_for_metadata(index, deadline).await
     }
 
+    /// For tests: checkpoints the metadata and purges their log, so that a follower that is behind
+    /// needs a snapshot.
+    #[doc(hidden)]
+    pub fn compact_metadata_log(&self) {
+        let group = self.metadata_group();
+        if group.machine.checkpoint(&group.log).is_ok() {
+            group.purge(false);
+        }
+    }
+
     /// Leader of the metadata group: Kafka's *controller*.
     pub fn metadata_leader(&self) -> Option<BrokerId> {
         // A joining broker learns the leader from peers before it is a member. A broker that

@@ -124,7 +124,7 @@ fn record_progress(group: &RaftGroup, times: &Mutex<QuorumTimes>) {
 /// The latest acknowledgement of each other replica; empty unless this replica leads.
 fn acknowledged(group: &RaftGroup) -> BTreeMap<BrokerId, Acknowledged> {
     group.inspect(|raft| {
-        let known = raft.followers().iter().map(|follower| {
+        let known = raft.follower_statuses().into_iter().map(|follower| {
             let acknowledged = Acknowledged {
                 log_end: follower.matched,
                 at: follower.acked_at,

@@ -314,10 +314,9 @@ pub(crate) fn start_group(
     let mut guard = VoteGuard::new(shared.rebuild.phase(id, context.broker, &members, &log));
     // The replica list may be outdated, and `seed.brokers` does not include voters that joined
     // later.
-    let (vote, ..) = log.recovered_state();
     let may_have_followed = members.replicas.len() > 1
         || guard.is_lost()
-        || vote.is_some_and(|vote| vote.node != context.broker);
+        || log.vote().is_some_and(|vote| vote.node != context.broker);
     if (has_state || guard.is_lost()) && may_have_followed {
         guard = guard.no_vote_until(shared.transport.started() + LEADER_LEASE);
     }

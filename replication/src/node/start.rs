@@ -95,6 +95,7 @@ impl Node {
             timers: Arc::default(),
         };
         let metadata = open_metadata(&shared, &context, &config, metadata)?;
+        metadata.start().await?;
         let handler: Arc<dyn Handler> = Arc::new(Incoming::new(&shared));
 
         let (stop, stopped) = watch::channel(false);

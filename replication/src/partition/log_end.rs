@@ -42,9 +42,9 @@ impl Partition {
     /// The time since a majority was last bound to this leader.
     pub(crate) fn lease_age(&self, epoch: i32) -> Duration {
         let transport = &self.transport;
-        let acked_at = self
-            .group
-            .inspect(|raft| raft.quorum_ack_time_with(Instant::now(), transport.leases.extender()));
+        let acked_at = self.group.inspect_partition(|raft| {
+            raft.quorum_ack_time_with(Instant::now(), transport.leases.extender())
+        });
         let leads = self.group.leader() == (Some(transport.identity.broker), epoch);
         let acked_at = acked_at.filter(|_| leads);
         acked_at.map_or(Duration::MAX, |at| transport.interruptions.age(at))

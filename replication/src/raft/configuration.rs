@@ -1,6 +1,6 @@
 //! Raft configurations: the members of a group, and majorities among them.
 
-use super::types::LogId;
+use super::types::{LogId, RaftEntry};
 use crate::ids::BrokerId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -116,6 +116,16 @@ impl Memberships {
 
     pub fn push(&mut self, next: GroupMembership) {
         self.0.push(next);
+    }
+
+    /// Adds the configuration of an appended entry, if it has one.
+    pub fn on_append(&mut self, entry: &RaftEntry) {
+        if let Some(members) = entry.members() {
+            self.push(GroupMembership {
+                log_id: Some(entry.log_id),
+                members: members.clone(),
+            });
+        }
     }
 
     /// Drops the configurations in entries from `end` on.

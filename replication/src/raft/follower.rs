@@ -30,7 +30,8 @@ impl Append {
         end_of(self.prev) + self.entries.len() as u64
     }
 
-    fn has_gaps(&self) -> bool {
+    /// Whether the entries do not directly follow `prev` and each other.
+    pub fn has_gaps(&self) -> bool {
         let expected = end_of(self.prev)..;
         self.entries
             .iter()

@@ -6,8 +6,9 @@
 //! checker (`model/`).
 //!
 //! `follower`, `election` and `leader` implement the roles, and `progress` is the leader's view of
-//! each other replica. `terms` summarizes the log, and [`configuration`] tracks the members. Log
-//! indices start at 0; an *end* is one past the last index.
+//! each other replica. `terms` summarizes the log, and [`configuration`] tracks the members.
+//! `view` is the state that other modules read. Log indices start at 0; an *end* is one past the
+//! last index.
 
 pub mod configuration;
 mod election;
@@ -20,14 +21,16 @@ mod terms;
 #[cfg(test)]
 mod tests;
 pub mod types;
+mod view;
 
 pub use election::VoteRequest;
 pub use follower::{Append, SnapshotMeta};
 pub use progress::Progress;
 pub use terms::Terms;
+pub use view::{FollowerStatus, RaftView};
 
 use crate::ids::BrokerId;
-use configuration::{GroupMembership, Membership, Memberships};
+use configuration::{Membership, Memberships};
 use leader::LeaderState;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -232,10 +235,6 @@ impl<A> Raft<A> {
         self.committed
     }
 
-    pub fn membership(&self) -> &GroupMembership {
-        self.memberships.newest()
-    }
-
     pub fn members(&self) -> &Membership {
         self.memberships.members()
     }
@@ -243,11 +242,6 @@ impl<A> Raft<A> {
     /// Whether the newest configuration is known to be committed.
     pub fn members_are_committed(&self) -> bool {
         self.memberships.are_before(self.committed)
-    }
-
-    /// The latest membership that is known to be committed, and the one after it.
-    pub fn committed_and_pending_members(&self) -> (&GroupMembership, Option<&GroupMembership>) {
-        self.memberships.committed_and_pending(self.committed)
     }
 
     /// Records that the entries before `index` are purged.
@@ -316,12 +310,7 @@ impl<A> Raft<A> {
     fn append_to_log(&mut self, entries: Vec<RaftEntry>, out: &mut impl RaftIo<A>) {
         for entry in &entries {
             self.terms.push(entry.log_id);
-            if let Some(members) = entry.members() {
-                self.memberships.push(GroupMembership {
-                    log_id: Some(entry.log_id),
-                    members: members.clone(),
-                });
-            }
+            self.memberships.on_append(entry);
         }
         self.started += 1;
         out.append(entries, self.started);

@@ -28,6 +28,7 @@ pub use barrier::Barrier;
 pub use join::floor_of;
 
 use crate::group::RaftGroup;
+use crate::group::engine::Input;
 use crate::group::guard::Phase;
 use crate::group::survey::{Bounds, Conclusion, ReplicaSource, Survey};
 use crate::ids::METADATA_GROUP;
@@ -145,7 +146,7 @@ impl<'a> Rebuilding<'a> {
                 return shared.request_election_check();
             }
             if bounds.require_term(term, group.inspect(|raft| raft.last())) {
-                group.with_core(move |raft, io| raft.advance_term(bounds.term, io));
+                group.submit(Input::AdvanceTerm(bounds.term));
                 shared.request_election_check();
             }
             let refresh = last_request.elapsed() >= REFRESH_INTERVAL;

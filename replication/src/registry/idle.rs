@@ -3,7 +3,6 @@
 
 use super::NodeShared;
 use crate::group::checkpoint::abort_after_failed_sync;
-use crate::ids::METADATA_GROUP;
 use crate::open_files;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,8 +43,7 @@ pub async fn release_idle_replicas(
             continue;
         }
         last_scan = Instant::now();
-        // The whole cluster depends on the metadata group, so it never goes idle.
-        for group in shared.filter_groups(|group| group.id != METADATA_GROUP) {
+        for group in shared.groups() {
             group.release_if_idle(after);
             tokio::task::consume_budget().await;
         }

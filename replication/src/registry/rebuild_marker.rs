@@ -216,7 +216,7 @@ mod tests {
             let (journal, log) = open(dir.path());
             let phase = rebuild.phase(PARTITION, ME, &members, &log);
             assert_eq!(phase, Phase::Joining(log_id(3, 17)));
-            assert_eq!(log.recovered_state().0, Some(vote));
+            assert_eq!(log.vote(), Some(vote));
             assert!(log.checkpoint(None, bytes::Bytes::new()) && log.sync());
             journal.close();
         }

@@ -32,6 +32,19 @@ impl ReplyTo {
         }
     }
 
+    /// A handle, and the reply that is sent to it.
+    #[cfg(test)]
+    pub fn captured() -> (ReplyTo, impl Future<Output = Body>) {
+        let outbox = Outbox::new();
+        let to = ReplyTo::new(&outbox, 0, 1);
+        let reply = async move {
+            let envelope = outbox.next().await.expect("the outbox is open");
+            let reply = envelope.messages.into_iter().find_map(|m| m.body);
+            reply.expect("a reply has a body")
+        };
+        (to, reply)
+    }
+
     pub fn send(mut self, body: Body) {
         self.push(body);
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidelog_net::{SimulatedListener, SimulatedNetwork, SimulatedStream};
-use tidelog_replication::host::SimulatedHost;
+use tidelog_replication::host::{MetadataEngine, SimulatedHost};
 use tidelog_storage::error::StorageError;
 use tidelog_storage::journal::{Journal, JournalConfig, JournalStepper, Recovered};
 use tokio::sync::Notify;
@@ -28,6 +28,10 @@ pub struct Machine {
     /// Whether the disk reports syncs before they complete, to test that the checkers detect the
     /// data loss.
     lies: bool,
+    /// Added to every sync of the journal.
+    sync_delay: Mutex<Duration>,
+    /// Takes effect at the broker's next start.
+    metadata_engine: Mutex<MetadataEngine>,
 }
 
 impl Machine {
@@ -38,11 +42,25 @@ impl Machine {
             random: Mutex::new(random),
             slowness: AtomicU64::new(1),
             lies,
+            sync_delay: Mutex::default(),
+            metadata_engine: Mutex::new(MetadataEngine::Openraft),
         })
     }
 
     pub fn set_slowness(&self, factor: u64) {
         self.slowness.store(factor, Ordering::Relaxed);
+    }
+
+    pub fn set_sync_delay(&self, delay: Duration) {
+        *self.sync_delay.lock() = delay;
+    }
+
+    pub fn metadata_engine(&self) -> MetadataEngine {
+        *self.metadata_engine.lock()
+    }
+
+    pub fn set_metadata_engine(&self, engine: MetadataEngine) {
+        *self.metadata_engine.lock() = engine;
     }
 
     fn latency(&self, low_us: u64, high_us: u64) -> Duration {
@@ -97,6 +115,10 @@ impl SimulatedHost for MachineHost {
     fn disk_latency(&self) -> Duration {
         self.0.latency(20, 3_000)
     }
+
+    fn metadata_engine(&self) -> MetadataEngine {
+        self.0.metadata_engine()
+    }
 }
 
 /// Simulates a power loss when dropped: the write in progress is left unsynced.
@@ -133,7 +155,8 @@ async fn write_and_sync(power: PowerLossGuard, filled: Arc<Notify>) {
             if power.machine.lies {
                 power.stepper.complete_early();
             }
-            tokio::time::sleep(latency).await;
+            let delay = *power.machine.sync_delay.lock();
+            tokio::time::sleep(latency + delay).await;
             power.stepper.finish();
         }
     }

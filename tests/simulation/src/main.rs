@@ -7,7 +7,8 @@
 //! hosts), `faults` (the fault schedule) and `history` (the replica invariants). `machine` and
 //! `network` model a broker's machine, and `entropy` derives all randomness and time from the seed.
 //! `processes` runs each seed in its own process. `link` simulates a promotion between two clusters,
-//! and `cancellation` drops the calls of the Rust client.
+//! `cancellation` drops the calls of the Rust client, and `metadata` runs the metadata group on both
+//! Raft engines at once.
 //!
 //! It is only a test, and may depend on any crate.
 
@@ -18,6 +19,7 @@ mod faults;
 mod history;
 mod link;
 mod machine;
+mod metadata;
 mod network;
 mod processes;
 mod replication;
@@ -30,6 +32,12 @@ use processes::{Environment, RunOutcome, SimulationKind, env_number, run_in_proc
 #[test]
 fn seeds_hold() {
     assert_seeds_pass(SimulationKind::Replication, 6);
+}
+
+/// Like [`seeds_hold`], with the metadata group alone, on both Raft engines.
+#[test]
+fn seeds_of_mixed_engines_hold() {
+    assert_seeds_pass(SimulationKind::MixedEngines, 4);
 }
 
 /// Like [`seeds_hold`], with whole brokers.

@@ -19,6 +19,8 @@ const REPORT: &str = "simulation report: ";
 #[derive(Clone, Copy)]
 pub enum SimulationKind {
     Replication,
+    /// The metadata group on both Raft engines.
+    MixedEngines,
     Brokers,
     /// Whole brokers with AMQP clients.
     Queues,
@@ -29,8 +31,9 @@ pub enum SimulationKind {
 }
 
 impl SimulationKind {
-    const ALL: [SimulationKind; 5] = [
+    const ALL: [SimulationKind; 6] = [
         SimulationKind::Replication,
+        SimulationKind::MixedEngines,
         SimulationKind::Brokers,
         SimulationKind::Queues,
         SimulationKind::Links,
@@ -40,6 +43,7 @@ impl SimulationKind {
     fn name(self) -> &'static str {
         match self {
             SimulationKind::Replication => "replication",
+            SimulationKind::MixedEngines => "mixed-engines",
             SimulationKind::Brokers => "brokers",
             SimulationKind::Queues => "queues",
             SimulationKind::Links => "links",
@@ -51,6 +55,7 @@ impl SimulationKind {
     fn test(self) -> &'static str {
         match self {
             SimulationKind::Replication => "seeds_hold",
+            SimulationKind::MixedEngines => "seeds_of_mixed_engines_hold",
             SimulationKind::Brokers => "seeds_of_brokers_hold",
             SimulationKind::Queues => "seeds_of_queues_hold",
             SimulationKind::Links => "seeds_of_links_hold",
@@ -207,6 +212,7 @@ pub fn run_here() {
         entropy::seed_thread(options.seed);
         match kind {
             SimulationKind::Replication => replication::run(&options),
+            SimulationKind::MixedEngines => crate::metadata::run(&options),
             SimulationKind::Brokers => broker::run(&options, broker::any_workloads),
             SimulationKind::Queues => broker::run(&options, broker::queue_workloads),
             SimulationKind::Links => crate::link::run(&options),

@@ -6,7 +6,7 @@ use crate::history::{History, StoredBatch};
 use crate::machine::Machine;
 use crate::network::Links;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -21,6 +21,8 @@ pub const RECOVERY_LIMIT: Duration = Duration::from_secs(30);
 pub const TICK: Duration = Duration::from_millis(1);
 /// The host that runs the clients. Brokers are numbered from one.
 pub const CLIENTS: usize = 0;
+/// Exists in a data directory until its replicas are rebuilt.
+pub const REBUILD_MARKER: &str = "journal.rebuild";
 const CLIENTS_NAME: &str = "clients";
 
 /// Set by the panic hook, because tokio catches a task's panic and continues.
@@ -100,6 +102,17 @@ pub fn machines(
         Machine::new(broker, links.clone(), random, options.lying_disks)
     };
     (1..=brokers).map(|b| (b, machine(b))).collect()
+}
+
+/// Does what a broker does when it detects that its journal is corrupt, which the `storage` tests
+/// cover. Returns false if the broker has no journal yet.
+pub fn lose_journal(data_dir: &Path) -> bool {
+    if !data_dir.join("journal").exists() {
+        return false;
+    }
+    std::fs::write(data_dir.join(REBUILD_MARKER), "").expect("the marker is written");
+    std::fs::remove_dir_all(data_dir.join("journal")).expect("the journal is removed");
+    true
 }
 
 /// Checks a broker's current state against all earlier observations.

@@ -4,6 +4,7 @@ use super::action::Set;
 use super::world::World;
 use crate::group::guard::GuardedRequest;
 use crate::ids::BrokerId;
+use crate::raft::RaftView as _;
 use crate::raft::SnapshotMeta;
 use crate::raft::configuration::{GroupMembership, Membership};
 use crate::raft::tests::node::membership_in;

@@ -4,6 +4,7 @@ use super::action::{Action, Operation, Scope, Set};
 use super::world::World;
 use crate::group::guard::Phase;
 use crate::ids::BrokerId;
+use crate::raft::RaftView as _;
 use crate::raft::configuration::Membership;
 
 const ROUNDS_MAX: usize = 12;

@@ -12,7 +12,7 @@ use crate::raft::configuration::Change;
 use crate::raft::tests::cluster::Packet;
 use crate::raft::tests::node::{Effect, Node, ReplyAddress};
 use crate::raft::types::{Command, Payload, end_of};
-use crate::raft::{LEASE, Request, Response, SnapshotMeta};
+use crate::raft::{LEASE, RaftView as _, Request, Response, SnapshotMeta};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -3,6 +3,7 @@
 use super::super::{Append, LEASE, SnapshotMeta};
 use super::node::Node;
 use crate::ids::BrokerId;
+use crate::raft::RaftView as _;
 use crate::raft::types::{LogId, Payload, RaftEntry, Vote};
 use std::ops::Range;
 use tokio::time::Instant;

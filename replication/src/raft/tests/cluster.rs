@@ -5,6 +5,7 @@ use super::super::{Request, Response, SnapshotMeta};
 use super::node::{Effect, Node};
 use crate::group::lease::LEADER_LEASE;
 use crate::ids::BrokerId;
+use crate::raft::RaftView as _;
 use crate::raft::types::{Command, Payload, RaftEntry, Vote, end_of};
 use crate::transport::broker_lease::BrokerLeases;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -6,7 +6,7 @@ use crate::entropy::Random;
 use crate::history::{History, StoredBatch};
 use crate::machine::{Machine, MachineHost};
 use crate::run;
-use crate::world::{self, Options, id, name, peer_address, read};
+use crate::world::{self, Options, REBUILD_MARKER, id, name, peer_address, read};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -30,7 +30,6 @@ const PARTITIONS: i32 = 2;
 const SEEDS: usize = 3;
 /// The broker that joins later, if the cluster is that large.
 const JOINING: usize = 5;
-const REBUILD_MARKER: &str = "journal.rebuild";
 
 /// State that survives broker crashes and is shared by their tasks.
 pub struct Cluster {
@@ -439,15 +438,8 @@ impl run::Cluster for Cluster {
     }
 
     fn corrupt_journal(&self, broker: usize) -> bool {
-        let dir = self.dir.join(broker.to_string());
         // A majority must stay intact, even for a partition with two replicas.
-        if self.is_rebuilding() || !dir.join("journal").exists() {
-            return false;
-        }
-        // Mimic what a broker does when it detects corruption, which the `storage` tests cover.
-        std::fs::write(dir.join(REBUILD_MARKER), "").expect("the marker is written");
-        std::fs::remove_dir_all(dir.join("journal")).expect("the journal is removed");
-        true
+        !self.is_rebuilding() && world::lose_journal(&self.dir.join(broker.to_string()))
     }
 
     fn restore_members(&self) {
