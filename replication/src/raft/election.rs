@@ -1,7 +1,7 @@
 //! Elections: the candidate and the voter.
 
 use super::types::{LogId, Vote};
-use super::{AfterWrite, LEASE, Raft, RaftIo, Request, Response, Role};
+use super::{AfterWrite, GracePeriod, LEASE, Raft, RaftIo, Request, Response, Role};
 use crate::ids::BrokerId;
 use tokio::time::Instant;
 
@@ -59,7 +59,8 @@ impl<A> Raft<A> {
     /// The time before which this replica should not campaign: its leader holds a lease, or the
     /// candidate that it voted for may be about to win.
     pub fn campaign_blocked_until(&self) -> Option<Instant> {
-        self.leader_contact.max(self.voted_at).map(|at| at + LEASE)
+        let lease_end = self.leader_contact.map(|at| at + LEASE);
+        lease_end.max(self.grace.end())
     }
 
     /// Whether this replica is a candidate that no voter has rejected yet.
@@ -150,7 +151,7 @@ impl<A> Raft<A> {
         let granted = !is_lease_active && can_vote && vote_request.last >= self.terms.last();
         if granted && !vote_request.is_pre_vote && !same {
             self.set_vote(vote_request.vote, out);
-            self.voted_at = Some(now);
+            self.grace = GracePeriod::Syncing(now);
             self.role = Role::Follower;
         }
         let response = Response::Voted {

@@ -6,13 +6,14 @@
 //! checker (`model/`).
 //!
 //! `follower`, `election` and `leader` implement the roles, and `progress` is the leader's view of
-//! each other replica. `terms` summarizes the log, and [`configuration`] tracks the members.
-//! `view` is the state that other modules read. Log indices start at 0; an *end* is one past the
-//! last index.
+//! each other replica. `grace` keeps a voter from interrupting its candidate. `terms` summarizes the
+//! log, [`configuration`] tracks the members, and `view` is the state that other modules read. Log
+//! indices start at 0; an *end* is one past the last index.
 
 pub mod configuration;
 mod election;
 mod follower;
+mod grace;
 mod leader;
 #[cfg(test)]
 mod model;
@@ -25,6 +26,7 @@ mod view;
 
 pub use election::VoteRequest;
 pub use follower::{Append, SnapshotMeta};
+pub use grace::GracePeriod;
 pub use progress::Progress;
 pub use terms::Terms;
 pub use view::{FollowerStatus, RaftView};
@@ -151,8 +153,7 @@ pub struct Raft<A> {
     lease_holder: Option<BrokerId>,
     /// The end that a follower must have applied to be caught up with its leader, once known.
     catch_up_end: Option<u64>,
-    /// When this replica last granted its vote to another.
-    voted_at: Option<Instant>,
+    grace: GracePeriod,
     /// This replica is the target of a leader transfer, and campaigns once its log reaches this
     /// end.
     transfer_end: Option<u64>,
@@ -191,7 +192,7 @@ impl<A> Raft<A> {
             leader_contact: None,
             lease_holder: None,
             catch_up_end: None,
-            voted_at: None,
+            grace: GracePeriod::None,
             transfer_end: None,
             pending_snapshot: None,
             started: 0,
@@ -275,6 +276,9 @@ impl<A> Raft<A> {
     pub fn written(&mut self, now: Instant, io: u64, out: &mut impl RaftIo<A>) {
         self.written = self.written.max(io);
         let written = self.written;
+        if written >= self.vote_write {
+            self.grace.on_synced(now);
+        }
         let is_due = |(io, _): &mut (u64, AfterWrite<A>)| *io <= written;
         while let Some((_, after_write)) = self.after_write.pop_front_if(is_due) {
             self.run_action(now, after_write, out);

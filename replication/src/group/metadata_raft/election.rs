@@ -51,8 +51,8 @@ impl Handle {
         if request.vote.committed || request.vote.node == self.replica.me {
             return to.reject("the sender is not a candidate");
         }
-        let status = self.replica.status();
-        let is_bound = !request.is_transfer && status.is_bound_by_lease(Instant::now());
+        let (status, requested) = (self.replica.status(), Instant::now());
+        let is_bound = !request.is_transfer && status.is_bound_by_lease(requested);
         if is_bound || request.is_pre_vote {
             let (vote, last) = (status.vote(), status.last());
             let granted =
@@ -66,7 +66,7 @@ impl Handle {
         self.spawn(async move {
             let Ok(response) = response.await else { return };
             if response.vote_granted {
-                replica.status().on_vote_granted(Instant::now());
+                replica.status().on_vote_granted(requested, Instant::now());
             }
             let vote = Vote::from_openraft(&response.vote);
             let last = Convert::from_openraft(&response.last_log_id);

@@ -9,7 +9,7 @@ use crate::group::state_machine::{GroupMachine, Manifest};
 use crate::ids::BrokerId;
 use crate::raft::configuration::Memberships;
 use crate::raft::types::{LogId, RaftEntry, Vote, end_of};
-use crate::raft::{FollowerStatus, LEASE, RaftView};
+use crate::raft::{FollowerStatus, GracePeriod, LEASE, RaftView};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tidelog_storage::journal::Completion;
@@ -30,8 +30,7 @@ pub struct Status {
     leader_contact: Option<Instant>,
     /// The first commit index that a leader has sent this process from its own term.
     catch_up_target: Option<LogId>,
-    /// When this replica last granted its vote to another.
-    voted_at: Option<Instant>,
+    grace: GracePeriod,
 }
 
 impl Status {
@@ -52,7 +51,7 @@ impl Status {
             is_transferring: false,
             leader_contact: None,
             catch_up_target: None,
-            voted_at: None,
+            grace: GracePeriod::None,
         }
     }
 
@@ -124,8 +123,14 @@ impl Status {
         }
     }
 
-    pub fn on_vote_granted(&mut self, now: Instant) {
-        self.voted_at = Some(now);
+    /// Records that a vote that was requested at `requested` is granted and durable.
+    pub fn on_vote_granted(&mut self, requested: Instant, now: Instant) {
+        let mut grace = GracePeriod::Syncing(requested);
+        grace.on_synced(now);
+        // The response to a repeated request needs no sync.
+        if grace.end() > self.grace.end() {
+            self.grace = grace;
+        }
     }
 
     pub fn begin_transfer(&mut self) {
@@ -200,7 +205,8 @@ impl RaftView for Status {
     }
 
     fn campaign_blocked_until(&self) -> Option<Instant> {
-        self.leader_contact.max(self.voted_at).map(|at| at + LEASE)
+        let lease_end = self.leader_contact.map(|at| at + LEASE);
+        lease_end.max(self.grace.end())
     }
 
     fn is_caught_up(&self, applied: u64) -> bool {

@@ -90,6 +90,9 @@ fn a_voter_gives_its_candidate_time_to_win() {
         "its vote is not durable yet"
     );
     node.sync(later, 1);
+    // The candidate's sync may take as long as this one, and may have begun much later.
+    let blocked_until = node.raft.campaign_blocked_until();
+    assert_eq!(blocked_until, Some(later + 2 * LEASE + LEASE));
     assert!(start_pre_vote(&mut node, later).is_some());
 }
 
