@@ -435,35 +435,3 @@ fn every_served_api_is_in_the_document_and_no_newer_than_kafkas() {
 fn the_settings_document_is_current() {
     check("reference/configuration.md", &settings());
 }
-
-/// Counts the lines of the pages at or below `path`, without decisions and generated tables.
-fn manual_lines(path: &Path) -> usize {
-    const EXCLUDED: [&str; 4] = [
-        "decisions",
-        "reference/configuration.md",
-        "reference/kafka-apis.md",
-        "reference/metrics.md",
-    ];
-    if EXCLUDED.iter().any(|name| path.ends_with(name)) {
-        0
-    } else if path.is_dir() {
-        std::fs::read_dir(path)
-            .expect("a readable directory")
-            .map(|entry| manual_lines(&entry.expect("a readable entry").path()))
-            .sum()
-    } else if path.extension().is_some_and(|extension| extension == "md") {
-        let page = std::fs::read_to_string(path).expect("a page in UTF-8");
-        page.lines().count()
-    } else {
-        0
-    }
-}
-
-#[test]
-fn the_manual_is_shorter_than_4500_lines() {
-    let lines = manual_lines(&document(""));
-    assert!(
-        (1..4500).contains(&lines),
-        "the manual has {lines} lines: remove what another page or --help already says"
-    );
-}

@@ -2,6 +2,7 @@
 """Compares the metadata group of two Tidelog binaries: failover, topic creation, and idle CPU and memory.
 
     tests/bench/metadata.py OLD_BINARY NEW_BINARY
+    tests/bench/metadata.py OLD_BINARY NEW_BINARY --temporary-queues    needs Go
 
 Each run starts three brokers on 127.0.0.1. The binaries take turns, and the table shows the median and the range
 of the runs. Linux only.
@@ -19,8 +20,10 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from measure import load
+
 BROKERS = (1, 2, 3)
-PEER_PORT_OFFSET, HTTP_PORT_OFFSET = 10, 20
+PEER_PORT_OFFSET, HTTP_PORT_OFFSET, AMQP_PORT_OFFSET = 10, 20, 30
 METADATA, CREATE_TOPICS, DELETE_TOPICS, INCREMENTAL_ALTER_CONFIGS = 3, 19, 20, 44
 TOPIC_RESOURCE = 2
 LIMIT_SECONDS = 30
@@ -32,6 +35,7 @@ TOPICS, QUIET_TOPICS, FAILOVERS = 40, 5, 5
 MANY_TOPICS, CYCLES = 5000, 100
 # Longer than the delays with which brokers batch their reactions to changes.
 CYCLE_PAUSE_SECONDS = 0.1
+QUEUE_CLIENTS, QUEUE_WARM_UP_SECONDS, QUEUE_SECONDS = (1, 12), 2, 6
 
 
 def string(text: str) -> bytes:
@@ -61,6 +65,7 @@ class Cluster:
     def __init__(self, binary: Path, directory: Path, base_port: int) -> None:
         self.binary, self.directory, self.base_port = binary, directory, base_port
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.has_amqp = False
 
     def address(self, broker: int, offset: int = 0) -> str:
         return f"127.0.0.1:{self.base_port + offset + broker}"
@@ -76,6 +81,9 @@ class Cluster:
                 f"{b}@{self.address(b, PEER_PORT_OFFSET)}" for b in BROKERS
             ),
         }
+        if self.has_amqp:
+            settings["amqp.listeners"] = self.address(broker, AMQP_PORT_OFFSET)
+            settings["default.replication.factor"] = len(BROKERS)
         command = [
             str(self.binary),
             "start",
@@ -252,6 +260,22 @@ def measure_changes(cluster: Cluster) -> dict[str, float]:
     }
 
 
+def measure_temporary_queues(cluster: Cluster) -> dict[str, float]:
+    """Each client declares an exclusive queue, passes one message through it, and deletes it."""
+    cluster.has_amqp = True
+    for broker in BROKERS:
+        cluster.start(broker)
+    cluster.agreed_controller()
+    addresses = (cluster.address(broker, AMQP_PORT_OFFSET) for broker in BROKERS)
+    uris = ",".join(f"amqp://guest:guest@{address}" for address in addresses)
+    figures = {}
+    for clients in QUEUE_CLIENTS:
+        load.run("temporary", uris, clients=clients, seconds=QUEUE_WARM_UP_SECONDS)
+        result = load.run("temporary", uris, clients=clients, seconds=QUEUE_SECONDS)
+        figures[f"temporary queues/s, connections: {clients}"] = result["per_second"]
+    return figures
+
+
 def measure(cluster: Cluster, idle_seconds: float) -> dict[str, float]:
     for broker in BROKERS:
         cluster.start(broker)
@@ -288,6 +312,8 @@ def run(binary: Path, options: argparse.Namespace) -> dict[str, float]:
         try:
             if options.changes:
                 return measure_changes(cluster)
+            if options.temporary_queues:
+                return measure_temporary_queues(cluster)
             return measure(cluster, options.idle_seconds)
         finally:
             for broker in list(cluster.processes):
@@ -313,6 +339,11 @@ def main() -> None:
         help="measure only the CPU time of a change, alone and beside many topics",
     )
     parser.add_argument(
+        "--temporary-queues",
+        action="store_true",
+        help="measure only the rate of temporary AMQP queues, which change the metadata most often",
+    )
+    parser.add_argument(
         "--idle-seconds",
         type=float,
         default=8,
@@ -322,7 +353,7 @@ def main() -> None:
         "--base-port",
         type=int,
         default=19700,
-        help="the 23 ports after this one must be free",
+        help="the 33 ports after this one must be free",
     )
     parser.add_argument(
         "--work",
@@ -330,6 +361,8 @@ def main() -> None:
         help="where the brokers keep their data (default: the temp directory)",
     )
     options = parser.parse_args()
+    if options.temporary_queues:
+        load.build()
     rounds = [
         (run(options.old, options), run(options.new, options))
         for _ in range(options.runs)
