@@ -63,6 +63,8 @@ pub struct ClusterOptions {
     pub previous: Option<u32>,
     /// Settings such as `amqp.listeners`, for which each broker gets a free port.
     pub listeners: &'static [&'static str],
+    /// Whether the brokers' files set `default.replication.factor`, to at most three.
+    pub sets_replication_factor: bool,
 }
 
 impl Default for ClusterOptions {
@@ -74,6 +76,7 @@ impl Default for ClusterOptions {
             exclusive: false,
             previous: None,
             listeners: &[],
+            sets_replication_factor: true,
         }
     }
 }
@@ -162,11 +165,13 @@ impl Cluster {
             .iter()
             .map(|b| format!("{}@{}", b.id, b.peer))
             .collect();
+        // Released builds have a default of one replica.
         let replication = (
             "default.replication.factor".to_owned(),
             options.brokers.min(3).to_string(),
         );
-        let settings: Vec<_> = [replication].into_iter().chain(options.settings).collect();
+        let replication = options.sets_replication_factor.then_some(replication);
+        let settings: Vec<_> = replication.into_iter().chain(options.settings).collect();
         for broker in &brokers {
             let settings = settings_of(broker.id, &settings, options.previous.is_some());
             broker.write_config(&seeds.join(","), &settings)?;

@@ -4,7 +4,7 @@ use super::endpoint::{self, Endpoint, PLAINTEXT};
 use super::{Address, BrokerConfig, Source};
 use tidelog_replication::{BrokerId, PeerAddress};
 
-const SEEDS: &str = "seed.brokers";
+pub(super) const SEEDS: &str = "seed.brokers";
 const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
 const PROTOCOLS: &str = "listener.security.protocol.map";

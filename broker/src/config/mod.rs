@@ -56,6 +56,9 @@ pub const MAINTENANCE: &str = broker_name("broker.maintenance");
 /// The per-broker setting that moves all replicas away from a broker.
 pub const DECOMMISSION: &str = broker_name("broker.decommission");
 
+/// The replication factor of new topics, whose default depends on the seed brokers.
+pub const DEFAULT_REPLICATION_FACTOR: &str = broker_name("default.replication.factor");
+
 /// The current and the former name of renamed settings. Setting one sets both.
 pub const ALIASES: [[&str; 2]; 1] = [["replica.idle.after.ms", "replica.rest.after.ms"]];
 
@@ -146,7 +149,7 @@ pub struct BrokerConfig {
 
 impl Default for BrokerConfig {
     fn default() -> Self {
-        BrokerConfig {
+        let mut config = BrokerConfig {
             fixed: FixedValues::default(),
             values: BROKER
                 .iter()
@@ -157,7 +160,9 @@ impl Default for BrokerConfig {
             file: None,
             lines: BTreeMap::new(),
             kafka_lines: Vec::new(),
-        }
+        };
+        config.derive_replication_factor();
+        config
     }
 }
 
@@ -265,7 +270,21 @@ impl BrokerConfig {
         }
         self.values
             .insert(setting.name, (normalized.into(), source));
+        if setting.name == addresses::SEEDS {
+            self.derive_replication_factor();
+        }
         Ok(())
+    }
+
+    /// Limits the default of `default.replication.factor` to the number of seed brokers.
+    fn derive_replication_factor(&mut self) {
+        if self.configured(DEFAULT_REPLICATION_FACTOR).is_none() {
+            let seeds = i16::try_from(self.seeds().len()).unwrap_or(i16::MAX);
+            let factor = seeds.clamp(1, FixedValues::default().default_replication_factor);
+            self.fixed.default_replication_factor = factor;
+            let value = (factor.to_string().into(), Source::Default);
+            self.values.insert(DEFAULT_REPLICATION_FACTOR, value);
+        }
     }
 
     fn validate(&self) -> Result<(), ConfigError> {

@@ -1,5 +1,6 @@
 //! Metadata changes for request handlers: validate, propose, wait.
 
+use super::replication_factor::default_replication_factor;
 use crate::api_error::ApiError;
 use crate::cluster::Cluster;
 use crate::config::topic::{check_compaction_lags, check_topic_settings};
@@ -196,10 +197,10 @@ pub fn plan_topic(
             let default = || cluster.settings().broker.num_partitions;
             let count = new.partitions.unwrap_or_else(default);
             check_count(cluster, count)?;
-            let factor = new
-                .replication_factor
-                .unwrap_or(cluster.config.fixed.default_replication_factor);
-            let factor = usize::try_from(factor).unwrap_or(0);
+            let factor = match new.replication_factor {
+                Some(factor) => usize::try_from(factor).unwrap_or(0),
+                None => default_replication_factor(&cluster.config, &image),
+            };
             let alive = cluster.node.alive_brokers();
             place(&image, &alive, count as usize, factor, planned)
                 .map_err(|m| ApiError::new(ResponseError::InvalidReplicationFactor, m))?

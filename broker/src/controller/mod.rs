@@ -12,5 +12,6 @@ pub mod mirrors;
 pub mod quorum;
 pub mod reconcile;
 pub mod registration;
+mod replication_factor;
 pub mod schema_validation;
 pub mod tiering;

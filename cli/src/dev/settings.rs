@@ -103,10 +103,6 @@ fn defaults(member: &Member, members: &[Member], kind: Kind<'_>) -> Vec<(&'stati
         ("http.listener", format!("127.0.0.1:{http}")),
         ("data.dir", member.dir.display().to_string()),
         ("seed.brokers", seeds.collect::<Vec<_>>().join(",")),
-        (
-            "default.replication.factor",
-            members.len().min(3).to_string(),
-        ),
         // As in Kafka's sample configuration, so that trying out a group does not wait for more
         // members.
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
@@ -156,11 +152,12 @@ mod tests {
 
     #[test]
     fn user_settings_override_defaults() {
-        let files = of(&["num.partitions=4", "default.replication.factor = 1"]).expect("valid");
+        let files =
+            of(&["num.partitions=4", "group.initial.rebalance.delay.ms = 9"]).expect("valid");
         assert!(files[1].contains("\"broker.id\" = \"2\""), "{}", files[1]);
         assert!(files[1].contains("\"1@127.0.0.1:3101,2@127.0.0.1:3102\""));
         assert!(files[0].contains("\"num.partitions\" = \"4\""));
-        assert!(files[0].contains("\"default.replication.factor\" = \"1\""));
+        assert!(files[0].contains("\"group.initial.rebalance.delay.ms\" = \"9\""));
     }
 
     #[test]

@@ -85,8 +85,9 @@ settings! {
     /// directory for all data of this broker
     data_dir: String = "./tidelog-data/1", Kind::Text, "data.dir";
 
-    /// default replication factor of a new topic
-    default_replication_factor: i16 = 1, Kind::Int(1, i16::MAX as i64),
+    /// replication factor of a new topic or queue that names none. Unless it is set, it is at most
+    /// the number of seed brokers, and at most the number of brokers that remain in the cluster
+    default_replication_factor: i16 = 3, Kind::Int(1, i16::MAX as i64),
         "default.replication.factor";
 
     /// interval between checks for expired delegation tokens

@@ -8,6 +8,7 @@ use super::storage::topic_settings;
 use crate::api_error::ApiError;
 use crate::cluster::Cluster;
 use crate::controller::changes::{NewTopic, create_partitions, create_topic};
+use crate::controller::replication_factor::default_replication_factor;
 use crate::metadata::MetadataImage;
 use crate::metadata::placement::{PlannedReplicas, place};
 use crate::topic_name::TEMPORARY_QUEUES;
@@ -137,7 +138,7 @@ async fn grow(cluster: &Cluster, size: usize) -> std::result::Result<(), ApiErro
     let room = (fixed.max_topic_partitions as usize).saturating_sub(size);
     let count = (size / 4).clamp(GROWTH_MIN, GROWTH_MAX).min(room.max(1));
     let (alive, planned) = (cluster.node.alive_brokers(), PlannedReplicas::default());
-    let factor = fixed.default_replication_factor as usize;
+    let factor = default_replication_factor(&cluster.config, &image);
     let mut sets = place(&image, &alive, count, factor, &planned)
         .map_err(|reason| ApiError::new(ResponseError::InvalidReplicationFactor, reason))?;
     if may_lead(cluster, &image) {
