@@ -3,6 +3,8 @@
 mod decommission;
 mod maintenance;
 
+pub(crate) use decommission::is_decommissioning;
+
 use crate::output::{Table, Target};
 use crate::settings::{self, Changes};
 use crate::units;

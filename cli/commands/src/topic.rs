@@ -64,6 +64,7 @@ enum Command {
     /// reassignments
     #[command(
         after_help = "Examples:\n  tidelog topic move orders:0 --to 4,2,3 --wait 600\n  \
+                      tidelog topic move orders --replication-factor 3 --wait 600\n  \
                       tidelog topic move orders payments --to 1,2,3,4,5 --replication-factor 3\n  \
                       tidelog topic move orders --cancel"
     )]

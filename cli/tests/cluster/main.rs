@@ -82,6 +82,7 @@ mod restart;
 mod restore;
 mod retention;
 mod revocation;
+mod safe_defaults;
 mod schema_commands;
 mod secure_dev;
 mod secured;

@@ -150,7 +150,7 @@ async fn too_many_replicas(
 }
 
 /// Whether a broker is being decommissioned; `false` if it does not report the setting.
-async fn is_decommissioning(admin: &Admin, id: i32) -> bool {
+pub async fn is_decommissioning(admin: &Admin, id: i32) -> bool {
     is_on(admin, id, SETTING).await == Some(true)
 }
 

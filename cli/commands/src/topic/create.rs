@@ -150,7 +150,7 @@ fn differences(
     let replicas = requested.1.and_then(|n| usize::try_from(n).ok());
     if let Some(requested) = replicas.filter(|&n| n != actual.1) {
         found.push(format!(
-            "it has {} replicas, not {requested}; `tidelog topic move {name} --to BROKER,... --replication-factor \
+            "it has {} replicas, not {requested}; `tidelog topic move {name} --replication-factor \
              {requested}` changes that",
             actual.1
         ));

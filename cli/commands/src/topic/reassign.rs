@@ -1,22 +1,28 @@
 //! `tidelog topic move`: reassigns partitions to other brokers, like `kafka-reassign-partitions`.
 
+mod resize;
+
+use crate::broker::is_decommissioning;
 use crate::output::{Table, ids};
 use crate::partitions::{self, PartitionSelector, parse_selector};
 use crate::progress::ProgressLine;
 use crate::units;
 use anyhow::{Result, bail};
 use clap::Args;
+use futures_util::future::join_all;
+use resize::{Candidate, Placement};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidelog_client::{Admin, Error, Reassignment, TopicPartition};
+use tidelog_client::{Admin, Error, Reassignment, TopicInfo, TopicPartition};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Args)]
 pub struct Move {
-    /// TOPIC or TOPIC:PARTITION,...
+    /// TOPIC or TOPIC:PARTITION,...; a queue has the name of its topic
     #[arg(required = true, value_parser = parse_selector, value_name = "TOPIC")]
     of: Vec<PartitionSelector>,
     /// Target brokers for each partition, the preferred leader first
@@ -24,15 +30,16 @@ pub struct Move {
         long,
         value_name = "BROKER,...",
         value_delimiter = ',',
-        required_unless_present = "cancel"
+        required_unless_present_any = ["cancel", "replicas"]
     )]
     to: Vec<i32>,
-    /// Give each partition N of the brokers in --to, assigned round-robin; required to change the
-    /// replication factor
-    #[arg(long = "replication-factor", short = 'r', alias = "replicas", value_name = "N", requires = "to", value_parser = clap::value_parser!(u16).range(1..))]
+    /// Change the replication factor to N. Without --to, partitions keep their replicas where
+    /// possible, and new ones are spread over racks and brokers; with it, each partition gets N of
+    /// those brokers, assigned round-robin
+    #[arg(long = "replication-factor", short = 'r', alias = "replicas", value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replicas: Option<u16>,
     /// Cancel reassignments in progress; the partitions keep their original replicas
-    #[arg(long, conflicts_with = "to")]
+    #[arg(long, conflicts_with_all = ["to", "replicas"])]
     cancel: bool,
     /// Wait up to this many seconds for the reassignments to complete
     #[arg(long, value_name = "SECONDS", value_parser = units::seconds)]
@@ -69,8 +76,14 @@ impl Move {
             let revert = |one: &Reassignment| (one.partition.clone(), (one.to(), one.from()));
             in_progress.iter().map(revert).collect()
         } else {
-            let before = replicas(admin, &partitions, &in_progress).await?;
-            plan(before, &self.to, self.replicas.map(usize::from))?
+            let topics = admin.list_topics().await?;
+            let before = replicas(&topics, &partitions, &in_progress);
+            match self.replicas.map(usize::from) {
+                Some(factor) if self.to.is_empty() => {
+                    resize_plan(admin, &topics, before, factor).await?
+                }
+                factor => plan(before, &self.to, factor)?,
+            }
         };
         let targets = plan.iter().map(|(topic_partition, (_, to))| {
             let to = (!self.cancel).then(|| to.clone());
@@ -135,23 +148,58 @@ impl Move {
 }
 
 /// The replicas of each partition, excluding those that a reassignment is still adding.
-async fn replicas(
-    admin: &Admin,
+fn replicas(
+    topics: &[Arc<TopicInfo>],
     partitions: &BTreeSet<TopicPartition>,
     in_progress: &[Reassignment],
-) -> Result<BTreeMap<TopicPartition, Vec<i32>>> {
-    let topics = admin.list_topics().await?;
+) -> BTreeMap<TopicPartition, Vec<i32>> {
+    let (topics, ongoing) = (by_name(topics), in_progress.iter());
+    let ongoing: BTreeMap<_, _> = ongoing.map(|one| (&one.partition, one)).collect();
     let of = |topic_partition: &TopicPartition| {
-        if let Some(ongoing) = in_progress.iter().find(|m| m.partition == *topic_partition) {
+        if let Some(ongoing) = ongoing.get(topic_partition) {
             return ongoing.from();
         }
-        let topic = topics
-            .iter()
-            .find(|topic| *topic.name == *topic_partition.topic);
+        let topic = topics.get(&*topic_partition.topic);
         let partition = topic.and_then(|topic| topic.partition(topic_partition.partition));
         partition.map(|p| p.replicas.clone()).unwrap_or_default()
     };
-    Ok(partitions.iter().map(|p| (p.clone(), of(p))).collect())
+    partitions.iter().map(|p| (p.clone(), of(p))).collect()
+}
+
+fn by_name(topics: &[Arc<TopicInfo>]) -> BTreeMap<&str, &TopicInfo> {
+    topics.iter().map(|t| (&*t.name, &**t)).collect()
+}
+
+/// Changes the replication factor of the partitions in `before`, and chooses the brokers itself.
+async fn resize_plan(
+    admin: &Admin,
+    topics: &[Arc<TopicInfo>],
+    before: BTreeMap<TopicPartition, Vec<i32>>,
+    factor: usize,
+) -> Result<Plan> {
+    let brokers = admin.describe_cluster().await?.brokers;
+    let candidates = brokers.iter().map(async |broker| {
+        let candidate = Candidate {
+            rack: broker.rack.clone(),
+            replicas: 0,
+            is_decommissioning: is_decommissioning(admin, broker.id).await,
+        };
+        (broker.id, candidate)
+    });
+    let mut placement = Placement(join_all(candidates).await.into_iter().collect());
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    for id in partitions.flat_map(|partition| &partition.replicas) {
+        placement.0.entry(*id).and_modify(|b| b.replicas += 1);
+    }
+    let (topics, mut plan) = (by_name(topics), Plan::new());
+    for (topic_partition, from) in before {
+        let topic = topics.get(&*topic_partition.topic);
+        let partition = topic.and_then(|topic| topic.partition(topic_partition.partition));
+        let in_sync = partition.map_or(&[][..], |partition| &partition.in_sync);
+        let to = placement.resize(&from, in_sync, factor)?;
+        plan.insert(topic_partition, (from, to));
+    }
+    Ok(plan)
 }
 
 /// # Errors
