@@ -33,7 +33,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_broker_api::stats::{Cluster, Replica, Series, TopicTraffic};
+use tidelog_broker_api::stats::{Cluster, Finding, Replica, Series, TopicTraffic};
 use tidelog_broker_api::{BrokerHandle, RestApi, SchemaRegistry, StateTopic, TopicListing, User};
 use tidelog_proto_kafka::TopicPartition;
 use tidelog_replication::BrokerId;
@@ -315,6 +315,10 @@ impl BrokerHandle for FrontEnd {
                 .map(listed)
                 .collect()
         })
+    }
+
+    fn findings<'a>(&'a self, user: &'a User) -> BoxFuture<'a, Vec<Finding>> {
+        self.check_cluster(user).boxed()
     }
 
     fn cluster<'a>(&'a self, user: &'a User) -> BoxFuture<'a, Option<Cluster>> {

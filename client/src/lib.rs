@@ -65,10 +65,10 @@ pub use admin::AccessKey;
 #[doc(hidden)]
 pub use admin::Destination;
 pub use admin::{
-    AclBinding, AclBindingFilter, Admin, ApiRange, ClusterInfo, ConfigChange, ConfigDescription,
-    ConfigEntry, ConfigResource, ConfigSource, DelegationToken, Election, ExportedCatalog,
-    ExportedCredential, Feature, GroupDescription, GroupListing, GroupMember, GroupSummary,
-    MetadataQuorum, NameFilter, NamePattern, NewDelegationToken, NewTopic, Operation,
+    AclBinding, AclBindingFilter, Admin, ApiRange, ClusterFinding, ClusterInfo, ConfigChange,
+    ConfigDescription, ConfigEntry, ConfigResource, ConfigSource, DelegationToken, Election,
+    ExportedCatalog, ExportedCredential, Feature, GroupDescription, GroupListing, GroupMember,
+    GroupSummary, MetadataQuorum, NameFilter, NamePattern, NewDelegationToken, NewTopic, Operation,
     PartitionContents, PartitionProducer, QueueRecords, QueueStatus, QuorumReplica, Quota,
     QuotaEntity, QuotaName, Reassignment, RecordPage, RecoveredPartition, RecoveredTopic,
     ReplicaOnDisk, ResourceType, ScramCredential, ScramUser, ShareGroupProgress, StoredBatch,

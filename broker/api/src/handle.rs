@@ -2,7 +2,7 @@
 
 use crate::rest_api::RestApi;
 use crate::schema_registry::SchemaRegistry;
-use crate::stats::{Cluster, Replica, Series, TopicTraffic};
+use crate::stats::{Cluster, Finding, Replica, Series, TopicTraffic};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use std::io;
@@ -111,6 +111,12 @@ pub trait BrokerHandle: Send + Sync + 'static {
     /// All topics that a user may see, sorted by name. Answered from memory, regardless of their
     /// number.
     fn topics(&self, user: &User) -> Vec<TopicListing>;
+
+    /// What an operator must know before production. Empty unless the user may describe the
+    /// cluster's settings.
+    fn findings<'a>(&'a self, _user: &'a User) -> BoxFuture<'a, Vec<Finding>> {
+        ready(Vec::new()).boxed()
+    }
 
     /// The brokers' reports and their metrics of the last hour. `None` if the user is not
     /// authorized.

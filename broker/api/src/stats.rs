@@ -47,6 +47,20 @@ pub struct Cluster {
     pub brokers: Vec<Broker>,
 }
 
+/// Something that an operator must know before the cluster is used in production.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Finding {
+    /// The name of the check, which never changes.
+    pub check: String,
+    /// One or more whole sentences.
+    pub problem: String,
+    pub remedy: String,
+    /// The affected brokers, sorted.
+    pub brokers: Vec<i32>,
+    /// The affected topics that the user may describe, sorted.
+    pub topics: Vec<String>,
+}
+
 /// One broker, as the cluster sees it.
 #[derive(Debug, Clone, Default)]
 pub struct Broker {

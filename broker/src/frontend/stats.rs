@@ -3,9 +3,9 @@
 use super::FrontEnd;
 use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::rpc::{ReplicasQuery, StatsQuery};
-use crate::stats::cluster;
+use crate::stats::{checks, cluster};
 use std::collections::HashMap;
-use tidelog_broker_api::stats::{Cluster, Replica, Series};
+use tidelog_broker_api::stats::{Cluster, Finding, Replica, Series};
 use tidelog_broker_api::{BrokerHandle as _, User};
 use tidelog_proto_kafka::TopicPartition;
 
@@ -38,6 +38,15 @@ impl FrontEnd {
                 .retain(|one| sees_group(&one.group));
         }
         Some(state)
+    }
+
+    pub(super) async fn check_cluster(&self, user: &User) -> Vec<Finding> {
+        let cluster = (ResourceType::Cluster, CLUSTER);
+        if !self.is_authorized(user, Operation::DescribeConfigs, cluster) {
+            return Vec::new();
+        }
+        let is_visible = |topic: &str| self.can_describe(user, ResourceType::Topic, topic);
+        checks::run(&self.broker().stats, &is_visible).await
     }
 
     /// Records and bytes per second, over all leaders of the topic's partitions.

@@ -5,7 +5,7 @@ use super::TopicIndex;
 /// Sent to any broker. A build that does not support it replies without a [`StatsResponse`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct StatsRequest {
-    #[prost(oneof = "StatsQuery", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "StatsQuery", tags = "1, 2, 3, 4, 5")]
     pub query: Option<StatsQuery>,
 }
 
@@ -23,6 +23,9 @@ pub enum StatsQuery {
     /// The sizes and offsets of some of the broker's replicas.
     #[prost(message, tag = "4")]
     Replicas(ReplicasQuery),
+    /// The broker's findings about its own settings and machine.
+    #[prost(message, tag = "5")]
+    Check(()),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -69,6 +72,29 @@ pub struct StatsResponse {
     /// sync.
     #[prost(uint32, tag = "15")]
     pub single_in_sync: u32,
+    /// Absent if the build does not support [`StatsQuery::Check`].
+    #[prost(message, optional, tag = "16")]
+    pub check: Option<BrokerCheck>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct BrokerCheck {
+    /// The broker's clock, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "1")]
+    pub now_ms: i64,
+    #[prost(message, repeated, tag = "2")]
+    pub findings: Vec<BrokerFinding>,
+}
+
+/// The texts do not name the broker, so that equal findings of several brokers can be merged.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct BrokerFinding {
+    #[prost(string, tag = "1")]
+    pub check: String,
+    #[prost(string, tag = "2")]
+    pub problem: String,
+    #[prost(string, tag = "3")]
+    pub remedy: String,
 }
 
 /// One statistic over the last hour.

@@ -34,7 +34,7 @@ pub async fn collect(collector: &Collector) -> Cluster {
 }
 
 /// Requests statistics from this broker or another one.
-async fn query(
+pub(super) async fn query(
     collector: &Collector,
     target: BrokerId,
     request: StatsQuery,

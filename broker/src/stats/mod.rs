@@ -4,9 +4,11 @@
 //! reads the groups' committed offsets. A [`ring`] holds one hour of one statistic. Topics and
 //! groups can be numerous, so only the [`top_k`] have rings. In total this takes a few hundred KiB,
 //! plus 24 bytes per replica. [`report`] builds one broker's report, and [`cluster`] combines the
-//! reports of all brokers.
+//! reports of all brokers. [`checks`] finds what an operator must know before production, with the
+//! help of each broker's `self_check`.
 
 mod assignments;
+pub mod checks;
 pub mod cluster;
 mod convert;
 mod histogram;
@@ -14,6 +16,7 @@ mod lag;
 pub mod report;
 mod ring;
 pub mod sample;
+mod self_check;
 mod top_k;
 
 pub use tidelog_broker_api::stats::Metric;

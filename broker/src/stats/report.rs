@@ -1,6 +1,6 @@
 //! Builds a broker's statistics report.
 
-use super::Collector;
+use super::{Collector, self_check};
 use crate::blocking::blocking;
 use crate::cluster::Cluster;
 use crate::health::Health;
@@ -32,6 +32,10 @@ pub fn handle(collector: &Collector, request: StatsRequest) -> StatsResponse {
         },
         Some(StatsQuery::Replicas(request)) => StatsResponse {
             replicas: replicas(&collector.cluster, &request),
+            ..StatsResponse::default()
+        },
+        Some(StatsQuery::Check(())) => StatsResponse {
+            check: Some(self_check::run(collector)),
             ..StatsResponse::default()
         },
         None => StatsResponse::default(),
@@ -66,6 +70,7 @@ fn broker_report(collector: &Collector) -> StatsResponse {
         most_lagging,
         stuck: stuck(collector),
         replicas: Vec::new(),
+        check: None,
     }
 }
 

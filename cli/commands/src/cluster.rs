@@ -1,6 +1,7 @@
 //! `tidelog cluster`: the state of the cluster.
 
 pub(crate) mod backup;
+mod check;
 pub mod diagnosis;
 mod feature;
 mod quorum;
@@ -30,6 +31,13 @@ enum Command {
                       tidelog cluster status --wait 60"
     )]
     Status(status::Show),
+    /// List what an operator must know before production, with the remedies
+    ///
+    /// Checks the replicas and racks, the listeners and the peer port, the disks, the clocks and the
+    /// feature levels. Exits with an error if there is a finding.
+    #[command(after_help = "Examples:\n  tidelog cluster check\n  \
+                            tidelog cluster check --ignore tls,racks --output json")]
+    Check(check::Check),
     /// Show the voters of the metadata quorum and their replication progress
     #[command(after_help = "Example:\n  tidelog cluster quorum")]
     Quorum,
@@ -48,6 +56,9 @@ impl Cluster {
         match &self.command {
             // `status` may have to wait until a broker is reachable.
             Command::Status(show) => output::run(show.run(target)),
+            Command::Check(check) => {
+                target.administer(async |admin, json| check.run(admin, json).await)
+            }
             Command::Feature(feature) => {
                 target.administer(async |admin, json| feature.run(admin, json).await)
             }

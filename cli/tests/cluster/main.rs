@@ -15,6 +15,7 @@ mod catch_up;
 mod changed_settings;
 mod client;
 mod client_metrics;
+mod cluster_check;
 mod command_line;
 mod compaction;
 mod console_access;

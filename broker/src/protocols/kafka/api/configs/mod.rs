@@ -5,6 +5,7 @@ mod authorization;
 mod broker_loggers;
 mod catalog_backup;
 mod catalog_queues;
+mod cluster_check;
 mod describe_configs;
 mod incremental_alter_configs;
 mod links;
@@ -14,7 +15,7 @@ use super::table::apis;
 use kafka_protocol::messages::*;
 
 apis! {
-    DescribeConfigsRequest, 4, describe_configs::try_handle, [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster, Describe Cluster, Alter Cluster];
+    DescribeConfigsRequest, 4, describe_configs::try_handle, [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster, Describe Topic, Describe Cluster, Alter Cluster];
     AlterConfigsRequest, 2, alter_configs, [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];
     IncrementalAlterConfigsRequest, 1, incremental_alter_configs, [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster, Alter Cluster];
     ListConfigResourcesRequest, 1, list_config_resources, [DescribeConfigs Cluster];

@@ -149,7 +149,7 @@ fn stuck(cluster: &Cluster) -> impl Iterator<Item = Problem> {
 }
 
 /// `Broker 2`, `Brokers 1, 3`.
-fn broker_names(brokers: &[i32]) -> String {
+pub fn broker_names(brokers: &[i32]) -> String {
     let ids: Vec<String> = brokers.iter().map(ToString::to_string).collect();
     let noun = if ids.len() == 1 { "Broker" } else { "Brokers" };
     format!("{noun} {}", ids.join(", "))

@@ -8,7 +8,7 @@ use super::queues::counts::Counts;
 use crate::console::chart::{Chart, Unit};
 use crate::console::format::{count, size};
 use crate::console::{Console, Frame, PageRequest, Result, Section, render};
-use crate::stats::{BrokerReport, BusyTopic, Cluster, LaggingGroup};
+use crate::stats::{BrokerReport, BusyTopic, Cluster, Finding, LaggingGroup};
 use askama::Template;
 use axum::Router;
 use axum::response::Response;
@@ -36,6 +36,23 @@ struct Page {
     /// Set if there are no topics yet: the options for the example commands, with a leading space.
     getting_started: Option<String>,
     needs_login: bool,
+    /// What an operator must know before production.
+    findings: Vec<Finding>,
+}
+
+impl Page {
+    /// The brokers and the first topics of a finding, as a sentence; empty if it names neither.
+    fn affected(finding: &Finding) -> String {
+        let mut topics = finding.topics[..finding.topics.len().min(TOP_COUNT)].join(", ");
+        if finding.topics.len() > TOP_COUNT {
+            topics += &format!(" and {} more", finding.topics.len() - TOP_COUNT);
+        }
+        match (&finding.brokers[..], &*topics) {
+            ([], "") => String::new(),
+            ([], topics) => format!("Topics: {topics}."),
+            (brokers, _) => format!("{}.", diagnosis::broker_names(brokers)),
+        }
+    }
 }
 
 struct ClusterOverview {
@@ -57,7 +74,11 @@ async fn show(request: PageRequest) -> Result<Response> {
     let topics = broker.topics(&request.user);
     let has_topics = topics.iter().any(|topic| !topic.is_internal);
     let address = broker.address();
-    let (cluster, backlogs) = tokio::join!(broker.cluster(&request.user), Backlogs::find(&request));
+    let (cluster, findings, backlogs) = tokio::join!(
+        broker.cluster(&request.user),
+        broker.findings(&request.user),
+        Backlogs::find(&request)
+    );
     let page = Page {
         frame: request.frame(Section::Overview, "Overview"),
         overview: cluster.map(|cluster| ClusterOverview::of(cluster, backlogs)),
@@ -66,6 +87,7 @@ async fn show(request: PageRequest) -> Result<Response> {
             address => format!(" --bootstrap {address}"),
         }),
         needs_login: broker.needs_login(request.user.address.ip()),
+        findings,
     };
     render(&request, &page)
 }

@@ -1,0 +1,96 @@
+//! Finds what an operator must know before the cluster is used in production.
+//!
+//! `redundancy` and the feature levels come from the local metadata. Each broker reports on its own
+//! settings and machine, and `clocks` compares the times in those reports.
+
+mod clocks;
+mod redundancy;
+
+use super::Collector;
+use super::cluster::query;
+use crate::blocking::blocking;
+use crate::metadata::MetadataImage;
+use crate::metadata::features::FEATURES;
+use crate::rpc::{BrokerFinding, StatsQuery};
+use clocks::ClockReading;
+use futures_util::future::join_all;
+use std::collections::BTreeMap;
+use tidelog_broker_api::stats::Finding;
+use tidelog_replication::BrokerId;
+use tidelog_values::clock::now_ms;
+
+/// Runs all checks. A finding names a topic only if it `is_visible` to the user.
+pub async fn run(
+    collector: &Collector,
+    is_visible: &(dyn Fn(&str) -> bool + Sync),
+) -> Vec<Finding> {
+    let cluster = &collector.cluster;
+    let image = cluster.metadata.load_full();
+    // Slow with thousands of partitions.
+    let mut findings = blocking(|| redundancy::check(cluster, &image, is_visible));
+    findings.extend(ask_brokers(collector, &image).await);
+    findings.extend(old_feature_levels(&image));
+    findings
+}
+
+async fn ask_brokers(collector: &Collector, image: &MetadataImage) -> Vec<Finding> {
+    let ask = async |id: BrokerId| {
+        let sent_ms = now_ms();
+        let response = query(collector, id, StatsQuery::Check(())).await;
+        let check = response.and_then(|response| response.check);
+        (id.0, check, sent_ms..=now_ms())
+    };
+    let mut merged: BTreeMap<BrokerFinding, Vec<i32>> = BTreeMap::new();
+    let (mut readings, mut unchecked) = (Vec::new(), Vec::new());
+    for (broker, check, round_trip_ms) in join_all(image.brokers.keys().copied().map(ask)).await {
+        let Some(check) = check else {
+            unchecked.push(broker);
+            continue;
+        };
+        readings.push(ClockReading {
+            broker,
+            time_ms: check.now_ms,
+            round_trip_ms,
+        });
+        for finding in check.findings {
+            merged.entry(finding).or_default().push(broker);
+        }
+    }
+    let merged = merged.into_iter().map(|(finding, brokers)| Finding {
+        check: finding.check,
+        problem: finding.problem,
+        remedy: finding.remedy,
+        brokers,
+        topics: Vec::new(),
+    });
+    let unchecked = (!unchecked.is_empty()).then(|| Finding {
+        check: "unchecked".to_owned(),
+        problem:
+            "A broker was not checked, because it is down, did not respond in time, or runs an \
+                  older build."
+                .to_owned(),
+        remedy: "Start or upgrade the broker, and check again.".to_owned(),
+        brokers: unchecked,
+        topics: Vec::new(),
+    });
+    let clocks = clocks::check(&readings);
+    merged.chain(clocks).chain(unchecked).collect()
+}
+
+/// The features whose level is below one that every broker supports.
+fn old_feature_levels(image: &MetadataImage) -> impl Iterator<Item = Finding> {
+    FEATURES.iter().filter_map(|feature| {
+        let (name, level) = (feature.name, image.feature_level(feature.name));
+        let supported = |id| Some(image.broker_features.get(id)?.get(name)?.1);
+        let newest = image.brokers.keys().map(supported).min()??;
+        (level < newest).then(|| Finding {
+            check: "features".to_owned(),
+            problem: format!("{name} is at level {level}, although all brokers support {newest}."),
+            remedy: format!(
+                "Once you will not roll back to an older build, run `tidelog cluster feature set \
+                 {name} {newest}`."
+            ),
+            ..Finding::default()
+        })
+    })
+}

@@ -1,0 +1,81 @@
+//! `tidelog cluster check`: lists what an operator must know before production.
+
+use crate::output::ids;
+use anyhow::{Result, bail};
+use clap::Args;
+use serde_json::json;
+use std::io::Write;
+use tidelog_client::{Admin, ClusterFinding};
+
+/// The names of the brokers' checks.
+const CHECKS: [&str; 10] = [
+    "replicas",
+    "racks",
+    "tls",
+    "authentication",
+    "peer-port",
+    "syncs",
+    "clocks",
+    "disk",
+    "features",
+    "unchecked",
+];
+/// The text output names at most this many topics of a finding.
+const TOPICS_SHOWN: usize = 10;
+
+#[derive(Debug, Args)]
+pub struct Check {
+    /// Leave out the findings of these checks
+    #[arg(long, value_name = "CHECK,...", value_delimiter = ',', value_parser = CHECKS)]
+    ignore: Vec<String>,
+}
+
+impl Check {
+    /// # Errors
+    /// Fails if there is a finding that is not ignored.
+    pub async fn run(&self, admin: &Admin, json: bool) -> Result<()> {
+        let mut findings = admin.check_cluster().await?;
+        findings.retain(|finding| !self.ignore.contains(&finding.check));
+        let mut out = std::io::stdout().lock();
+        for finding in &findings {
+            match json {
+                true => print_json(finding, &mut out)?,
+                false => print_text(finding, &mut out)?,
+            }
+        }
+        match findings.len() {
+            0 if json => Ok(()),
+            0 => Ok(writeln!(out, "the check has no findings")?),
+            1 => bail!("the check has 1 finding"),
+            count => bail!("the check has {count} findings"),
+        }
+    }
+}
+
+fn print_json(finding: &ClusterFinding, out: &mut impl Write) -> Result<()> {
+    let line = json!({
+        "check": finding.check, "problem": finding.problem, "remedy": finding.remedy,
+        "brokers": finding.brokers, "topics": finding.topics,
+    });
+    Ok(writeln!(out, "{line}")?)
+}
+
+fn print_text(finding: &ClusterFinding, out: &mut impl Write) -> Result<()> {
+    writeln!(out, "{}: {}", finding.check, finding.problem)?;
+    if !finding.brokers.is_empty() {
+        writeln!(out, "  brokers  {}", ids(&finding.brokers))?;
+    }
+    let (shown, more) = finding
+        .topics
+        .split_at(finding.topics.len().min(TOPICS_SHOWN));
+    match more.len() {
+        0 if shown.is_empty() => {}
+        0 => writeln!(out, "  topics   {}", shown.join(", "))?,
+        more => writeln!(
+            out,
+            "  topics   {}, and {more} more that --output json lists",
+            shown.join(", ")
+        )?,
+    }
+    Ok(writeln!(out, "  remedy   {}\n", finding.remedy)?)
+}
