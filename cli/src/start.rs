@@ -146,11 +146,7 @@ fn start_logging() {
         Some("") => "error",
         Some(filter) => filter,
     };
-    // openraft logs every election step and every retry, so it is off unless the filter names it.
-    let filter = &match filter.contains("openraft") {
-        true => filter.to_owned(),
-        false => format!("{filter},openraft=off"),
-    };
+    let filter = &without_openraft(filter);
     let log = tracing_subscriber::fmt()
         .fmt_fields(log_fields::EscapedFields)
         .with_env_filter(EnvFilter::new(with_modules(filter)))
@@ -163,6 +159,18 @@ fn start_logging() {
         let filter = EnvFilter::try_new(filter).map_err(|e| e.to_string())?;
         handle.reload(filter).map_err(|e| e.to_string())
     }));
+}
+
+/// openraft logs every election step and every retry, so it is off unless `filter` sets its level. A
+/// directive for one of its modules still applies.
+fn without_openraft(filter: &str) -> String {
+    let mut targets = filter
+        .split(',')
+        .map(|directive| directive.split('=').next());
+    match targets.any(|target| target.map(str::trim) == Some("openraft")) {
+        true => filter.to_owned(),
+        false => format!("{filter},openraft=off"),
+    }
 }
 
 fn stop_with_parent() -> Result<()> {
@@ -183,5 +191,18 @@ fn raise_file_limit() {
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
         tracing::warn!("cannot raise the open file limit: {error}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn openraft_logs_only_what_a_filter_names() {
+        assert_eq!(without_openraft("debug"), "debug,openraft=off");
+        assert_eq!(without_openraft("warn,openraft=info"), "warn,openraft=info");
+        let module = "warn,openraft::engine=error";
+        assert_eq!(without_openraft(module), format!("{module},openraft=off"));
     }
 }

@@ -387,6 +387,17 @@ impl GroupLog {
             .submit(vec![Record::Vote { group, vote }], Some(done));
     }
 
+    /// Journals a vote with the next write, without a sync of its own.
+    pub fn save_vote_deferred(&self, vote: Vote) {
+        let mut entries = self.entries.lock();
+        if !entries.closed {
+            entries.vote = Some(vote);
+            let (group, vote) = (self.group, entries.vote_record(&vote));
+            self.journal
+                .submit_deferred(vec![Record::Vote { group, vote }], None);
+        }
+    }
+
     /// Appends entries that follow the last one; `done` runs once they are durable.
     pub fn append(&self, new: Vec<RaftEntry>, done: Completion) {
         let new_bytes: usize = new.iter().map(batch_bytes).sum();

@@ -39,9 +39,9 @@ impl Handle {
         if is_blocked || status.is_leader() || !status.members().is_voter(self.replica.me) {
             return;
         }
-        // A transfer to no replica only ends openraft's lease.
-        let (leader, nobody) = (status.vote().to_openraft(), self.nobody().to_openraft());
-        let release = TransferLeaderRequest::new(leader, nobody, None);
+        // A transfer to a replica that does not exist ends openraft's lease, and starts no election.
+        let (from, to) = (status.vote(), self.placeholder_id());
+        let release = TransferLeaderRequest::new(from.to_openraft(), to.to_openraft(), None);
         self.send(|raft| async move { raft.handle_transfer_leader(release).await });
         self.send(|raft| async move { raft.trigger().elect(true).await });
     }
@@ -84,7 +84,7 @@ impl Handle {
         }
         let vote = Vote {
             term,
-            node: self.nobody(),
+            node: self.placeholder_id(),
             committed: false,
         };
         // No log of an earlier term is more recent than this.
@@ -110,7 +110,8 @@ impl Handle {
         let mut status = self.replica.status();
         status.on_leader_transfer(transfer.from);
         // openraft waits until the transferee has synced `last`, and counts only what it has synced
-        // since its start. Entries that are in the log reach the journal before the vote does.
+        // since its start. An entry that is in the log is synced before the vote anyway, so openraft
+        // is told of `last` only if that entry is missing.
         let missing = transfer.last.filter(|_| status.last() < transfer.last);
         drop(status);
         let (from, transferee) = (transfer.from.to_openraft(), transfer.to.to_openraft());
@@ -124,9 +125,9 @@ impl Handle {
         });
     }
 
-    /// An id that is not this broker's. It does no harm if another broker has it, because a replica
-    /// compares the logs even when it repeats a vote.
-    fn nobody(&self) -> BrokerId {
+    /// An id that is not this broker's. If another broker has it, that broker still gets no vote with
+    /// a shorter log, because a replica compares the logs even when it repeats a vote.
+    fn placeholder_id(&self) -> BrokerId {
         BrokerId(i32::MAX - i32::from(self.replica.me.0 == i32::MAX))
     }
 }

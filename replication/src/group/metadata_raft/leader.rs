@@ -62,8 +62,8 @@ impl Handle {
         let (written, raft) = (self.enqueue(&write), self.raft.clone());
         self.spawn(async move {
             let mut written = written.await;
-            // openraft writes only if a majority has responded within its long lease. That is not
-            // so directly after an election, or in a group that has been idle for that long.
+            // openraft writes only if a majority has responded within its long lease. No majority
+            // has just after an election, or in a group that has been idle for that long.
             if rejection(&written).is_some_and(|r| r.reason == ForwardReason::LeaseExpired) {
                 let heartbeats = raft.get_read_linearizer(ReadPolicy::ReadIndex);
                 if let Ok(Ok(_)) = timeout(REQUEST_TIMEOUT, heartbeats).await {
@@ -101,7 +101,7 @@ impl Handle {
         let is_transferring = status.is_transferring();
         let acknowledgements = status.acknowledgements_of(vote);
         if acknowledgements.is_some_and(|all| all.discard(lost, vote.term, committed)) {
-            // The survey asks again. Its other members are enough to commit those entries.
+            // The lost replica retries. The other voters can commit those entries meanwhile.
             let reason = "the leader is committing entries that this replica has acknowledged";
             request.to.reject(reason);
         } else {

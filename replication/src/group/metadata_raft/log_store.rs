@@ -75,17 +75,19 @@ impl RaftLogStorage<Types> for LogStore {
         let (replica, vote) = (&self.0, Vote::from_openraft(vote));
         let before = replica.log.vote().map(|vote| (vote.term, vote.node));
         let _pending = replica.begin_vote();
-        let (done, durable) = oneshot::channel();
-        let done = move || done.send(()).unwrap_or_default();
-        replica.status().save_vote(vote, Box::new(done));
+        replica.status().set_vote(vote);
         if let Some(group) = replica.group() {
             group.publish_leader(vote.committed.then_some(vote.node), vote.term);
         }
-        // The vote for this candidate is durable already. That it has won is not a promise, and
-        // waiting for that record would add a sync to every election.
+        // The vote for this candidate is durable already. Its committed flag need not be, and a sync
+        // for it would delay the new leader's first entry.
         if before == Some((vote.term, vote.node)) {
+            replica.log.save_vote_deferred(vote);
             return Ok(());
         }
+        let (done, durable) = oneshot::channel();
+        let done = move || done.send(()).unwrap_or_default();
+        replica.log.save_vote(vote, Box::new(done));
         if vote.node == replica.me {
             announce_candidacy(replica, vote);
         }

@@ -47,8 +47,8 @@ use types::Convert;
 /// writes when the lease has expired, and ignores a heartbeat's response that comes too late. This
 /// duration is therefore far above the slowest sync, and `election` enforces the real lease.
 const OPENRAFT_TIMEOUT: Duration = Duration::from_secs(3600);
-/// A purge waits for followers that are being sent its entries. It is replaced by a later one only
-/// after this time, since a follower that lags constantly would otherwise never let one complete.
+/// A purge waits for followers that are being sent its entries. A later purge replaces it only after
+/// this time, because with a follower that lags constantly no purge would otherwise complete.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This broker's replica of the metadata group.

@@ -134,7 +134,7 @@ impl Client {
                     }))
                 }
                 (Response::HigherTerm(theirs), _) if theirs.term > vote.term => {
-                    Ok(Err(AppendError::HigherVote(term_of(theirs))))
+                    Ok(Err(AppendError::HigherVote(without_committed_flag(theirs))))
                 }
                 _ => Err(self.failure("rejected the entries").into()),
             }
@@ -174,7 +174,8 @@ impl Client {
         snapshot: Snapshot,
     ) -> Result<VoteOf<Types>, Failure> {
         if !self.replica.transport.is_connected(self.target) {
-            // Every attempt serializes the metadata, so there is none until the broker is back.
+            // Every attempt serializes the metadata, so the leader waits for the connection before
+            // it retries.
             drop(snapshot);
             self.replica.transport.connected(self.target).await;
             return Err(self.failure("has just connected"));
@@ -188,7 +189,9 @@ impl Client {
                 self.record(vote, sent, Acknowledgement::Matched(Some(last)))?;
                 Ok(vote.to_openraft())
             }
-            Response::SnapshotInstalled(theirs) if theirs.term > vote.term => Ok(term_of(theirs)),
+            Response::SnapshotInstalled(theirs) if theirs.term > vote.term => {
+                Ok(without_committed_flag(theirs))
+            }
             // openraft would take any other vote for a success.
             _ => Err(self.failure("rejected the snapshot")),
         }
@@ -220,9 +223,9 @@ pub fn announce_candidacy(replica: &Replica, vote: Vote) {
     }
 }
 
-/// Another replica's vote, without its claim that the candidate has won. A replica follows a leader
-/// only on that leader's own word.
-fn term_of(vote: Vote) -> VoteOf<Types> {
+/// Another replica's vote, as a vote for a candidate. A replica follows a leader only after a request
+/// from that leader.
+fn without_committed_flag(vote: Vote) -> VoteOf<Types> {
     let committed = false;
     Vote { committed, ..vote }.to_openraft()
 }

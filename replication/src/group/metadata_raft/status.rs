@@ -59,12 +59,10 @@ impl Status {
         self.vote
     }
 
-    /// Journals a vote; `done` runs once it is durable.
-    pub fn save_vote(&mut self, vote: Vote, done: Completion) {
+    pub fn set_vote(&mut self, vote: Vote) {
         self.vote = vote;
         self.acknowledgements = Acknowledgements::default();
         self.is_transferring = false;
-        self.log.save_vote(vote, done);
     }
 
     /// Appends entries to the log; `done` runs once they are durable.
