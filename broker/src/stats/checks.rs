@@ -9,12 +9,14 @@ mod redundancy;
 use super::Collector;
 use super::cluster::query;
 use crate::blocking::blocking;
+use crate::cluster::Cluster;
 use crate::metadata::MetadataImage;
 use crate::metadata::features::FEATURES;
+use crate::metadata::version::METADATA_VERSION;
 use crate::rpc::{BrokerFinding, StatsQuery};
 use clocks::ClockReading;
 use futures_util::future::join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tidelog_broker_api::stats::Finding;
 use tidelog_replication::BrokerId;
 use tidelog_values::clock::now_ms;
@@ -29,7 +31,8 @@ pub async fn run(
     // Slow with thousands of partitions.
     let mut findings = blocking(|| redundancy::check(cluster, &image, is_visible));
     findings.extend(ask_brokers(collector, &image).await);
-    findings.extend(old_feature_levels(&image));
+    findings.extend(old_feature_levels(cluster, &image));
+    findings.sort_by(|a, b| a.check.cmp(&b.check));
     findings
 }
 
@@ -40,9 +43,14 @@ async fn ask_brokers(collector: &Collector, image: &MetadataImage) -> Vec<Findin
         let check = response.and_then(|response| response.check);
         (id.0, check, sent_ms..=now_ms())
     };
+    // Until the cluster has formed, the metadata lists no broker.
+    let cluster = &collector.cluster;
+    let seeds = cluster.config.seeds().into_iter().map(|seed| seed.broker);
+    let mut brokers: BTreeSet<BrokerId> = seeds.filter(|id| !image.retired.contains(id)).collect();
+    brokers.extend(image.brokers.keys().chain([&cluster.id]));
     let mut merged: BTreeMap<BrokerFinding, Vec<i32>> = BTreeMap::new();
     let (mut readings, mut unchecked) = (Vec::new(), Vec::new());
-    for (broker, check, round_trip_ms) in join_all(image.brokers.keys().copied().map(ask)).await {
+    for (broker, check, round_trip_ms) in join_all(brokers.into_iter().map(ask)).await {
         let Some(check) = check else {
             unchecked.push(broker);
             continue;
@@ -69,7 +77,10 @@ async fn ask_brokers(collector: &Collector, image: &MetadataImage) -> Vec<Findin
             "A broker was not checked, because it is down, did not respond in time, or runs an \
                   older build."
                 .to_owned(),
-        remedy: "Start or upgrade the broker, and check again.".to_owned(),
+        remedy:
+            "Start or upgrade the broker, and check again. `tidelog cluster status` shows whether \
+                 the cluster is available meanwhile."
+                .to_owned(),
         brokers: unchecked,
         topics: Vec::new(),
     });
@@ -78,17 +89,36 @@ async fn ask_brokers(collector: &Collector, image: &MetadataImage) -> Vec<Findin
 }
 
 /// The features whose level is below one that every broker supports.
-fn old_feature_levels(image: &MetadataImage) -> impl Iterator<Item = Finding> {
+fn old_feature_levels(cluster: &Cluster, image: &MetadataImage) -> impl Iterator<Item = Finding> {
     FEATURES.iter().filter_map(|feature| {
         let (name, level) = (feature.name, image.feature_level(feature.name));
-        let supported = |id| Some(image.broker_features.get(id)?.get(name)?.1);
+        let is_metadata_version = name == METADATA_VERSION;
+        let supported = |id: &BrokerId| {
+            let registered = image.broker_features.get(id).and_then(|all| all.get(name));
+            // The metadata of version 1 does not have the levels that brokers support.
+            let announced = || {
+                cluster
+                    .node
+                    .supported_metadata_version(*id)?
+                    .try_into()
+                    .ok()
+            };
+            let newest = registered.map(|(_, newest)| *newest);
+            newest.or_else(|| announced().filter(|_| is_metadata_version))
+        };
         let newest = image.brokers.keys().map(supported).min()??;
+        // The metadata version is raised one level at a time.
+        let next = if is_metadata_version {
+            level + 1
+        } else {
+            newest
+        };
         (level < newest).then(|| Finding {
             check: "features".to_owned(),
             problem: format!("{name} is at level {level}, although all brokers support {newest}."),
             remedy: format!(
                 "Once you will not roll back to an older build, run `tidelog cluster feature set \
-                 {name} {newest}`."
+                 {name} {next}`, and check again."
             ),
             ..Finding::default()
         })

@@ -59,8 +59,8 @@ async fn each_finding_names_the_remedy_that_removes_it() -> Result<()> {
         "topic create orders --partitions 2 --replication-factor 1",
     )?;
     run(&cluster, "cluster feature set group.version 0 --downgrade")?;
-    let found = await_findings(&cluster, &["replicas", "features"]).await?;
-    ensure!(found[0]["topics"] == json!(["orders"]), "{found:?}");
+    let found = await_findings(&cluster, &["features", "replicas"]).await?;
+    ensure!(found[1]["topics"] == json!(["orders"]), "{found:?}");
     let parts = [
         "Before production",
         "2 partitions would be lost",
@@ -80,5 +80,14 @@ async fn each_finding_names_the_remedy_that_removes_it() -> Result<()> {
     cluster.broker_mut(3).kill()?;
     let found = await_findings(&cluster, &["unchecked"]).await?;
     ensure!(found[0]["brokers"] == json!([3]), "{found:?}");
+
+    // The metadata of a broker that waits for the other seeds lists no broker.
+    for id in [1, 2] {
+        cluster.broker_mut(id).kill()?;
+    }
+    std::fs::remove_dir_all(&cluster.broker(1).data_dir)?;
+    cluster.start_one(1)?;
+    let found = await_findings(&cluster, &["unchecked"]).await?;
+    ensure!(found[0]["brokers"] == json!([2, 3]), "{found:?}");
     Ok(())
 }

@@ -40,6 +40,22 @@ async fn topics_and_queues_get_three_replicas_and_can_be_resized() -> Result<()>
 
     run("topic create orders --partitions 3 --replication-factor 1")?;
     write(&bootstrap, "orders", 3, 0..30).await?;
+    // A reassignment to a dead broker keeps running, and a later command leaves its target alone.
+    run("topic create held --partitions 1 --replication-factor 1")?;
+    run("topic move held --to 1 --wait 60")?;
+    cluster.broker_mut(3).kill()?;
+    run("topic move held --to 1,3 --replication-factor 2")?;
+    let repeated = run("topic move held --replication-factor 2")?;
+    ensure!(
+        repeated[0]["to"] == json!([1, 3]) && repeated[0]["done"] == false,
+        "{repeated:?}"
+    );
+    cluster.restart(3).await?;
+    run("topic move held --replication-factor 2 --wait 60")?;
+    ensure!(replicas(&bootstrap, "held")? == [[1, 3]]);
+    run("topic delete held")?;
+    run("cluster status --wait 60")?;
+
     let moved = run("topic move orders --replication-factor 3 --wait 60")?;
     ensure!(
         moved.len() == 3 && moved.iter().all(|m| m["done"] == true),
@@ -52,7 +68,10 @@ async fn topics_and_queues_get_three_replicas_and_can_be_resized() -> Result<()>
     ensure!(replicas(&bootstrap, "orders")? == [[1, 2, 3]; 3]);
     let too_many = ["topic", "move", "orders", "--replication-factor", "4"];
     let error = run_failing(&bootstrap, &too_many)?;
-    ensure!(error.contains("needs 1 more live brokers"), "{error}");
+    ensure!(
+        error.contains("exceeds the number of live brokers"),
+        "{error}"
+    );
 
     // The new replicas have the records, and the dead broker is the one that loses its replicas.
     cluster.broker_mut(3).kill()?;

@@ -54,7 +54,9 @@ impl Admin {
             let field = field.ok_or_else(|| Error::Broker {
                 what: OPERATION.to_owned(),
                 code: ErrorCode::UNSUPPORTED_VERSION,
-                message: Some("the controller is not Tidelog, or runs an older build".to_owned()),
+                message: Some(
+                    "the controller is not Tidelog, or must be upgraded first".to_owned(),
+                ),
             })?;
             let response = CheckResponse::decode(&mut field.clone(), 0);
             let response = response.map_err(|error| Error::Malformed {

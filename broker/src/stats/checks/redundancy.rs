@@ -17,6 +17,8 @@ enum Weakness {
     MinInSync,
     /// One rack's loss would leave no majority, or fewer replicas than `min.insync.replicas`.
     Rack,
+    /// The replicas have one of these weaknesses until their reassignment is complete.
+    Reassigning,
 }
 
 /// `racks` has the rack of each replica, and `None` for a broker without one.
@@ -57,6 +59,12 @@ impl Weakness {
                  requires every replica",
                 "Lower the setting with `tidelog topic alter TOPIC --config min.insync.replicas=2`.",
             ),
+            Weakness::Reassigning => (
+                "replicas",
+                "would not survive the loss of one broker or rack before a running reassignment \
+                 is complete",
+                "Wait for the reassignments that `tidelog cluster status` shows.",
+            ),
             Weakness::Rack => (
                 "racks",
                 "would reject writes after the loss of one rack",
@@ -67,7 +75,7 @@ impl Weakness {
     }
 }
 
-/// Checks the replicas that each partition has once its reassignment is complete.
+/// Checks every partition, and the voters of the metadata.
 pub fn check(
     cluster: &Cluster,
     image: &MetadataImage,
@@ -78,7 +86,13 @@ pub fn check(
     for topic in image.topics.values() {
         let min_in_sync = settings.topic(topic).min_insync_replicas;
         for partition in &topic.partitions {
-            if let Some(weakness) = weakness(&racks(image, partition.target()), min_in_sync) {
+            let of = |replicas: &[BrokerId]| weakness(&racks(image, replicas), min_in_sync);
+            let reassignment = partition.reassignment.as_ref();
+            let found = match reassignment.and_then(|running| of(&running.original)) {
+                Some(_) => Some(Weakness::Reassigning),
+                None => of(partition.target()),
+            };
+            if let Some(weakness) = found {
                 let (partitions, topics) = weak.entry(weakness).or_default();
                 *partitions += 1;
                 topics.insert(&topic.name);
@@ -114,7 +128,12 @@ fn metadata_quorum(cluster: &Cluster, image: &MetadataImage) -> Option<Finding> 
     let voters = cluster.node.members(METADATA_GROUP)?.configs.pop()?;
     let voters: Vec<BrokerId> = voters.into_iter().collect();
     let (check, lost, remedy) = match weakness(&racks(image, &voters), 1)? {
-        Weakness::Rack => ("racks", "rack", "Place the brokers in three racks or more."),
+        Weakness::Rack => (
+            "racks",
+            "rack",
+            "Add brokers to other racks, or change broker.rack, until every rack has fewer than \
+             half of these brokers.",
+        ),
         _ => (
             "replicas",
             "broker",

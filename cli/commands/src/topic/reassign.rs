@@ -22,7 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Args)]
 pub struct Move {
-    /// TOPIC or TOPIC:PARTITION,...; a queue has the name of its topic
+    /// TOPIC or TOPIC:PARTITION,...; a queue is moved by its topic, which `tidelog queue describe`
+    /// shows
     #[arg(required = true, value_parser = parse_selector, value_name = "TOPIC")]
     of: Vec<PartitionSelector>,
     /// Target brokers for each partition, the preferred leader first
@@ -66,6 +67,8 @@ impl Move {
         let partitions = partitions::find(admin, &self.of).await?;
         let requested: Vec<_> = partitions.iter().cloned().collect();
         let in_progress = admin.list_reassignments(Some(&requested)).await?;
+        // Submitting a running reassignment's target again would restart it.
+        let mut unchanged = BTreeSet::new();
         let plan = if self.cancel {
             if in_progress.is_empty() {
                 bail!(
@@ -80,16 +83,28 @@ impl Move {
             let before = replicas(&topics, &partitions, &in_progress);
             match self.replicas.map(usize::from) {
                 Some(factor) if self.to.is_empty() => {
-                    resize_plan(admin, &topics, before, factor).await?
+                    let targets = current_targets(&before, &in_progress);
+                    let has_factor = targets.iter().filter(|(_, to)| to.len() == factor);
+                    unchanged.extend(has_factor.map(|(partition, _)| partition.clone()));
+                    let resized = resize(admin, &topics, targets, factor).await?;
+                    let changes = before.into_iter().zip(resized);
+                    changes
+                        .map(|((partition, from), to)| (partition, (from, to)))
+                        .collect()
                 }
                 factor => plan(before, &self.to, factor)?,
             }
         };
-        let targets = plan.iter().map(|(topic_partition, (_, to))| {
+        let changed = plan.iter().filter(|(p, _)| !unchanged.contains(*p));
+        let targets = changed.map(|(topic_partition, (_, to))| {
             let to = (!self.cancel).then(|| to.clone());
             (topic_partition.clone(), to)
         });
-        let outcomes = admin.alter_reassignments(&targets.collect()).await?;
+        let targets: BTreeMap<_, _> = targets.collect();
+        let outcomes = match targets.is_empty() {
+            true => BTreeMap::new(),
+            false => admin.alter_reassignments(&targets).await?,
+        };
         let mut errors = Vec::new();
         let mut started = Plan::new();
         for (topic_partition, change) in plan {
@@ -170,13 +185,26 @@ fn by_name(topics: &[Arc<TopicInfo>]) -> BTreeMap<&str, &TopicInfo> {
     topics.iter().map(|t| (&*t.name, &**t)).collect()
 }
 
-/// Changes the replication factor of the partitions in `before`, and chooses the brokers itself.
-async fn resize_plan(
+/// The replicas that each partition has once its running reassignment, if any, is complete.
+fn current_targets(
+    before: &BTreeMap<TopicPartition, Vec<i32>>,
+    in_progress: &[Reassignment],
+) -> BTreeMap<TopicPartition, Vec<i32>> {
+    let mut targets = before.clone();
+    for ongoing in in_progress {
+        let target = targets.entry(ongoing.partition.clone());
+        target.and_modify(|target| *target = ongoing.to());
+    }
+    targets
+}
+
+/// Returns `factor` replicas for each partition of `current`, in that order.
+async fn resize(
     admin: &Admin,
     topics: &[Arc<TopicInfo>],
-    before: BTreeMap<TopicPartition, Vec<i32>>,
+    current: BTreeMap<TopicPartition, Vec<i32>>,
     factor: usize,
-) -> Result<Plan> {
+) -> Result<Vec<Vec<i32>>> {
     let brokers = admin.describe_cluster().await?.brokers;
     let candidates = brokers.iter().map(async |broker| {
         let candidate = Candidate {
@@ -191,15 +219,14 @@ async fn resize_plan(
     for id in partitions.flat_map(|partition| &partition.replicas) {
         placement.0.entry(*id).and_modify(|b| b.replicas += 1);
     }
-    let (topics, mut plan) = (by_name(topics), Plan::new());
-    for (topic_partition, from) in before {
+    let topics = by_name(topics);
+    let resized = current.into_iter().map(|(topic_partition, replicas)| {
         let topic = topics.get(&*topic_partition.topic);
         let partition = topic.and_then(|topic| topic.partition(topic_partition.partition));
         let in_sync = partition.map_or(&[][..], |partition| &partition.in_sync);
-        let to = placement.resize(&from, in_sync, factor)?;
-        plan.insert(topic_partition, (from, to));
-    }
-    Ok(plan)
+        placement.resize(&replicas, in_sync, factor)
+    });
+    resized.collect()
 }
 
 /// # Errors

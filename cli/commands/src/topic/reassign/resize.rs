@@ -31,9 +31,8 @@ impl Placement {
         while replicas.len() < factor {
             let Some(added) = self.best_addition(&replicas) else {
                 bail!(
-                    "--replication-factor {factor} needs {} more live brokers that are not being \
-                     decommissioned; `tidelog broker list` shows the brokers",
-                    factor - replicas.len()
+                    "--replication-factor {factor} exceeds the number of live brokers that are not \
+                     being decommissioned; `tidelog broker list` shows the brokers"
                 );
             };
             self.0.entry(added).and_modify(|b| b.replicas += 1);
@@ -108,7 +107,10 @@ mod tests {
         brokers.0.get_mut(&1).unwrap().is_decommissioning = true;
         assert_eq!(brokers.resize(&[3], &[3], 2).unwrap(), [3, 2]);
         let error = brokers.resize(&[3], &[3], 3).unwrap_err().to_string();
-        assert!(error.contains("needs 1 more live brokers"), "{error}");
+        assert!(
+            error.contains("exceeds the number of live brokers"),
+            "{error}"
+        );
         assert_eq!(brokers.resize(&[1, 2, 3], &[1, 2, 3], 2).unwrap(), [2, 3]);
     }
 
