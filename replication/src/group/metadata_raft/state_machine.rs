@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf};
-use openraft::{OptionalSend, RaftSnapshotBuilder};
+use openraft::{OptionalSend, RaftSnapshotBuilder, SnapshotMeta};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -23,8 +23,11 @@ const RUN_MAX: usize = 512;
 
 pub struct StateMachine(pub Arc<Replica>);
 
-/// Holds the state as it was when openraft asked for the builder; `None` if nothing was applied.
-pub struct SnapshotBuilder(Option<Snapshot>);
+/// Describes the applied state as it was when openraft asked for the builder.
+///
+/// openraft builds a snapshot only to learn how far it may purge, and sends followers the current
+/// one. A built snapshot therefore has no data, and a purge does not serialize the metadata.
+pub struct SnapshotBuilder(SnapshotMetaOf<Types>);
 
 impl StateMachine {
     fn apply_run(&self, run: &[RaftEntry]) -> io::Result<Vec<Reply>> {
@@ -36,10 +39,6 @@ impl StateMachine {
         log.set_applied(machine.applied_index());
         machine.waiters.wake();
         Ok(replies.expect("only partitions wait for disk space"))
-    }
-
-    fn snapshot(&self) -> Option<Snapshot> {
-        self.0.machine.manifest().map(snapshot_of)
     }
 }
 
@@ -82,7 +81,10 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        SnapshotBuilder(self.snapshot())
+        SnapshotBuilder(SnapshotMeta {
+            last_log_id: self.0.machine.applied_log_id().to_openraft(),
+            last_membership: self.0.machine.membership().to_openraft(),
+        })
     }
 
     async fn install_snapshot(
@@ -104,7 +106,7 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        Ok(self.snapshot())
+        Ok(self.0.machine.manifest().map(snapshot_of))
     }
 }
 
@@ -112,9 +114,9 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = Bytes;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        Ok(self.0.clone().unwrap_or_else(|| Snapshot {
-            meta: Default::default(),
+        Ok(Snapshot {
+            meta: self.0.clone(),
             snapshot: Bytes::new(),
-        }))
+        })
     }
 }

@@ -22,6 +22,7 @@ use bytes::Bytes;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use parking_lot::Mutex;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,12 +37,18 @@ struct NoMetadata;
 /// A snapshot that [`NoMetadata`] fails to restore.
 const CORRUPT: &[u8] = b"corrupt";
 
+thread_local! {
+    /// How often [`NoMetadata`] was serialized. Each test runs on one thread.
+    static SERIALIZATIONS: Cell<usize> = const { Cell::new(0) };
+}
+
 impl MetadataMachine for NoMetadata {
     fn apply(&mut self, _index: u64, _command: &[u8], _versioned: bool) -> Result<Bytes, String> {
         Ok(Bytes::new())
     }
 
     fn snapshot(&self) -> Bytes {
+        SERIALIZATIONS.set(SERIALIZATIONS.get() + 1);
         Bytes::new()
     }
 
@@ -274,6 +281,16 @@ async fn a_leader_steps_down_for_an_advanced_term_and_can_be_elected_again() {
     assert_eq!(leader.replica.status().leader(), None);
     leader.campaign();
     until(|| leader.replica.machine.applied_term() == 8).await;
+}
+
+/// A busy broker purges several times a second, however large its metadata is.
+#[tokio::test]
+async fn a_purge_does_not_serialize_the_metadata() {
+    let (_disk, Handle { raft, replica, .. }) = sole_leader().await;
+    let before = SERIALIZATIONS.get();
+    raft.trigger().snapshot().await.expect("openraft runs");
+    until(|| replica.log.purged() == Some(log_id(2, 6))).await;
+    assert_eq!(SERIALIZATIONS.get(), before);
 }
 
 #[tokio::test]
