@@ -16,7 +16,8 @@ use super::clients::Client;
 use super::key_of;
 use crate::history::{Kind, Op};
 
-/// The timeout for reading a whole topic after healing.
+/// How long the read of a whole topic after healing may go without receiving a record. The time
+/// for the whole topic has no limit, because it grows with the length of the run.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a group's members commit.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
@@ -250,7 +251,8 @@ impl Reader {
     /// reused.
     ///
     /// # Errors
-    /// Fails after a minute, or if a broker still serves a deleted topic of the same name.
+    /// Fails after a minute without progress, or if a broker still serves a deleted topic of the
+    /// same name.
     pub async fn read_all(self, id: Option<&str>) -> Result<()> {
         let mut consumer = Consumer::new(self.0.config(), self.isolation()).await?;
         self.assign_all(&mut consumer, id).await?;
@@ -263,13 +265,13 @@ impl Reader {
                 left.insert(partition, end);
             }
         }
-        let deadline = Instant::now() + READ_TIMEOUT;
+        let mut deadline = Instant::now() + READ_TIMEOUT;
         while !left.is_empty() {
             let began_ms = self.0.recorder.now_ms();
             let remaining = deadline.saturating_duration_since(Instant::now());
             let Ok(fetched) = timeout(remaining, consumer.next()).await else {
                 bail!(
-                    "cannot read {} up to offsets {left:?} within {READ_TIMEOUT:?}",
+                    "cannot read {} up to offsets {left:?}: no progress for {READ_TIMEOUT:?}",
                     self.0.topic
                 );
             };
@@ -285,6 +287,9 @@ impl Reader {
                 bail!("{} was read with the deleted topic's id {of}", self.0.topic);
             }
             self.record_poll(began_ms, id, &fetched)?;
+            if !fetched.records.is_empty() && left.contains_key(&fetched.partition) {
+                deadline = Instant::now() + READ_TIMEOUT;
+            }
             if left
                 .get(&fetched.partition)
                 .is_some_and(|end| fetched.next_offset >= *end)
