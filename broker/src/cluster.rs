@@ -1,6 +1,7 @@
 //! The state that most modules need: the broker's id, settings, replicas and cluster metadata.
 
 pub mod catch_up;
+mod rebuild;
 mod settings;
 
 pub use settings::{LiveSettings, Settings};
@@ -42,6 +43,8 @@ pub struct Cluster {
     /// The run that this process has started, if any. The cluster may have ended it.
     pub(crate) run: tokio::sync::Mutex<Option<RunId>>,
     pub(crate) registered: watch::Sender<bool>,
+    /// Why the cluster has not admitted this broker's new data directory. It may name topics.
+    pub(crate) admission_refusal: parking_lot::Mutex<Option<String>>,
     /// Weak, because the registry holds a handle to the broker.
     pub(crate) schema_registry: OnceLock<Weak<dyn SchemaRegistry>>,
     pub(crate) rest_api: OnceLock<Weak<dyn RestApi>>,

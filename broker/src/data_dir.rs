@@ -39,6 +39,12 @@ pub enum DataDirError {
     #[error("{}: {reason}", path.display())]
     Unreadable { path: PathBuf, reason: String },
     #[error(
+        "{} has a journal but no broker.json, so the broker that wrote it is unknown: restore that \
+         file, or start with an empty data.dir; see docs/guides/recovery.md",
+        .0.display()
+    )]
+    NoIdentity(PathBuf),
+    #[error(
         "{} contains Apache Kafka data, which Tidelog cannot read. Use a new directory for \
          this broker (data.dir, or log.dirs in a Kafka properties file), and copy the topics \
          from the running Kafka cluster with MirrorMaker 2 or `tidelog cluster backup`: see \
@@ -114,6 +120,12 @@ impl DataDir {
 
     fn identity(&self) -> MutexGuard<'_, Identity> {
         self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The `metadata.version` of the directory's contents. Unlike the metadata, it is current as
+    /// soon as the broker has started.
+    pub fn format_version(&self) -> u32 {
+        self.identity().format_version
     }
 
     /// Durably raises the directory's `metadata.version`. Builds that do not support that version
@@ -192,6 +204,9 @@ fn read_or_create(path: &Path, broker: BrokerId) -> Result<Identity, DataDirErro
             Ok(identity)
         }
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
+            if path.join("journal").exists() {
+                return Err(DataDirError::NoIdentity(path.to_owned()));
+            }
             let identity = Identity {
                 format_version: FIRST,
                 broker_id: broker.0,
@@ -270,6 +285,15 @@ mod tests {
             DataDir::open(dir.path(), BrokerId(2)),
             Err(DataDirError::OtherBroker { .. })
         ));
+    }
+
+    #[test]
+    fn a_journal_without_its_identity_is_not_adopted() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        std::fs::create_dir(dir.path().join("journal")).expect("created");
+        let opened = DataDir::open(dir.path(), BrokerId(1));
+        assert!(matches!(opened, Err(DataDirError::NoIdentity(_))));
+        assert!(!dir.path().join("broker.json").exists());
     }
 
     #[test]

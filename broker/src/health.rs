@@ -2,8 +2,8 @@
 //!
 //! Orchestrators such as Kubernetes take an unready broker out of service and pause rolling updates
 //! for it. A *reason* is therefore only a condition that keeps this broker from serving, or that
-//! makes it unsafe to stop the next one: replicas that have not caught up since startup. A
-//! condition that removing the broker would not help is a *note*: partitions that other brokers
+//! makes it unsafe to stop the next one: replicas that have not caught up since startup, or
+//! that are being rebuilt. A condition that removing the broker would not help is a *note*: partitions that other brokers
 //! must repair, and a full disk, from which consumers can still read and which an update may fix.
 //!
 //! The metadata quorum is inferred from the connections to its voters. A broker whose process has
@@ -21,7 +21,7 @@ use crate::metadata::MetadataImage;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
-use tidelog_replication::{BrokerId, METADATA_GROUP};
+use tidelog_replication::{BrokerId, METADATA_GROUP, NewDirectory};
 
 /// The most partitions listed by name in one line.
 const MAX_LISTED: usize = 5;
@@ -52,7 +52,15 @@ impl Health {
     /// As [`Health::of`], with `detail` in the reasons and notes.
     pub fn with_detail(cluster: &Cluster, detail: Detail) -> Health {
         let image = cluster.metadata.load();
-        let mut reasons = metadata_problems(cluster);
+        let mut reasons = new_directory_problems(cluster, detail);
+        if let Some(progress) = cluster.rebuild_progress() {
+            reasons.push(format!("this broker is being rebuilt: {progress}"));
+        }
+        // Such a broker has no members of the metadata group to report on.
+        let knows_no_voters = cluster.has_lost_metadata() && !reasons.is_empty();
+        if !knows_no_voters {
+            reasons.extend(metadata_problems(cluster));
+        }
         if reasons.is_empty() && !*cluster.registered.borrow() {
             let message = "waiting for the leader of the metadata group to register this broker";
             reasons.push(message.to_owned());
@@ -70,7 +78,7 @@ impl Health {
                 reasons.extend(connection_errors(cluster, &missing));
             }
         }
-        if cluster.opened_index.load(Ordering::Acquire) == 0 {
+        if cluster.opened_index.load(Ordering::Acquire) == 0 && !knows_no_voters {
             reasons.push(unopened_replicas_reason(cluster, &image, detail));
         }
         let partitions = Partitions::of(cluster, &image);
@@ -89,6 +97,13 @@ impl Health {
             }
         }
         notes.extend(partitions.notes(detail));
+        let lost = image.replacements.lost_count(cluster.id);
+        notes.extend((lost > 0).then(|| {
+            format!(
+                "replicas that were lost with an earlier data directory and had no other copy: \
+                 {lost}; see `tidelog cluster status`"
+            )
+        }));
         notes.extend(remote_storage_notes(cluster, &image, detail));
         Health {
             reasons,
@@ -119,6 +134,42 @@ impl Health {
         let object = json!({"ready": self.is_ready(), "reasons": reasons, "notes": notes});
         format!("{object}\n")
     }
+}
+
+/// Explains why a new data directory that does not help to form a cluster belongs to none yet.
+fn new_directory_problems(cluster: &Cluster, detail: Detail) -> Vec<String> {
+    let is_reachable = |seed: &BrokerId| cluster.node.peer_error(*seed).is_none();
+    let reason = match cluster.node.new_directory() {
+        None => return Vec::new(),
+        Some(NewDirectory::AwaitsSeeds(mut seeds)) => {
+            seeds.retain(is_reachable);
+            if seeds.is_empty() {
+                return Vec::new();
+            }
+            format!(
+                "no cluster is formed, because {} has met an existing cluster or has \
+                 cluster.formation.enable=false",
+                format_brokers(&seeds[..1])
+            )
+        }
+        Some(NewDirectory::AwaitsCluster) if cluster.config.fixed.cluster_formation_enable => {
+            // This broker is no seed broker.
+            return Vec::new();
+        }
+        Some(NewDirectory::AwaitsCluster) => "the data directory is empty, and \
+            cluster.formation.enable is false: waiting for a broker of the existing cluster"
+            .to_owned(),
+        Some(NewDirectory::AwaitsAdmission(id)) => {
+            let refusal = cluster.admission_refusal.lock().clone();
+            let refusal = refusal.filter(|_| detail == Detail::Names);
+            format!(
+                "the data directory is empty, and cluster {} has not admitted it yet: {}",
+                printable(&id),
+                refusal.as_deref().unwrap_or("see the broker log")
+            )
+        }
+    };
+    vec![reason]
 }
 
 /// Explains why this broker knows no metadata leader that is backed by a majority, one line per
@@ -211,7 +262,8 @@ fn unopened_replicas_reason(cluster: &Cluster, image: &MetadataImage, detail: De
     for topic in image.topics.values() {
         for (index, partition) in topic.partitions.iter().enumerate() {
             let is_here = partition.replicas.contains(&cluster.id);
-            if is_here && cluster.node.partition(partition.group).is_none() {
+            let is_lost = image.replacements.is_lost(cluster.id, partition.group);
+            if is_here && !is_lost && cluster.node.partition(partition.group).is_none() {
                 closed.push(MetadataImage::partition_dir_name(&topic.name, index));
             }
         }

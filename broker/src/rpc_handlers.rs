@@ -2,6 +2,7 @@
 
 use crate::background::in_background;
 use crate::broker::Broker;
+use crate::controller::admission::{probe, sponsor};
 use crate::controller::{catalog, quorum};
 use crate::coordinator::group::share;
 use crate::coordinator::transaction::{markers, remote};
@@ -19,7 +20,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 use std::sync::{Arc, Weak};
-use tidelog_replication::{BrokerId, RpcHandler};
+use tidelog_replication::{Admission, BrokerId, RpcHandler};
 
 /// The RPC handler of a broker.
 pub struct PeerRequestHandler {
@@ -69,6 +70,16 @@ impl RpcHandler for PeerRequestHandler {
             ..PeerReply::default()
         };
         reply.map(wrap).map(encode).boxed()
+    }
+
+    fn admit(&self, from: BrokerId, registration: Bytes) -> BoxFuture<'static, Admission> {
+        let cluster = self.broker.upgrade().map(|broker| broker.cluster.clone());
+        Box::pin(async move {
+            match cluster {
+                Some(cluster) => sponsor::admit(&cluster, from, registration).await,
+                None => Admission::Wait("the broker that was asked is stopping".to_owned()),
+            }
+        })
     }
 }
 
@@ -167,6 +178,12 @@ async fn dispatch(
             let found = consumed::local_commits(&broker.cluster, &broker.groups, request);
             return PeerReply {
                 lowest_commits: found.await,
+                ..PeerReply::default()
+            };
+        }
+        PeerCall::Probe(()) => {
+            return PeerReply {
+                probe: Some(probe::handle(&broker.cluster)),
                 ..PeerReply::default()
             };
         }

@@ -13,7 +13,7 @@ use crate::connections::OpenConnections;
 use crate::connections::memory::RequestMemory;
 use crate::controller::catalog::runs;
 use crate::controller::changes::ProducerIds;
-use crate::controller::{bootstrap_user, members, reconcile, registration};
+use crate::controller::{bootstrap_user, members, rebuild, reconcile, registration};
 use crate::coordinator::Coordinator;
 use crate::coordinator::group::{GroupConfig, GroupShard};
 use crate::coordinator::keyed::KeyedCoordinator;
@@ -176,6 +176,7 @@ impl RunningBroker {
             run: tokio::sync::Mutex::default(),
             catch_up: catch_up::StartupCatchUp::default(),
             registered: watch::Sender::new(false),
+            admission_refusal: Default::default(),
             schema_registry: OnceLock::new(),
             rest_api: OnceLock::new(),
             link_service: OnceLock::new(),
@@ -300,6 +301,11 @@ impl RunningBroker {
             fail.clone(),
             stopped.clone(),
         ));
+        tasks::spawn(rebuild::run(
+            cluster.clone(),
+            changes.clone(),
+            stopped.clone(),
+        ));
         tasks::spawn(fail_if_unregistered(
             cluster.clone(),
             changes.clone(),
@@ -421,6 +427,9 @@ fn node_config(config: &BrokerConfig, data_dir: &DataDir, tls: Option<PeerTls>) 
         peer_listener: fixed.peer_listener.clone(),
         peer_address: config.peer_address(),
         seeds,
+        formation_delay_ms: fixed
+            .cluster_formation_enable
+            .then_some(fixed.cluster_formation_delay_ms),
         journal_file_bytes: fixed.journal_file_bytes,
         journal_direct_io: fixed.journal_direct_io,
         journal_reference_bytes: fixed.journal_reference_bytes,
@@ -451,7 +460,8 @@ async fn fail_if_rejected(
     }
 }
 
-/// Shuts down a broker that has been unregistered from the cluster.
+/// Shuts down a broker that has been unregistered from the cluster, or whose data directory has been
+/// replaced.
 async fn fail_if_unregistered(
     cluster: Arc<Cluster>,
     mut changed: watch::Receiver<u64>,
@@ -460,12 +470,20 @@ async fn fail_if_unregistered(
 ) {
     loop {
         changed.borrow_and_update();
-        if cluster.metadata.load().retired.contains(&cluster.id) {
+        let image = cluster.metadata.load_full();
+        if let Some(registered) = image.incarnation_of(cluster.id) {
+            cluster.node.check_own_registration(registered).await;
+        }
+        // The metadata that a broker replays may have unregistered an earlier directory of its id.
+        let is_current =
+            image.replacements.generation(cluster.id) >= cluster.node.incarnation().generation;
+        if is_current && image.retired.contains(&cluster.id) {
             let _ = fail.send(Some(
                 "this broker was unregistered and is no longer part of the cluster".to_owned(),
             ));
             return;
         }
+        drop(image);
         tokio::select! {
             result = changed.changed() => if result.is_err() { return },
             _ = stop.wait_for(|s| *s) => return,

@@ -17,8 +17,8 @@ pub struct PeerAddress {
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
     pub broker: BrokerId,
-    /// Changes whenever the data directory is recreated. Peers reject any incarnation but the
-    /// registered one.
+    /// Changes whenever the data directory is recreated. Peers accept a new incarnation only after
+    /// the cluster has admitted it.
     pub incarnation: u128,
     /// The cluster that the data belongs to; empty until the broker has joined one.
     pub cluster_id: String,
@@ -31,6 +31,9 @@ pub struct NodeConfig {
     pub peer_address: String,
     /// The cluster's initial brokers, including this one. The list must be the same on each.
     pub seeds: Vec<PeerAddress>,
+    /// How long after its start the lowest of several seed brokers waits before it forms a cluster.
+    /// With `None`, this broker never helps to form one.
+    pub formation_delay_ms: Option<u64>,
     pub journal_file_bytes: u64,
     pub journal_direct_io: bool,
     /// Once this many bytes of a partition are waiting for the disk, its batches are written only

@@ -162,6 +162,30 @@ FAULTS = [
         "[voters] if voters.len() >= 2",
     ),
     Fault(
+        "no-fence",
+        "transport/roster.rs",
+        "Ordering::Less => Relation::Replaced,",
+        "Ordering::Less => Relation::Accepted,",
+    ),
+    Fault(
+        "fence-only-in-memory",
+        "transport/hello.rs",
+        "if incarnation.generation > 0\n            && let Err(error)",
+        "if incarnation.generation == u64::MAX\n            && let Err(error)",
+    ),
+    Fault(
+        "fence-leaves-connections-open",
+        "transport/fence.rs",
+        "*accepted = Some(incarnation.id);",
+        "*accepted = None;",
+    ),
+    Fault(
+        "rebuild-ignores-the-lease-of-the-replaced-process",
+        "group/guard.rs",
+        "Some(Instant::now() + lease);",
+        "Some(Instant::now());",
+    ),
+    Fault(
         "rebuild-keeps-its-own-term",
         "group/survey.rs",
         "term < self.term && last.is_some()",

@@ -22,6 +22,8 @@ SUITES = [
         "group::survey::",
         "registry::rebuild_marker::",
         "raft::model::scripts",
+        "raft::model::wipe_scripts",
+        "transport::hello::",
         "raft::tests::leases",
         "raft::tests::campaigning",
     ],

@@ -98,7 +98,14 @@ impl Broker {
             .create(true)
             .append(true)
             .open(&self.log_path)?;
-        let child = Command::new(binary)
+        let mut command = Command::new(binary);
+        // The delay would add a second to every test. Released builds do not know the setting.
+        let config = fs::read(&self.config_path)?;
+        let sets_delay = String::from_utf8_lossy(&config).contains("cluster.formation.delay.ms");
+        if binary == crate::cluster::binary()? && !sets_delay {
+            command.env("TIDELOG_CLUSTER_FORMATION_DELAY_MS", "0");
+        }
+        let child = command
             .arg("start")
             .arg("--config")
             .arg(&self.config_path)

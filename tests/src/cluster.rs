@@ -229,10 +229,35 @@ impl Cluster {
         self.start_with_seeds(id, &format!("{seed}@{}", self.broker(seed).peer))
     }
 
+    /// Like [`Cluster::join`], with other ports and files than an earlier broker with this ID, which
+    /// the caller has taken out of `brokers`.
+    ///
+    /// # Errors
+    /// Fails if the broker does not become ready.
+    pub async fn join_from_new_host(&mut self, id: BrokerId) -> Result<()> {
+        self.start_joining_from_new_host(id)?;
+        self.broker_mut(id).wait_ready(READY_TIMEOUT).await
+    }
+
+    /// Like [`Cluster::join_from_new_host`], without waiting for readiness.
+    ///
+    /// # Errors
+    /// Fails if the broker cannot be started.
+    pub fn start_joining_from_new_host(&mut self, id: BrokerId) -> Result<()> {
+        let dir = self.dir.as_ref().context("the cluster directory")?;
+        let dir = TempDir::with_prefix_in("host-", dir.path())?.keep();
+        self.start_in(&dir, id, &self.seeds.clone())
+    }
+
     fn start_with_seeds(&mut self, id: BrokerId, seeds: &str) -> Result<()> {
         let dir = self.dir.as_ref().context("the cluster directory")?;
+        let dir = dir.path().to_owned();
+        self.start_in(&dir, id, seeds)
+    }
+
+    fn start_in(&mut self, dir: &Path, id: BrokerId, seeds: &str) -> Result<()> {
         let ports = [free_port()?, free_port()?, free_port()?];
-        let broker = Broker::new(id, dir.path(), ports);
+        let broker = Broker::new(id, dir, ports);
         let settings = settings_of(id, &self.settings, self.previous);
         broker.write_config(seeds, &settings)?;
         self.brokers.push(broker);

@@ -102,6 +102,9 @@ fn is_pending(
     if !partition.replicas.contains(&cluster.id) || partition.adding().contains(&cluster.id) {
         return false;
     }
+    if image.replacements.is_lost(cluster.id, replica.group) {
+        return false;
+    }
     if node.leader_of(replica.group).is_none() {
         // Without a leader there is nothing to catch up with.
         let mut brokers = partition.replicas.iter();

@@ -10,7 +10,9 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_replication::tasks;
-use tidelog_replication::{BrokerId, GroupId, METADATA_GROUP, Members, Node, TargetMembers};
+use tidelog_replication::{
+    BrokerId, GroupId, METADATA_GROUP, Members, Node, PeerAddress, TargetMembers,
+};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -252,6 +254,22 @@ fn target_members(image: &MetadataImage, members: &Members, alive: &[BrokerId]) 
         learners: learners.filter(|b| !voters.contains(b)).collect(),
         voters,
     }
+}
+
+/// Makes the node accept the data directories that the other brokers are registered with, and no
+/// earlier ones.
+pub fn accept_registered_peers(node: &Node, image: &MetadataImage) {
+    for meta in image.brokers.values().filter(|b| b.id != node.broker()) {
+        let peer = PeerAddress {
+            broker: meta.id,
+            address: meta.peer_address.clone(),
+        };
+        if let Some(incarnation) = image.incarnation_of(meta.id) {
+            node.accept_peer(peer, incarnation);
+        }
+    }
+    let last_generation = |id: &BrokerId| (*id, image.replacements.generation(*id));
+    node.set_unregistered(image.retired.iter().map(last_generation).collect());
 }
 
 /// Sets the replicas of the metadata group, in election preference order.

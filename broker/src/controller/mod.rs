@@ -2,6 +2,7 @@
 //! this broker registered, opens and removes its replicas, and carries out reassignments.
 
 pub mod acls;
+pub mod admission;
 pub mod bootstrap_user;
 pub mod catalog;
 pub mod changes;
@@ -10,6 +11,7 @@ pub mod client_metrics;
 pub mod members;
 pub mod mirrors;
 pub mod quorum;
+pub mod rebuild;
 pub mod reconcile;
 pub mod registration;
 mod replication_factor;

@@ -15,7 +15,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tidelog_replication::{GroupId, PartitionSpec, PeerAddress};
+use tidelog_replication::{GroupId, PartitionSpec};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -48,6 +48,9 @@ pub async fn run(
         // Read before loading the image, so that it holds for that image.
         let current = cluster.node.metadata_is_current();
         let image = cluster.metadata.load_full();
+        // Metadata from before the admission of this directory does not say which replicas are lost.
+        let own_generation = cluster.node.incarnation().generation;
+        let current = current && image.replacements.generation(cluster.id) == own_generation;
         update_peers(&cluster, &image);
         for (group, dir_name) in image.deleted.since(&removed) {
             cluster.node.remove_leader(group);
@@ -78,6 +81,9 @@ pub async fn run(
             let config = settings.topic(topic);
             update_open(&cluster, topic, &config, &opened, &mut configs);
             for spec in missing_replicas(&cluster, topic, &config, &opened) {
+                if image.replacements.is_lost(cluster.id, spec.group) {
+                    continue;
+                }
                 // A replica that the journal does not know starts empty. Stale metadata may name
                 // one whose topic has been deleted and whose directory now belongs to a later topic
                 // of the same name. It may also name one that was reassigned away, whose founders
@@ -130,16 +136,7 @@ pub async fn run(
 
 fn update_peers(cluster: &Cluster, image: &MetadataImage) {
     members::update_metadata_replicas(&cluster.node, image);
-    for meta in image.brokers.values().filter(|b| b.id != cluster.id) {
-        cluster.node.set_peer_address(PeerAddress {
-            broker: meta.id,
-            address: meta.peer_address.clone(),
-        });
-        cluster
-            .node
-            .expect_incarnation(meta.id, meta.incarnation.as_u128());
-    }
-    cluster.node.set_unregistered(&image.retired);
+    members::accept_registered_peers(&cluster.node, image);
     cluster
         .node
         .require_metadata_version(image.metadata_version());

@@ -1,12 +1,15 @@
 //! This broker's registration in the metadata: its identity, its client and peer addresses, and the
 //! features that its build supports.
 
+use super::admission::applicant::await_admission;
 use super::bootstrap_user;
 use super::changes::propose_unchecked;
 use crate::api_error::ApiError;
 use crate::cluster::Cluster;
 use crate::config::Endpoint;
-use crate::metadata::command::{Command, EndpointRecord, Envelope, RegisterBroker, Reply};
+use crate::metadata::command::{
+    Command, EndpointRecord, Envelope, RegisterBroker, ReplaceBroker, Reply,
+};
 use crate::metadata::version::{FIRST, FIRST_WITH_ENDPOINTS, FIRST_WITH_FEATURES, NEWEST};
 use crate::metadata::{MetadataImage, features};
 use kafka_protocol::error::ResponseError;
@@ -45,6 +48,14 @@ pub async fn maintain(
     fail: watch::Sender<Option<String>>,
     mut stop: watch::Receiver<bool>,
 ) {
+    let admitted = tokio::select! {
+        admitted = await_admission(&cluster, &registration) => admitted,
+        _ = stop.wait_for(|s| *s) => return,
+    };
+    if let Err(reason) = admitted {
+        let _ = fail.send(Some(reason));
+        return;
+    }
     let mut registered = false;
     loop {
         changed.borrow_and_update();
@@ -71,10 +82,7 @@ pub async fn maintain(
             }
             continue;
         }
-        let envelope = Envelope {
-            version,
-            command: Some(Command::RegisterBroker(registration.clone())),
-        };
+        let envelope = envelope(&cluster, &registration, version);
         let proposed = propose_unchecked(&cluster, envelope).await;
         if proposed.is_ok() && !registered {
             // Clients are served as soon as this broker has joined, and may need the user to
@@ -113,6 +121,22 @@ pub async fn maintain(
             }
         }
     }
+}
+
+/// The command that registers this broker.
+fn envelope(cluster: &Cluster, registration: &RegisterBroker, version: u32) -> Envelope {
+    let generation = cluster.node.incarnation().generation;
+    if generation <= cluster.metadata.load().replacements.generation(cluster.id) {
+        let command = Some(Command::RegisterBroker(registration.clone()));
+        return Envelope { version, command };
+    }
+    // The other of two voters may have admitted this directory without a commit.
+    Envelope::of(Command::ReplaceBroker(Box::new(ReplaceBroker {
+        registration: registration.clone(),
+        generation,
+        is_fenced: true,
+        ..ReplaceBroker::default()
+    })))
 }
 
 /// Whether the metadata has everything that it can store about this broker.

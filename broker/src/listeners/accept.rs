@@ -33,7 +33,7 @@ pub async fn serve<S, C>(
     // Metadata can be stale at startup: it may contain deleted topics, whose equally stale replicas
     // can elect a leader. Like Kafka, the broker serves no clients until it has caught up.
     tokio::select! {
-        known = cluster.wait_for_metadata(START_WAIT) => if !known {
+        known = cluster.wait_for_metadata(START_WAIT) => if !known && !cluster.has_lost_metadata() {
             tracing::warn!(
                 "no majority of brokers responded within {START_WAIT:?}; serving clients with \
                  possibly stale metadata, and only super users if ACLs are enabled; SASL \
@@ -67,6 +67,8 @@ async fn accept<S, C>(
             _ = stop.wait_for(|s| *s) => return,
         };
         match accepted {
+            // The client tries another broker.
+            Ok(_) if cluster.has_lost_metadata() => {}
             Ok((stream, peer)) => {
                 let settings = cluster.settings();
                 let rate_max = settings.broker.max_connection_creation_rate;

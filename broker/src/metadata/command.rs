@@ -11,6 +11,7 @@ use super::catalog::commands::{CatalogChange, CatalogReply};
 use super::features::supported_levels;
 use super::image::{BrokerMeta, Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
 use super::remote::{ClaimStore, FinishPurge, RemoteUse};
+use super::replacements::{ReplacementRecord, Replacements};
 use super::topics::Topics;
 use crate::config::{Address, Endpoint};
 use crate::topic_name::TEMPORARY_QUEUES;
@@ -28,7 +29,7 @@ pub struct Envelope {
     pub version: u32,
     #[prost(
         oneof = "Command",
-        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31, 32, 33, 34"
+        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37"
     )]
     pub command: Option<Command>,
 }
@@ -88,6 +89,54 @@ pub enum Command {
     AlterAccessKeys(AlterAccessKeys),
     #[prost(message, tag = "34")]
     AlterLinks(Box<AlterLinks>),
+    #[prost(message, tag = "35")]
+    ReplaceBroker(Box<ReplaceBroker>),
+    #[prost(message, tag = "36")]
+    FinishRebuild(FinishRebuild),
+    #[prost(message, tag = "37")]
+    RestoreReplicas(RestoreReplicas),
+}
+
+/// Registers a new data directory under an id that has been used, and marks the broker as
+/// rebuilding. Repeating the command only updates the registration.
+#[derive(Clone, PartialEq, Message)]
+pub struct ReplaceBroker {
+    #[prost(message, required, tag = "1")]
+    pub registration: RegisterBroker,
+    /// Must be above the last generation of this id.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// The registered incarnation that the proposer has found stopped. Empty if there is none.
+    #[prost(bytes = "vec", tag = "3")]
+    pub replaces: Vec<u8>,
+    /// The voter sets of the metadata group, which the metadata does not have.
+    #[prost(message, repeated, tag = "4")]
+    pub voters: Vec<Replicas>,
+    /// The old directory is fenced already, so the command only records that. Of two voters, the
+    /// other one fences alone, because nothing can be committed before the rebuild.
+    #[prost(bool, tag = "5")]
+    pub is_fenced: bool,
+}
+
+/// These replicas were marked as lost, but other brokers lead their groups with a majority. They were
+/// therefore not the only voters, and can be rebuilt.
+#[derive(Clone, PartialEq, Message)]
+pub struct RestoreReplicas {
+    #[prost(int32, tag = "1")]
+    pub broker: i32,
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    #[prost(uint64, repeated, tag = "3")]
+    pub groups: Vec<u64>,
+}
+
+/// A broker has rebuilt all its replicas in the data directory of this generation.
+#[derive(Clone, PartialEq, Message)]
+pub struct FinishRebuild {
+    #[prost(int32, tag = "1")]
+    pub broker: i32,
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
 }
 
 /// Stores a link and mirror records, if each replaces the version that it names.
@@ -448,6 +497,8 @@ pub struct Snapshot {
     pub links: Vec<Link>,
     #[prost(message, repeated, tag = "31")]
     pub mirrors: Vec<Mirror>,
+    #[prost(message, repeated, tag = "32")]
+    pub replacements: Vec<ReplacementRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -694,6 +745,7 @@ impl Snapshot {
             catalog: CatalogRecord::of(&image.catalog),
             links: image.links.values().map(|link| (**link).clone()).collect(),
             mirrors: image.mirrors.values().map(|m| (**m).clone()).collect(),
+            replacements: image.replacements.records(),
             unpurged: image
                 .unpurged
                 .iter()
@@ -722,6 +774,7 @@ impl Snapshot {
                 .iter()
                 .map(|m| (m.topic.clone(), Arc::new(m.clone())))
                 .collect(),
+            replacements: Replacements::from_records(&self.replacements),
             applied_index: self.applied_index,
             cluster_id: self.cluster_id.clone(),
             brokers: self

@@ -5,6 +5,7 @@ use super::catalog::Catalog;
 use super::deleted::Deleted;
 use super::features::SupportedLevels;
 use super::remote::RemoteUse;
+use super::replacements::Replacements;
 use super::topics::Topics;
 use super::version::FIRST_WITH_SPREADING;
 use crate::config::{BrokerConfigs, DECOMMISSION, Endpoint, MAINTENANCE};
@@ -12,7 +13,7 @@ use crate::sorted::SortedMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_proto_link::{Link, Mirror};
-use tidelog_replication::{BrokerId, GroupId};
+use tidelog_replication::{BrokerId, GroupId, Incarnation};
 use uuid::Uuid;
 
 /// A registered broker.
@@ -107,6 +108,14 @@ impl PartitionMeta {
         replicas.copied().filter(|b| !target.contains(b)).collect()
     }
 
+    /// The voters before and after any reassignment in progress.
+    pub fn voter_sets(&self) -> [&[BrokerId]; 2] {
+        match &self.reassignment {
+            Some(reassignment) => [&reassignment.original, &reassignment.target],
+            None => [&self.replicas, &self.replicas],
+        }
+    }
+
     /// The minimum number of replicas at any stage of a reassignment.
     pub fn min_replica_count(&self) -> usize {
         self.reassignment
@@ -160,8 +169,9 @@ pub struct MetadataImage {
     /// Replicas that were reassigned away, with their directories, until their brokers have removed
     /// them.
     pub dropped: BTreeMap<(BrokerId, GroupId), Dropped>,
-    /// Brokers that were unregistered. Their ids are never used again.
+    /// Brokers that were unregistered. Only a new data directory can use such an id again.
     pub retired: BTreeSet<BrokerId>,
+    pub replacements: Replacements,
     /// The id of the pending request to spread replicas evenly over the brokers, if any.
     pub spread: Option<u64>,
     pub access: Access,
@@ -197,6 +207,14 @@ impl MetadataImage {
             .unshared(&self.topics)
             .map(|(_, topic)| &**topic);
         changed.filter(|topic| self.topic_by_id(topic.id).is_none())
+    }
+
+    /// The data directory with which a broker is registered.
+    pub fn incarnation_of(&self, broker: BrokerId) -> Option<Incarnation> {
+        Some(Incarnation {
+            id: self.brokers.get(&broker)?.incarnation.as_u128(),
+            generation: self.replacements.generation(broker),
+        })
     }
 
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {

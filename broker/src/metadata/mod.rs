@@ -4,6 +4,7 @@
 //! - [`command`] defines the replicated commands, and [`state_machine`] applies them.
 //! - [`image`] is the view that request handlers read, and [`topics`] its largest part.
 //! - [`placement`] assigns replicas to brokers, and [`reassign`] applies reassignment commands.
+//! - [`replacements`] admits a new data directory under the id of a lost one.
 //! - [`deleted`] records the Raft groups and directories of deleted partitions.
 //! - [`client_metrics`] stores subscriptions to client metrics.
 //! - [`access`] stores users, ACLs, quotas and delegation tokens.
@@ -22,6 +23,7 @@ pub mod links;
 pub mod placement;
 pub mod reassign;
 pub mod remote;
+pub mod replacements;
 pub mod state_machine;
 pub mod topics;
 pub mod version;

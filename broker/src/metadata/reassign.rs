@@ -70,6 +70,15 @@ fn check(
     target: &[BrokerId],
     allow_factor_change: bool,
 ) -> Result<(), Failure> {
+    if let [only] = meta.replicas[..]
+        && image.replacements.is_lost(only, meta.group)
+    {
+        let lost = format!(
+            "The only replica was lost with a data directory of broker {only}, so there is nothing \
+             to copy; see docs/guides/recovery.md."
+        );
+        return Err((Rejection::InvalidReplicaAssignment, lost));
+    }
     for (at, broker) in target.iter().enumerate() {
         if target[..at].contains(broker) {
             let twice = format!(
@@ -158,6 +167,7 @@ pub fn finish(image: &mut MetadataImage, command: &FinishReassignment) -> Reply 
             removing: false,
         };
         image.dropped.insert((broker, meta.group), dropped);
+        image.replacements.remove_lost(broker, meta.group);
     }
     settled.replicas = target;
     settled.reassignment = None;

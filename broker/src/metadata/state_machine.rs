@@ -13,6 +13,7 @@ use super::image::{MetadataImage, Topic};
 use super::links;
 use super::reassign;
 use super::remote::{self, FinishPurge};
+use super::replacements;
 use super::version::{self, Decoded};
 use crate::config::DECOMMISSION;
 use crate::config::table::broker_name;
@@ -149,6 +150,9 @@ pub fn apply(image: &mut MetadataImage, envelope: Envelope) -> Reply {
         Some(Command::FinishReassignment(c)) => reassign::finish(image, &c),
         Some(Command::ReplicaRemoved(c)) => reassign::removed(image, &c),
         Some(Command::UnregisterBroker(c)) => unregister_broker(image, &c),
+        Some(Command::ReplaceBroker(c)) => replacements::apply::replace(image, &c),
+        Some(Command::FinishRebuild(c)) => replacements::apply::finish_rebuild(image, &c),
+        Some(Command::RestoreReplicas(c)) => replacements::apply::restore(image, &c),
         Some(Command::FinishSpread(c)) => finish_spread(image, &c),
         Some(Command::UpdateFeatures(c)) => match features::update(image, &c) {
             Ok(()) => Reply::default(),
@@ -171,13 +175,13 @@ pub fn apply(image: &mut MetadataImage, envelope: Envelope) -> Reply {
 
 /// The first registration sets the `metadata.version` of a new cluster.
 fn register_broker(image: &mut MetadataImage, command: &RegisterBroker, version: u32) -> Reply {
-    let mut meta = command.meta();
+    let meta = command.meta();
     if image.retired.contains(&meta.id) {
         // The broker's votes are lost, so reusing its id could let it vote twice in a term.
         return rejected(
             Rejection::DuplicateBroker,
             format!(
-                "broker {} was unregistered; start it with an empty data.dir under a new broker.id",
+                "broker {} was unregistered; to add it again, start it with an empty data.dir",
                 meta.id
             ),
         );
@@ -188,17 +192,24 @@ fn register_broker(image: &mut MetadataImage, command: &RegisterBroker, version:
         return rejected(
             Rejection::DuplicateBroker,
             format!(
-                "broker {} is registered with another data directory; if its disk was lost, \
-                 start it under a new broker.id",
+                "broker {} is registered with another data directory; if its disk was lost, see \
+                 docs/guides/recovery.md",
                 meta.id
             ),
         );
     }
-    let known = features::supported_levels(&command.features);
     if image.cluster_id.is_empty() {
+        let known = features::supported_levels(&command.features);
         version::init_features(image, version, &known);
         image.cluster_id.clone_from(&command.cluster_id);
     }
+    store_registration(image, command)
+}
+
+/// Stores a registration whose data directory may use its broker id.
+pub(super) fn store_registration(image: &mut MetadataImage, command: &RegisterBroker) -> Reply {
+    let mut meta = command.meta();
+    let known = features::supported_levels(&command.features);
     if let Err((rejection, reason)) = features::register(image, meta.id, known) {
         return rejected(rejection, reason);
     }
@@ -248,6 +259,7 @@ fn unregister_broker(image: &mut MetadataImage, command: &UnregisterBroker) -> R
     image.broker_features.remove(&id);
     image.dropped.retain(|(broker, _), _| *broker != id);
     image.retired.insert(id);
+    image.replacements.end_rebuild(id);
     Reply::default()
 }
 
@@ -323,6 +335,9 @@ pub(super) fn delete_topic(image: &mut MetadataImage, command: &DeleteTopic) -> 
             .dropped
             .retain(|(_, group), _| *group != partition.group);
         image.deleted.insert(partition.group, &dir_name);
+        for broker in &partition.replicas {
+            image.replacements.remove_lost(*broker, partition.group);
+        }
     }
     while image.deleted.len() > Deleted::MAX {
         image.deleted.evict_first();

@@ -9,7 +9,7 @@
 //! | 5 | broker addresses per listener; users, ACLs, quotas and delegation tokens |
 //! | 6 | share group state in partition logs |
 //! | 7 | tiered storage: remote ranges in partition logs; tiered, recovered and unpurged topics. The schema registry: RPCs for state topics; schema id validation. Messaging: the catalog, broker runs, the state and RPCs of its queues; `cleanup.policy=consumed`; access keys. Cluster links, and the modes and mirrored batches of partition logs |
-//! | 8 | transactional batches whose producer continues its sequence after a marker |
+//! | 8 | transactional batches whose producer continues its sequence after a marker; the admission of a new data directory under a used broker id |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -62,6 +62,8 @@ pub const FIRST_WITH_LINKS: u32 = 7;
 /// The first version in which a producer that a partition knows only from a marker may continue its
 /// sequence there.
 pub const FIRST_WITH_KEPT_SEQUENCES: u32 = 8;
+/// The first version that admits a new data directory under a used broker id.
+pub const FIRST_WITH_REPLACEMENTS: u32 = 8;
 
 impl MetadataImage {
     /// The `metadata.version` in use.
@@ -81,6 +83,9 @@ impl Command {
             Command::FinishPurge(_) | Command::ClaimStore(_) => FIRST_WITH_TIERING,
             Command::AlterCatalog(_) | Command::AlterAccessKeys(_) => FIRST_WITH_MESSAGING,
             Command::AlterLinks(_) => FIRST_WITH_LINKS,
+            Command::ReplaceBroker(_) | Command::FinishRebuild(_) | Command::RestoreReplicas(_) => {
+                FIRST_WITH_REPLACEMENTS
+            }
             Command::RegisterBroker(_)
             | Command::CreateTopic(_)
             | Command::DeleteTopic(_)

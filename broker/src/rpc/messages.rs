@@ -12,7 +12,7 @@ use bytes::Bytes;
 pub struct PeerRequest {
     #[prost(
         oneof = "PeerCall",
-        tags = "1, 2, 3, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 35, 36, 40, 41, 50, 60, 61, 70"
+        tags = "1, 2, 3, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 50, 60, 61, 70"
     )]
     pub call: Option<PeerCall>,
 }
@@ -57,6 +57,9 @@ pub enum PeerCall {
     AwaitMetadata(u64),
     #[prost(message, tag = "36")]
     LowestCommits(LowestCommitsRequest),
+    /// To any broker: asks whether its state is intact.
+    #[prost(message, tag = "37")]
+    Probe(()),
     #[prost(message, tag = "40")]
     Queue(super::QueueRequest),
     #[prost(message, tag = "41")]
@@ -65,6 +68,16 @@ pub enum PeerCall {
     Keyed(super::keyed::KeyedRequest),
     #[prost(message, tag = "61")]
     Topic(super::topics::TopicRequest),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ProbeReply {
+    /// How far the broker's rebuild has come. Absent if its state is intact.
+    #[prost(string, optional, tag = "1")]
+    pub rebuild: Option<String>,
+    /// The brokers that it does not suspect.
+    #[prost(int32, repeated, tag = "2")]
+    pub alive: Vec<i32>,
 }
 
 /// To the coordinator of `shards`: requests the lowest committed offsets of their groups in the
@@ -256,6 +269,9 @@ pub struct PeerReply {
     /// For [`LowestCommitsRequest`], unless a shard did not respond.
     #[prost(message, optional, tag = "36")]
     pub lowest_commits: Option<LowestCommits>,
+    /// For [`PeerCall::Probe`].
+    #[prost(message, optional, tag = "37")]
+    pub probe: Option<ProbeReply>,
     /// For [`PeerCall::Queue`] and [`PeerCall::Push`].
     #[prost(message, optional, tag = "40")]
     pub queue: Option<super::QueueReply>,

@@ -20,8 +20,8 @@ pub mod topics;
 pub use messages::{
     AddPartitions, AppendDeadLetters, DescribeQuorum, ElectPreferred, FinalLocalStart,
     ForwardRequest, ForwardResponse, GroupSize, LowestCommits, LowestCommitsRequest,
-    NextPartRequest, PeerCall, PeerReply, PeerRequest, QuorumRecord, ReplicaRecord, ReplicaSizes,
-    TopicIndex, WriteMarkers,
+    NextPartRequest, PeerCall, PeerReply, PeerRequest, ProbeReply, QuorumRecord, ReplicaRecord,
+    ReplicaSizes, TopicIndex, WriteMarkers,
 };
 pub use messaging::*;
 pub use queues::{

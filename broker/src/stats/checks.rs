@@ -1,9 +1,11 @@
 //! Finds what an operator must know before the cluster is used in production.
 //!
 //! `redundancy` and the feature levels come from the local metadata. Each broker reports on its own
-//! settings and machine, and `clocks` compares the times in those reports.
+//! settings and machine, and `clocks` compares the times in those reports. `recovery` reports on lost
+//! data directories.
 
 mod clocks;
+pub mod recovery;
 mod redundancy;
 
 use super::Collector;
@@ -30,7 +32,9 @@ pub async fn run(
     let image = cluster.metadata.load_full();
     // Slow with thousands of partitions.
     let mut findings = blocking(|| redundancy::check(cluster, &image, is_visible));
-    findings.extend(ask_brokers(collector, &image).await);
+    let of_recovery = recovery::check(cluster, is_visible);
+    let (of_brokers, of_recovery) = tokio::join!(ask_brokers(collector, &image), of_recovery);
+    findings.extend(of_brokers.into_iter().chain(of_recovery));
     findings.extend(old_feature_levels(cluster, &image));
     findings.sort_by(|a, b| a.check.cmp(&b.check));
     findings

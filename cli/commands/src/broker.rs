@@ -81,8 +81,9 @@ enum Command {
     Versions { id: i32 },
     /// Remove a lost or retired broker from the cluster; its replicas must be moved first
     ///
-    /// A running Tidelog broker shuts down when it is unregistered, and its id can never be reused.
-    /// To add the machine again, start it with an empty data directory and a new id.
+    /// A running Tidelog broker shuts down when it is unregistered, and its data directory is
+    /// rejected from then on. To add the machine again, start it with an empty data directory; below
+    /// metadata.version 8 it also needs a new id.
     #[command(after_help = "Example:\n  tidelog broker unregister 3")]
     Unregister { id: i32 },
 }

@@ -103,6 +103,8 @@ fn defaults(member: &Member, members: &[Member], kind: Kind<'_>) -> Vec<(&'stati
         ("http.listener", format!("127.0.0.1:{http}")),
         ("data.dir", member.dir.display().to_string()),
         ("seed.brokers", seeds.collect::<Vec<_>>().join(",")),
+        // No broker of an earlier cluster can be running.
+        ("cluster.formation.delay.ms", "0".to_owned()),
         // As in Kafka's sample configuration, so that trying out a group does not wait for more
         // members.
         ("group.initial.rebalance.delay.ms", "0".to_owned()),

@@ -43,34 +43,6 @@ pub fn broker_log_bytes(broker: &Broker) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_whose_disk_was_wiped_is_rejected() -> Result<()> {
-    let mut cluster = Cluster::start().await?;
-    let topic = "wiped";
-    topics::create(&cluster, topic, 3, 3).await?;
-    let load = Load::start(&cluster.bootstrap(), topic, 3).await?;
-    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
-    cluster.broker_mut(2).stop().await?;
-    let kept = cluster.broker(2).data_dir.with_extension("kept");
-    fs::rename(&cluster.broker(2).data_dir, &kept)?;
-    let before = broker_log_bytes(cluster.broker(2));
-    cluster.start_one(2)?;
-    let logged = wait_for_failed_exit(cluster.broker_mut(2), before).await?;
-    println!("log of the wiped broker: {logged}");
-    ensure!(
-        logged.contains("tidelog: ") && logged.contains("broker 2"),
-        "{logged}"
-    );
-    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
-    // The broker can rejoin with its original data.
-    fs::remove_dir_all(&cluster.broker(2).data_dir)?;
-    fs::rename(&kept, &cluster.broker(2).data_dir)?;
-    cluster.restart(2).await?;
-    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
-    verify_topic_history(&cluster, topic, 3, load.finish().await?.history).await?;
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_data_dir_of_another_broker_or_cluster_is_rejected() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let mut other = Cluster::start().await?;

@@ -50,6 +50,7 @@ mod listener_limits;
 mod listeners;
 mod log_commands;
 mod log_escaping;
+mod lost_disk;
 mod maintenance;
 #[cfg(feature = "mqtt")]
 mod mqtt;

@@ -6,7 +6,7 @@ use crate::error::{Error, ErrorCode, Result};
 use bytes::Bytes;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::protocol::Decodable as _;
-use tidelog_proto_kafka::cluster_check::{CheckFinding, CheckResponse, TAG};
+use tidelog_proto_kafka::cluster_check::{CheckFinding, CheckResponse, RECOVERY_ONLY, TAG};
 
 /// Something that an operator must know before the cluster is used in production.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -46,9 +46,27 @@ impl Admin {
     /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn check_cluster(&self) -> Result<Vec<ClusterFinding>> {
+        self.request_findings(Bytes::new()).await
+    }
+
+    /// The part of [`Admin::check_cluster`] that reports the brokers which are being rebuilt, as
+    /// `rebuild`, and the replicas that were lost for good, as `lost`.
+    ///
+    /// # Errors
+    /// [`ErrorCode::CLUSTER_AUTHORIZATION_FAILED`] without Describe on the cluster, and
+    /// [`ErrorCode::UNSUPPORTED_VERSION`] if the controller cannot check the cluster.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
+    #[boxed]
+    pub async fn check_recovery(&self) -> Result<Vec<ClusterFinding>> {
+        self.request_findings(Bytes::from_static(RECOVERY_ONLY))
+            .await
+    }
+
+    async fn request_findings(&self, scope: Bytes) -> Result<Vec<ClusterFinding>> {
         const OPERATION: &str = "check the cluster";
-        let request =
-            DescribeConfigsRequest::default().with_unknown_tagged_field(TAG, Bytes::new());
+        let request = DescribeConfigsRequest::default().with_unknown_tagged_field(TAG, scope);
         let findings = self.call_controller(OPERATION, &request, |connection, response| {
             let field = response.unknown_tagged_fields.get(&TAG);
             let field = field.ok_or_else(|| Error::Broker {

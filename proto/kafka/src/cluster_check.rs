@@ -8,6 +8,8 @@ use kafka_protocol::protocol::StrBytes;
 
 /// Far above the tags that Kafka assigns.
 pub const TAG: i32 = 10_004;
+/// With this value in the request's field, only rebuilds and lost replicas are reported.
+pub const RECOVERY_ONLY: &[u8] = b"recovery";
 
 response!(CheckResponse, 0-0, flexible 0+);
 

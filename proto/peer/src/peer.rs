@@ -14,7 +14,7 @@ pub struct Message {
     pub request: u64,
     #[prost(
         oneof = "message::Body",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28"
     )]
     pub body: ::core::option::Option<message::Body>,
 }
@@ -70,6 +70,10 @@ pub mod message {
         RenewLease(super::RenewLease),
         #[prost(message, tag = "26")]
         RenewLeaseReply(super::RenewLeaseReply),
+        #[prost(message, tag = "27")]
+        Admit(super::Admit),
+        #[prost(message, tag = "28")]
+        AdmitReply(super::AdmitReply),
     }
 }
 /// The caller's identity and view of the cluster. The receiver responds with its own Hello.
@@ -94,6 +98,105 @@ pub struct Hello {
     /// Newest metadata.version the sender's build knows; the earliest builds send 0, meaning 1.
     #[prost(uint32, tag = "7")]
     pub metadata_version: u32,
+    /// Rises whenever the cluster admits another data directory under this broker's id.
+    #[prost(uint64, tag = "8")]
+    pub generation: u64,
+    /// The sender's data directory has neither helped to form a cluster nor been admitted to one.
+    #[prost(bool, tag = "9")]
+    pub is_new: bool,
+    /// The sender does not help to form a cluster, because it has met one or is configured so.
+    #[prost(bool, tag = "10")]
+    pub forbids_formation: bool,
+    /// The sender's build handles `Admit`.
+    #[prost(bool, tag = "11")]
+    pub handles_admission: bool,
+}
+/// A broker with a new data directory asks a member of a cluster to admit it. This is the first and
+/// only request of a bulk connection.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Admit {
+    #[prost(message, optional, tag = "1")]
+    pub hello: ::core::option::Option<Hello>,
+    /// The broker's registration, which is opaque to the replication layer.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub registration: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AdmitReply {
+    #[prost(enumeration = "admit_reply::Outcome", tag = "1")]
+    pub outcome: i32,
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub generation: u64,
+    #[prost(string, tag = "4")]
+    pub cluster: ::prost::alloc::string::String,
+    /// The other brokers, including the sender.
+    #[prost(message, repeated, tag = "5")]
+    pub members: ::prost::alloc::vec::Vec<Member>,
+}
+/// Nested message and enum types in `AdmitReply`.
+pub mod admit_reply {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Outcome {
+        /// The broker cannot be admitted now.
+        Wait = 0,
+        Admitted = 1,
+        /// A broker with this id is running on its registered data directory.
+        IdInUse = 2,
+        /// The broker will not be admitted unless an operator acts.
+        Rejected = 3,
+    }
+    impl Outcome {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Wait => "WAIT",
+                Self::Admitted => "ADMITTED",
+                Self::IdInUse => "ID_IN_USE",
+                Self::Rejected => "REJECTED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "WAIT" => Some(Self::Wait),
+                "ADMITTED" => Some(Self::Admitted),
+                "ID_IN_USE" => Some(Self::IdInUse),
+                "REJECTED" => Some(Self::Rejected),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Member {
+    #[prost(int32, tag = "1")]
+    pub broker: i32,
+    /// Empty if the sender does not know it.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub incarnation: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub generation: u64,
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+    /// The broker is a voter of the metadata group.
+    #[prost(bool, tag = "5")]
+    pub is_voter: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Heartbeat {
@@ -373,6 +476,9 @@ pub struct Refused {
     pub reason: ::prost::alloc::string::String,
     #[prost(enumeration = "refused::Kind", tag = "2")]
     pub kind: i32,
+    /// In response to a hello: the cluster that the sender belongs to, if any.
+    #[prost(string, tag = "3")]
+    pub cluster: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Refused`.
 pub mod refused {
@@ -398,6 +504,10 @@ pub mod refused {
         Unregistered = 3,
         /// The receiver's build does not know the metadata.version in use.
         TooOld = 4,
+        /// One of the two brokers has a new data directory, and the other belongs to a cluster.
+        NotAdmitted = 5,
+        /// The cluster has admitted another data directory under the rejected broker's id.
+        Replaced = 6,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -411,6 +521,8 @@ pub mod refused {
                 Self::OtherCluster => "OTHER_CLUSTER",
                 Self::Unregistered => "UNREGISTERED",
                 Self::TooOld => "TOO_OLD",
+                Self::NotAdmitted => "NOT_ADMITTED",
+                Self::Replaced => "REPLACED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -421,6 +533,8 @@ pub mod refused {
                 "OTHER_CLUSTER" => Some(Self::OtherCluster),
                 "UNREGISTERED" => Some(Self::Unregistered),
                 "TOO_OLD" => Some(Self::TooOld),
+                "NOT_ADMITTED" => Some(Self::NotAdmitted),
+                "REPLACED" => Some(Self::Replaced),
                 _ => None,
             }
         }

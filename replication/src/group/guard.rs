@@ -4,13 +4,15 @@ use super::survey::Bounds;
 use crate::raft::types::{LogId, log_id_from_proto};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tokio::time::Instant;
 
 /// A replica's progress towards being an ordinary member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Phase {
-    /// Added to its group, and does not know its floor yet (`join.rs`). Rejects all requests.
+    /// Added to its group, and does not know its floor yet (`join.rs`); or the metadata replica of a
+    /// new data directory. Rejects all requests.
     New,
     /// Follows leaders from the floor's term on. Votes once its log has reached the floor.
     Joining(LogId),
@@ -90,8 +92,8 @@ pub struct VoteGuard {
     phase: Mutex<Phase>,
     /// The broker is about to remove the replica.
     leaving: AtomicBool,
-    /// No vote before this time: a leader may hold a lease from an earlier process of this broker.
-    no_vote_until: Option<Instant>,
+    /// No vote before this time: a leader may hold a lease from another process of this broker.
+    no_vote_until: Mutex<Option<Instant>>,
 }
 
 impl VoteGuard {
@@ -99,22 +101,27 @@ impl VoteGuard {
         VoteGuard {
             phase: Mutex::new(phase),
             leaving: AtomicBool::new(false),
-            no_vote_until: None,
+            no_vote_until: Mutex::new(None),
         }
     }
 
     /// For a replica that may have followed a leader before this process started.
     pub fn no_vote_until(self, until: Instant) -> VoteGuard {
-        VoteGuard {
-            no_vote_until: Some(until),
-            ..self
-        }
+        *self.no_vote_until.lock() = Some(until);
+        self
     }
 
-    /// Whether a leader may still hold a lease from an earlier process.
+    /// Ends the survey of a lost replica. The process that had its state may have run on another
+    /// data directory, and have renewed a `lease`, until the survey fenced it.
+    pub fn end_survey(&self, bounds: Bounds, lease: Duration) {
+        *self.no_vote_until.lock() = Some(Instant::now() + lease);
+        self.enter(Phase::CatchingUp(bounds));
+    }
+
+    /// Whether a leader may still hold a lease from another process.
     pub fn is_vote_blocked(&self) -> bool {
-        self.no_vote_until
-            .is_some_and(|until| Instant::now() < until)
+        let until = *self.no_vote_until.lock();
+        until.is_some_and(|until| Instant::now() < until)
     }
 
     pub fn phase(&self) -> Phase {
@@ -198,7 +205,6 @@ impl VoteGuard {
 mod tests {
     use super::*;
     use crate::raft::types::log_id;
-    use std::time::Duration;
 
     fn in_term(term: u64) -> Option<wire::Vote> {
         Some(wire::Vote {
@@ -245,6 +251,19 @@ mod tests {
         assert!(guard.admits(&for_transferee) && guard.admits(&append(1)));
         tokio::time::advance(lease).await;
         assert!(guard.admits(&vote(1, None)) && guard.may_vote());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rebuilding_replica_honours_a_lease_that_was_granted_until_its_survey() {
+        let lease = Duration::from_millis(250);
+        let guard = VoteGuard::new(Phase::Lost).no_vote_until(Instant::now() + lease);
+        tokio::time::advance(4 * lease).await;
+        let (term, longest) = (7, Some(None));
+        guard.end_survey(Bounds { term, longest }, lease);
+        assert!(!guard.admits(&vote(8, None)) && !guard.may_campaign(7, None));
+        assert!(guard.admits(&append(7)));
+        tokio::time::advance(lease).await;
+        assert!(guard.admits(&vote(8, None)) && guard.may_campaign(7, None));
     }
 
     #[test]

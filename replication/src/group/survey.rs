@@ -143,9 +143,10 @@ pub enum Conclusion {
 /// The source of the replica list that a survey starts with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ReplicaSource {
-    /// `seed.brokers`, for the metadata group. A seed may have left the cluster, so the responses
-    /// replace the list. They lead to the current members: every change is on a majority of the
-    /// voters before it, and those never delete their replicas.
+    /// For the metadata group: `seed.brokers` and the known peers, or the voters at the admission of a new data
+    /// directory. Any of them may have left the cluster, so the responses replace the list. They lead
+    /// to the current members: every change is on a majority of the voters before it, and one that
+    /// has lost its replica says so.
     Seeds,
     /// The metadata, for a partition. All must respond, because removed replicas have no record of
     /// their successors.
@@ -250,6 +251,16 @@ impl Survey {
         required
     }
 
+    /// Whether the replicas that have responded in this round with intact state are a majority, so
+    /// that they can remove a member that is lost for good.
+    pub fn has_intact_majority(&self, known: &[BrokerId]) -> bool {
+        let is_intact = |id| self.responses.get(&id).is_some_and(|state| !state.is_lost);
+        match self.memberships().into_iter().max_by_key(|m| m.log_id) {
+            Some(newest) => newest.members.majority(is_intact),
+            None => known.iter().filter(|id| is_intact(**id)).count() * 2 > known.len(),
+        }
+    }
+
     /// Completes the round if all required replicas have responded. Returns `None` while more
     /// responses are needed.
     pub fn conclude(&mut self, known: &[BrokerId]) -> Option<Conclusion> {
@@ -350,6 +361,17 @@ mod tests {
         assert_eq!(survey(&up), None);
         up.push(member(5, 11));
         assert_eq!(survey(&up), bounded(2, 12));
+    }
+
+    #[test]
+    fn a_dead_voter_can_be_removed_only_by_an_intact_majority() {
+        for (voters, can_remove) in [(&[1, 2, 3][..], false), (&[1, 2, 3, 4, 5], true)] {
+            let mut survey = Survey::new(BrokerId(1), ReplicaSource::Seeds);
+            for id in ids(&voters[1..voters.len() - 1]) {
+                survey.record(id, state(2, 10, 9, voters));
+            }
+            assert_eq!(survey.has_intact_majority(&ids(voters)), can_remove);
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Confirms that replicas still lead, before they report the ends of their logs.
+//! Confirms that replicas still lead, for example before they report the ends of their logs.
 
 use super::Node;
 use crate::boxed;
@@ -7,6 +7,8 @@ use crate::partition::Partition;
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tidelog_proto_peer::peer::{Barrier, message::Body};
+use tidelog_storage::ids::GroupId;
 use tokio::time::timeout;
 
 /// How long a fetch waits for broker leases before it asks the followers of each partition.
@@ -15,6 +17,18 @@ const RENEWAL_WAIT: Duration = Duration::from_millis(50);
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(1);
 
 impl Node {
+    /// Whether another broker leads `group`, and a majority confirms that now.
+    #[boxed]
+    pub async fn confirm_other_leader(&self, group: GroupId) -> bool {
+        let leader = self.leader_of(group);
+        let Some(peer) = leader.and_then(|info| self.shared().transport.peer(info.leader)) else {
+            return false;
+        };
+        let request = Body::Barrier(Barrier {});
+        let reply = peer.request(group.0, request, CONFIRMATION_WAIT).await;
+        matches!(reply, Ok(Body::BarrierReply(_)))
+    }
+
     /// Confirms for each replica that it still leads in the given epoch. Renews the broker leases,
     /// and asks the followers of only those partitions that the leases do not cover.
     #[boxed]

@@ -1,5 +1,6 @@
 //! Handles messages from peers.
 
+use super::{admission, formation};
 use crate::group::RaftGroup;
 use crate::group::engine::{Input, SurveyRequest};
 use crate::group::lease::CONFIRMATION_TIMEOUT;
@@ -7,11 +8,12 @@ use crate::group::messages::{
     append_from_wire, leader_transfer_from_wire, response_from_wire, snapshot_from_wire,
     vote_request_from_wire,
 };
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::raft::types::*;
 use crate::registry::NodeShared;
 use crate::tasks;
 use crate::transport::{Handler, ReplyTo};
+use bytes::Bytes;
 use std::sync::{Arc, Weak};
 use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tidelog_storage::error::StorageError;
@@ -98,8 +100,8 @@ impl Handler for Incoming {
             shared.leaders.send_full_list(&to);
         }
         shared.leaders.in_sync_checks.add_all();
-        if shared.transport.cluster_exists()
-            && let Some(metadata) = shared.group(crate::ids::METADATA_GROUP)
+        if shared.transport.formation.has_met_cluster()
+            && let Some(metadata) = shared.group(METADATA_GROUP)
             && metadata.needs_bootstrap()
         {
             metadata.guard.join();
@@ -122,6 +124,20 @@ impl Handler for Incoming {
             shared.peer_suspected(peer);
         }
     }
+
+    fn admit(&self, from: BrokerId, registration: Bytes, to: ReplyTo) {
+        let Some(shared) = self.shared.upgrade() else {
+            return;
+        };
+        let Some(handler) = shared.rpc_handler.get() else {
+            return to.reject("this broker is still starting");
+        };
+        let decision = handler.admit(from, registration);
+        to.send_later(async move {
+            let decision = decision.await;
+            Body::AdmitReply(admission::reply(&shared, from, decision).await)
+        });
+    }
 }
 
 /// Delivers messages to a group in order of arrival.
@@ -132,6 +148,13 @@ fn dispatch_to_group(
     body: Body,
     to: ReplyTo,
 ) {
+    if group.id == METADATA_GROUP && shared.transport.formation.is_new() {
+        // The first request of a candidate or leader shows that the cluster is being formed.
+        let is_forming = matches!(body, Body::Vote(_) | Body::Append(_) | Body::Snapshot(_));
+        if !(is_forming && formation::try_found(shared, group)) {
+            return to.reject("the data directory of this broker has not been admitted yet");
+        }
+    }
     match body {
         Body::RebuildState(request) => return rebuild_state(group, from, request, to),
         Body::Barrier(_) => return barrier(group, to),
@@ -201,7 +224,7 @@ fn metadata_proposal(
     propose: wire::Propose,
     to: ReplyTo,
 ) {
-    let Some(group) = shared.group(crate::ids::METADATA_GROUP) else {
+    let Some(group) = shared.group(METADATA_GROUP) else {
         return to.reject("the metadata group is not open on this broker");
     };
     if !group.is_leader() {

@@ -79,7 +79,8 @@ pub enum ReplicaStatus {
 ///
 /// Waits if the next voters have no majority without an unavailable replica, since that would stall
 /// the partition. Also waits for a replica that does not yet know that it is a voter, since the
-/// failure of another voter could then stall it too.
+/// failure of another voter could then stall it too. The removal of an unavailable voter does not
+/// wait for that: a replica that is being rebuilt accepts no entry until that voter is gone.
 pub fn next_step(
     desired: &TargetMembers,
     members: &Members,
@@ -88,13 +89,16 @@ pub fn next_step(
 ) -> Step {
     let is_ready = |broker: BrokerId| status(broker) == ReplicaStatus::CaughtUp;
     let change_voters = |next: BTreeSet<BrokerId>| {
-        let missing_config = next
+        let count = |of: ReplicaStatus| next.iter().filter(|b| status(**b) == of).count();
+        let missing_config = count(ReplicaStatus::MissingConfig);
+        let mut outgoing = members
+            .configs
             .iter()
-            .any(|b| status(*b) == ReplicaStatus::MissingConfig);
-        let unavailable = next
-            .iter()
-            .filter(|b| status(**b) == ReplicaStatus::Unavailable);
-        if missing_config || unavailable.count() * 2 >= next.len() {
+            .flatten()
+            .filter(|b| !next.contains(b));
+        let removes_dead_voter = outgoing.any(|b| status(*b) == ReplicaStatus::Unavailable);
+        let unusable = missing_config + count(ReplicaStatus::Unavailable);
+        if missing_config > 0 && !removes_dead_voter || unusable * 2 >= next.len() {
             Step::Wait
         } else {
             Step::ChangeVoters(next)
@@ -380,6 +384,26 @@ mod tests {
         };
         assert_eq!(next_step(&three, &joint, me, missing_config), Step::Wait);
         assert_eq!(next_step(&three, &joint, me, unavailable), to(&[2, 3, 4]));
+    }
+
+    #[test]
+    fn a_dead_voter_is_removed_although_another_is_being_rebuilt() {
+        let status = |broker: BrokerId| match broker.0 {
+            4 => ReplicaStatus::MissingConfig,
+            5 => ReplicaStatus::Unavailable,
+            _ => ReplicaStatus::CaughtUp,
+        };
+        let step = |to: &[i32]| {
+            let from = members(&[1, 2, 3, 4, 5], &[6]);
+            next_step(&target_members(to, &[]), &from, BrokerId(1), status)
+        };
+        for to in [&[1, 2, 3, 4][..], &[1, 2, 3, 4, 6]] {
+            assert_eq!(step(to), Step::ChangeVoters(set(to)));
+        }
+        assert_eq!(
+            (step(&[1, 4]), step(&[1, 2, 4, 5])),
+            (Step::Wait, Step::Wait)
+        );
     }
 
     #[test]

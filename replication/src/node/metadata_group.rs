@@ -1,10 +1,10 @@
-//! The metadata group (group 0). Every broker opens it and can propose to it; the first of
-//! `seed.brokers` bootstraps it.
+//! The metadata group (group 0). Every broker opens it and can propose to it.
 
 use super::{Node, malformed, start_group, take_recovered};
 use crate::boxed;
 use crate::config::{MetadataMachine, NodeConfig, PeerAddress};
 use crate::error::{ProposeError, ReplicationError};
+use crate::group::guard::Phase;
 use crate::group::state_machine::{GroupMachine, Machine, leader_epoch};
 use crate::group::{GroupContext, GroupReplicas, RaftGroup};
 use crate::ids::BrokerId;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_proto_peer::peer::{self as wire, message::Body};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Maximum number of voters in the metadata group.
@@ -63,7 +63,7 @@ impl Node {
         }
     }
 
-    async fn try_propose_metadata(
+    pub(super) async fn try_propose_metadata(
         &self,
         command: Bytes,
         versioned: bool,
@@ -95,7 +95,7 @@ impl Node {
         let transport = &self.shared().transport;
         // A connection that was opened before the cluster formed does not reveal that it exists.
         let is_seed = self.is_seed(self.broker());
-        if transport.has_no_cluster() && (transport.cluster_exists() || !is_seed) {
+        if transport.has_no_cluster() && (self.cluster_exists() || !is_seed) {
             for seed in &self.config.seeds {
                 let forwarded = self.forward_metadata(seed.broker, command.clone(), versioned);
                 match forwarded.await {
@@ -254,52 +254,26 @@ pub fn open_metadata(
     } else {
         Vec::new()
     };
+    let fence = &shared.transport.fence;
+    let roster = fence.read(Clone::clone);
+    if shared.rebuild.is_active() && !roster.voters_at_admission.is_empty() {
+        voters = roster
+            .voters_at_admission
+            .into_keys()
+            .map(BrokerId)
+            .collect();
+    } else if shared.rebuild.is_active() {
+        // The other seed brokers may have left the cluster, or be rebuilding too.
+        let joined = roster.peers.into_keys().map(BrokerId);
+        voters.extend(Vec::from_iter(joined.filter(|peer| !voters.contains(peer))));
+    }
     let members = GroupReplicas {
         replicas: voters,
         initial_voters,
     };
-    start_group(shared, context, METADATA_GROUP, recovered, machine, members)
-}
-
-/// The broker with the lowest id bootstraps the cluster, once all seed brokers are up and agree on
-/// the list.
-pub async fn bootstrap_cluster(
-    shared: Arc<NodeShared>,
-    metadata: Arc<RaftGroup>,
-    config: NodeConfig,
-    mut stop: watch::Receiver<bool>,
-) {
-    if metadata.bootstrap_broker() != Some(config.broker) || metadata.guard.is_lost() {
-        return;
+    let group = start_group(shared, context, METADATA_GROUP, recovered, machine, members)?;
+    if shared.transport.formation.is_new() {
+        group.guard.enter(Phase::New);
     }
-    loop {
-        let missing: Vec<i32> = config
-            .seeds
-            .iter()
-            .filter(|s| s.broker != config.broker)
-            .filter(|s| {
-                !shared
-                    .transport
-                    .peer(s.broker)
-                    .is_some_and(|p| p.is_connected())
-            })
-            .map(|s| s.broker.0)
-            .collect();
-        if metadata.has_state() {
-            return;
-        }
-        if shared.transport.cluster_exists() {
-            // This broker's data directory is new; it catches up from the others.
-            return;
-        }
-        if missing.is_empty() {
-            metadata.bootstrap();
-            tracing::info!("cluster formed");
-            return;
-        }
-        tokio::select! {
-            () = tokio::time::sleep(RETRY_BACKOFF) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
-    }
+    Ok(group)
 }

@@ -18,7 +18,7 @@ pub struct NodeMetrics {
     pub leader_changes: u64,
     /// Elections in which a replica on this broker has campaigned.
     pub elections: u64,
-    /// Replicas being rebuilt from their peers after journal corruption.
+    /// Replicas being rebuilt from their peers after the loss of the journal or the data directory.
     pub rebuilding: u64,
     pub peer_bytes_out: u64,
     pub peer_bytes_in: u64,
@@ -27,7 +27,31 @@ pub struct NodeMetrics {
     pub disk_free_bytes: u64,
 }
 
+/// How far the rebuild of a broker's partition replicas has come.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RebuildProgress {
+    /// The metadata is rebuilt first. Until then the broker does not know its replicas.
+    pub has_metadata: bool,
+    pub rebuilt_replicas: u64,
+    /// The size of all replicas so far.
+    pub bytes: u64,
+}
+
 impl Node {
+    /// `None` unless this broker is being rebuilt.
+    pub fn rebuild_progress(&self) -> Option<RebuildProgress> {
+        if !self.is_rebuilding() {
+            return None;
+        }
+        let partitions = self.shared.partitions();
+        let rebuilt = partitions.iter().filter(|p| !p.group.guard.is_lost());
+        Some(RebuildProgress {
+            has_metadata: !self.metadata.guard.is_lost(),
+            rebuilt_replicas: rebuilt.count() as u64,
+            bytes: partitions.iter().map(|p| p.log().size_bytes()).sum(),
+        })
+    }
+
     /// Counters for `/metrics`.
     pub fn metrics(&self) -> NodeMetrics {
         let groups = self.shared.groups();

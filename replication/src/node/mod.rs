@@ -2,13 +2,18 @@
 //!
 //! `start` opens the journal and starts and stops the background tasks, whose shared state is in
 //! [`crate::registry`]. `replicas` opens and removes replicas, and `disk_space` reports free space.
+//! `directory` checks the data directory at the start. A new one helps to form a cluster
+//! (`formation`) or is admitted to one (`admission`).
 //! `incoming` handles messages from peers, and `rpc` carries the broker's own requests.
 //! `membership` changes a group's replicas, `leader_transfer` transfers its leadership, and
 //! `confirm` confirms leadership. `metadata_group` runs group 0. `in_sync`, `quorum` and `metrics`
 //! report status.
 
+pub mod admission;
 mod confirm;
+mod directory;
 pub mod disk_space;
+mod formation;
 pub mod in_sync;
 pub mod incoming;
 pub mod leader_transfer;
@@ -23,7 +28,7 @@ mod start;
 use crate::config::{NodeConfig, PeerAddress};
 use crate::group::leaders::LeaderInfo;
 use crate::registry::NodeShared;
-pub use metrics::NodeMetrics;
+pub use metrics::{NodeMetrics, RebuildProgress};
 pub(crate) use replicas::{malformed, start_group, take_recovered};
 
 use crate::group::{GroupContext, RaftGroup};
@@ -35,7 +40,7 @@ use crate::transport::Handler;
 use disk_space::DiskSpace;
 use parking_lot::Mutex;
 use quorum::QuorumTimes;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tidelog_storage::ids::GroupId;
@@ -178,8 +183,9 @@ impl Node {
         let _ = self.shared.transport.remote_reader.set(reader);
     }
 
-    /// Sets the unregistered brokers, whose connections are rejected.
-    pub fn set_unregistered(&self, unregistered: &BTreeSet<BrokerId>) {
+    /// Sets the unregistered brokers, each with its last generation. Their connections are rejected
+    /// up to that generation.
+    pub fn set_unregistered(&self, unregistered: BTreeMap<BrokerId, u64>) {
         self.shared.transport.set_unregistered(unregistered);
     }
 
@@ -214,15 +220,7 @@ impl Node {
     /// Whether a cluster already exists that this broker, with a new data directory, did not
     /// bootstrap.
     pub fn cluster_exists(&self) -> bool {
-        self.shared.transport.cluster_exists()
-    }
-
-    /// Sets the incarnation under which a broker is registered. Connections from any other
-    /// incarnation are rejected.
-    pub fn expect_incarnation(&self, broker: BrokerId, incarnation: u128) {
-        self.shared
-            .transport
-            .expect_incarnation(broker, incarnation);
+        self.shared.transport.formation.has_met_cluster()
     }
 
     /// Whether the data disk has enough free space. If not, producers get a retriable storage

@@ -109,8 +109,8 @@ impl Node {
         let rebuilding = self.shared.rebuild.is_active();
         if rebuilding && recovered.is_none() && spec.replicas.len() == 1 && spec.dir.exists() {
             return Err(ReplicationError::Rejected(format!(
-                "the only replica of {}-{} was in the corrupt journal: its records in {} \
-                 cannot be trusted or rebuilt; delete the topic, or restore the corrupt journal",
+                "the only replica of {}-{} was in the corrupt or missing journal: its records in \
+                 {} cannot be trusted or rebuilt; delete the topic, or restore the journal",
                 spec.topic,
                 spec.partition,
                 spec.dir.display()

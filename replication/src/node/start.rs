@@ -1,10 +1,12 @@
 //! Node startup and shutdown.
 
 use super::Node;
+use super::directory::Directory;
 use super::disk_space::DiskSpace;
+use super::formation::form_cluster;
 use super::in_sync;
 use super::incoming::Incoming;
-use super::metadata_group::{bootstrap_cluster, open_metadata};
+use super::metadata_group::open_metadata;
 use super::quorum;
 use crate::boxed;
 use crate::catch_up::PeerCatchUp;
@@ -15,21 +17,20 @@ use crate::group::leaders::LeaderTable;
 use crate::group::speculative_writes::SpeculativeWrites;
 use crate::group::workers::Workers;
 use crate::host::Host;
+use crate::ids::BrokerId;
 use crate::leadership::{balance, detector, elections};
 use crate::rebuild;
 use crate::registry::NodeShared;
 use crate::registry::idle;
 use crate::registry::log_purge;
-use crate::registry::rebuild_marker;
-use crate::registry::rebuild_marker::Rebuild;
 use crate::tasks;
+use crate::transport::roster::Roster;
 use crate::transport::{Handler, Identity, Timing, Transport, server};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tidelog_storage::ids::GroupId;
-use tidelog_storage::journal::{Checkpointer, Journal, JournalConfig, RecoveredGroup};
+use tidelog_storage::journal::Checkpointer;
 use tokio::sync::watch;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(30);
@@ -53,7 +54,13 @@ impl Node {
         metadata: Box<dyn MetadataMachine>,
     ) -> Result<Arc<Node>, ReplicationError> {
         let listener = server::bind(&host, &config.peer_listener).await?;
-        let (journal, recovered) = open_journal(&host, &config).await?;
+        let Directory {
+            roster,
+            journal,
+            recovered,
+            rebuild,
+            is_new,
+        } = Directory::open(&host, &config).await?;
 
         let transport = Transport::new(
             host,
@@ -70,9 +77,9 @@ impl Node {
             },
             config.tls.clone(),
         );
-        transport.set_cluster(&config.cluster_id);
+        let admission_voters = roster.voters_at_admission.clone();
+        restore_standing(&transport, &config, roster, is_new);
         let leaders = LeaderTable::new(config.broker, Arc::downgrade(&transport));
-        let rebuild = Rebuild::of(&config.data_dir);
         let speculative_writes = SpeculativeWrites {
             allowed: AtomicBool::new(false),
             bytes_min: config.journal_reference_bytes,
@@ -109,11 +116,12 @@ impl Node {
         for seed in &config.seeds {
             transport.set_peer(seed.broker, &seed.address, &handler);
         }
+        for (voter, address) in &admission_voters {
+            transport.set_peer(BrokerId(*voter), address, &handler);
+        }
         journal.start_checkpoints(shared.clone());
         if shared.rebuild.is_active() {
-            let (shared, metadata) = (shared.clone(), metadata.clone());
-            tasks::spawn(rebuild::run(shared.clone(), metadata, stopped.clone()));
-            tasks::spawn(rebuild_marker::watch_end(shared, stopped.clone()));
+            rebuild::start(&shared, &metadata, &stopped);
         }
         tasks::spawn(detector::heartbeats(shared.clone(), stopped.clone()));
         tasks::spawn(elections::elections(shared.clone(), stopped.clone()));
@@ -138,7 +146,7 @@ impl Node {
             Arc::clone(&quorum),
             stopped.clone(),
         ));
-        tasks::spawn(bootstrap_cluster(
+        tasks::spawn(form_cluster(
             shared.clone(),
             metadata.clone(),
             config.clone(),
@@ -218,34 +226,24 @@ impl Node {
     }
 }
 
-async fn open_journal(
-    host: &Host,
-    config: &NodeConfig,
-) -> Result<(Journal, BTreeMap<GroupId, RecoveredGroup>), ReplicationError> {
-    let journal_config = JournalConfig {
-        dir: config.data_dir.join("journal"),
-        file_bytes: config.journal_file_bytes,
-        direct_io: config.journal_direct_io,
-        ..JournalConfig::default()
-    };
-    let opening = host.clone();
-    let (journal, recovered) = host
-        .spawn_blocking(move || opening.open_journal(journal_config))
-        .await
-        .map_err(|e| ReplicationError::Rejected(e.to_string()))??;
-    let Some(corruption) = recovered.corruption else {
-        return Ok((journal, recovered.groups));
-    };
-    let closing = journal.clone();
-    let _ = host.spawn_blocking(move || closing.close()).await;
-    if config.seeds.iter().all(|s| s.broker == config.broker) {
-        return Err(ReplicationError::Rejected(format!(
-            "the journal is corrupt ({corruption}): starting with it could lose acknowledged \
-             records, and there is no other broker to rebuild them from"
-        )));
+/// Tells the transport what the data directory knows about its cluster, before any peer connects.
+fn restore_standing(transport: &Transport, config: &NodeConfig, roster: Roster, is_new: bool) {
+    // An admitted directory belongs to its cluster before the broker has recorded that.
+    let is_admitted = config.cluster_id.is_empty() && roster.own.generation > 0;
+    transport.set_cluster(match is_admitted {
+        true => &roster.met_cluster,
+        false => &config.cluster_id,
+    });
+    if !roster.met_cluster.is_empty() {
+        transport.formation.record_cluster();
     }
-    rebuild_marker::begin(&config.data_dir, &corruption.to_string())?;
-    Box::pin(open_journal(host, config)).await
+    if is_new {
+        let mut seeds: BTreeSet<BrokerId> = config.seeds.iter().map(|seed| seed.broker).collect();
+        let is_seed = seeds.remove(&config.broker) || seeds.is_empty();
+        let may_form = is_seed && config.formation_delay_ms.is_some();
+        transport.formation.begin(may_form.then_some(seeds));
+    }
+    transport.fence.restore(config.data_dir.clone(), roster);
 }
 
 fn seeds_text(seeds: &[PeerAddress]) -> String {

@@ -1,6 +1,6 @@
-//! Replicas that may have lost votes and entries: those of a broker whose journal was corrupt, and
-//! those added to a partition (`join`). A [`VoteGuard`](crate::group::guard::VoteGuard) restricts
-//! them until they are safe.
+//! Replicas that may have lost votes and entries: those of a broker whose journal or data directory
+//! was lost, and those added to a partition (`join`). A [`VoteGuard`](crate::group::guard::VoteGuard)
+//! restricts them until they are safe.
 //!
 //! A replica that has lost its state must honour any promise that it may have made: it must not
 //! vote for a candidate that lacks an entry it acknowledged, nor acknowledge a leader after having
@@ -8,7 +8,8 @@
 //!
 //! 1. It asks every other member for its term and the end of its log (`survey`). The candidate that
 //!    it voted for may be any of them, and has that term. From then on it rejects leaders of
-//!    earlier terms.
+//!    earlier terms. A member that responds has also fenced the process that had the lost state,
+//!    in case that still runs (`transport/fence.rs`).
 //! 2. It follows the leader like an empty replica. If there is no leader, because a majority needs
 //!    this replica's vote, it votes for a candidate of a later term whose log is at least as long
 //!    as the longest that was reported. Every entry that it helped to commit is on another voter,
@@ -30,10 +31,12 @@ pub use join::floor_of;
 use crate::group::RaftGroup;
 use crate::group::engine::Input;
 use crate::group::guard::Phase;
+use crate::group::lease::LEADER_LEASE;
 use crate::group::survey::{Bounds, Conclusion, ReplicaSource, Survey};
-use crate::ids::METADATA_GROUP;
+use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::leadership::detector::is_leader_alive;
-use crate::registry::NodeShared;
+use crate::registry::{NodeShared, rebuild_marker};
+use crate::tasks;
 use requests::{Reporter, find_leader, request_state};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +48,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Requests are repeated at this interval, because memberships change and a leader's probe can be
 /// lost.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Starts the rebuild of a broker whose marker has been written, with its `metadata` replica. The
+/// other replicas follow when they are opened.
+pub fn start(shared: &Arc<NodeShared>, metadata: &Arc<RaftGroup>, stop: &watch::Receiver<bool>) {
+    tasks::spawn(run(shared.clone(), metadata.clone(), stop.clone()));
+    tasks::spawn(rebuild_marker::watch_end(shared.clone(), stop.clone()));
+}
 
 /// Takes a new or lost replica through the steps that make it an ordinary member.
 pub async fn run(shared: Arc<NodeShared>, group: Arc<RaftGroup>, mut stop: watch::Receiver<bool>) {
@@ -97,7 +107,10 @@ impl<'a> Rebuilding<'a> {
                     return self.catch_up(bounds).await;
                 }
                 Some(Conclusion::TooFewIntact) => {
-                    self.reporter.report("too few voters have kept their state");
+                    self.reporter.report(
+                        "too few voters have kept their state; see \"A lost majority\" in \
+                         docs/guides/recovery.md",
+                    );
                     sleep(CHECK_INTERVAL).await;
                 }
                 None => sleep(SURVEY_PAUSE).await,
@@ -113,11 +126,28 @@ impl<'a> Rebuilding<'a> {
             if refresh || !self.survey.has_responded(member) {
                 match request_state(self.shared, self.group, member).await {
                     Ok(state) => self.survey.record(member, state),
-                    Err(reason) => self.reporter.report(&reason),
+                    Err(reason) => {
+                        let remedy = self.remedy_for(member, &known);
+                        self.reporter.report(&format!("{reason}{remedy}"));
+                    }
                 }
             }
         }
         self.survey.conclude(&self.group.replicas())
+    }
+
+    /// What an operator can do about a member that has not responded. The survey never skips one.
+    fn remedy_for(&self, member: BrokerId, known: &[BrokerId]) -> String {
+        if self.shared.transport.is_alive(member) {
+            return String::new();
+        }
+        let if_lost = match self.survey.has_intact_majority(known) {
+            true => format!("run `tidelog broker decommission {member}`"),
+            false => "the others are no majority: see \"A lost majority\" in \
+                      docs/guides/recovery.md"
+                .to_owned(),
+        };
+        format!("; start broker {member}, or, if it is lost for good, {if_lost}")
     }
 
     /// Handles a group that was still bootstrapping, so that at most its first entry was lost.
@@ -136,7 +166,7 @@ impl<'a> Rebuilding<'a> {
         if let (_, Some(floor)) = group.log.floor() {
             group.log.set_floor(bounds.raise(floor));
         }
-        group.guard.enter(Phase::CatchingUp(bounds));
+        group.guard.end_survey(bounds, LEADER_LEASE);
         while !group.is_stopping() {
             let (term, applied_end) = (group.term(), group.machine.applied_end());
             // A leader has applied all committed entries when it is ready.
@@ -171,7 +201,7 @@ impl<'a> Rebuilding<'a> {
         }
     }
 
-    fn possible_leaders(&self) -> Vec<crate::BrokerId> {
+    fn possible_leaders(&self) -> Vec<BrokerId> {
         let mut all = self.survey.required(&self.group.replicas());
         all.extend(self.group.replicas().iter().chain(&self.group.leader().0));
         all.remove(&self.shared.transport.identity.broker);

@@ -53,7 +53,10 @@ async fn send_request(
     let peer = shared.transport.peer(broker);
     let peer = peer.ok_or_else(|| format!("broker {broker} has not connected yet"))?;
     let reply = peer.request(group.id.0, request, REQUEST_TIMEOUT).await;
-    reply.map_err(|error| error.to_string())
+    reply.map_err(|error| match peer.last_error() {
+        Some(cause) => format!("{error} ({cause})"),
+        None => error.to_string(),
+    })
 }
 
 /// Logs why a replica is still waiting, at most once per interval.

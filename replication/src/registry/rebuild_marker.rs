@@ -41,6 +41,12 @@ impl Rebuild {
         self.active.load(Ordering::Acquire)
     }
 
+    /// Begins the rebuild whose marker has just been written.
+    pub fn activate(&self) {
+        self.all_open.store(false, Ordering::Release);
+        self.active.store(true, Ordering::Release);
+    }
+
     pub fn set_all_open(&self) {
         self.all_open.store(true, Ordering::Release);
     }
@@ -75,26 +81,37 @@ impl Rebuild {
     }
 }
 
+/// Writes the marker durably. `cause` is one or more sentences for an operator who finds the file.
+///
+/// # Errors
+/// Fails if the data directory cannot be written.
+pub fn write(data_dir: &Path, cause: &str) -> io::Result<()> {
+    let mut marker = File::create(data_dir.join(MARKER))?;
+    writeln!(
+        marker,
+        "This broker's replicas are being rebuilt from their peers. Removing this file can lose \
+         acknowledged records.\n{cause}"
+    )?;
+    marker.sync_all()?;
+    File::open(data_dir)?.sync_all()
+}
+
 /// Writes the marker and moves the corrupt journal aside.
 ///
 /// # Errors
 /// Fails if the data directory cannot be written.
 pub fn begin(data_dir: &Path, corruption: &str) -> Result<(), ReplicationError> {
     let moved_to = data_dir.join(format!("journal.damaged-{}", std::process::id()));
-    let write = || -> io::Result<()> {
-        let mut marker = File::create(data_dir.join(MARKER))?;
-        writeln!(
-            marker,
-            "This broker's journal was damaged; its replicas are being rebuilt from their peers.\n\
-             The damaged journal is in {}. Removing this file can lose acknowledged records.\n{corruption}",
-            moved_to.display()
-        )?;
-        marker.sync_all()?;
-        File::open(data_dir)?.sync_all()?;
+    let cause = format!(
+        "The journal was corrupt ({corruption}), and is now in {}.",
+        moved_to.display()
+    );
+    let move_aside = || -> io::Result<()> {
+        write(data_dir, &cause)?;
         std::fs::rename(data_dir.join("journal"), &moved_to)?;
         File::open(data_dir)?.sync_all()
     };
-    write().map_err(|e| {
+    move_aside().map_err(|e| {
         ReplicationError::Rejected(format!("cannot move the corrupt journal aside: {e}"))
     })?;
     tracing::error!(
@@ -127,7 +144,13 @@ pub async fn watch_end(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>)
             return;
         }
         match shared.rebuild.end() {
-            Ok(()) => tracing::info!("all replicas are rebuilt"),
+            Ok(()) => {
+                tracing::info!("all replicas are rebuilt");
+                let transport = &shared.transport;
+                let fence = &transport.fence;
+                fence.update(|roster| roster.voters_at_admission.clear());
+                transport.sync_fence().await;
+            }
             Err(error) => {
                 tracing::error!(
                     "cannot remove the rebuild marker; the next start repeats the rebuild: \

@@ -2,45 +2,57 @@
 //! a raw connection ([`bulk`]) for messages with batches.
 //!
 //! [`Peer`] is the outgoing side to one broker: its queues, pending requests, and the task that
-//! maintains the connections. [`server`] is the incoming side, [`rejections`] detects that the
-//! cluster rejects this broker, and [`tls`] encrypts both kinds of connection. The rest of the
-//! crate uses only [`Transport`], [`Handler`] and [`ReplyTo`], so the wire protocol is replaceable.
+//! maintains the connections. [`server`] is the incoming side, and [`tls`] encrypts both kinds of
+//! connection. The rest of the crate uses only [`Transport`], [`Handler`] and [`ReplyTo`], so the
+//! wire protocol is replaceable.
+//!
+//! Every connection begins with a [`hello`]. [`fence`] keeps out the replaced data directories that
+//! the [`roster`] records, and [`rejections`] detects that the cluster rejects this broker. A new data
+//! directory takes part in a [`formation`], or asks for its [`admission`].
 //!
 //! `broker_lease` is one lease for all idle partitions of two brokers, `interruptions` detects that
 //! this process was paused, and `throttle` limits the replication rate of learners. `rpc` is the
 //! interface through which the broker serves RPCs.
 
+pub mod admission;
 pub mod broker_lease;
 mod bulk;
+mod fence;
+mod formation;
+mod hello;
 pub mod interruptions;
 mod outbox;
 mod peer;
 mod rejections;
 mod reply;
+pub mod roster;
 mod rpc;
 pub mod server;
 pub mod throttle;
 mod tls;
 
+pub use hello::{incarnation_from_wire, replaced_message};
 pub use peer::{Peer, RequestError};
 use rejections::Rejections;
 pub use reply::ReplyTo;
-pub use rpc::RpcHandler;
+pub use rpc::{Admission, RpcHandler};
 use tls::PeerSecurity;
 pub use tls::{PeerKeys, PeerTls};
 
 use crate::host::Host;
 use crate::ids::BrokerId;
 use broker_lease::BrokerLeases;
+use bytes::Bytes;
+use fence::Fence;
+use formation::Formation;
 use interruptions::Interruptions;
 use parking_lot::RwLock;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 use throttle::Throttle;
-use tidelog_proto_peer::peer::refused::Kind;
-use tidelog_proto_peer::peer::{self as wire, message::Body};
+use tidelog_proto_peer::peer::message::Body;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -64,6 +76,8 @@ pub trait Handler: Send + Sync + 'static {
     fn connected(&self, peer: BrokerId);
     /// The peer is suspected dead: it has been unresponsive for too long, or refuses connections.
     fn suspected(&self, peer: BrokerId);
+    /// Responds to a broker with a new data directory that asks to be admitted. Must not block.
+    fn admit(&self, from: BrokerId, registration: Bytes, to: ReplyTo);
 }
 
 /// The identity that this broker presents to peers.
@@ -76,13 +90,6 @@ pub struct Identity {
     pub address: String,
     /// Newest `metadata.version` that this build supports.
     pub metadata_version: u32,
-}
-
-/// Why a hello is rejected.
-#[derive(Debug)]
-pub struct HelloRejection {
-    pub kind: Kind,
-    pub reason: String,
 }
 
 /// Timing of connections and of the failure detector.
@@ -101,12 +108,12 @@ pub struct Transport {
     /// `started` as time since the Unix epoch.
     started_at: Duration,
     peers: RwLock<HashMap<BrokerId, Arc<Peer>>>,
-    expected: RwLock<HashMap<BrokerId, u128>>,
-    /// Brokers that were unregistered.
-    unregistered: RwLock<BTreeSet<BrokerId>>,
+    pub fence: Arc<Fence>,
+    pub formation: Formation,
+    /// Brokers that were unregistered, each with its last generation.
+    unregistered: RwLock<BTreeMap<BrokerId, u64>>,
     /// The cluster that this broker's data belongs to; empty until it has joined one.
     cluster: RwLock<String>,
-    has_seen_cluster: AtomicBool,
     /// The active `metadata.version`.
     required_version: AtomicU32,
     rejections: Rejections,
@@ -119,19 +126,6 @@ pub struct Transport {
     pub interruptions: Interruptions,
     pub bytes_in: AtomicU64,
     pub bytes_out: AtomicU64,
-}
-
-/// Whether the list `ID@HOST:PORT,...` includes the broker.
-fn is_listed(id: BrokerId, seeds: &str) -> bool {
-    let listed = seeds.split(',').filter_map(|seed| seed.split_once('@'));
-    listed
-        .into_iter()
-        .any(|(listed, _)| listed == id.to_string())
-}
-
-/// Newest `metadata.version` that a peer supports. The earliest builds do not report it.
-pub(crate) fn supported_metadata_version(hello: &wire::Hello) -> u32 {
-    hello.metadata_version.max(1)
 }
 
 impl Transport {
@@ -147,9 +141,10 @@ impl Transport {
             interruptions: Interruptions::new(&host, timing.heartbeat),
             rejections: Rejections::new(&identity),
             security: PeerSecurity::new(tls),
+            fence: Fence::new(identity.incarnation),
+            formation: Formation::new(),
             identity,
             cluster: RwLock::default(),
-            has_seen_cluster: AtomicBool::new(false),
             required_version: AtomicU32::new(0),
             timing,
             host,
@@ -158,7 +153,6 @@ impl Transport {
             throttle: Throttle::default(),
             remote_reader: std::sync::OnceLock::new(),
             peers: RwLock::default(),
-            expected: RwLock::default(),
             unregistered: RwLock::default(),
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
@@ -188,16 +182,10 @@ impl Transport {
         self.peers.read().values().cloned().collect()
     }
 
-    /// Accepts only this incarnation of `id` from now on.
-    pub fn expect_incarnation(&self, id: BrokerId, incarnation: u128) {
-        self.expected.write().insert(id, incarnation);
-    }
-
-    /// Rejects these brokers from now on.
-    pub fn set_unregistered(&self, unregistered: &BTreeSet<BrokerId>) {
-        if *self.unregistered.read() != *unregistered {
-            self.unregistered.write().clone_from(unregistered);
-        }
+    /// Rejects these brokers from now on, up to the generation that each had when it was
+    /// unregistered.
+    pub fn set_unregistered(&self, unregistered: BTreeMap<BrokerId, u64>) {
+        *self.unregistered.write() = unregistered;
     }
 
     /// Sets the hosts from which brokers may join. `*.DOMAIN` matches the hosts of a domain.
@@ -215,6 +203,11 @@ impl Transport {
         cluster.clone_into(&mut self.cluster.write());
     }
 
+    /// The id of the cluster that this broker's data belongs to; empty if there is none.
+    pub fn cluster(&self) -> String {
+        self.cluster.read().clone()
+    }
+
     /// Whether this broker has not joined a cluster yet.
     pub fn has_no_cluster(&self) -> bool {
         self.cluster.read().is_empty()
@@ -223,111 +216,6 @@ impl Transport {
     /// Set once so many peers reject this broker that the fault must be its own.
     pub fn watch_rejection(&self) -> watch::Receiver<Option<String>> {
         self.rejections.fatal_error()
-    }
-
-    pub(crate) fn hello(&self) -> wire::Hello {
-        wire::Hello {
-            broker: self.identity.broker.0,
-            incarnation: self.identity.incarnation.to_be_bytes().to_vec().into(),
-            seeds: self.identity.seeds.clone(),
-            version: PROTOCOL_VERSION,
-            cluster: self.cluster.read().clone(),
-            address: self.identity.address.clone(),
-            metadata_version: self.identity.metadata_version,
-        }
-    }
-
-    /// Validates a peer's hello and returns its broker id.
-    pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<BrokerId, HelloRejection> {
-        let id = BrokerId(hello.broker);
-        let other = |reason: String| HelloRejection {
-            kind: Kind::Other,
-            reason,
-        };
-        if hello.version != PROTOCOL_VERSION {
-            return Err(other(format!(
-                "broker {id} uses peer protocol version {}, but this broker uses \
-                 {PROTOCOL_VERSION}",
-                hello.version
-            )));
-        }
-        if id == self.identity.broker {
-            let reason = format!("two brokers are configured with broker.id = {id}");
-            return Err(other(reason));
-        }
-        let cluster = self.cluster.read();
-        if !hello.cluster.is_empty() && !cluster.is_empty() && hello.cluster != *cluster {
-            return Err(HelloRejection {
-                kind: Kind::OtherCluster,
-                reason: format!(
-                    "the data of broker {id} belongs to cluster {}, but the data of broker {} \
-                     belongs to cluster {cluster}",
-                    hello.cluster, self.identity.broker
-                ),
-            });
-        }
-        // The lists must agree, or a cluster could be bootstrapped twice. A broker that is not in
-        // its own list only joins, so its list may differ.
-        let (local_seeds, peer_seeds) = (&self.identity.seeds, &hello.seeds);
-        let is_joining =
-            !is_listed(id, peer_seeds) || !is_listed(self.identity.broker, local_seeds);
-        if !is_joining
-            && !peer_seeds.is_empty()
-            && !local_seeds.is_empty()
-            && peer_seeds != local_seeds
-        {
-            return Err(other(format!(
-                "seed.brokers differ: broker {id} has \"{peer_seeds}\", broker {} has \"{local_seeds}\"; \
-                 a broker that joins an existing cluster must not list itself",
-                self.identity.broker
-            )));
-        }
-        if self.unregistered.read().contains(&id) {
-            return Err(HelloRejection {
-                kind: Kind::Unregistered,
-                reason: format!("broker {id} was unregistered"),
-            });
-        }
-        let (known, required) = (
-            supported_metadata_version(hello),
-            self.required_version.load(Ordering::Acquire),
-        );
-        if known < required {
-            return Err(HelloRejection {
-                kind: Kind::TooOld,
-                reason: format!(
-                    "broker {id} runs a build that supports metadata.version {known} at most, \
-                     and the cluster is at {required}: upgrade it to the build of the other \
-                     brokers"
-                ),
-            });
-        }
-        let expected = self.expected.read().get(&id).copied();
-        if let Some(expected) = expected
-            && hello.incarnation[..] != expected.to_be_bytes()
-        {
-            return Err(HelloRejection {
-                kind: Kind::LostData,
-                reason: format!(
-                    "broker {id} has lost its data directory since it registered; it cannot \
-                     rejoin with the same id"
-                ),
-            });
-        }
-        if cluster.is_empty() && !hello.cluster.is_empty() {
-            self.has_seen_cluster.store(true, Ordering::Release);
-        }
-        self.rejections.record_accepted(id);
-        if let Some(peer) = self.peer(id) {
-            peer.set_supported_metadata_version(supported_metadata_version(hello));
-        }
-        Ok(id)
-    }
-
-    /// Whether a peer already belonged to a cluster while this broker did not, so that it must not
-    /// bootstrap one.
-    pub fn cluster_exists(&self) -> bool {
-        self.has_seen_cluster.load(Ordering::Acquire)
     }
 
     /// The next tick of a task that runs every `period`. Aligned ticks wake the process only once,
@@ -396,71 +284,5 @@ impl Transport {
         for peer in self.peers() {
             peer.close();
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn transport(broker: i32, metadata_version: u32) -> Arc<Transport> {
-        let identity = Identity {
-            broker: BrokerId(broker),
-            incarnation: broker as u128,
-            seeds: "1@a:1,2@b:1".to_owned(),
-            address: String::new(),
-            metadata_version,
-        };
-        let timing = Timing {
-            heartbeat: Duration::from_millis(100),
-            suspicion: Duration::from_millis(500),
-        };
-        Transport::new(Host::System, identity, timing, None)
-    }
-
-    #[test]
-    fn builds_without_the_active_metadata_version_are_rejected() {
-        let here = transport(1, 3);
-        let older = transport(2, 2).hello();
-        // A build from before hellos carried the version.
-        let oldest = wire::Hello {
-            metadata_version: 0,
-            ..older.clone()
-        };
-        for version in 0..=1 {
-            here.require_metadata_version(version);
-            for hello in [&older, &oldest] {
-                assert!(here.check_hello(hello).is_ok(), "{version}");
-            }
-        }
-        here.require_metadata_version(2);
-        assert!(here.check_hello(&older).is_ok());
-        let rejection = here.check_hello(&oldest).expect_err("too old");
-        assert_eq!(rejection.kind, Kind::TooOld);
-        here.require_metadata_version(3);
-        // The required version never decreases.
-        here.require_metadata_version(1);
-        let rejection = here.check_hello(&older).expect_err("too old");
-        assert_eq!(rejection.kind, Kind::TooOld);
-        assert!(
-            rejection.reason.contains("metadata.version 2 at most"),
-            "{}",
-            rejection.reason
-        );
-    }
-
-    #[test]
-    fn another_protocol_version_is_rejected() {
-        let here = transport(1, 1);
-        let hello = wire::Hello {
-            version: PROTOCOL_VERSION + 1,
-            ..transport(2, 1).hello()
-        };
-        let rejection = here.check_hello(&hello).expect_err("an unknown version");
-        assert!(
-            rejection.reason.contains("peer protocol"),
-            "{}",
-            rejection.reason
-        );
     }
 }

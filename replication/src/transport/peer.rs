@@ -1,5 +1,6 @@
 //! The outgoing connections to one peer.
 
+use super::fence::Pass;
 use super::outbox::Outbox;
 use super::{Handler, MESSAGE_BYTES_MAX, Transport, WINDOW_BYTES, bulk};
 use crate::ids::BrokerId;
@@ -62,11 +63,14 @@ struct Connection {
     /// Heartbeats sent since `bulk` became idle.
     idle_heartbeats: u64,
     pending: HashMap<u64, oneshot::Sender<Body>>,
+    /// Invalid once the data directory at the other end has been replaced.
+    pass: Pass,
 }
 
 impl Connection {
-    fn new(outbox: Arc<Outbox>, bulk: Arc<Outbox>) -> Connection {
+    fn new(outbox: Arc<Outbox>, bulk: Arc<Outbox>, pass: Pass) -> Connection {
         Connection {
+            pass,
             outbox,
             bulk,
             opened: Instant::now(),
@@ -259,6 +263,15 @@ impl Peer {
         self.closed.store(true, Ordering::Release);
         self.disconnect();
         self.interrupt.notify_one();
+    }
+
+    /// Closes a connection to a data directory that has been replaced, with its queued messages.
+    pub(super) fn disconnect_if_replaced(&self) {
+        let pass = self.connection.lock().as_ref().map(|c| c.pass.clone());
+        if pass.is_some_and(|pass| pass.hold().is_none()) {
+            self.disconnect();
+            self.interrupt.notify_one();
+        }
     }
 
     fn disconnect(&self) {
@@ -495,14 +508,16 @@ async fn run_stream(
             .await
             .map_err(|_| "hello: timed out".to_owned())?
             .map_err(|e| format!("stream: {}", e.message()))?;
-        check_peer_hello(peer, transport, first)?;
+        let pass = check_peer_hello(peer, transport, first).await?;
         let bulk = timeout(
             HELLO_RESPONSE_TIMEOUT,
             Bulk::open(peer, transport, handler, &address),
         )
         .await
         .map_err(|_| "bulk connection: timed out".to_owned())??;
-        *peer.connection.lock() = Some(Connection::new(outbox.clone(), bulk.outbox.clone()));
+        let connection = Connection::new(outbox.clone(), bulk.outbox.clone(), pass.clone());
+        *peer.connection.lock() = Some(connection);
+        peer.disconnect_if_replaced();
         peer.on_connect.notify_waiters();
         handler.connected(peer.id);
         loop {
@@ -513,7 +528,7 @@ async fn run_stream(
             match envelope {
                 Ok(Some(envelope)) => {
                     transport.count_in(envelope.encoded_len());
-                    dispatch_responses(peer, transport, &**handler, envelope);
+                    dispatch_responses(peer, &pass, transport, &**handler, envelope);
                 }
                 Ok(None) => return Ok(()),
                 Err(status) => return Err(format!("stream: {}", status.message()).into()),
@@ -526,22 +541,22 @@ async fn run_stream(
 }
 
 /// Validates the hello that a peer responds with.
-fn check_peer_hello(
+async fn check_peer_hello(
     peer: &Peer,
-    transport: &Transport,
+    transport: &Arc<Transport>,
     envelope: Option<wire::Envelope>,
-) -> Result<(), String> {
+) -> Result<Pass, String> {
     let first = envelope.and_then(|e| e.messages.into_iter().next());
     match first.and_then(|m| m.body) {
         Some(Body::Hello(hello)) => {
-            let id = transport.check_hello(&hello).map_err(|refused| {
+            let (id, pass) = transport.accept_hello(&hello).await.map_err(|refused| {
                 let rejections = &transport.rejections;
                 rejections.record_rejecting(peer.id, refused.kind, &refused.reason);
                 refused.reason
             })?;
             if id == peer.id {
                 peer.record_contact(transport.now_ms());
-                return Ok(());
+                return Ok(pass);
             }
             let expected = peer.id;
             Err(format!(
@@ -549,11 +564,8 @@ fn check_peer_hello(
             ))
         }
         Some(Body::Refused(refused)) => {
-            let (kind, reason) = (refused.kind(), refused.reason);
-            transport
-                .rejections
-                .record_rejected_by(peer.id, kind, &reason);
-            Err(reason)
+            transport.on_refused(peer.id, &refused).await;
+            Err(refused.reason)
         }
         _ => Err("no hello received".to_owned()),
     }
@@ -561,10 +573,14 @@ fn check_peer_hello(
 
 fn dispatch_responses(
     peer: &Peer,
+    pass: &Pass,
     transport: &Transport,
     handler: &dyn Handler,
     envelope: wire::Envelope,
 ) {
+    let Some(_held) = pass.hold() else {
+        return peer.interrupt.notify_one();
+    };
     peer.record_contact(transport.now_ms());
     for message in envelope.messages {
         match message.body {
@@ -601,7 +617,8 @@ impl Bulk {
         let hello = bulk::single_message(Body::Hello(transport.hello()));
         bulk::write_frame(&mut to, hello).await.map_err(failed)?;
         let response = bulk::read_frame(&mut from).await.map_err(failed)?;
-        check_peer_hello(peer, transport, response.map(|(envelope, _)| envelope))?;
+        let response = response.map(|(envelope, _)| envelope);
+        let pass = check_peer_hello(peer, transport, response).await?;
 
         let outbox = Outbox::new();
         let sender = {
@@ -624,7 +641,7 @@ impl Bulk {
                     match bulk::read_frame(&mut from).await {
                         Ok(Some((envelope, bytes))) => {
                             transport.count_in(bytes);
-                            dispatch_responses(&peer, &transport, &*handler, envelope);
+                            dispatch_responses(&peer, &pass, &transport, &*handler, envelope);
                         }
                         Ok(None) => break,
                         Err(error) => {
@@ -703,7 +720,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heartbeats_use_the_bulk_connection_only_while_it_is_idle() {
-        let mut connection = Connection::new(Outbox::new(), Outbox::new());
+        let pass = crate::transport::fence::Fence::new(1).pass(BrokerId(2), 2);
+        let mut connection = Connection::new(Outbox::new(), Outbox::new(), pass);
         let (grpc, bulk) = (connection.outbox.clone(), connection.bulk.clone());
         let count_grpc = |times: u64, connection: &mut Connection| {
             let mut over_grpc = 0;

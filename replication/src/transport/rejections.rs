@@ -1,12 +1,13 @@
 //! Detects that the cluster permanently rejects this broker.
 //!
-//! A broker whose data directory was wiped, or belongs to another cluster, is rejected by all peers
+//! A broker that was unregistered, or whose data belongs to another cluster, is rejected by all peers
 //! forever. Instead of appearing to wait for them, it exits and reports why.
 
 use super::Identity;
 use crate::ids::BrokerId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
 use tidelog_proto_peer::peer::refused::Kind;
 use tokio::sync::watch;
 
@@ -15,6 +16,8 @@ pub struct Rejections {
     rejected_by: Mutex<BTreeMap<BrokerId, (Kind, String)>>,
     /// The last reason logged for each peer that this broker rejected.
     logged: Mutex<HashMap<i32, String>>,
+    /// Whether this process has met another member of its own cluster.
+    has_met_member: AtomicBool,
     fatal_error: watch::Sender<Option<String>>,
     /// Number of seed brokers, including this one.
     brokers: usize,
@@ -25,6 +28,7 @@ impl Rejections {
         Rejections {
             rejected_by: Mutex::default(),
             logged: Mutex::default(),
+            has_met_member: AtomicBool::new(false),
             fatal_error: watch::Sender::new(None),
             brokers: identity.seeds.split(',').count(),
         }
@@ -37,6 +41,12 @@ impl Rejections {
     /// Records that both sides accepted a connection with `peer`.
     pub fn record_accepted(&self, peer: BrokerId) {
         self.rejected_by.lock().remove(&peer);
+    }
+
+    /// Records that a peer belongs to the same cluster as this broker. Seed brokers of another
+    /// cluster, which have lost their disks, can then not stop this broker.
+    pub fn record_member(&self) {
+        self.has_met_member.store(true, Ordering::Relaxed);
     }
 
     /// Records that this broker rejects `peer`. That counts against this broker only if the two
@@ -53,10 +63,11 @@ impl Rejections {
     pub fn record_rejected_by(&self, peer: BrokerId, kind: Kind, reason: &str) {
         let majority = self.brokers / 2 + 1;
         let needed = match kind {
-            Kind::Other => return,
+            Kind::Other | Kind::NotAdmitted | Kind::Replaced => return,
             Kind::LostData | Kind::Unregistered | Kind::TooOld => {
                 majority.min(self.brokers - 1).max(1)
             }
+            Kind::OtherCluster if self.has_met_member.load(Ordering::Relaxed) => return,
             Kind::OtherCluster => majority,
         };
         let mut rejected_by = self.rejected_by.lock();
@@ -75,16 +86,24 @@ impl Rejections {
             }
             Kind::Unregistered => {
                 "the cluster continues without it; to add the machine again, start it with an \
-                 empty data.dir and a new broker.id"
+                 empty data.dir"
             }
             Kind::TooOld => "see docs/guides/scaling-and-upgrades.md for how to change builds",
-            _ => "check data.dir and seed.brokers of this broker",
+            _ => {
+                "check data.dir and seed.brokers of this broker. If the other brokers have lost \
+                 their disks and formed a new cluster, this directory holds the only copy of the \
+                 data: keep it, and see docs/guides/recovery.md"
+            }
         };
-        let fatal_error = format!(
+        self.fail(format!(
             "{reason} (handshake rejected with broker {}): {remedy}",
             same.join(", ")
-        );
-        self.fatal_error.send_replace(Some(fatal_error));
+        ));
+    }
+
+    /// Makes the broker exit with this message.
+    pub fn fail(&self, message: String) {
+        self.fatal_error.send_replace(Some(message));
     }
 
     /// Whether rejecting `peer` for this reason should be logged. The peer retries several times

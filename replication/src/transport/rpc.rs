@@ -8,4 +8,20 @@ use futures_util::future::BoxFuture;
 pub trait RpcHandler: Send + Sync + 'static {
     /// Called in order of arrival; must not block. The future resolves to the response.
     fn handle(&self, from: BrokerId, request: Bytes) -> BoxFuture<'static, Bytes>;
+    /// Decides whether broker `from`, which has a new data directory, may take part in the cluster.
+    fn admit(&self, from: BrokerId, registration: Bytes) -> BoxFuture<'static, Admission>;
+}
+
+/// A member's decision about a broker with a new data directory. Each refusal has its reason.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Admission {
+    Admitted {
+        generation: u64,
+    },
+    /// The broker cannot be admitted now.
+    Wait(String),
+    /// A broker with this id is running on its registered data directory.
+    IdInUse(String),
+    /// The broker will not be admitted unless an operator acts.
+    Rejected(String),
 }

@@ -1,8 +1,10 @@
 //! The incoming side: one gRPC call and one bulk connection per peer, both on the peer listener.
 //! The messages of each are handled in order, and replies are coalesced.
 
+use super::fence::Pass;
+use super::hello::HelloRejection;
 use super::outbox::Outbox;
-use super::{Handler, HelloRejection, MESSAGE_BYTES_MAX, ReplyTo, Transport, WINDOW_BYTES, bulk};
+use super::{Handler, MESSAGE_BYTES_MAX, ReplyTo, Transport, WINDOW_BYTES, bulk};
 use crate::error::ReplicationError;
 use crate::host::Host;
 use crate::ids::BrokerId;
@@ -17,7 +19,7 @@ use std::time::Duration;
 use tidelog_net::{Activity, Busy, ConnectionLimiter, LimitedStream, Listener, Slot, Stream};
 use tidelog_proto_peer::peer::peer_server::{Peer as PeerService, PeerServer};
 use tidelog_proto_peer::peer::refused::Kind;
-use tidelog_proto_peer::peer::{Envelope, Message, Refused, message::Body};
+use tidelog_proto_peer::peer::{Admit, Envelope, Hello, Message, Refused, message::Body};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -35,6 +37,8 @@ const CONNECTIONS_BASE: usize = 128;
 const CONNECTIONS_PER_PEER: usize = 8;
 /// Calls on one gRPC connection. A broker makes one.
 const STREAMS_MAX: u32 = 4;
+/// The request id in the reply to a request for admission. 0 would mean that none is expected.
+const ADMISSION_REQUEST: u64 = 2;
 
 #[derive(Clone)]
 struct Service {
@@ -157,6 +161,7 @@ impl Service {
             from: None,
             activity,
             busy: None,
+            has_requested_admission: false,
         }
     }
 
@@ -192,7 +197,7 @@ impl Service {
             match frame {
                 Ok(Some((envelope, bytes))) => {
                     self.transport.count_in(bytes);
-                    if !session.receive_all(envelope) {
+                    if !session.receive_all(envelope).await {
                         // Flush the rejection before closing.
                         outbox.finish();
                         replies.join_next().await;
@@ -239,10 +244,12 @@ struct Session {
     transport: Arc<Transport>,
     handler: Arc<dyn Handler>,
     outbox: Arc<Outbox>,
-    from: Option<BrokerId>,
+    /// The peer, once its hello is accepted.
+    from: Option<(BrokerId, Pass)>,
     activity: Activity,
     /// Exempts the connection from the hello timeout once the hello is accepted.
     busy: Option<Busy>,
+    has_requested_admission: bool,
 }
 
 impl Session {
@@ -254,7 +261,7 @@ impl Session {
             };
             let Ok(Some(envelope)) = envelope else { break };
             self.transport.count_in(envelope.encoded_len());
-            if !self.receive_all(envelope) {
+            if !self.receive_all(envelope).await {
                 // Flush the rejection before closing.
                 self.outbox.finish();
                 return;
@@ -263,68 +270,92 @@ impl Session {
         self.outbox.close();
     }
 
-    /// Returns false if the peer is rejected.
-    fn receive_all(&mut self, envelope: Envelope) -> bool {
-        if let Some(from) = self.from {
-            self.transport.record_contact(from);
+    /// Returns false if the peer is rejected, or has been replaced since its hello.
+    async fn receive_all(&mut self, envelope: Envelope) -> bool {
+        let mut messages = envelope.messages.into_iter();
+        if self.from.is_none() {
+            let Some(first) = messages.find_map(|message| message.body) else {
+                return true;
+            };
+            if !self.receive_first(first).await {
+                return false;
+            }
         }
-        envelope.messages.into_iter().all(|m| self.receive(m))
-    }
-
-    /// Returns false if the peer is rejected.
-    fn receive(&mut self, message: Message) -> bool {
-        let Some(body) = message.body else {
+        let Some((from, pass)) = &self.from else {
             return true;
         };
-        let Some(from) = self.from else {
-            return self.handle_hello(body);
+        let Some(_held) = pass.hold() else {
+            return false;
         };
-        let to = ReplyTo::new(&self.outbox, message.group, message.request);
-        self.handler.handle(from, message.group, body, to);
+        self.transport.record_contact(*from);
+        for message in messages {
+            if let Some(body) = message.body {
+                let to = ReplyTo::new(&self.outbox, message.group, message.request);
+                self.handler.handle(*from, message.group, body, to);
+            }
+        }
         true
     }
 
-    fn handle_hello(&mut self, body: Body) -> bool {
-        let verdict = match &body {
-            Body::Hello(hello) => self.transport.check_hello(hello),
-            _ => Err(HelloRejection {
-                kind: Kind::Other,
-                reason: "the first message must be a hello".to_owned(),
-            }),
-        };
-        let (accepted, reply) = match verdict {
-            Ok(id) => {
-                self.from = Some(id);
-                self.busy = Some(self.activity.busy());
-                if let Body::Hello(hello) = &body
-                    && !hello.address.is_empty()
-                    && self.transport.peer(id).is_none()
-                {
-                    // A joining broker also needs a connection from this one.
-                    self.transport.set_peer(id, &hello.address, &self.handler);
-                }
-                self.transport.record_contact(id);
-                (true, Body::Hello(self.transport.hello()))
+    /// Returns false if the peer is rejected.
+    async fn receive_first(&mut self, body: Body) -> bool {
+        let (peer, result) = match body {
+            Body::Hello(hello) => (hello.broker, self.receive_hello(&hello).await),
+            Body::Admit(Admit {
+                hello: Some(hello),
+                registration,
+            }) if !self.has_requested_admission => {
+                self.has_requested_admission = true;
+                let from = self.transport.check_compatible(&hello);
+                let to = || ReplyTo::new(&self.outbox, 0, ADMISSION_REQUEST);
+                let admit = |from| self.handler.admit(from, registration, to());
+                (hello.broker, from.map(admit))
             }
-            Err(HelloRejection { kind, reason }) => {
-                let peer = match &body {
-                    Body::Hello(hello) => hello.broker,
-                    _ => -1,
-                };
-                let rejections = &self.transport.rejections;
-                rejections.record_rejecting(BrokerId(peer), kind, &reason);
-                if self.transport.rejections.should_log(peer, &reason) {
-                    tracing::error!("rejected a peer: {reason}");
-                }
-                let kind = kind.into();
-                (false, Body::Refused(Refused { reason, kind }))
+            _ => {
+                let reason = "the first message must be a hello".to_owned();
+                (-1, Err(HelloRejection::new(Kind::Other, reason)))
             }
         };
+        result.map_err(|why| self.reject(peer, why)).is_ok()
+    }
+
+    async fn receive_hello(&mut self, hello: &Hello) -> Result<(), HelloRejection> {
+        let accepted = self.transport.accept_hello(hello).await;
+        let id = BrokerId(hello.broker);
+        // A joining broker also needs a connection from this one, and a new data directory needs
+        // the address of a member that can admit it.
+        let is_sponsor = || self.transport.formation.sponsors().contains(&id);
+        if (accepted.is_ok() || is_sponsor())
+            && !hello.address.is_empty()
+            && self.transport.peer(id).is_none()
+        {
+            self.transport.set_peer(id, &hello.address, &self.handler);
+        }
+        self.from = Some(accepted?);
+        self.busy = Some(self.activity.busy());
+        self.reply(Body::Hello(self.transport.hello()));
+        Ok(())
+    }
+
+    fn reject(&self, peer: i32, HelloRejection { kind, reason }: HelloRejection) {
+        let rejections = &self.transport.rejections;
+        rejections.record_rejecting(BrokerId(peer), kind, &reason);
+        // Every broker that joins is not admitted at first.
+        if kind != Kind::NotAdmitted && rejections.should_log(peer, &reason) {
+            tracing::error!("rejected a peer: {reason}");
+        }
+        self.reply(Body::Refused(Refused {
+            reason,
+            kind: kind.into(),
+            cluster: self.transport.cluster(),
+        }));
+    }
+
+    fn reply(&self, body: Body) {
         self.outbox.push(Message {
             group: 0,
             request: 0,
-            body: Some(reply),
+            body: Some(body),
         });
-        accepted
     }
 }

@@ -238,7 +238,7 @@ impl Transport {
     /// Whether a certificate for these hosts identifies a broker.
     fn is_broker_certificate(&self, hosts: &Hosts) -> bool {
         let is_known = self.peers().iter().any(|peer| {
-            let is_unregistered = self.unregistered.read().contains(&peer.id);
+            let is_unregistered = self.unregistered.read().contains_key(&peer.id);
             !is_unregistered && hosts.include(host_of(&peer.address()))
         });
         is_known

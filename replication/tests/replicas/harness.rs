@@ -209,6 +209,7 @@ impl Member {
             seeds: seeds.to_vec(),
             journal_file_bytes: 64 << 20,
             journal_direct_io: false,
+            formation_delay_ms: Some(0),
             journal_reference_bytes: 1,
             heartbeat_interval_ms: 50,
             suspicion_timeout_ms: SUSPICION_TIMEOUT_MS,

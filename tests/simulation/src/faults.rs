@@ -13,6 +13,8 @@ enum Recovery {
     RestoreDiskSpeed(usize),
     Latency,
     Members,
+    /// The broker gets its new data directory back.
+    NewDataDir(usize),
 }
 
 pub struct Faults {
@@ -88,6 +90,7 @@ impl Faults {
             }
             Recovery::RestoreDiskSpeed(broker) => run.hosts.machines[broker].set_slowness(1),
             Recovery::Members => run.cluster.restore_members(),
+            Recovery::NewDataDir(broker) => self.exchange_data_dirs(run, *broker),
             Recovery::Latency => {
                 let latency = self.latency;
                 run.hosts.sim.set_max_message_latency(latency);
@@ -153,7 +156,33 @@ impl Faults {
                     run.note(&format!("the journal of {one} is corrupt"));
                 }
             }
-            _ => self.crash(run, one),
+            10 => {
+                self.crash(run, one);
+                if run.cluster.wipe(one) {
+                    run.note(&format!("{one} is wiped"));
+                }
+            }
+            _ => match run.cluster.wiped_broker() {
+                Some(wiped) if self.random.one_in(2) => {
+                    self.exchange_data_dirs(run, wiped);
+                    self.ends.push((until, Recovery::NewDataDir(wiped)));
+                }
+                _ => self.crash(run, one),
+            },
+        }
+    }
+
+    /// Lets the process on the broker's other data directory take part. To its peers, this is like
+    /// two processes that are paused in turn.
+    fn exchange_data_dirs<C: Cluster>(&mut self, run: &mut Run<'_, C>, broker: usize) {
+        let is_running = !self.down.contains(&broker);
+        if is_running {
+            run.crash(broker);
+        }
+        run.note(&format!("{broker} gets its other data directory"));
+        run.cluster.exchange_data_dirs();
+        if is_running {
+            run.start(broker);
         }
     }
 

@@ -37,6 +37,18 @@ pub trait Cluster {
         false
     }
 
+    /// Gives a broker that is down an empty data directory, unless the cluster could not recover from
+    /// that. Returns whether it did.
+    fn wipe(&self, _broker: usize) -> bool {
+        false
+    }
+    /// The broker that was wiped last, if its old data directory can return.
+    fn wiped_broker(&self) -> Option<usize> {
+        None
+    }
+    /// Exchanges the data directory of that broker, which is down, with its other one.
+    fn exchange_data_dirs(&self) {}
+
     /// A broker that leads a group whose newest membership is not committed.
     fn leader_changing_members(&self) -> Option<usize> {
         let is_changing = |node: &Node| {

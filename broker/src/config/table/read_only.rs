@@ -57,6 +57,14 @@ settings! {
     /// their own rack
     broker_rack: String = "", Kind::Text, "broker.rack";
 
+    /// how long the lowest of several seed brokers waits after its start before it forms a new
+    /// cluster, so that the brokers of an existing one reach it first
+    cluster_formation_delay_ms: u64 = 1000, Kind::Int(0, 600_000), "cluster.formation.delay.ms";
+
+    /// lets seed brokers with empty data directories form a new cluster; turn it off after the first
+    /// start, so that brokers that have lost their disks only wait for their cluster
+    cluster_formation_enable: bool = true, Kind::Bool, "cluster.formation.enable";
+
     /// delay before the response to a failed authentication, which slows down password guessing
     connection_failed_authentication_delay_ms: u64 = 100, Kind::Int(0, 600_000),
         "connection.failed.authentication.delay.ms";

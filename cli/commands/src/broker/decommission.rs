@@ -207,8 +207,8 @@ async fn watch(admin: &Admin, id: i32, limit: Option<Duration>, json: bool) -> R
     report(json, &line, || {
         format!(
             "broker {id} has no replicas left; run `tidelog broker unregister {id}` to remove \
-             it from the cluster\nThat retires its id for good, so skip it if the id will be used \
-             again, as in a Kubernetes StatefulSet."
+             it from the cluster\nAfterwards its data directory is rejected, and the id can return \
+             only with an empty one."
         )
     })
 }

@@ -8,7 +8,7 @@ use std::io::Write;
 use tidelog_client::{Admin, ClusterFinding};
 
 /// The names of the brokers' checks.
-const CHECKS: [&str; 10] = [
+const CHECKS: [&str; 12] = [
     "replicas",
     "racks",
     "tls",
@@ -18,6 +18,8 @@ const CHECKS: [&str; 10] = [
     "clocks",
     "disk",
     "features",
+    "rebuild",
+    "lost",
     "unchecked",
 ];
 /// The text output names at most this many topics of a finding.
@@ -53,14 +55,17 @@ impl Check {
 }
 
 fn print_json(finding: &ClusterFinding, out: &mut impl Write) -> Result<()> {
-    let line = json!({
-        "check": finding.check, "problem": finding.problem, "remedy": finding.remedy,
-        "brokers": finding.brokers, "topics": finding.topics,
-    });
-    Ok(writeln!(out, "{line}")?)
+    Ok(writeln!(out, "{}", to_json(finding))?)
 }
 
-fn print_text(finding: &ClusterFinding, out: &mut impl Write) -> Result<()> {
+pub(super) fn to_json(finding: &ClusterFinding) -> serde_json::Value {
+    json!({
+        "check": finding.check, "problem": finding.problem, "remedy": finding.remedy,
+        "brokers": finding.brokers, "topics": finding.topics,
+    })
+}
+
+pub(super) fn print_text(finding: &ClusterFinding, out: &mut impl Write) -> Result<()> {
     writeln!(out, "{}: {}", finding.check, finding.problem)?;
     if !finding.brokers.is_empty() {
         writeln!(out, "  brokers  {}", ids(&finding.brokers))?;

@@ -4,8 +4,8 @@ use futures_util::{StreamExt as _, stream};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{
-    Admin, ClusterInfo, ConfigEntry, ConfigResource, Error, PartitionInfo, Reassignment, TopicInfo,
-    TopicPartition,
+    Admin, ClusterFinding, ClusterInfo, ConfigEntry, ConfigResource, Error, PartitionInfo,
+    Reassignment, TopicInfo, TopicPartition,
 };
 use tokio::time::timeout;
 
@@ -23,6 +23,14 @@ pub struct Diagnosis {
     pub quorum_error: Option<String>,
     /// Partitions that have a leader but too few in-sync replicas to accept writes.
     pub unwritable: Vec<String>,
+    /// Rebuilds in progress, and replicas that were lost for good.
+    pub recovery: Vec<ClusterFinding>,
+}
+
+/// Empty if the cluster is not Tidelog, is too old, or does not authorize the request.
+pub async fn recovery(no_retry: &Admin) -> Vec<ClusterFinding> {
+    let findings = timeout(REQUEST_TIMEOUT, no_retry.check_recovery()).await;
+    findings.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Why the metadata quorum has no leader. `None` if it has one, or if the cluster is too old for

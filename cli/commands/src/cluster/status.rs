@@ -1,6 +1,7 @@
 //! `tidelog cluster status`: shows brokers and partitions, and whether all partitions are
 //! available.
 
+use super::check;
 use super::diagnosis::{self, Diagnosis};
 use crate::output::{Table, Target};
 use crate::topic::ongoing_reassignments;
@@ -116,6 +117,10 @@ impl ClusterSnapshot {
             reported.ok().and_then(Result::ok).unwrap_or_default()
         };
         let unwritable = diagnosis::unwritable(admin, &cluster, &topics, &moving).await;
+        let recovery = match quorum_error {
+            None => diagnosis::recovery(no_retry).await,
+            Some(_) => Vec::new(),
+        };
         Ok(ClusterSnapshot {
             cluster,
             topics,
@@ -123,6 +128,7 @@ impl ClusterSnapshot {
             diagnosis: Diagnosis {
                 quorum_error,
                 unwritable,
+                recovery,
             },
         })
     }
@@ -230,6 +236,9 @@ impl<'a> Status<'a> {
         writeln!(out, "under-replicated  {}", list(&self.under_replicated))?;
         writeln!(out, "reassigning       {}", list(&self.moving))?;
         writeln!(out)?;
+        for finding in &self.diagnosis.recovery {
+            check::print_text(finding, out)?;
+        }
         let mut table = Table::new([
             "BROKER",
             "ADDRESS",
@@ -272,6 +281,7 @@ impl<'a> Status<'a> {
             "partitions_moving": self.moving,
             "partitions_refusing_writes": self.diagnosis.unwritable,
             "problems": self.problems(),
+            "recovery": Vec::from_iter(self.diagnosis.recovery.iter().map(check::to_json)),
             "brokers": brokers.collect::<Vec<_>>(),
         });
         Ok(writeln!(out, "{status}")?)

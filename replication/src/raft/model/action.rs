@@ -111,6 +111,10 @@ pub enum Action {
     CorruptJournal,
     /// A removed replica is deleted, and an empty one takes its place.
     Recreate,
+    /// An empty data directory is admitted. The process on the old one keeps running.
+    Wipe,
+    /// The broker's other process takes part from now on: the replaced one, or the current one again.
+    SwitchProcess,
 }
 
 /// An action and the replica that takes it.

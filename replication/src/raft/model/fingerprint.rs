@@ -22,7 +22,14 @@ impl World {
         self.history.hash(hasher);
         for id in self.all().iter() {
             let replica = self.replica(id);
-            (&replica.recovery, &replica.snapshot).hash(hasher);
+            (&replica.recovery, &replica.snapshot, &replica.directory).hash(hasher);
+            if let Some(other) = self.other_processes.get(&id) {
+                // It has no connections, so no request of its core is awaited.
+                let raft = &other.node.raft;
+                (&other.recovery, &other.snapshot, &other.directory).hash(hasher);
+                (raft.vote, raft.committed, raft.is_leader()).hash(hasher);
+                hash_storage(&other.node, hasher);
+            }
             self.hash_core(id, hasher);
             hash_storage(&replica.node, hasher);
             for to in self.all().iter() {

@@ -16,7 +16,8 @@ pub struct History {
     pub committed: Vec<Committed>,
     /// The last committed membership.
     pub members: GroupMembership,
-    leaders: Vec<(u64, BrokerId)>,
+    /// Each term with its leader, and the generation of that leader's data directory.
+    leaders: Vec<(u64, BrokerId, u64)>,
     /// The number of commands proposed, which is also the value of the last.
     pub proposed: i64,
 }
@@ -77,13 +78,14 @@ impl World {
     pub fn check_election(&mut self, id: BrokerId) {
         let raft = &self.node(id).raft;
         let term = raft.term();
-        if !raft.is_leader() || self.history.leaders.contains(&(term, id)) {
+        let leader = (term, id, self.replica(id).directory.own.generation);
+        if !raft.is_leader() || self.history.leaders.contains(&leader) {
             return;
         }
-        let other = self.history.leaders.iter().find(|(led, _)| *led == term);
+        let other = self.history.leaders.iter().find(|(led, ..)| *led == term);
         assert_eq!(other, None, "broker {id} leads in the term of another");
         let has_voted = |voter| {
-            let replica = self.replica(voter);
+            let replica = self.current(voter);
             let vote = replica.node.io.durable.vote.unwrap_or_default();
             vote.term > term || (vote.term, vote.node) == (term, id) || replica.recovery.was_emptied
         };
@@ -91,7 +93,7 @@ impl World {
             voters.iter().filter(|voter| has_voted(**voter)).count() * 2 > voters.len()
         });
         assert!(is_elected, "broker {id} leads without durable votes");
-        self.history.leaders.push((term, id));
+        self.history.leaders.push(leader);
     }
 
     pub fn check_invariants(&self) {
@@ -144,6 +146,7 @@ impl World {
                 _ => replica.recovery.phase_after_crash(&replica.node),
             };
             phase.admits(GuardedRequest::Candidate { term, last })
+                && self.can_connect(id, voter)
                 && last >= replica.node.io.durable.last()
         };
         let memberships = stored.memberships();

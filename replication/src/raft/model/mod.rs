@@ -1,19 +1,23 @@
 //! A model checker over the real Raft core, the reassignment planner and the rules of `rebuild/`.
 //!
 //! A `world` executes `action`s and checks `invariants` after each. `search` chooses the actions,
-//! `progress` checks liveness, and `scripts` are sequences that are too long to be found by chance.
+//! and `progress` checks liveness. `recovery` rebuilds replicas, and `directories` replaces data
+//! directories. `scripts` and `wipe_scripts` are sequences that are too long to be found by chance.
 //! The model has no clock: leases are checked by the random runs in `tests/`.
 //!
 //! `RAFT_MODEL_SCALE` multiplies the number of random walks, and a value above 1 also widens the
 //! bounds of the exhaustive searches. `RAFT_SEED` is the seed of the first walk.
 
 mod action;
+mod directories;
 mod fingerprint;
 mod invariants;
 mod progress;
 mod recovery;
+mod script;
 mod scripts;
 mod search;
+mod wipe_scripts;
 mod world;
 
 use super::tests::env_number;
@@ -191,6 +195,24 @@ fn every_sequence_of_the_removal_of_a_replica_with_a_corrupt_journal() {
         allow([Action::CorruptJournal], Some(1)),
     ];
     explore(&world, &allowances, true);
+}
+
+#[test]
+fn every_sequence_of_a_rebuild_beside_the_replaced_process() {
+    let complete = [(Set(0), u8::MAX)];
+    for wiped in [1, 3] {
+        let mut world = with_leader(partition(3, &[1, 2, 3]));
+        world.step((BrokerId(wiped), Action::Wipe));
+        let in_any_subset = |operation| in_any_subset(&world, operation, &complete);
+        let allowances = [
+            allow(in_any_subset(Operation::Recover), bound(2, 3)),
+            allow(in_any_subset(Operation::Propose), Some(1)),
+            allow(in_any_subset(Operation::Campaign), bound(1, 2)),
+            allow([Action::SwitchProcess], Some(2)),
+            allow([Action::Crash], bound(0, 1)),
+        ];
+        explore(&world, &allowances, false);
+    }
 }
 
 fn walk(setup: Setup, sizes: &[usize]) {

@@ -13,17 +13,23 @@ impl World {
     /// Whether the group must be available without the `dead` replicas.
     pub fn tolerates(&self, dead: Set) -> bool {
         // A rebuild needs every member.
-        if self.replicas.iter().any(|r| r.recovery.phase.is_lost()) {
-            return dead == Set(0);
+        if self
+            .all()
+            .iter()
+            .any(|id| self.current(id).recovery.phase.is_lost())
+        {
+            return dead == Set(0)
+                && self.can_rebuild(self.lost())
+                && !self.awaits_removed_replica();
         }
         let committed = &self.history.members;
         let has_majority = |members: &Membership, dead: Set| members.majority(|id| !dead.has(id));
         let can_win = |id: BrokerId| {
-            let raft = &self.node(id).raft;
+            let raft = &self.current(id).node.raft;
             // A limit of Raft with learners: a learner whose promotion is not committed may have
             // entries of a later leader that is dead. It then neither votes nor campaigns.
             let is_ahead = |other: &BrokerId| {
-                let other_raft = &self.node(*other).raft;
+                let other_raft = &self.current(*other).node.raft;
                 !other_raft.members().is_voter(*other) && other_raft.last() > raft.last()
             };
             let denying = self.all().iter().filter(is_ahead).fold(dead, Set::with);
@@ -37,6 +43,7 @@ impl World {
     /// is committed and every live member has applied it.
     pub fn check_progress(&self, dead: Set) {
         let mut world = self.clone();
+        world.end_replaced_processes();
         let alive = self.all().minus(dead);
         for _ in 0..ROUNDS_MAX {
             for id in alive.iter() {

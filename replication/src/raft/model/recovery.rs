@@ -5,9 +5,11 @@ use super::world::{Replica, World};
 use crate::group::guard::Phase;
 use crate::group::survey::{Conclusion, ReplicaSource, ReplicaState, Survey};
 use crate::ids::BrokerId;
+use crate::raft::RaftView as _;
 use crate::raft::tests::node::{Node, membership_in};
 use crate::raft::types::{LogId, end_of};
 use crate::rebuild::{Barrier, floor_of};
+use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 /// A replica's state outside the Raft core.
@@ -24,6 +26,8 @@ pub struct Recovery {
     barrier: Barrier,
     /// The replica, or a predecessor, has been emptied.
     pub was_emptied: bool,
+    /// The voters when the replica's empty data directory was admitted.
+    pub admission_voters: Option<Set>,
 }
 
 impl Recovery {
@@ -41,6 +45,7 @@ impl Recovery {
             survey: Survey::new(id, known),
             barrier: Barrier::default(),
             was_emptied: false,
+            admission_voters: None,
         }
     }
 
@@ -91,33 +96,76 @@ impl Replica {
 }
 
 impl World {
-    /// One member at a time loses its journal.
+    /// Any number of members can lose their journals, even so many that the group never recovers.
     pub fn may_corrupt(&self, id: BrokerId) -> bool {
-        let none_lost = self.replicas.iter().all(|r| !r.recovery.phase.is_lost());
-        none_lost && self.history.members.members.nodes.contains(&id)
+        !self.is_replaced(id) && self.history.members.members.nodes.contains(&id)
+    }
+
+    /// The replicas that are being rebuilt.
+    pub fn lost(&self) -> Set {
+        let is_lost = |id: &BrokerId| {
+            let recovery = &self.current(*id).recovery;
+            recovery.phase.is_lost() || recovery.is_marked
+        };
+        self.all().iter().filter(is_lost).collect()
+    }
+
+    /// Whether the `lost` replicas are no majority of any voters that a replica may go by.
+    pub fn can_rebuild(&self, lost: Set) -> bool {
+        let of_replicas = self.all().iter().flat_map(|id| {
+            let (committed, pending) = self.current(id).node.raft.committed_and_pending_members();
+            std::iter::once(committed).chain(pending)
+        });
+        let all = of_replicas.chain([&self.history.members]);
+        let mut sets = all.flat_map(|membership| &membership.members.configs);
+        let count = |voters: &BTreeSet<BrokerId>| voters.iter().filter(|id| lost.has(**id)).count();
+        lost.iter().count() == 1 || sets.all(|voters| count(voters) * 2 <= voters.len())
     }
 
     /// A partition's replica is deleted once its removal is committed.
     pub fn may_recreate(&self, id: BrokerId) -> bool {
         self.setup.known == ReplicaSource::Replicas
+            && !self.is_replaced(id)
             && self.node(id).raft.end() > 0
             && self.is_removed(id)
     }
 
     fn is_removed(&self, id: BrokerId) -> bool {
         let committed = &self.history.members;
-        let logs = self.replicas.iter().flat_map(|r| &r.node.io.log);
+        let replicas = self.replicas.iter().chain(self.other_processes.values());
+        let logs = replicas.flat_map(|r| &r.node.io.log);
         let later = logs.filter(|entry| entry.log_id.index >= end_of(committed.log_id));
         let mut later = later.filter_map(membership_in);
         !committed.members.nodes.contains(&id)
             && !later.any(|membership| membership.members.nodes.contains(&id))
     }
 
-    /// The replicas listed in the settings or the metadata.
-    fn known(&self) -> Vec<BrokerId> {
-        match self.setup.known {
-            ReplicaSource::Seeds => self.setup.initial_voters.iter().collect(),
-            ReplicaSource::Replicas => self.history.members.members.nodes.iter().copied().collect(),
+    /// Whether several lost replicas are half of the voters, and an intact one does not know that the
+    /// removal of a replica is committed. The survey then waits for the removed one, and no leader can
+    /// be elected before it ends. Only a forced recovery helps.
+    pub fn awaits_removed_replica(&self) -> bool {
+        let (lost, newest) = (self.lost(), &self.history.members.members);
+        let lists_removed = |id| {
+            let (committed, _) = self.current(id).node.raft.committed_and_pending_members();
+            !committed.members.nodes.is_subset(&newest.nodes)
+        };
+        lost.iter().count() > 1
+            && !newest.majority(|id| !lost.has(id))
+            && self.all().minus(lost).iter().any(lists_removed)
+    }
+
+    /// The replicas listed in the settings and the roster, the admission or the metadata of broker
+    /// `id`.
+    fn known(&self, id: BrokerId) -> Vec<BrokerId> {
+        let voters = self.replica(id).recovery.admission_voters;
+        let members = self.history.members.members.nodes.iter().copied();
+        match (self.setup.known, voters) {
+            (ReplicaSource::Seeds, Some(voters)) => voters.iter().collect(),
+            (ReplicaSource::Seeds, None) => {
+                let seeds_and_peers = members.fold(self.setup.initial_voters, Set::with);
+                seeds_and_peers.iter().collect()
+            }
+            (ReplicaSource::Replicas, _) => members.collect(),
         }
     }
 
@@ -151,6 +199,10 @@ impl World {
     }
 
     pub fn recover(&mut self, id: BrokerId, scope: Scope) {
+        let reachable = scope.reachable.iter();
+        let reachable = reachable.filter(|other| self.can_connect(id, *other));
+        let reachable = reachable.collect();
+        let scope = Scope { reachable, ..scope };
         match self.replica(id).recovery.phase {
             Phase::New => self.learn_floor(id, scope),
             Phase::Lost => self.survey(id, scope.reachable),
@@ -168,7 +220,7 @@ impl World {
     }
 
     fn learn_floor(&mut self, id: BrokerId, scope: Scope) {
-        let mut others = self.known();
+        let mut others = self.known(id);
         others.retain(|other| *other != id);
         let responds =
             |o: &BrokerId| scope.reachable.has(*o) && !self.replica(*o).recovery.phase.is_lost();
@@ -185,7 +237,7 @@ impl World {
     }
 
     fn survey(&mut self, id: BrokerId, reachable: Set) {
-        let known = self.known();
+        let known = self.known(id);
         for other in self.replica(id).recovery.survey.required(&known) {
             let is_deleted = self.setup.known == ReplicaSource::Replicas && self.is_removed(other);
             if !is_deleted && reachable.has(other) {

@@ -123,7 +123,9 @@ impl Walk {
             if matches!(step.1, Action::Crash) || walk.rng.one_in(10) {
                 let mut tolerated: Vec<Set> = world.all().subsets().collect();
                 tolerated.retain(|dead| world.tolerates(*dead));
-                world.check_progress(walk.pick(&tolerated));
+                if !tolerated.is_empty() {
+                    world.check_progress(walk.pick(&tolerated));
+                }
             }
         }
         world
@@ -162,6 +164,11 @@ impl Walk {
         if self.rng.one_in(80) {
             self.target = self.pick(&self.targets.clone());
         }
+        let loss_odds = if world.lost() == Set(0) { 3 } else { 8 };
+        let switch_odds = if world.is_replaced(id) { 4 } else { 12 };
+        if world.other_processes.contains_key(&id) && self.rng.one_in(switch_odds) {
+            return (id, Action::SwitchProcess);
+        }
         let action = match self.rng.below(100) {
             0..8 => Action::Run(Operation::Campaign, scope),
             8..16 => Action::Run(Operation::Propose, scope),
@@ -173,8 +180,10 @@ impl Walk {
             76..78 => Action::Checkpoint,
             78..82 => Action::Purge,
             82..90 => Action::FinishSnapshot,
-            90..97 => Action::Recreate,
-            97 if self.corrupts_journals && self.rng.one_in(2) => Action::CorruptJournal,
+            90..96 => Action::Recreate,
+            96 if self.corrupts_journals && self.rng.one_in(2) => Action::Wipe,
+            // A second loss often ends all progress, so it is rare.
+            97 if self.corrupts_journals && self.rng.one_in(loss_odds) => Action::CorruptJournal,
             98 => Action::Run(Operation::RaiseTerm, scope),
             _ => Action::Sync,
         };

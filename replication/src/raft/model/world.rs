@@ -1,6 +1,7 @@
 //! The replicas of one Raft group and the messages between them.
 
 use super::action::{Action, Operation, Scope, Set, Step};
+use super::directories::Directory;
 use super::invariants::History;
 use super::recovery::Recovery;
 use crate::group::guard::{GuardedRequest, Phase};
@@ -13,7 +14,7 @@ use crate::raft::tests::cluster::Packet;
 use crate::raft::tests::node::{Effect, Node, ReplyAddress};
 use crate::raft::types::{Command, Payload, end_of};
 use crate::raft::{LEASE, RaftView as _, Request, Response, SnapshotMeta};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -34,6 +35,7 @@ pub struct Replica {
     pub recovery: Recovery,
     /// The snapshot that is being transferred.
     pub snapshot: Option<SnapshotMeta>,
+    pub directory: Directory,
 }
 
 /// The connection on which one replica sends requests to another.
@@ -49,6 +51,8 @@ pub struct Link {
 pub struct World {
     pub setup: Setup,
     pub replicas: Vec<Replica>,
+    /// The second process of each broker whose data directory has been replaced.
+    pub other_processes: BTreeMap<BrokerId, Replica>,
     pub links: Vec<Link>,
     pub history: History,
     pub now: Instant,
@@ -75,11 +79,13 @@ impl World {
                 recovery: Recovery::new(id, node.is_initial_voter, setup.known),
                 node,
                 snapshot: None,
+                directory: Directory::default(),
             }
         };
         World {
             setup,
             replicas: Set::first(setup.brokers).iter().map(replica).collect(),
+            other_processes: BTreeMap::new(),
             links: vec![Link::default(); (setup.brokers * setup.brokers) as usize],
             history: History::new(setup.initial_voters),
             now,
@@ -117,6 +123,7 @@ impl World {
             node,
             recovery,
             snapshot,
+            ..
         } = self.replica(id);
         let raft = &node.raft;
         match action {
@@ -150,6 +157,8 @@ impl World {
             Action::FinishSnapshot => snapshot.is_some(),
             Action::CorruptJournal => self.may_corrupt(id),
             Action::Recreate => self.may_recreate(id),
+            Action::Wipe => self.may_wipe(id),
+            Action::SwitchProcess => self.other_processes.contains_key(&id),
         }
     }
 
@@ -189,6 +198,8 @@ impl World {
             }
             Action::CorruptJournal => self.restart(id, Replica::corrupt_journal),
             Action::Recreate => self.restart(id, Replica::recreate),
+            Action::Wipe => self.switch_to(id, self.admit(id, self.now)),
+            Action::SwitchProcess => self.switch_to(id, self.other_processes[&id].clone()),
         }
         self.end_rebuilds();
         self.check_invariants();
@@ -226,7 +237,7 @@ impl World {
         };
         let status = |broker| match raft.followers().iter().find(|f| f.id == broker) {
             _ if broker == id => ReplicaStatus::CaughtUp,
-            _ if !self.connected.has(broker) => ReplicaStatus::Unavailable,
+            _ if !self.reachable_from(id).has(broker) => ReplicaStatus::Unavailable,
             Some(follower) if follower.matched >= raft.end() => ReplicaStatus::CaughtUp,
             Some(follower) if follower.matched >= end_of(raft.membership().log_id) => {
                 ReplicaStatus::Lagging
@@ -257,14 +268,18 @@ impl World {
         });
     }
 
+    /// The replicas that `id` has a connection to.
+    pub fn reachable_from(&self, id: BrokerId) -> Set {
+        let peers = self.connected.iter().filter(|_| self.connected.has(id));
+        peers.filter(|peer| self.can_connect(id, *peer)).collect()
+    }
+
     /// Lets a replica act, sends its messages, and applies what it has committed.
     pub fn with(&mut self, id: BrokerId, act: impl FnOnce(&mut Node, Instant)) {
-        let (now, connected) = (self.now, self.connected);
+        let (now, reachable) = (self.now, self.reachable_from(id));
         let node = &mut self.replica_mut(id).node;
         node.io.reachable.clear();
-        if connected.has(id) {
-            node.io.reachable.extend(connected.iter());
-        }
+        node.io.reachable.extend(reachable.iter());
         act(node, now);
         for effect in std::mem::take(&mut node.io.effects) {
             match effect {
@@ -406,6 +421,7 @@ impl World {
     pub fn connect(&mut self, replicas: Set) {
         self.disconnect(self.all());
         self.connected = replicas;
+        self.shake_hands(replicas);
         for id in replicas.iter() {
             if self.node(id).raft.is_leader() {
                 self.with(id, |node, now| {

@@ -2,6 +2,7 @@
 
 use super::clients::Phase;
 use super::tiering;
+use super::wipes::Wipes;
 use crate::entropy::Random;
 use crate::history::{History, StoredBatch};
 use crate::machine::{Machine, MachineHost};
@@ -44,6 +45,7 @@ pub struct Cluster {
     running: Mutex<BTreeMap<usize, Arc<Broker>>>,
     /// The replicas last observed on each broker.
     observed_replicas: Mutex<BTreeMap<usize, BTreeSet<GroupId>>>,
+    wipes: Mutex<Wipes>,
     state: Mutex<State>,
 }
 
@@ -109,6 +111,7 @@ impl Cluster {
             history: Mutex::new(History::new(options.show)),
             running: Mutex::default(),
             observed_replicas: Mutex::default(),
+            wipes: Mutex::default(),
             state: Mutex::new(State {
                 phase: Phase::Beginning,
                 recorder: None,
@@ -171,13 +174,27 @@ pub fn kafka_address(broker: usize) -> String {
 
 /// Runs one broker until it is crashed.
 pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result {
+    let failure = run_until_failure(&cluster, broker).await;
+    if cluster.wipes.lock().has_returned(broker) && failure.contains("has been replaced") {
+        cluster.running.lock().remove(&broker);
+        return std::future::pending().await;
+    }
+    Err(failure.into())
+}
+
+/// Returns why the broker has exited.
+async fn run_until_failure(cluster: &Cluster, broker: usize) -> String {
     while broker == JOINING && !cluster.state.lock().joined {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let host = Host::Simulated(Arc::new(MachineHost(cluster.machines[&broker].clone())));
     let store = cluster.store.clone();
     let store = store.map(|store| Arc::new(store) as Arc<dyn ObjectStore>);
-    let mut running = RunningBroker::start_with_store(host, cluster.config(broker), store).await?;
+    let started = RunningBroker::start_with_store(host, cluster.config(broker), store).await;
+    let mut running = match started {
+        Ok(running) => running,
+        Err(error) => return error.to_string(),
+    };
     let core = Arc::new(running.messaging.clone());
     let serve = move |accepted| tidelog_amqp091::serve(core.clone(), accepted);
     running.adapters.serve(Service::Amqp, serve);
@@ -185,7 +202,11 @@ pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result
         .running
         .lock()
         .insert(broker, running.broker.clone());
-    Err(running.failed().await.into())
+    let failure = running.failed().await;
+    if cluster.wipes.lock().has_returned(broker) {
+        running.stop().await;
+    }
+    failure
 }
 
 /// The operations that the driver uses.
@@ -275,7 +296,7 @@ impl Cluster {
     /// Whether any broker is still rebuilding its replicas.
     fn is_rebuilding(&self) -> bool {
         let marker = |broker: usize| self.dir.join(broker.to_string()).join(REBUILD_MARKER);
-        (1..=self.brokers).any(|broker| marker(broker).exists())
+        self.wipes.lock().is_pending() || (1..=self.brokers).any(|broker| marker(broker).exists())
     }
 
     /// Whether every open replica of the `append` topic has left records to the store.
@@ -442,6 +463,19 @@ impl run::Cluster for Cluster {
         !self.is_rebuilding() && world::lose_journal(&self.dir.join(broker.to_string()))
     }
 
+    fn wipe(&self, broker: usize) -> bool {
+        let data_dir = self.dir.join(broker.to_string());
+        !self.is_rebuilding() && self.wipes.lock().wipe(broker, &data_dir)
+    }
+
+    fn wiped_broker(&self) -> Option<usize> {
+        self.wipes.lock().broker_that_can_return()
+    }
+
+    fn exchange_data_dirs(&self) {
+        self.wipes.lock().exchange();
+    }
+
     fn restore_members(&self) {
         self.state.lock().changes.push(Change::Restore);
     }
@@ -449,6 +483,9 @@ impl run::Cluster for Cluster {
     fn observe(&self) {
         let mut history = self.history.lock();
         for (broker, node) in self.nodes() {
+            if node.new_directory().is_none() {
+                self.wipes.lock().record_admitted(broker);
+            }
             let present: BTreeSet<_> = node.partitions().iter().map(|p| p.spec().group).collect();
             let mut observed_replicas = self.observed_replicas.lock();
             let before = observed_replicas

@@ -6,6 +6,7 @@
 mod clients;
 mod cluster;
 mod tiering;
+mod wipes;
 
 use crate::entropy::Random;
 use crate::faults::Faults;

@@ -124,6 +124,7 @@ impl Cluster {
             // Small, so that journal files are rolled and released within a run.
             journal_file_bytes: 512 << 10,
             journal_direct_io: false,
+            formation_delay_ms: Some(0),
             // All brokers but one write each batch only to its segment.
             journal_reference_bytes: usize::from(broker != 2),
             heartbeat_interval_ms: 100,

@@ -8,17 +8,21 @@ use bytes::Bytes;
 use kafka_protocol::protocol::Encodable as _;
 use std::collections::BTreeMap;
 use tidelog_broker_api::stats::Finding;
-use tidelog_proto_kafka::cluster_check::{CheckFinding, CheckResponse, TAG};
+use tidelog_proto_kafka::cluster_check::{CheckFinding, CheckResponse, RECOVERY_ONLY, TAG};
 
 /// Returns the response's tagged field, if the request has one.
 pub async fn handle(
     context: &RequestContext,
     fields: &BTreeMap<i32, Bytes>,
 ) -> Option<(i32, Bytes)> {
-    fields.get(&TAG)?;
-    let response = match context.authorize_cluster(Operation::DescribeConfigs) {
+    let is_recovery_only = fields.get(&TAG)? == RECOVERY_ONLY;
+    let operation = match is_recovery_only {
+        true => Operation::Describe,
+        false => Operation::DescribeConfigs,
+    };
+    let response = match context.authorize_cluster(operation) {
         Ok(()) => CheckResponse {
-            findings: Box::pin(findings(context)).await,
+            findings: Box::pin(findings(context, is_recovery_only)).await,
             ..CheckResponse::default()
         },
         Err(rejection) => CheckResponse {
@@ -32,7 +36,7 @@ pub async fn handle(
     Some((TAG, encoded.into()))
 }
 
-async fn findings(context: &RequestContext) -> Vec<CheckFinding> {
+async fn findings(context: &RequestContext, is_recovery_only: bool) -> Vec<CheckFinding> {
     let is_visible = |topic: &str| {
         context.is_authorized_unaudited(Operation::Describe, ResourceType::Topic, topic)
     };
@@ -43,6 +47,9 @@ async fn findings(context: &RequestContext) -> Vec<CheckFinding> {
         brokers: finding.brokers,
         topics: finding.topics.into_iter().map(text).collect(),
     };
-    let findings = checks::run(&context.broker.stats, &is_visible).await;
+    let findings = match is_recovery_only {
+        true => checks::recovery::check(&context.broker.cluster, &is_visible).await,
+        false => checks::run(&context.broker.stats, &is_visible).await,
+    };
     findings.into_iter().map(encode).collect()
 }

@@ -1,0 +1,110 @@
+//! An empty data directory is not admitted where that could lose acknowledged records.
+
+use anyhow::{Result, ensure};
+use tidelog_tests::load::Load;
+use tidelog_tests::{Cluster, ClusterOptions, cluster, topics, wait};
+
+use super::verify_replicas;
+use super::{STEP, await_reason, generation, return_disk, start, start_failing, take_disk};
+use crate::RECOVERY_TIMEOUT;
+use crate::corruption::wait_for_failed_exit;
+
+const TOPIC: &str = "orders";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_of_three_wait_until_one_old_disk_returns() -> Result<()> {
+    let mut cluster = start(3).await?;
+    topics::create(&cluster, TOPIC, 3, 3).await?;
+    // Only the two disks that are taken away have the records.
+    cluster.broker_mut(3).kill()?;
+    let load = Load::start(&cluster.bootstrap(), TOPIC, 3).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
+    take_disk(&mut cluster, 1)?;
+    let old = take_disk(&mut cluster, 2)?;
+    for id in [1, 2, 3] {
+        cluster.start_one(id)?;
+    }
+    for (id, other) in [(1, 2), (2, 1)] {
+        let reasons =
+            await_reason(&cluster, id, &format!("because broker {other} is down")).await?;
+        ensure!(reasons.contains("the metadata group") && reasons.contains("A lost majority"));
+        ensure!(generation(&cluster, id)? == 0);
+        let served = topics::metadata(&cluster, id, TOPIC).await;
+        ensure!(
+            served.is_err(),
+            "broker {id} serves empty metadata: {served:?}"
+        );
+    }
+
+    // A clean stop writes a checkpoint, which does not make the directory any less new.
+    cluster.broker_mut(1).stop().await?;
+    return_disk(&mut cluster, 2, &old)?;
+    cluster.start_all().await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
+    verify_replicas(&cluster, TOPIC, load.finish().await?.history).await
+}
+
+/// The metadata group of five voters would tolerate both losses.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_would_lose_its_majority_prevents_the_admission() -> Result<()> {
+    let mut cluster = start(5).await?;
+    topics::create(&cluster, TOPIC, 1, 3).await?;
+    cluster.command(&["topic", "move", TOPIC, "--to", "1,2,3", "--wait", "60"])?;
+    cluster.broker_mut(2).kill()?;
+    let old = take_disk(&mut cluster, 1)?;
+    cluster.start_one(1)?;
+    await_reason(
+        &cluster,
+        1,
+        "reports that the partition orders-0 could lose",
+    )
+    .await?;
+    return_disk(&mut cluster, 1, &old)?;
+    cluster.restart(1).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_process_does_not_take_the_id_of_a_running_broker() -> Result<()> {
+    let mut cluster = start(3).await?;
+    cluster.join(4).await?;
+    let mut first = cluster.brokers.remove(3);
+    cluster.start_joining_from_new_host(4)?;
+    let logged = wait_for_failed_exit(cluster.broker_mut(4), 0).await?;
+    ensure!(
+        logged.contains("is running on another data directory"),
+        "{logged}"
+    );
+    first.wait_ready(RECOVERY_TIMEOUT).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an older release: `.ci/run upgrade` runs it"]
+async fn an_upgraded_cluster_admits_an_empty_directory_only_at_the_new_version() -> Result<()> {
+    let options = ClusterOptions {
+        previous: Some(7),
+        ..ClusterOptions::default()
+    };
+    let mut cluster = Cluster::start_with(options).await?;
+    topics::create(&cluster, TOPIC, 3, 3).await?;
+    let load = Load::start(&cluster.bootstrap(), TOPIC, 3).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
+    cluster.use_binary(cluster::binary()?);
+    // This build joins brokers that do not handle admission.
+    cluster.join(4).await?;
+    for id in [1, 2, 3] {
+        cluster.broker_mut(id).stop().await?;
+        cluster.restart(id).await?;
+    }
+
+    take_disk(&mut cluster, 2)?;
+    let logged = start_failing(&mut cluster, 2).await?;
+    ensure!(logged.contains("but the cluster is at 7"), "{logged}");
+    wait::until("the raised version", RECOVERY_TIMEOUT, async || {
+        let raise = ["cluster", "feature", "set", "metadata.version", "8"];
+        cluster.command(&raise).map(Some)
+    })
+    .await?;
+    cluster.restart(2).await?;
+    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
+    verify_replicas(&cluster, TOPIC, load.finish().await?.history).await
+}

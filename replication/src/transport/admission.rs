@@ -1,0 +1,46 @@
+//! The connection on which a new data directory asks a member of a cluster to admit it.
+
+use super::peer::HELLO_RESPONSE_TIMEOUT;
+use super::{Transport, bulk};
+use bytes::Bytes;
+use std::io;
+use std::time::Duration;
+use tidelog_proto_peer::peer::{self as wire, message::Body};
+use tokio::io::AsyncWriteExt;
+
+/// The member asks all brokers, and commits a change of the metadata, before it responds.
+const REPLY_TIMEOUT: Duration = HELLO_RESPONSE_TIMEOUT.saturating_mul(3);
+
+impl Transport {
+    /// Sends this broker's `registration` to the member at `address`.
+    ///
+    /// # Errors
+    /// Says why there is no reply. The broker may have been admitted nevertheless.
+    pub async fn request_admission(
+        &self,
+        address: &str,
+        registration: Bytes,
+    ) -> Result<wire::AdmitReply, String> {
+        let request = Body::Admit(wire::Admit {
+            hello: Some(self.hello()),
+            registration,
+        });
+        let reply = tokio::time::timeout(REPLY_TIMEOUT, self.exchange(address, request)).await;
+        match reply.map_err(|_| format!("{address} did not respond in time"))? {
+            Ok(Some(Body::AdmitReply(reply))) => Ok(reply),
+            Ok(Some(Body::Refused(refused))) => Err(refused.reason),
+            Ok(_) => Err(format!(
+                "{address} closed the connection without a response"
+            )),
+            Err(error) => Err(format!("{address}: {error}")),
+        }
+    }
+
+    async fn exchange(&self, address: &str, request: Body) -> io::Result<Option<Body>> {
+        let (from, mut to) = self.connect(address).await?.into_split();
+        to.write_all(bulk::MAGIC).await?;
+        bulk::write_frame(&mut to, bulk::single_message(request)).await?;
+        let reply = bulk::read_frame(&mut bulk::buffered(from)).await?;
+        Ok(reply.and_then(|(envelope, _)| envelope.messages.into_iter().next()?.body))
+    }
+}

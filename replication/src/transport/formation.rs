@@ -1,0 +1,160 @@
+//! How a new data directory becomes part of a cluster: it helps to form one, or it is admitted.
+//!
+//! Until then it handles no request of the metadata group, and its broker opens no other replica,
+//! because an earlier directory of the same broker may have made promises that this one does not
+//! know. Only if no seed broker has met a cluster can there be no such promises.
+
+use crate::ids::BrokerId;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use tokio::sync::watch;
+
+/// The standing of this broker's data directory.
+pub struct Formation {
+    is_new: watch::Sender<bool>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The other seed brokers; `None` if this broker may not help to form a cluster.
+    other_seeds: Option<BTreeSet<BrokerId>>,
+    has_met_cluster: bool,
+    /// The peers whose latest hello allowed the formation of a cluster.
+    willing: BTreeSet<BrokerId>,
+    /// The members of a cluster that can admit this directory.
+    sponsors: BTreeSet<BrokerId>,
+}
+
+/// What a peer has said about itself in a handshake.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PeerStanding {
+    /// It belongs to no cluster, and would help to form one.
+    Willing,
+    /// It belongs to no cluster, and does not help to form one.
+    Unwilling,
+    /// It belongs to a cluster. Older builds do not handle requests for admission.
+    Member { handles_admission: bool },
+}
+
+impl Formation {
+    /// The standing of a directory that is not new.
+    pub fn new() -> Formation {
+        Formation {
+            is_new: watch::Sender::new(false),
+            state: Mutex::default(),
+        }
+    }
+
+    /// Marks the directory as new. Call before any connection is made. `other_seeds` is `None` if
+    /// this broker may not help to form a cluster.
+    pub fn begin(&self, other_seeds: Option<BTreeSet<BrokerId>>) {
+        self.state.lock().other_seeds = other_seeds;
+        self.is_new.send_replace(true);
+    }
+
+    /// The directory has been admitted.
+    pub fn end(&self) {
+        self.is_new.send_replace(false);
+    }
+
+    pub fn is_new(&self) -> bool {
+        *self.is_new.borrow()
+    }
+
+    pub fn watch_is_new(&self) -> watch::Receiver<bool> {
+        self.is_new.subscribe()
+    }
+
+    pub fn record_cluster(&self) {
+        self.state.lock().has_met_cluster = true;
+    }
+
+    pub fn has_met_cluster(&self) -> bool {
+        self.state.lock().has_met_cluster
+    }
+
+    /// Whether this broker tells its peers not to form a cluster.
+    pub fn forbids_formation(&self) -> bool {
+        let state = self.state.lock();
+        state.has_met_cluster || self.is_new() && state.other_seeds.is_none()
+    }
+
+    pub fn record_peer(&self, peer: BrokerId, standing: PeerStanding) {
+        let mut state = self.state.lock();
+        state.willing.remove(&peer);
+        state.sponsors.remove(&peer);
+        match standing {
+            PeerStanding::Willing => drop(state.willing.insert(peer)),
+            PeerStanding::Unwilling => {}
+            PeerStanding::Member { handles_admission } => {
+                state.has_met_cluster = true;
+                state.sponsors.extend(handles_admission.then_some(peer));
+            }
+        }
+    }
+
+    pub fn sponsors(&self) -> Vec<BrokerId> {
+        self.state.lock().sponsors.iter().copied().collect()
+    }
+
+    /// The other seed brokers that have not agreed to form a cluster; `None` if this broker does
+    /// not help to form one.
+    pub fn missing_seeds(&self) -> Option<Vec<BrokerId>> {
+        self.state.lock().missing_seeds()
+    }
+
+    /// Makes the new directory a founder of a cluster, if all seed brokers agree. `enter` then runs
+    /// before the directory stops being new. Returns false if the directory is still new.
+    pub fn try_found(&self, enter: impl FnOnce()) -> bool {
+        let state = self.state.lock();
+        if self.is_new() && state.missing_seeds().is_some_and(|seeds| seeds.is_empty()) {
+            enter();
+            self.end();
+        }
+        !self.is_new()
+    }
+}
+
+impl State {
+    fn missing_seeds(&self) -> Option<Vec<BrokerId>> {
+        let seeds = self
+            .other_seeds
+            .as_ref()
+            .filter(|_| !self.has_met_cluster)?;
+        Some(seeds.difference(&self.willing).copied().collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn new_seed() -> Formation {
+        let formation = Formation::new();
+        formation.begin(Some([BrokerId(2), BrokerId(3)].into()));
+        formation.record_peer(BrokerId(2), PeerStanding::Willing);
+        formation
+    }
+
+    #[test]
+    fn a_cluster_is_founded_only_if_every_seed_is_willing() {
+        let formation = new_seed();
+        assert!(!formation.try_found(|| unreachable!()));
+        formation.record_peer(BrokerId(3), PeerStanding::Unwilling);
+        assert!(!formation.try_found(|| unreachable!()));
+        formation.record_peer(BrokerId(3), PeerStanding::Willing);
+        assert!(formation.try_found(|| {}) && !formation.is_new());
+    }
+
+    #[test]
+    fn a_directory_that_has_met_any_member_founds_no_cluster() {
+        for handles_admission in [true, false] {
+            let formation = new_seed();
+            formation.record_peer(BrokerId(3), PeerStanding::Willing);
+            formation.record_peer(BrokerId(4), PeerStanding::Member { handles_admission });
+            assert!(!formation.try_found(|| unreachable!()) && formation.forbids_formation());
+            assert_eq!(formation.sponsors().len(), usize::from(handles_admission));
+        }
+    }
+}
