@@ -82,8 +82,8 @@ struct Run {
     )]
     workload: Vec<String>,
     /// Any of kill, pause, restart, partition, slow, lossy, power-loss, disk-error, disk-full,
-    /// disk-stall, disk-slow, damage, clock, move, drain, maintenance, join, move-crash,
-    /// join-damage, busy; with --tiered also store-down, store-loss; or none; default: all
+    /// disk-stall, disk-slow, damage, wipe, wipe-return, clock, move, drain, maintenance, join,
+    /// move-crash, join-damage, busy; with --tiered also store-down, store-loss; or none; default: all
     #[arg(long, value_delimiter = ',')]
     faults: Vec<String>,
     /// Make each fault last this many times its usual 1 to 9 seconds

@@ -58,7 +58,9 @@ fn flip(path: &Path, range: Range<usize>, random: &mut Random) -> Result<bool> {
 pub fn corrupt_files(data_dir: &Path, random: &mut Random) -> Result<Vec<String>> {
     let mut done = Vec::new();
     let (mut segments, mut indexes) = (Vec::new(), Vec::new());
-    for partition in fs::read_dir(data_dir.join("partitions"))?.flatten() {
+    // A broker that has just been wiped has no partitions yet.
+    let partitions = fs::read_dir(data_dir.join("partitions")).into_iter();
+    for partition in partitions.flatten().flatten() {
         segments.extend(closed(&partition.path(), "log"));
         indexes.extend(closed(&partition.path(), "index"));
         indexes.extend(closed(&partition.path(), "timeindex"));

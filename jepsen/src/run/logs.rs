@@ -40,6 +40,7 @@ pub(super) fn is_explained(line: &str, faults: &BTreeSet<String>) -> bool {
         || (any(&["disk-full"])
             && contains_any(&["No space left", "no space left", "disk is full"]))
         || (any(&["damage", "join-damage"]) && contains_any(&["damaged", "corrupt"]))
+        || (any(&["wipe-return"]) && line.contains("has been replaced"))
 }
 
 pub(super) fn without_digits(line: &str) -> String {

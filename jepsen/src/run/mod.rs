@@ -2,8 +2,8 @@
 //! then heals the cluster, reads everything back and checks it.
 //!
 //! - Environment: [`network`] gives each broker a host and partitions them, [`disk`] a disk with
-//!   faults, and [`clock`] a clock. [`corruption`] corrupts files, [`process`] runs a broker, [`peer`]
-//!   selects Tidelog or Apache Kafka, and [`busy`] creates CPU contention. With [`tiering`], the
+//!   faults, and [`clock`] a clock. [`corruption`] corrupts files, and `wipe` replaces data
+//!   directories. [`process`] runs a broker, [`peer`] selects Tidelog or Apache Kafka, and [`busy`] creates CPU contention. With [`tiering`], the
 //!   brokers share a [`store`] with faults.
 //! - Faults: [`schedule`] derives them from the seed, [`nemesis`] injects them, and [`members`]
 //!   implements those that move replicas.
@@ -53,6 +53,7 @@ pub mod tiering;
 pub mod transfers;
 pub mod verdict;
 mod volume;
+mod wipe;
 pub mod wire;
 pub mod writers;
 
@@ -219,8 +220,10 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
         options.faults.remove("lossy");
     }
     if matches!(options.peer, Peer::Kafka { .. }) {
-        if options.faults.remove("damage") {
-            skipped.push("damage: supports only Tidelog's file formats".to_owned());
+        for kind in ["damage", "wipe", "wipe-return"] {
+            if options.faults.remove(kind) {
+                skipped.push(format!("{kind}: supports only Tidelog's data directories"));
+            }
         }
         if options.workloads.remove(MQTT) {
             skipped.push("mqtt: Kafka does not speak it".to_owned());

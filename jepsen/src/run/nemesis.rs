@@ -23,12 +23,16 @@ use super::random::Random;
 use super::recorder::{Recorder, Span};
 use super::schedule::{Fault, Step, Target};
 use super::store::Store;
+use super::wipe;
 
 /// A broker whose disk fails must exit within this time.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A joining broker is usually a voter of the metadata Raft group after this time.
 const JOIN_TIME: Duration = Duration::from_secs(2);
+/// The old data directory returns within this time after a wipe: before the admission of the new
+/// one, during its rebuild, or afterwards.
+const RETURN_DELAY_MAX_MS: u64 = 3_000;
 const CRASHES_DURING_MOVES: usize = 3;
 
 /// A slow link that carries a few of the writers' requests per second.
@@ -172,6 +176,8 @@ impl Nemesis {
                 self.damage(id, corruption::corrupt_journal)?;
                 return Ok(vec![id]);
             }
+            Fault::Wipe(id) => return self.wipe(id, false).await,
+            Fault::WipeReturn(id) => return self.wipe(id, true).await,
             Fault::Busy => {
                 self.busy = Some(Busy::start(self.busy_loops)?);
                 return Ok(self.resolve(Target::All).await);
@@ -317,6 +323,33 @@ impl Nemesis {
         })
     }
 
+    /// Restarts a broker with an empty data directory, and soon again with the old one if that
+    /// `returns`. Returns the affected brokers.
+    async fn wipe(&mut self, id: i32, returns: bool) -> Result<Vec<i32>> {
+        let is_off = self.off.contains(&id);
+        if is_off || self.broker(id).not_joined || self.broker(id).has_old_data_dir {
+            return Ok(Vec::new());
+        }
+        // A directory that has not been admitted would replace its successor when it returned.
+        let identity = std::fs::read_to_string(self.broker(id).data_dir.join("broker.json"));
+        let has_joined = identity.is_ok_and(|text| !text.contains(r#""cluster_id": """#));
+        let returns = returns && has_joined;
+        self.kill_and_start(id, |data_dir| {
+            wipe::set_aside(data_dir)?;
+            match returns {
+                true => Ok(()),
+                false => wipe::delete_aside(data_dir),
+            }
+        })?;
+        if returns {
+            let delay_ms = Random::new(self.recorder.now_ms()).between(0, RETURN_DELAY_MAX_MS);
+            sleep(Duration::from_millis(delay_ms)).await;
+            self.kill_and_start(id, wipe::exchange)?;
+            self.broker(id).has_old_data_dir = true;
+        }
+        Ok(vec![id])
+    }
+
     /// Kills a broker, runs `meanwhile` on its data directory, and starts it again.
     fn kill_and_start(
         &mut self,
@@ -405,6 +438,11 @@ impl Nemesis {
             if let Some(disk) = &mut broker.disk {
                 disk.thaw();
                 disk.empty();
+            }
+            if std::mem::take(&mut broker.has_old_data_dir) {
+                broker.kill();
+                wipe::exchange(&broker.data_dir)?;
+                wipe::delete_aside(&broker.data_dir)?;
             }
             broker.set_clock(0)?;
             broker.signal(Signal::CONT);

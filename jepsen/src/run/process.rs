@@ -27,6 +27,8 @@ pub struct Process {
     pub clock: Option<Clock>,
     /// The broker has not joined yet, so starting it does nothing.
     pub not_joined: bool,
+    /// Whether `data_dir` is a directory that has been wiped before, and has returned.
+    pub has_old_data_dir: bool,
     /// Byte ranges of its log that were written while its disk was failing.
     pub disk_failure_log_ranges: Vec<Range<usize>>,
     namespace: String,
@@ -74,6 +76,7 @@ impl Process {
             disk,
             clock,
             not_joined: false,
+            has_old_data_dir: false,
             disk_failure_log_ranges: Vec::new(),
             namespace: network.namespace(id),
             config_path,

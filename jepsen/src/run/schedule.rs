@@ -62,6 +62,10 @@ pub enum Fault {
     DiskSlow(Target),
     /// SIGKILL, then closed files are corrupted before the restart.
     Damage(Target),
+    /// SIGKILL, and a restart with an empty data directory.
+    Wipe(i32),
+    /// Like `Wipe`. During the rebuild the old directory returns in place of the new one, until healed.
+    WipeReturn(i32),
     /// The wall clock is shifted by this many seconds.
     Clock(Target, i64),
     /// Reassigns partitions, with more or fewer replicas, and cancels some reassignments. The
@@ -92,7 +96,7 @@ impl fmt::Display for Fault {
 }
 
 /// The fault kinds that any run can select.
-pub const KINDS: [&str; 20] = [
+pub const KINDS: [&str; 22] = [
     "kill",
     "pause",
     "restart",
@@ -105,6 +109,8 @@ pub const KINDS: [&str; 20] = [
     "disk-stall",
     "disk-slow",
     "damage",
+    "wipe",
+    "wipe-return",
     "clock",
     "move",
     "drain",
@@ -215,6 +221,8 @@ fn fault(random: &mut Random, kind: &str, brokers: i32, corrupted: i32) -> Fault
         "disk-slow" => Fault::DiskSlow(any),
         // Always the same broker in a run, so that the others can restore its data.
         "damage" => Fault::Damage(Target::One(corrupted)),
+        "wipe" => Fault::Wipe(corrupted),
+        "wipe-return" => Fault::WipeReturn(corrupted),
         "clock" => Fault::Clock(any, random.pick(&CLOCKS)),
         "move" => Fault::Move(random.number()),
         "drain" => Fault::Drain(one),
