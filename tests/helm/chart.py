@@ -56,14 +56,14 @@ def example(name):
     return yaml.safe_load((CHART / f"examples/{name}.yaml").read_text())
 
 
-def released_chart(directory):
+def released_chart(directory, commit=RELEASE_COMMIT):
     try:
         run(
             "git",
             "archive",
             "-o",
             directory / "chart.tar",
-            RELEASE_COMMIT,
+            commit,
             "deploy/helm",
             cwd=ROOT,
         )
@@ -111,6 +111,38 @@ def expand(text, environment):
     return re.sub(r"\$\((\w+)\)", lambda found: environment[found[1]], text)
 
 
+def container_environment(container, metadata, secrets, config_maps):
+    fields = {
+        f"metadata.labels['{name}']": value
+        for name, value in metadata["labels"].items()
+    }
+    fields["metadata.name"] = metadata["name"]
+    found = {}
+    for variable in container["env"]:
+        match variable.get("valueFrom"):
+            case {"fieldRef": {"fieldPath": path}}:
+                value = fields[path]
+            case {"secretKeyRef": {"name": name, "key": key}}:
+                value = secrets[name][key]
+            case {"configMapKeyRef": {"name": name, "key": key}}:
+                value = config_maps[name][key]
+            case _:
+                value = expand(variable.get("value", ""), found)
+        found[variable["name"]] = value
+    return found
+
+
+def volume_files(volume, secrets, config_maps):
+    match volume:
+        case {"secret": {"secretName": name}}:
+            return secrets[name]
+        case {"configMap": {"name": name}}:
+            return config_maps[name]
+        case {"projected": {"sources": [{"serviceAccountToken": {"path": path}}]}}:
+            return {path: "dummy"}
+    raise ValueError(f"unsupported volume: {volume}")
+
+
 class Release:
     """The objects of the release `tidelog` in the namespace `logs`."""
 
@@ -126,6 +158,11 @@ class Release:
         self.services = [
             item for item in self.objects.values() if item["kind"] == "Service"
         ]
+        self.config_maps = {
+            name: item["data"]
+            for (kind, name), item in self.objects.items()
+            if kind == "ConfigMap"
+        }
         self.set = self.spec("StatefulSet")
         self.template = self.set["template"]
         (self.container,) = self.template["spec"]["containers"]
@@ -151,29 +188,10 @@ class Release:
         ]
 
     def environment(self, ordinal=0, secrets=None):
-        fields = {
-            f"metadata.labels['{name}']": value
-            for name, value in self.labels(ordinal).items()
-        }
-        fields["metadata.name"] = f"tidelog-{ordinal}"
-        found = {}
-        for variable in self.container["env"]:
-            match variable.get("valueFrom"):
-                case {"fieldRef": {"fieldPath": path}}:
-                    value = fields[path]
-                case {"secretKeyRef": {"name": name, "key": key}}:
-                    value = secrets[name][key]
-                case _:
-                    value = expand(variable["value"], found)
-            found[variable["name"]] = value
-        return found
+        metadata = {"name": f"tidelog-{ordinal}", "labels": self.labels(ordinal)}
+        return container_environment(
+            self.container, metadata, secrets, self.config_maps
+        )
 
     def files(self, volume, secrets):
-        match volume:
-            case {"secret": {"secretName": name}}:
-                return secrets[name]
-            case {"configMap": {"name": name}}:
-                return self.objects["ConfigMap", name]["data"]
-            case {"projected": {"sources": [{"serviceAccountToken": {"path": path}}]}}:
-                return {path: "dummy"}
-        raise ValueError(f"unsupported volume: {volume}")
+        return volume_files(volume, secrets, self.config_maps)

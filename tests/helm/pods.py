@@ -1,16 +1,12 @@
-"""Runs a rendered StatefulSet. Each pod has a network namespace and a read-only root.
-
-The bridge is in the clients' namespace, so no process has a route to the host. Hosts files replace DNS and Services.
-"""
+"""Runs a rendered StatefulSet without a control plane."""
 
 import os
-import shlex
 import subprocess
 import time
 
 from chart import BINARY, CommandError, expand, run
+from sandbox import Sandbox, address, create_volume, write_files
 
-SUBNET = "172.29.57"
 HOSTNAME = "external-dns.alpha.kubernetes.io/hostname"
 
 
@@ -26,73 +22,18 @@ def until(what, condition):
     raise AssertionError(f"timed out waiting until {what}: {last}")
 
 
-def address(ordinal):
-    return f"{SUBNET}.{10 + ordinal}"
-
-
-def isolated(namespace, commands):
-    """A command line that runs `commands`, then its further arguments. Its mounts end with the process."""
-    script = (
-        "\n".join(shlex.join(map(str, words)) for words in commands) + '\nexec "$@"'
-    )
-    return [
-        "ip",
-        "netns",
-        "exec",
-        namespace,
-        "unshare",
-        "--mount",
-        "sh",
-        "-ec",
-        script,
-        "sh",
-    ]
-
-
-class Pods:
+class Pods(Sandbox):
     def __init__(self, directory, secrets):
-        self.directory, self.secrets = directory, secrets
-        self.hub = f"helm-{os.getpid()}"
-        self.namespaces, self.processes, self.templates, self.entries = [], {}, {}, {}
+        super().__init__(directory)
+        self.secrets = secrets
+        self.processes, self.templates, self.entries = {}, {}, {}
         self.release = None
 
     def close(self):
         for process in self.processes.values():
             process.kill()
             process.wait()
-        for namespace in self.namespaces:
-            run("ip", "netns", "delete", namespace)
-
-    def add_namespace(self, name, commands):
-        if name not in self.namespaces:
-            run("ip", "netns", "add", name)
-            self.namespaces.append(name)
-            run(
-                "ip",
-                "-n",
-                name,
-                "-batch",
-                "-",
-                input="\n".join(["link set lo up", *commands, "link set eth0 up\n"]),
-            )
-
-    def connect(self, n):
-        self.add_namespace(
-            self.hub,
-            [
-                "link add eth0 type bridge",
-                "link set eth0 address 02:00:00:00:00:01",
-                f"addr add {SUBNET}.1/24 dev eth0",
-            ],
-        )
-        self.add_namespace(
-            f"{self.hub}-{n}",
-            [
-                f"link add eth0 type veth peer name pod{n} netns {self.hub}",
-                f"addr add {address(n)}/24 dev eth0",
-            ],
-        )
-        run("ip", "-n", self.hub, "link", "set", f"pod{n}", "master", "eth0", "up")
+        super().close()
 
     def load(self, release):
         """Publishes the names of the Services. Outside clients resolve only those of the load balancers."""
@@ -116,10 +57,7 @@ class Pods:
                         f"{address(n)} {metadata['annotations'][HOSTNAME]}\n"
                     )
         for side, text in hosts.items():
-            # Running pods have this file mounted, so it is overwritten without being truncated.
-            (self.directory / side).touch()
-            with open(self.directory / side, "r+") as file:
-                file.write(text.ljust(4096, "\n"))
+            self.publish(side, text)
 
     def mount_volumes(self, n):
         """Writes the files of Secrets and ConfigMaps, and returns the directories of claims by mount path."""
@@ -132,55 +70,23 @@ class Pods:
         claims = {}
         for mount in self.release.container["volumeMounts"]:
             volume, path = volumes[mount["name"]], mount["mountPath"]
-            target = self.directory / f"root-{n}{path}"
-            target.mkdir(parents=True, exist_ok=True)
             if claim := volume.get("persistentVolumeClaim"):
                 claims[path] = self.directory / claim["claimName"]
-                claims[path].mkdir(exist_ok=True)
-                os.chown(claims[path], 0, group)
-                claims[path].chmod(0o2770)
-                continue
-            for name, text in self.release.files(volume, self.secrets).items():
-                new = target / "..new"
-                new.write_text(text)
-                os.chown(new, 0, group)
-                new.chmod(volume.get("secret", {}).get("defaultMode", 0o644))
-                new.replace(target / name)
+                create_volume(claims[path], group)
+            else:
+                files = self.release.files(volume, self.secrets)
+                write_files(self.root(n) / path[1:], volume, files, group)
         return claims
 
     def prepare(self, n):
         """Creates the pod without starting it, and returns the container's arguments."""
         self.connect(n)
-        root = self.directory / f"root-{n}"
-        claims = self.mount_volumes(n)
-        # Unlike the image's binary, a test build needs the C library.
-        system = {
-            path: path
-            for path in ("/lib", "/lib64", "/proc", "/dev/null", "/dev/urandom")
-            if os.path.exists(path)
-        }
-        system |= {"/tidelog": BINARY, "/etc/hosts": self.directory / "inside"}
-        mounts = [["mount", "-o", "bind,ro", root, root]]
-        for path, source in (system | claims).items():
-            target = root / path[1:]
-            target.parent.mkdir(parents=True, exist_ok=True)
-            if os.path.isdir(source):
-                target.mkdir(exist_ok=True)
-            else:
-                target.touch()
-            mounts.append(
-                ["mount", "-o", "bind" if path in claims else "bind,ro", source, target]
-            )
-        user = "--userspec={runAsUser}:{runAsGroup}".format(
-            **self.release.template["spec"]["securityContext"]
-        )
+        context = self.release.template["spec"]["securityContext"]
+        entry = self.entry_point(n, BINARY, self.mount_volumes(n), context)
         environment = self.release.environment(n, self.secrets) | {
             "PATH": os.environ["PATH"]
         }
-        self.entries[n] = (
-            [*isolated(f"{self.hub}-{n}", mounts), "chroot", user, root, "/tidelog"],
-            environment,
-        )
+        self.entries[n] = (entry, environment)
         return [expand(word, environment) for word in self.release.container["args"]]
 
     def start(self, n):
@@ -240,27 +146,3 @@ class Pods:
         """Like `kubectl exec tidelog-N -- tidelog WORDS`."""
         entry, environment = self.entries[n]
         return run(*entry, *words.split(), env=environment)
-
-    def client(self, *words, side="inside", input=""):
-        entry = isolated(
-            self.hub, [["mount", "-o", "bind,ro", self.directory / side, "/etc/hosts"]]
-        )
-        return run(
-            *entry,
-            *words,
-            input=input,
-            cwd=self.directory,
-            env={"PATH": os.environ["PATH"]},
-        )
-
-    def curl(self, *words):
-        return self.client(
-            "curl",
-            "-sS",
-            "--fail-with-body",
-            "--max-time",
-            "60",
-            "--cacert",
-            "ca.pem",
-            *words,
-        )
