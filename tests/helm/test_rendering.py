@@ -18,7 +18,12 @@ MUTABLE = {
     "minReadySeconds",
     "persistentVolumeClaimRetentionPolicy",
 }
-KINDS = {"v1": "Service", "apps/v1": "StatefulSet", "policy/v1": "PodDisruptionBudget"}
+FORMATION = "TIDELOG_CLUSTER_FORMATION_ENABLE"
+KINDS = {
+    "v1": ["ConfigMap", "Service"],
+    "apps/v1": ["StatefulSet"],
+    "policy/v1": ["PodDisruptionBudget"],
+}
 
 
 class ApiServer(BaseHTTPRequestHandler):
@@ -38,16 +43,19 @@ class ApiServer(BaseHTTPRequestHandler):
             "/apis": {"groups": groups},
             "/apis/apps/v1/namespaces/logs/statefulsets/tidelog": self.server.installed,
         }
-        for version, kind in KINDS.items():
-            resource = {
-                "name": f"{kind.lower()}s",
-                "kind": kind,
-                "namespaced": True,
-                "verbs": ["get"],
-            }
+        for version, kinds in KINDS.items():
+            resources = [
+                {
+                    "name": f"{kind.lower()}s",
+                    "kind": kind,
+                    "namespaced": True,
+                    "verbs": ["get"],
+                }
+                for kind in kinds
+            ]
             pages["/api/v1" if version == "v1" else f"/apis/{version}"] = {
                 "groupVersion": version,
-                "resources": [resource],
+                "resources": resources,
             }
         page = pages.get(self.path.partition("?")[0])
         self.send_response(200 if page else 404)
@@ -120,6 +128,12 @@ class Rendering(unittest.TestCase):
             for chart in (CHART, reused):
                 before, after = Release(values, old), Release(values, chart)
                 after.template["metadata"]["labels"]["helm.sh/chart"] = "tidelog-0.1.0"
+                after.container["env"] = [
+                    variable
+                    for variable in after.container["env"]
+                    if variable["name"] != FORMATION
+                ]
+                del after.objects["ConfigMap", "tidelog-formation"]
                 self.assertEqual(before.set, after.set)
                 self.assertEqual(before.objects.keys(), after.objects.keys())
 
@@ -139,17 +153,34 @@ class Rendering(unittest.TestCase):
         self.assertEqual(upgrade(five, {"decommissioned": [3, 4]}).set, three.set)
         self.assertEqual(upgrade(five, {"replicas": 0}).template, three.template)
 
+    def test_an_upgrade_forbids_forming_a_cluster_without_a_restart(self):
+        installed = Release({})
+        name = "cluster.formation.enable"
+        for release, expected in [
+            (installed, "true"),
+            (upgrade(installed, {}), "false"),
+            (upgrade(installed, {"settings": None}), "false"),
+            (upgrade(installed, {"settings": {name: None}}), "false"),
+            (upgrade(installed, {"settings": {name: True}}), "true"),
+            (Release({"settings": {name: False}}), "false"),
+            (Release({"settings": {name: "false"}}), "false"),
+        ]:
+            self.assertEqual(release.environment()[FORMATION], expected)
+        forbidden = Release({"settings": {name: False}})
+        self.assertEqual(forbidden.template, installed.template)
+        self.assertEqual(upgrade(installed, {}).template, installed.template)
+
     def test_a_stopped_cluster_remembers_its_brokers(self):
         stopped = upgrade(upgrade(Release({}), {"replicas": 4}), {"replicas": 0})
         with self.assertRaisesRegex(CommandError, "removes broker 3"):
             upgrade(upgrade(stopped, {"replicas": 0}), {"replicas": 3})
 
     def test_a_secret_replaces_a_default_or_derived_setting(self):
-        names = ["num.partitions", "rest.enable"]
+        names = ["num.partitions", "rest.enable", "cluster.formation.enable"]
         secrets = {name: {"name": "a", "key": "b"} for name in names}
         release = Release({"frontEnds": ["rest"], "secretSettings": secrets})
         found = release.environment(secrets={"a": {"b": "secret"}})
-        self.assertEqual(list(found.values()).count("secret"), 2)
+        self.assertEqual(list(found.values()).count("secret"), 3)
         self.assertEqual(len(found), len(release.container["env"]))
 
     def test_the_first_user_stays_a_super_user(self):

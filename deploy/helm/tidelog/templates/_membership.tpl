@@ -1,7 +1,8 @@
-{{- /* The numbers of brokers and seed brokers of the installed StatefulSet. Empty without access to the cluster. */}}
+{{- /* The numbers of brokers, ready brokers and seed brokers of the installed StatefulSet. Empty without access to the cluster. */}}
 {{- define "tidelog.installed" -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "tidelog.name" .) }}
 {{- $found := dict "replicas" (.spec.replicas | default (dig "annotations" "tidelog/stopped-brokers" 0 .metadata) | int) }}
+{{- $_ := set $found "ready" (dig "status" "readyReplicas" 0 .) }}
 {{- range .spec.template.spec.containers }}{{ range .env }}
 {{- if and (eq .name "TIDELOG_SEED_BROKERS") .value }}
 {{- $_ := merge $found (dict "seeds" (splitList "," .value | len)) }}
@@ -14,4 +15,10 @@
 {{- /* Brokers with different seed.brokers reject each other, so the list must not follow `replicas`. */}}
 {{- define "tidelog.seedCount" -}}
 {{ int .Values.seedBrokers | default (include "tidelog.installed" . | fromYaml).seeds | default .Values.replicas }}
+{{- end }}
+
+{{- /* Whether brokers with empty volumes may form a new cluster: only until the first upgrade, unless `settings` decides. */}}
+{{- define "tidelog.mayForm" -}}
+{{- $chosen := dig "cluster.formation.enable" nil (.Values.settings | default dict) }}
+{{- ternary .Release.IsInstall $chosen (kindIs "invalid" $chosen) }}
 {{- end }}

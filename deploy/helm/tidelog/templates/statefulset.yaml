@@ -120,7 +120,7 @@ spec:
             {{- $_ := set $settings "super.users" (list . (get $settings "super.users") | compact | uniq | join ";") }}
             {{- end }}
             {{- range $name, $_ := .Values.secretSettings }}{{ $_ := unset $settings $name }}{{ end }}
-            {{- range $name, $value := $settings }}
+            {{- range $name, $value := omit $settings "cluster.formation.enable" }}
             - name: TIDELOG_{{ $name | upper | replace "." "_" }}
               {{- /* Without toJson, a large number would be written with an exponent. */}}
               value: {{ ternary (toJson $value) $value (kindIs "float64" $value) | quote }}
