@@ -104,6 +104,21 @@ class Installation(unittest.TestCase):
     def status(self):
         return json.loads(self.tidelog("cluster status --json"))
 
+    def delete_pod(self, n):
+        old = self.pod(n)
+        self.kubectl("delete", "pod", f"tidelog-{n}")
+        self.until(f"pod {n} is replaced", lambda: self.pod(n) is not old)
+
+    def replace_volume(self, n):
+        self.kubectl("delete", "pvc", f"data-tidelog-{n}", "--wait=false")
+        self.delete_pod(n)
+
+    def wait_for_image(self, n, image):
+        self.until(
+            f"pod {n} has the image {image}",
+            lambda: self.pod(n).container["image"] == image,
+        )
+
     def wait_ready(self, replicas=3):
         """Waits until the StatefulSet has this many Pods, which are all current and ready."""
 

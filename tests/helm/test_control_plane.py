@@ -69,6 +69,9 @@ class Updates(Installation):
         self.roll(self.upgrade)
         self.roll(lambda: self.upgrade("image.tag=0.1.0"))
         self.tidelog(f"cluster feature set metadata.version {PREVIOUS_VERSION + 1}")
+        self.replace_volume(0)
+        self.wait_ready()
+        self.wait_replicated()
         self.verify()
 
     def test_updates_and_drains_stop_one_broker_at_a_time(self):
@@ -92,6 +95,21 @@ class Updates(Installation):
         self.until("the budget permits the eviction", lambda: self.evict(1))
         self.until("pod 1 is replaced", lambda: self.pod(1) is not second)
         self.wait_ready()
+        self.verify()
+
+    def test_a_failing_update_stops_at_one_broker_and_is_rolled_back(self):
+        self.install()
+        self.wait_ready()
+        self.start_load()
+        second = self.pod(1)
+        self.upgrade("image.tag=misspelled")
+        self.wait_for_image(2, "tidelog:misspelled")
+        self.wait_for_writes()
+        self.delete_pod(0)
+        self.assertEqual(self.pod(0).container["image"], "tidelog:0.1.0")
+        self.api.run("helm", "rollback", "tidelog")
+        self.wait_ready()
+        self.assertIs(self.pod(1), second)
         self.verify()
 
     def test_an_update_does_not_wait_for_an_unready_pod_with_a_lower_ordinal(self):
@@ -129,12 +147,6 @@ class Membership(Installation):
         self.kubectl("wait", "--for=delete", "pod/tidelog-3", "--timeout=2m")
         self.tidelog("broker unregister 3")
         self.wait_for_writes()
-
-    def replace_volume(self, n):
-        old = self.pod(n)
-        self.kubectl("delete", "pvc", f"data-tidelog-{n}", "--wait=false")
-        self.kubectl("delete", "pod", f"tidelog-{n}")
-        self.until(f"pod {n} is replaced", lambda: self.pod(n) is not old)
 
     def test_the_cluster_grows_shrinks_and_grows_again(self):
         self.install()
@@ -195,7 +207,9 @@ class Membership(Installation):
         self.until("the pods are scheduled", lambda: len(self.kubelet.workers) == 3)
         notes = self.upgrade("image.tag=0.1.0")
         self.assertIn("No broker is ready", notes)
-        self.kubectl("delete", "pods", SELECTOR)
+        self.wait_for_image(2, "tidelog:0.1.0")
+        for n in (1, 0):
+            self.delete_pod(n)
         self.until(
             "broker 0 reports that it may not form a cluster",
             lambda: FORMATION in self.pod(0).log(),
@@ -204,7 +218,8 @@ class Membership(Installation):
 
         setting = "settings." + FORMATION.replace(".", r"\.")
         self.upgrade(f"{setting}=true")
-        self.kubectl("delete", "pods", SELECTOR)
+        for n in (2, 1, 0):
+            self.delete_pod(n)
         self.wait_ready()
         self.upgrade(f"{setting}=false")
         self.start_load()

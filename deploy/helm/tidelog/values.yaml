@@ -45,7 +45,7 @@ terminationGracePeriodSeconds: 60
 podDisruptionBudget:
   maxUnavailable: 1
 
-# One broker per node: "DoNotSchedule", or "ScheduleAnyway" on a small cluster.
+# Whether brokers must be spread evenly over the nodes ("DoNotSchedule"), or only should be ("ScheduleAnyway").
 spread: DoNotSchedule
 nodeSelector: {}
 tolerations: []

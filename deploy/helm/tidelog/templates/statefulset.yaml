@@ -18,6 +18,7 @@ spec:
   serviceName: {{ include "tidelog.name" . }}-brokers
   # The cluster forms only when all seed brokers are up, so starting them in order would deadlock.
   podManagementPolicy: Parallel
+  # Without a `rollingUpdate` section, a pod that an update has not reached is recreated with its previous template.
   updateStrategy:
     type: RollingUpdate
   # A restarted broker reports ready before it has regained its partition leadership.
