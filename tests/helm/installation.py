@@ -92,7 +92,11 @@ class Installation(unittest.TestCase):
         return self.api.helm("install", "tidelog", chart, values=values)
 
     def upgrade(self, *assignments):
-        options = [f"--set={assignment}" for assignment in assignments]
+        # With --reuse-values, only --set-json can empty a list.
+        options = [
+            f"--set-json={text}" if text.endswith("[]") else f"--set={text}"
+            for text in assignments
+        ]
         return self.api.helm("upgrade", "tidelog", CHART, "--reuse-values", *options)
 
     def pod(self, n):

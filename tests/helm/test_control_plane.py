@@ -113,7 +113,7 @@ class Updates(Installation):
         self.verify()
 
     def test_an_update_does_not_wait_for_an_unready_pod_with_a_lower_ordinal(self):
-        """The guide warns of this. The cluster loses its majority for a moment, but no record."""
+        # The guide warns of this. The cluster loses its majority for a moment, but no record.
         self.install()
         self.wait_ready()
         self.start_load()
@@ -130,6 +130,11 @@ class Membership(Installation):
     def replicas_of(self, n):
         brokers = self.status()["brokers"]
         return sum(broker["replicas"] for broker in brokers if broker["id"] == n)
+
+    def why_unready(self, n):
+        with self.assertRaises(CommandError) as failure:
+            self.pod(n).probe()
+        return str(failure.exception)
 
     def grow(self, *assignments):
         self.upgrade("replicas=4", *assignments)
@@ -158,12 +163,12 @@ class Membership(Installation):
             self.upgrade("replicas=3")
         self.shrink()
         self.kubectl("delete", "pvc", "data-tidelog-3")
-        self.grow("decommissioned=null")
+        self.grow("decommissioned=[]")
 
         # If the claim is forgotten, the broker rejects its old volume until that is replaced.
         self.shrink()
         removed = self.pod(3)
-        self.upgrade("replicas=4", "decommissioned=null")
+        self.upgrade("replicas=4", "decommissioned=[]")
         self.until(
             "broker 3 exits", lambda: self.pod(3) is not removed and self.pod(3).crashes
         )
@@ -211,10 +216,9 @@ class Membership(Installation):
         for n in (1, 0):
             self.delete_pod(n)
         self.until(
-            "broker 0 reports that it may not form a cluster",
-            lambda: FORMATION in self.pod(0).log(),
+            "the brokers report that they may not form a cluster",
+            lambda: all(FORMATION in self.why_unready(n) for n in range(3)),
         )
-        self.assertFalse(self.pod(0).passes("readinessProbe"))
 
         setting = "settings." + FORMATION.replace(".", r"\.")
         self.upgrade(f"{setting}=true")
