@@ -77,7 +77,8 @@ class Installation(unittest.TestCase):
         except AssertionError as error:
             error.add_note(self.kubectl("get", "pods,pvc", "--output=wide"))
             for name in sorted({w.name for w in self.kubelet.workers.values()}):
-                error.add_note(f"{name}: {self.kubelet.worker(name).log()[-2000:]}")
+                worker = self.kubelet.worker(name)
+                error.add_note(f"{name}: {worker.readiness()}{worker.log()[-2000:]}")
             raise
         self.note(what)
         return result

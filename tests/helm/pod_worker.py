@@ -142,6 +142,13 @@ class PodWorker:
             return False
         return True
 
+    def readiness(self):
+        """The response of the readiness probe, whether or not it passes."""
+        try:
+            return self.probe()
+        except CommandError as error:
+            return str(error)
+
     def probe(self, kind="readinessProbe"):
         probe = self.container[kind]
         get = probe["httpGet"]

@@ -131,11 +131,6 @@ class Membership(Installation):
         brokers = self.status()["brokers"]
         return sum(broker["replicas"] for broker in brokers if broker["id"] == n)
 
-    def why_unready(self, n):
-        with self.assertRaises(CommandError) as failure:
-            self.pod(n).probe()
-        return str(failure.exception)
-
     def grow(self, *assignments):
         self.upgrade("replicas=4", *assignments)
         self.wait_for_fourth_broker()
@@ -217,7 +212,7 @@ class Membership(Installation):
             self.delete_pod(n)
         self.until(
             "the brokers report that they may not form a cluster",
-            lambda: all(FORMATION in self.why_unready(n) for n in range(3)),
+            lambda: all(FORMATION in self.pod(n).readiness() for n in range(3)),
         )
 
         setting = "settings." + FORMATION.replace(".", r"\.")
