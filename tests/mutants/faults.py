@@ -186,6 +186,24 @@ FAULTS = [
         "Some(Instant::now());",
     ),
     Fault(
+        "forced-choice-by-the-last-log-id-alone",
+        "raft/forced.rs",
+        "committed.is_none_or(|entry| contains(report, entry))",
+        "committed.is_none_or(|entry| contains(report, entry) || entry.term > 0)",
+    ),
+    Fault(
+        "forced-term-raised-by-one",
+        "raft/forced.rs",
+        "highest.checked_add(TERM_GAP)?",
+        "highest.checked_add(1)?",
+    ),
+    Fault(
+        "forced-choice-trusts-a-rebuilding-replica",
+        "raft/forced.rs",
+        "!self.is_rebuilding && last.is_some() && last >= self.floor",
+        "self.is_rebuilding || last >= self.floor",
+    ),
+    Fault(
         "rebuild-keeps-its-own-term",
         "group/survey.rs",
         "term < self.term && last.is_some()",

@@ -23,6 +23,7 @@ SUITES = [
         "registry::rebuild_marker::",
         "raft::model::scripts",
         "raft::model::wipe_scripts",
+        "raft::model::forced_scripts",
         "transport::hello::",
         "raft::tests::leases",
         "raft::tests::campaigning",

@@ -13,6 +13,7 @@
 pub mod configuration;
 mod election;
 mod follower;
+pub mod forced;
 mod grace;
 mod leader;
 #[cfg(test)]

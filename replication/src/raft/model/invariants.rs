@@ -7,7 +7,7 @@ use crate::ids::BrokerId;
 use crate::raft::RaftView as _;
 use crate::raft::SnapshotMeta;
 use crate::raft::configuration::{GroupMembership, Membership};
-use crate::raft::tests::node::membership_in;
+use crate::raft::tests::node::{Stored, membership_in};
 use crate::raft::types::{Command, LogId, Payload, RaftEntry, end_of};
 
 /// The global history of the group, which no single replica knows.
@@ -63,6 +63,25 @@ impl History {
         if let Some(membership) = membership_in(entry) {
             self.members = membership;
         }
+    }
+
+    /// How many of the committed entries a replica has, from the first one on.
+    pub fn kept_by(&self, stored: &Stored) -> usize {
+        let checkpointed = end_of(stored.checkpoint.as_ref().map(|state| state.last));
+        let has = |id: LogId| id.index < checkpointed || stored.log.iter().any(|e| e.log_id == id);
+        self.committed
+            .iter()
+            .take_while(|entry| has(entry.id))
+            .count()
+    }
+
+    /// The latest term that has had a leader.
+    pub fn highest_term(&self) -> u64 {
+        self.leaders
+            .iter()
+            .map(|(term, ..)| *term)
+            .max()
+            .unwrap_or(0)
     }
 
     pub fn check_snapshot(&self, snapshot: &SnapshotMeta) {

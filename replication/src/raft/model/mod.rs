@@ -2,7 +2,8 @@
 //!
 //! A `world` executes `action`s and checks `invariants` after each. `search` chooses the actions,
 //! and `progress` checks liveness. `recovery` rebuilds replicas, and `directories` replaces data
-//! directories. `scripts` and `wipe_scripts` are sequences that are too long to be found by chance.
+//! directories. `forced` recovers from the loss of any replicas. `scripts`, `wipe_scripts` and
+//! `forced_scripts` are sequences that are too long to be found by chance.
 //! The model has no clock: leases are checked by the random runs in `tests/`.
 //!
 //! `RAFT_MODEL_SCALE` multiplies the number of random walks, and a value above 1 also widens the
@@ -11,6 +12,8 @@
 mod action;
 mod directories;
 mod fingerprint;
+mod forced;
+mod forced_scripts;
 mod invariants;
 mod progress;
 mod recovery;

@@ -6,6 +6,7 @@ use crate::group::guard::Phase;
 use crate::group::survey::{Conclusion, ReplicaSource, ReplicaState, Survey};
 use crate::ids::BrokerId;
 use crate::raft::RaftView as _;
+use crate::raft::forced::ForcedStart;
 use crate::raft::tests::node::{Node, membership_in};
 use crate::raft::types::{LogId, end_of};
 use crate::rebuild::{Barrier, floor_of};
@@ -19,7 +20,7 @@ pub struct Recovery {
     known: ReplicaSource,
     pub phase: Phase,
     /// Durable together with the vote.
-    floor: Option<LogId>,
+    pub floor: Option<LogId>,
     /// Whether the rebuild marker file exists.
     is_marked: bool,
     survey: Survey,
@@ -64,6 +65,12 @@ impl Recovery {
     /// The marker remains, as it does while another group of the broker is being rebuilt.
     pub fn restart_with_marker(&mut self, node: &Node) {
         self.is_marked = true;
+        self.restart(node);
+    }
+
+    /// Takes the floor of a forced recovery, which also ends a rebuild.
+    pub fn force(&mut self, start: ForcedStart, node: &Node) {
+        (self.floor, self.is_marked) = (Some(start.log_id()), false);
         self.restart(node);
     }
 

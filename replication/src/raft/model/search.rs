@@ -1,6 +1,7 @@
 //! Explores states: exhaustively within bounds, or by seeded random walks.
 
 use super::action::{Action, Operation, Scope, Set, Step};
+use super::forced::Stop;
 use super::world::World;
 use crate::ids::BrokerId;
 use crate::raft::tests::cluster::Rng;
@@ -126,6 +127,8 @@ impl Walk {
                 if !tolerated.is_empty() {
                     world.check_progress(walk.pick(&tolerated));
                 }
+                let stop = walk.pick(&[Stop::Close, Stop::Crash]);
+                world.check_forced_recovery(walk.some(world.all(), 2), stop);
             }
         }
         world
