@@ -2,8 +2,10 @@
 
 pub mod catch_up;
 mod rebuild;
+mod recovery;
 mod settings;
 
+pub use recovery::RecoveryProgress;
 pub use settings::{LiveSettings, Settings};
 
 use crate::config::BrokerConfig;
@@ -45,6 +47,7 @@ pub struct Cluster {
     pub(crate) registered: watch::Sender<bool>,
     /// Why the cluster has not admitted this broker's new data directory. It may name topics.
     pub(crate) admission_refusal: parking_lot::Mutex<Option<String>>,
+    pub(crate) recovery: RecoveryProgress,
     /// Weak, because the registry holds a handle to the broker.
     pub(crate) schema_registry: OnceLock<Weak<dyn SchemaRegistry>>,
     pub(crate) rest_api: OnceLock<Weak<dyn RestApi>>,

@@ -174,50 +174,78 @@ pub fn reject_kafka_log_dir(path: &Path) -> Result<(), DataDirError> {
     }
 }
 
-fn read_or_create(path: &Path, broker: BrokerId) -> Result<Identity, DataDirError> {
+/// What a data directory says about itself.
+pub struct Inspected {
+    pub incarnation: Uuid,
+    pub cluster_id: String,
+    pub format_version: u32,
+    /// Whether a broker is running on it.
+    pub is_locked: bool,
+}
+
+/// Reads a directory without changing it. `None` if no broker has used it.
+///
+/// # Errors
+/// Fails if it cannot be read, or belongs to another broker.
+pub fn inspect(path: &Path, broker: BrokerId) -> Result<Option<Inspected>, DataDirError> {
+    let lock = File::open(path.join("broker.lock"));
+    let is_locked =
+        lock.is_ok_and(|lock| flock(&lock, FlockOperation::NonBlockingLockShared).is_err());
+    Ok(read(path, broker)?.map(|identity| Inspected {
+        incarnation: identity.incarnation,
+        cluster_id: identity.cluster_id,
+        format_version: identity.format_version,
+        is_locked,
+    }))
+}
+
+fn read(path: &Path, broker: BrokerId) -> Result<Option<Identity>, DataDirError> {
     let file = path.join("broker.json");
-    match std::fs::read(&file) {
-        Ok(bytes) => {
-            let identity: Identity =
-                serde_json::from_slice(&bytes).map_err(|e| DataDirError::Unreadable {
-                    path: file.clone(),
-                    reason: e.to_string(),
-                })?;
-            if !(FIRST..=NEWEST).contains(&identity.format_version) {
-                return Err(DataDirError::Unreadable {
-                    path: file,
-                    reason: format!(
-                        "the format version (the cluster's metadata.version) is {}, but this \
-                         build supports {FIRST} to {NEWEST}: start this broker with the build \
-                         of the other brokers",
-                        identity.format_version
-                    ),
-                });
-            }
-            if identity.broker_id != broker.0 {
-                return Err(DataDirError::OtherBroker {
-                    path: path.to_owned(),
-                    theirs: identity.broker_id,
-                    ours: broker.0,
-                });
-            }
-            Ok(identity)
-        }
-        Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            if path.join("journal").exists() {
-                return Err(DataDirError::NoIdentity(path.to_owned()));
-            }
-            let identity = Identity {
-                format_version: FIRST,
-                broker_id: broker.0,
-                incarnation: Uuid::new_v4(),
-                cluster_id: String::new(),
-            };
-            write(path, &identity)?;
-            Ok(identity)
-        }
-        Err(source) => Err(DataDirError::Io { path: file, source }),
+    let bytes = match std::fs::read(&file) {
+        Ok(bytes) => bytes,
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(source) => return Err(DataDirError::Io { path: file, source }),
+    };
+    let identity: Identity =
+        serde_json::from_slice(&bytes).map_err(|e| DataDirError::Unreadable {
+            path: file.clone(),
+            reason: e.to_string(),
+        })?;
+    if !(FIRST..=NEWEST).contains(&identity.format_version) {
+        return Err(DataDirError::Unreadable {
+            path: file,
+            reason: format!(
+                "the format version (the cluster's metadata.version) is {}, but this build supports \
+                 {FIRST} to {NEWEST}: start this broker with the build of the other brokers",
+                identity.format_version
+            ),
+        });
     }
+    if identity.broker_id != broker.0 {
+        return Err(DataDirError::OtherBroker {
+            path: path.to_owned(),
+            theirs: identity.broker_id,
+            ours: broker.0,
+        });
+    }
+    Ok(Some(identity))
+}
+
+fn read_or_create(path: &Path, broker: BrokerId) -> Result<Identity, DataDirError> {
+    if let Some(identity) = read(path, broker)? {
+        return Ok(identity);
+    }
+    if path.join("journal").exists() {
+        return Err(DataDirError::NoIdentity(path.to_owned()));
+    }
+    let identity = Identity {
+        format_version: FIRST,
+        broker_id: broker.0,
+        incarnation: Uuid::new_v4(),
+        cluster_id: String::new(),
+    };
+    write(path, &identity)?;
+    Ok(identity)
 }
 
 fn write(dir: &Path, identity: &Identity) -> Result<(), DataDirError> {

@@ -21,6 +21,7 @@ use crate::metadata::MetadataImage;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
+use tidelog_proto_recovery::MetadataOutcome;
 use tidelog_replication::{BrokerId, METADATA_GROUP, NewDirectory};
 
 /// The most partitions listed by name in one line.
@@ -94,6 +95,14 @@ impl Health {
             match cluster.node.disk_has_free_space() {
                 true => reasons.push(line),
                 false => notes.push(line),
+            }
+        }
+        if let Some(recovery) = image.recoveries.running() {
+            let line = "a forced recovery is in progress; see `tidelog cluster status`".to_owned();
+            // Other partitions keep serving while only some are recovered.
+            match recovery.metadata() {
+                MetadataOutcome::Intact => notes.push(line),
+                _ => reasons.push(line),
             }
         }
         notes.extend(partitions.notes(detail));

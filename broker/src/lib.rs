@@ -8,7 +8,7 @@
 //! | Plain data | [`acl`], [`config`], and [`metadata`] with its image and state machine |
 //! | This broker | [`security`] authenticates and authorizes; [`data_dir`]; [`remote`] reads from remote storage; [`cluster`] holds the id, settings, replicas and metadata; [`rpc`] calls other brokers; [`controller`] changes the metadata and acts on it |
 //! | Clients | [`quotas`], [`listeners`], `audit`, and [`connections`] with their memory limits |
-//! | Features | [`partitions`] finds and reads replicas; [`coordinator`] runs groups and transactions; [`queues`] leads the queues of the catalog; [`shares`] serves share groups; [`housekeeping`] runs retention, compaction and balancing; [`tiering`] moves old records to remote storage |
+//! | Features | [`partitions`] finds and reads replicas; [`coordinator`] runs groups and transactions; [`queues`] leads the queues of the catalog; [`shares`] serves share groups; [`housekeeping`] runs retention, compaction and balancing; [`tiering`] moves old records to remote storage; [`recovery`] continues after the loss of a majority |
 //! | Observability | [`health`], [`stats`] of the last hour, [`metrics`], client [`telemetry`], [`traces`] |
 //! | Writes | [`produce`] validates and proposes batches; [`dead_letters`] uses it; [`state_topic`] keeps the state of front ends |
 //! | Requests | [`broker`] bundles all of the above for [`messaging`], [`exposition`], [`protocols`], [`rpc_handlers`], [`frontend`] and [`http`] |
@@ -45,6 +45,7 @@ pub mod protocols;
 pub mod queues;
 pub mod quotas;
 mod re2;
+pub mod recovery;
 pub mod remote;
 pub mod rpc;
 pub mod rpc_handlers;

@@ -424,7 +424,7 @@ pub fn lacks_replicas(cluster: &Cluster, topic: &Topic, index: i32, config: &Top
     };
     let replicas = partition.min_replica_count();
     let required = config.min_insync_replicas.min(replicas);
-    if required <= replicas / 2 + 1 {
+    if required <= 1 || required <= cluster.majority_of(partition) {
         return false;
     }
     // A follower fails later, with the error for not being the leader.

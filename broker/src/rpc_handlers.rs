@@ -10,6 +10,7 @@ use crate::dead_letters::send;
 use crate::housekeeping::{balance, consumed, preferred};
 use crate::messaging::{serve, serve_topic};
 use crate::protocols::kafka::forwarding::{self, PendingResponses};
+use crate::recovery::participant::Participant;
 use crate::rpc::{PeerCall, PeerReply, PeerRequest};
 use crate::shares::leaders;
 use crate::state_topic::leader::{self, Turns};
@@ -184,6 +185,17 @@ async fn dispatch(
         PeerCall::Probe(()) => {
             return PeerReply {
                 probe: Some(probe::handle(&broker.cluster)),
+                ..PeerReply::default()
+            };
+        }
+        PeerCall::Recovery(call) => {
+            let participant = Participant {
+                cluster: &broker.cluster,
+                groups: &broker.groups,
+                transactions: &broker.transactions,
+            };
+            return PeerReply {
+                recovery: Some(Box::pin(participant.handle(call)).await),
                 ..PeerReply::default()
             };
         }

@@ -38,6 +38,7 @@ use crate::protocols::kafka::api::records::fetch_session::FetchSessions;
 use crate::protocols::kafka::connection::{self, Clients};
 use crate::queues::{self, LedQueues};
 use crate::quotas::QuotaTracker;
+use crate::recovery;
 use crate::remote::RemoteStorage;
 use crate::rpc_handlers::PeerRequestHandler;
 use crate::security::Authorizer;
@@ -177,6 +178,7 @@ impl RunningBroker {
             catch_up: catch_up::StartupCatchUp::default(),
             registered: watch::Sender::new(false),
             admission_refusal: Default::default(),
+            recovery: Default::default(),
             schema_registry: OnceLock::new(),
             rest_api: OnceLock::new(),
             link_service: OnceLock::new(),
@@ -302,6 +304,11 @@ impl RunningBroker {
             stopped.clone(),
         ));
         tasks::spawn(rebuild::run(
+            cluster.clone(),
+            changes.clone(),
+            stopped.clone(),
+        ));
+        tasks::spawn(recovery::controller::run(
             cluster.clone(),
             changes.clone(),
             stopped.clone(),

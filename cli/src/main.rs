@@ -6,6 +6,7 @@
 mod cert;
 mod config;
 mod dev;
+mod force_recover;
 mod frontends;
 mod health;
 mod log;
@@ -161,7 +162,7 @@ fn main() -> ExitCode {
             Ok(())
         }
         Command::Txn(txn) => txn.run(),
-        Command::Cluster(cluster) => cluster.run(),
+        Command::Cluster(cluster) => cluster.run(force_recover::open),
         Command::User(user) => user.run(),
         Command::Token(token) => token.run(),
         Command::Acl(acl) => acl.run(),

@@ -91,7 +91,13 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
     let listener = config.fixed.listeners.clone();
     let console = frontends::console_address(&config);
     let registry = frontends::registry_address(&config);
-    let started = RunningBroker::start(config, Box::new(frontends::routes)).await;
+    // The survivors of a forced recovery may wait for each other for ever, and can stop at any point.
+    let may_wait = tidelog_broker::recovery::offline::is_ordered(&config);
+    let started = tokio::select! {
+        started = RunningBroker::start(config, Box::new(frontends::routes)) => started,
+        _ = terminate.recv(), if may_wait => return Ok(()),
+        _ = interrupt.recv(), if may_wait => return Ok(()),
+    };
     let mut running = started.map_err(|error| remedy::explain(&error))?;
     frontends::serve_adapters(&mut running);
     tracing::info!(

@@ -2,6 +2,7 @@
 
 use crate::ids::BrokerId;
 use crate::transport::PeerTls;
+use crate::transport::history::MetadataRecovery;
 use bytes::Bytes;
 use std::path::PathBuf;
 
@@ -73,4 +74,9 @@ pub trait MetadataMachine: Send + 'static {
     fn snapshot(&self) -> Bytes;
     /// Replaces the full state with `snapshot`.
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), String>;
+    /// The first command after the metadata group has been forced for the `number`th time. It needs
+    /// the `versioned` flag.
+    fn recovery_command(&self, _number: u64, _recovery: &MetadataRecovery) -> Option<Bytes> {
+        None
+    }
 }

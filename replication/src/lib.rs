@@ -14,11 +14,13 @@
 //! | `registry` | all replicas of this broker, with their checkpoints, log purging and idle handling |
 //! | `leadership` | failure detection, elections and leader balancing |
 //! | `rebuild` | restores replicas that have lost their state or were added later |
+//! | [`forced`] | continues a group from its survivors after the loss of its majority |
 //! | [`node`] | starts and stops all of it, dispatches incoming messages, and changes memberships |
 
 mod catch_up;
 mod config;
 pub mod error;
+pub mod forced;
 mod group;
 pub mod host;
 pub mod ids;

@@ -16,11 +16,11 @@ const BROKER: &str = "
     background blocking escape log_levels re2 sorted api_error topic_name
     acl config metadata security data_dir start_error remote cluster rpc controller
     quotas listeners audit connections partitions coordinator queues shares health housekeeping
-    tiering stats metrics telemetry traces produce dead_letters state_topic topic_logs
+    tiering recovery stats metrics telemetry traces produce dead_letters state_topic topic_logs
     broker messaging exposition protocols rpc_handlers frontend http adapters start";
 const REPLICATION: &str = "
     ids error tasks host open_files slices waiters remote_reader raft transport config catch_up
-    group partition registry leadership rebuild node";
+    group partition registry leadership rebuild forced node";
 
 /// The folders whose crates the crates of each folder may depend on. The first match applies.
 const CRATES: &[(&str, &[&str])] = &[

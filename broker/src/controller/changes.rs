@@ -156,7 +156,8 @@ pub async fn alter_reassignments(
     Ok(outcomes.collect())
 }
 
-/// Unregisters a broker that has no replicas. Its process exits, and its id is never reused.
+/// Unregisters a broker that has no replicas. Its process exits, and its data directory can never
+/// take part again.
 pub async fn unregister_broker(cluster: &Cluster, id: BrokerId) -> Result<(), ApiError> {
     let command = Command::UnregisterBroker(UnregisterBroker { id: id.0 });
     propose(cluster, command).await.map(|_| ())

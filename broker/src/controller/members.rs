@@ -4,7 +4,7 @@
 use super::changes::propose;
 use crate::cluster::Cluster;
 use crate::metadata::command::{Command, FinishReassignment};
-use crate::metadata::image::{MetadataImage, Topic};
+use crate::metadata::image::{MetadataImage, PartitionMeta, Topic};
 use crate::metadata::topics::Topics;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -46,6 +46,8 @@ struct Scanner {
     /// steps of a cancelled reassignment, which no metadata points to.
     needs_full_scan: bool,
     next_full_scan: Instant,
+    /// The absent brokers at the last scan.
+    absent: Vec<BrokerId>,
 }
 
 impl Scanner {
@@ -56,6 +58,8 @@ impl Scanner {
         busy: &HashSet<GroupId>,
     ) -> Vec<PendingReassignment> {
         let began = Instant::now();
+        let absent = image.replacements.absent();
+        self.needs_full_scan |= std::mem::replace(&mut self.absent, absent) != self.absent;
         let is_full = self.needs_full_scan && began >= self.next_full_scan;
         let mut known = std::mem::replace(&mut self.topics, image.topics.clone());
         let mut watched = std::mem::take(&mut self.watched);
@@ -65,7 +69,7 @@ impl Scanner {
         let mut pending = Vec::new();
         let mut visit = |topic: &Topic| {
             let before = pending.len();
-            pending.extend(pending_reassignments(cluster, topic));
+            pending.extend(pending_reassignments(cluster, image, topic));
             let is_moving = topic.partitions.iter().any(|p| p.reassignment.is_some());
             // A step that is in flight may still add a learner, which only a later scan sees.
             let is_busy = topic.partitions.iter().any(|p| busy.contains(&p.group));
@@ -103,6 +107,7 @@ pub async fn run(
         watched: BTreeSet::new(),
         needs_full_scan: true,
         next_full_scan: Instant::now(),
+        absent: Vec::new(),
     };
     loop {
         changed.borrow_and_update();
@@ -159,27 +164,39 @@ pub async fn next_change(
     Ok(())
 }
 
-fn pending_reassignments(cluster: &Cluster, topic: &Topic) -> Vec<PendingReassignment> {
+/// The voters that a partition should have, and whether its reassignment may end with them. It waits
+/// for the absent brokers of its target if it would leave fewer replicas without them.
+fn target_voters(image: &MetadataImage, partition: &PartitionMeta) -> (Vec<BrokerId>, bool) {
+    let [before, after] = partition.voter_sets().map(|set| image.present(set));
+    match after.len() >= before.len().min(partition.target().len()) {
+        true => (after, true),
+        false => (image.present(&partition.replicas), false),
+    }
+}
+
+fn pending_reassignments(
+    cluster: &Cluster,
+    image: &MetadataImage,
+    topic: &Topic,
+) -> Vec<PendingReassignment> {
     let mut pending = Vec::new();
     for (index, partition) in topic.partitions.iter().enumerate() {
         let leader = cluster.node.leader_of(partition.group);
         if leader.is_none_or(|info| info.leader != cluster.id) {
             continue;
         }
-        if partition.reassignment.is_none()
-            && cluster
-                .node
-                .consists_of(partition.group, &partition.replicas)
-        {
+        let (voters, may_finish) = target_voters(image, partition);
+        let reassignment = partition.reassignment.as_ref().filter(|_| may_finish);
+        if reassignment.is_none() && cluster.node.consists_of(partition.group, &voters) {
             continue;
         }
         pending.push(PendingReassignment {
             group: partition.group,
             target: TargetMembers {
-                voters: partition.target().to_vec(),
+                voters,
                 learners: BTreeSet::new(),
             },
-            finish: partition.reassignment.as_ref().map(|r| FinishReassignment {
+            finish: reassignment.map(|r| FinishReassignment {
                 topic_id: topic.id.as_bytes().to_vec(),
                 partition: index as i32,
                 id: r.id,
@@ -226,30 +243,31 @@ async fn metadata_voters(cluster: &Cluster, image: &MetadataImage) -> bool {
     cluster.node.move_replicas(METADATA_GROUP, &target).await
 }
 
-/// Computes the target members of the metadata group. Voters stay unless they are unregistered or
-/// being decommissioned, and live brokers fill free seats. All other registered brokers are
-/// learners. Decommissioned brokers remain voters only if there are no others.
+/// Computes the target members of the metadata group. Voters stay unless they are unregistered,
+/// absent or being decommissioned, and live brokers fill free seats. All other registered brokers
+/// that are not absent are learners. Decommissioned brokers remain voters only if there are no others.
 fn target_members(image: &MetadataImage, members: &Members, alive: &[BrokerId]) -> TargetMembers {
     let current: BTreeSet<BrokerId> = members.configs.iter().flatten().copied().collect();
     // A voter that has not registered yet is a seed broker of a cluster that is being formed.
     let leaving = image.decommissioning();
-    let is_leaving = |b: &BrokerId| image.retired.contains(b) || leaving.contains(b);
+    let is_gone = |b: &BrokerId| image.retired.contains(b) || image.replacements.is_absent(*b);
+    let is_leaving = |b: &BrokerId| is_gone(b) || leaving.contains(b);
     let stay = current.iter().copied().filter(|b| !is_leaving(b));
     let mut voters: Vec<BrokerId> = stay.take(METADATA_VOTERS_MAX).collect();
     for broker in image.brokers.keys().copied() {
         if voters.len() < METADATA_VOTERS_MAX
             && !voters.contains(&broker)
             && alive.contains(&broker)
-            && !leaving.contains(&broker)
+            && !is_leaving(&broker)
         {
             voters.push(broker);
         }
     }
     if voters.is_empty() {
         let last = current.iter().copied();
-        voters.extend(last.filter(|b| !image.retired.contains(b)));
+        voters.extend(last.filter(|b| !is_gone(b)));
     }
-    let learners = image.brokers.keys().copied();
+    let learners = image.brokers.keys().copied().filter(|b| !is_gone(b));
     TargetMembers {
         learners: learners.filter(|b| !voters.contains(b)).collect(),
         voters,

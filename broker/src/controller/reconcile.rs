@@ -15,7 +15,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tidelog_replication::{GroupId, PartitionSpec};
+use tidelog_proto_recovery::Stage;
+use tidelog_replication::{BrokerId, GroupId, PartitionSpec};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -28,7 +29,12 @@ struct Reconciled {
     topics: Topics,
     /// Replaced whenever the defaults of topics change.
     broker_settings: Arc<DynamicValues>,
+    recovery: RecoveryState,
 }
+
+/// The position of the latest forced recovery and the absent brokers. They affect replicas whose
+/// topics are unchanged.
+type RecoveryState = (Option<(u64, Stage)>, Vec<BrokerId>);
 
 /// Follows the image until `stop` is set. A replica is never removed just because the metadata
 /// lacks it, only if the image lists its group as deleted.
@@ -71,17 +77,23 @@ pub async fn run(
             }
         }
         let mut failed = !remove_dropped(&cluster, &image, &mut opened, &mut configs).await;
+        failed |= !close_frozen(&cluster, &image, &mut opened).await;
         let settings = cluster.settings();
         let mut missing = Vec::new();
-        let is_usable = |last: &Reconciled| Arc::ptr_eq(&last.broker_settings, &settings.broker);
+        let recovery = (image.recoveries.position(), image.replacements.absent());
+        let is_usable = |last: &Reconciled| {
+            Arc::ptr_eq(&last.broker_settings, &settings.broker) && last.recovery == recovery
+        };
         let unchanged = reconciled.take().filter(is_usable).map(|last| last.topics);
         // Not only topics that differ: the last scan may have applied the settings of a later image,
         // which this one has reverted.
         for (_, topic) in image.topics.unshared(&unchanged.unwrap_or_default()) {
             let config = settings.topic(topic);
-            update_open(&cluster, topic, &config, &opened, &mut configs);
-            for spec in missing_replicas(&cluster, topic, &config, &opened) {
-                if image.replacements.is_lost(cluster.id, spec.group) {
+            update_open(&cluster, &image, topic, &config, &opened, &mut configs);
+            for spec in missing_replicas(&cluster, &image, topic, &config, &opened) {
+                if image.replacements.is_lost(cluster.id, spec.group)
+                    || image.recoveries.is_frozen(spec.group)
+                {
                     continue;
                 }
                 // A replica that the journal does not know starts empty. Stale metadata may name
@@ -89,7 +101,9 @@ pub async fn run(
                 // of the same name. It may also name one that was reassigned away, whose founders
                 // would bootstrap a second Raft group beside the real one. A rebuild relies on the
                 // replica list to be current, even for a replica that it has already begun to copy.
-                if current || cluster.node.has_group(spec.group) && !cluster.node.is_rebuilding() {
+                // So does a forced recovery on its choice.
+                let needs_current = cluster.node.is_rebuilding() || spec.forced.is_some();
+                if current || cluster.node.has_group(spec.group) && !needs_current {
                     missing.push((spec, config.clone()));
                 } else {
                     failed = true;
@@ -104,6 +118,7 @@ pub async fn run(
             reconciled = (!cluster.node.is_rebuilding()).then(|| Reconciled {
                 topics: image.topics.clone(),
                 broker_settings: settings.broker.clone(),
+                recovery,
             });
         }
         cluster.opened_index.store(
@@ -153,9 +168,37 @@ fn update_peers(cluster: &Cluster, image: &MetadataImage) {
         .set_reassignment_rate(cluster.settings().broker.reassignment_rate());
 }
 
+/// Closes the replicas that a forced recovery has frozen. Returns false if the caller must retry.
+async fn close_frozen(
+    cluster: &Cluster,
+    image: &MetadataImage,
+    opened: &mut HashSet<GroupId>,
+) -> bool {
+    let Some((number, Stage::Choosing)) = image.recoveries.position() else {
+        return true;
+    };
+    let groups = Vec::from_iter(image.recovering().map(|recovering| recovering.meta.group));
+    let mut closing = stream::iter(groups)
+        .map(|group| async move { (group, cluster.node.close_replica(group).await) })
+        .buffer_unordered(CONCURRENT_BATCHES);
+    let mut succeeded = true;
+    while let Some((group, closed)) = closing.next().await {
+        opened.remove(&group);
+        if let Err(error) = closed {
+            tracing::error!(group = group.0, "cannot close the replica: {error}");
+            succeeded = false;
+        }
+    }
+    if succeeded {
+        cluster.recovery.closed_for.store(number, Ordering::Release);
+    }
+    succeeded
+}
+
 /// Applies the replica sets and configs in the metadata to a topic's open replicas.
 fn update_open(
     cluster: &Cluster,
+    image: &MetadataImage,
     topic: &Topic,
     config: &Arc<TopicConfig>,
     opened: &HashSet<GroupId>,
@@ -168,7 +211,7 @@ fn update_open(
         cluster.node.set_leaving(partition.group, false);
         cluster
             .node
-            .set_replicas(partition.group, &partition.replicas);
+            .set_replicas(partition.group, &image.present(&partition.replicas));
         if configs.get(&partition.group) != Some(config) {
             if let Some(replica) = cluster.node.partition(partition.group) {
                 replica.log().update_config(config.log.clone());
@@ -181,6 +224,7 @@ fn update_open(
 /// The replicas of a topic that this broker has yet to open.
 fn missing_replicas(
     cluster: &Cluster,
+    image: &MetadataImage,
     topic: &Topic,
     config: &TopicConfig,
     opened: &HashSet<GroupId>,
@@ -201,14 +245,15 @@ fn missing_replicas(
             .data_dir()
             .join("partitions")
             .join(MetadataImage::partition_dir_name(&topic.name, index)),
-        replicas: partition.replicas.clone(),
+        replicas: image.present(&partition.replicas),
         initial_voters: if partition.founders.contains(&cluster.id) {
             partition.founders.clone()
         } else {
             Vec::new()
         },
-        first_sequences: topic.first_sequences,
+        first_sequences: topic.first_sequences && !image.recoveries.is_restarted(partition.group),
         begins_as_mirror,
+        forced: image.recoveries.start_of(partition.group),
         config: config.log.clone(),
     };
     missing.map(spec).collect()

@@ -123,8 +123,20 @@ impl<S: Shard> Coordinator<S> {
                 .await
                 .ok_or(Unavailable::NotCoordinator)?,
         };
-        self.call_partition(partition_for(key, partitions) as i32, request)
-            .await
+        let partition = partition_for(key, partitions) as i32;
+        if self.is_sealed(partition) {
+            return Err(Unavailable::Loading);
+        }
+        self.call_partition(partition, request).await
+    }
+
+    /// Whether a forced recovery may have set the shard back, and has not repaired it yet. The shard
+    /// then serves no client and takes no part in transactions.
+    pub fn is_sealed(&self, partition: i32) -> bool {
+        self.cluster
+            .metadata
+            .load()
+            .is_sealed(self.topic, partition)
     }
 
     fn partitions(&self) -> Option<usize> {

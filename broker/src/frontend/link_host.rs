@@ -93,7 +93,7 @@ impl LinkHost for FrontEnd {
             ))
         };
         LinkView {
-            version: image.applied_index,
+            version: image.change_id(),
             cluster_id: image.cluster_id.clone(),
             links: image.links.values().cloned().collect(),
             mirrors: image.mirrors.values().filter_map(with_count).collect(),

@@ -57,9 +57,8 @@ impl Partitions {
                         partition: index as i32,
                     });
                 }
-                if in_sync
-                    < required_replicas(replica_count, settings.topic(topic).min_insync_replicas)
-                {
+                let minimum = settings.topic(topic).min_insync_replicas.min(replica_count);
+                if in_sync < minimum.max(cluster.majority_of(partition)) {
                     let name = MetadataImage::partition_dir_name(&topic.name, index);
                     found.unwritable.push(name);
                 }
@@ -83,25 +82,5 @@ impl Partitions {
             ));
         }
         notes
-    }
-}
-
-/// The number of replicas that an `acks=all` write needs: a majority, or `min.insync.replicas` if
-/// that is higher.
-fn required_replicas(replicas: usize, min_insync: usize) -> usize {
-    min_insync.min(replicas).max(replicas / 2 + 1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn writes_need_a_majority_regardless_of_the_minimum() {
-        assert_eq!(required_replicas(3, 1), 2);
-        assert_eq!(required_replicas(3, 3), 3);
-        // A minimum above the replication factor means all replicas.
-        assert_eq!(required_replicas(3, 5), 3);
-        assert_eq!(required_replicas(1, 2), 1);
     }
 }

@@ -10,6 +10,9 @@ use super::catalog::CatalogRecord;
 use super::catalog::commands::{CatalogChange, CatalogReply};
 use super::features::supported_levels;
 use super::image::{BrokerMeta, Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
+use super::recoveries::commands::AdvanceRecovery;
+use super::recoveries::commands::BeginRecovery;
+use super::recoveries::{Recoveries, RecoveriesRecord};
 use super::remote::{ClaimStore, FinishPurge, RemoteUse};
 use super::replacements::{ReplacementRecord, Replacements};
 use super::topics::Topics;
@@ -29,7 +32,7 @@ pub struct Envelope {
     pub version: u32,
     #[prost(
         oneof = "Command",
-        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37"
+        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39"
     )]
     pub command: Option<Command>,
 }
@@ -95,6 +98,10 @@ pub enum Command {
     FinishRebuild(FinishRebuild),
     #[prost(message, tag = "37")]
     RestoreReplicas(RestoreReplicas),
+    #[prost(message, tag = "38")]
+    BeginRecovery(BeginRecovery),
+    #[prost(message, tag = "39")]
+    AdvanceRecovery(AdvanceRecovery),
 }
 
 /// Registers a new data directory under an id that has been used, and marks the broker as
@@ -499,6 +506,8 @@ pub struct Snapshot {
     pub mirrors: Vec<Mirror>,
     #[prost(message, repeated, tag = "32")]
     pub replacements: Vec<ReplacementRecord>,
+    #[prost(message, optional, tag = "33")]
+    pub recoveries: Option<RecoveriesRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -746,6 +755,7 @@ impl Snapshot {
             links: image.links.values().map(|link| (**link).clone()).collect(),
             mirrors: image.mirrors.values().map(|m| (**m).clone()).collect(),
             replacements: image.replacements.records(),
+            recoveries: image.recoveries.record(),
             unpurged: image
                 .unpurged
                 .iter()
@@ -775,6 +785,7 @@ impl Snapshot {
                 .map(|m| (m.topic.clone(), Arc::new(m.clone())))
                 .collect(),
             replacements: Replacements::from_records(&self.replacements),
+            recoveries: Recoveries::from_record(self.recoveries.as_ref()),
             applied_index: self.applied_index,
             cluster_id: self.cluster_id.clone(),
             brokers: self

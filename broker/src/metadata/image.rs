@@ -4,6 +4,7 @@ use super::access::Access;
 use super::catalog::Catalog;
 use super::deleted::Deleted;
 use super::features::SupportedLevels;
+use super::recoveries::Recoveries;
 use super::remote::RemoteUse;
 use super::replacements::Replacements;
 use super::topics::Topics;
@@ -172,6 +173,7 @@ pub struct MetadataImage {
     /// Brokers that were unregistered. Only a new data directory can use such an id again.
     pub retired: BTreeSet<BrokerId>,
     pub replacements: Replacements,
+    pub recoveries: Recoveries,
     /// The id of the pending request to spread replicas evenly over the brokers, if any.
     pub spread: Option<u64>,
     pub access: Access,
@@ -215,6 +217,23 @@ impl MetadataImage {
             id: self.brokers.get(&broker)?.incarnation.as_u128(),
             generation: self.replacements.generation(broker),
         })
+    }
+
+    /// Identifies this version of the metadata. It rises with every command, and a forced recovery
+    /// does not repeat one.
+    pub fn change_id(&self) -> u64 {
+        self.applied_index + self.recoveries.id_gap()
+    }
+
+    /// A unique id for the command that is being applied.
+    pub fn next_change_id(&self) -> u64 {
+        self.change_id() + 1
+    }
+
+    /// Those of `brokers` that are not absent after a forced recovery.
+    pub fn present(&self, brokers: &[BrokerId]) -> Vec<BrokerId> {
+        let is_present = |broker: &BrokerId| !self.replacements.is_absent(*broker);
+        brokers.iter().copied().filter(is_present).collect()
     }
 
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
@@ -264,7 +283,7 @@ impl MetadataImage {
     /// Requests that replicas be spread evenly, if the `metadata.version` supports such requests.
     pub fn request_spread(&mut self) {
         if self.metadata_version() >= FIRST_WITH_SPREADING {
-            self.spread = Some(self.applied_index + 1);
+            self.spread = Some(self.next_change_id());
         }
     }
 

@@ -53,7 +53,7 @@ pub(super) fn alter(image: &mut MetadataImage, command: AlterLinks) -> Reply {
 type Outcome = Result<(), (Rejection, String)>;
 
 fn try_alter(image: &mut MetadataImage, command: AlterLinks) -> Outcome {
-    let version = image.applied_index + 1;
+    let version = image.next_change_id();
     if let Some(mut link) = command.link {
         let current = image.links.get(&link.name).map_or(0, |known| known.version);
         expect(current == link.version, "link", &link.name)?;

@@ -22,6 +22,7 @@ pub mod image;
 pub mod links;
 pub mod placement;
 pub mod reassign;
+pub mod recoveries;
 pub mod remote;
 pub mod replacements;
 pub mod state_machine;

@@ -43,8 +43,8 @@ fn alter_one(
     })?;
     let meta = &topic.partitions[index];
     let target = brokers_of(&change.target);
-    // A command starts at most one reassignment per partition, so its index is a unique id.
-    let id = image.applied_index + 1;
+    // A command starts at most one reassignment per partition, so its id is unique.
+    let id = image.next_change_id();
     let moved = if target.is_empty() {
         let reassignment = meta.reassignment.as_ref().ok_or_else(|| {
             let none = "No reassignment is in progress.".to_owned();

@@ -9,9 +9,10 @@ use super::command::{
 };
 use super::deleted::Deleted;
 use super::features;
-use super::image::{MetadataImage, Topic};
+use super::image::{MetadataImage, PartitionMeta, Topic};
 use super::links;
 use super::reassign;
+use super::recoveries::{self, commands::BeginRecovery};
 use super::remote::{self, FinishPurge};
 use super::replacements;
 use super::version::{self, Decoded};
@@ -21,6 +22,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use prost::Message as _;
 use std::sync::Arc;
+use tidelog_replication::forced::MetadataRecovery;
 use tidelog_replication::{BrokerId, GroupId, MetadataMachine};
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -110,6 +112,11 @@ impl MetadataMachine for StateMachine {
         self.publish();
         Ok(())
     }
+
+    fn recovery_command(&self, number: u64, recovery: &MetadataRecovery) -> Option<Bytes> {
+        let command = Command::BeginRecovery(BeginRecovery::ordered(number, recovery));
+        Some(Envelope::of(command).encode_to_vec().into())
+    }
 }
 
 pub(super) fn rejected(rejection: Rejection, message: impl Into<String>) -> Reply {
@@ -153,6 +160,8 @@ pub fn apply(image: &mut MetadataImage, envelope: Envelope) -> Reply {
         Some(Command::ReplaceBroker(c)) => replacements::apply::replace(image, &c),
         Some(Command::FinishRebuild(c)) => replacements::apply::finish_rebuild(image, &c),
         Some(Command::RestoreReplicas(c)) => replacements::apply::restore(image, &c),
+        Some(Command::BeginRecovery(c)) => recoveries::begin::begin(image, &c),
+        Some(Command::AdvanceRecovery(c)) => recoveries::advance::advance(image, c),
         Some(Command::FinishSpread(c)) => finish_spread(image, &c),
         Some(Command::UpdateFeatures(c)) => match features::update(image, &c) {
             Ok(()) => Reply::default(),
@@ -263,10 +272,31 @@ fn unregister_broker(image: &mut MetadataImage, command: &UnregisterBroker) -> R
     Reply::default()
 }
 
-fn next_group(image: &mut MetadataImage) -> GroupId {
+pub(super) fn next_group(image: &mut MetadataImage) -> GroupId {
     let group = image.next_group.max(FIRST_GROUP);
     image.next_group = group + 1;
     GroupId(group)
+}
+
+/// Skips `count` ids of Raft groups, producers and queues.
+pub(super) fn skip_ids(image: &mut MetadataImage, count: u64) {
+    image.next_group += count;
+    image.next_producer_id += count as i64;
+    image.catalog.skip_ids(count);
+}
+
+/// Gives each new partition its Raft group, which the replicas that are not absent bootstrap.
+fn assign_groups(image: &mut MetadataImage, new: &mut [PartitionMeta]) -> Result<(), &'static str> {
+    for partition in new.iter_mut() {
+        partition.founders = image.present(&partition.founders);
+        if partition.founders.is_empty() && !partition.replicas.is_empty() {
+            return Err("A forced recovery has declared all brokers of a partition lost.");
+        }
+    }
+    for partition in new {
+        partition.group = next_group(image);
+    }
+    Ok(())
 }
 
 pub(super) fn create_topic(image: &mut MetadataImage, command: &TopicRecord) -> Reply {
@@ -299,8 +329,8 @@ pub(super) fn create_topic(image: &mut MetadataImage, command: &TopicRecord) -> 
         return rejected(Rejection::TopicAlreadyExists, reason);
     }
     remote::mark_if_enabled(image, &mut topic);
-    for partition in &mut topic.partitions {
-        partition.group = next_group(image);
+    if let Err(reason) = assign_groups(image, &mut topic.partitions) {
+        return rejected(Rejection::InvalidReplicaAssignment, reason);
     }
     catalog::apply::resize(image, &topic);
     image.topic_names.insert(topic.id, topic.name.clone());
@@ -367,11 +397,11 @@ pub(super) fn create_partitions(image: &mut MetadataImage, command: &CreateParti
         return rejected(Rejection::InvalidPartitions, reason);
     }
     let mut grown = (*topic).clone();
-    for replicas in &command.partitions {
-        let mut partition = replicas.partition();
-        partition.group = next_group(image);
-        grown.partitions.push(partition);
+    let mut new = Vec::from_iter(command.partitions.iter().map(|set| set.partition()));
+    if let Err(reason) = assign_groups(image, &mut new) {
+        return rejected(Rejection::InvalidReplicaAssignment, reason);
     }
+    grown.partitions.extend(new);
     catalog::apply::resize(image, &grown);
     image.topics.insert(grown.name.clone(), Arc::new(grown));
     Reply::default()

@@ -9,7 +9,7 @@
 //! | 5 | broker addresses per listener; users, ACLs, quotas and delegation tokens |
 //! | 6 | share group state in partition logs |
 //! | 7 | tiered storage: remote ranges in partition logs; tiered, recovered and unpurged topics. The schema registry: RPCs for state topics; schema id validation. Messaging: the catalog, broker runs, the state and RPCs of its queues; `cleanup.policy=consumed`; access keys. Cluster links, and the modes and mirrored batches of partition logs |
-//! | 8 | transactional batches whose producer continues its sequence after a marker; the admission of a new data directory under a used broker id |
+//! | 8 | transactional batches whose producer continues its sequence after a marker; the admission of a new data directory under a used broker id; forced recovery |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -64,6 +64,8 @@ pub const FIRST_WITH_LINKS: u32 = 7;
 pub const FIRST_WITH_KEPT_SEQUENCES: u32 = 8;
 /// The first version that admits a new data directory under a used broker id.
 pub const FIRST_WITH_REPLACEMENTS: u32 = 8;
+/// The first version that can be recovered from the loss of a majority.
+pub const FIRST_WITH_FORCED_RECOVERY: u32 = 8;
 
 impl MetadataImage {
     /// The `metadata.version` in use.
@@ -86,6 +88,7 @@ impl Command {
             Command::ReplaceBroker(_) | Command::FinishRebuild(_) | Command::RestoreReplicas(_) => {
                 FIRST_WITH_REPLACEMENTS
             }
+            Command::BeginRecovery(_) | Command::AdvanceRecovery(_) => FIRST_WITH_FORCED_RECOVERY,
             Command::RegisterBroker(_)
             | Command::CreateTopic(_)
             | Command::DeleteTopic(_)

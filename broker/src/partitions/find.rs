@@ -57,10 +57,15 @@ pub fn find_replica(
     let has_offsets = |replica: &Arc<Partition>| {
         !topic.is_recovered(index) || replica.log().remote_summary().is_adopted
     };
+    let is_sealed = cluster
+        .metadata
+        .load()
+        .recoveries
+        .is_sealed(partition.group);
     cluster
         .node
         .partition(partition.group)
-        .filter(has_offsets)
+        .filter(|replica| !is_sealed && has_offsets(replica))
         .ok_or(PartitionError::NotLeaderOrFollower)
 }
 

@@ -38,6 +38,11 @@ pub enum RemoteError {
          object with the content {{\"cluster_id\":\"{cluster_id}\"}}"
     )]
     Unclaimed { cluster_id: String },
+    #[error(
+        "the store belongs to a forced recovery of this cluster that this broker has missed: if it \
+         was declared lost, stop it; see docs/guides/recovery.md"
+    )]
+    Recovered,
     #[error("the topic has records in remote storage, but remote.log.storage.system.enable is off")]
     Disabled,
     /// A failure on this broker.

@@ -12,7 +12,7 @@ use bytes::Bytes;
 pub struct PeerRequest {
     #[prost(
         oneof = "PeerCall",
-        tags = "1, 2, 3, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 50, 60, 61, 70"
+        tags = "1, 2, 3, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 35, 36, 37, 38, 40, 41, 50, 60, 61, 70"
     )]
     pub call: Option<PeerCall>,
 }
@@ -60,6 +60,8 @@ pub enum PeerCall {
     /// To any broker: asks whether its state is intact.
     #[prost(message, tag = "37")]
     Probe(()),
+    #[prost(message, tag = "38")]
+    Recovery(super::recovery::RecoveryCall),
     #[prost(message, tag = "40")]
     Queue(super::QueueRequest),
     #[prost(message, tag = "41")]
@@ -272,6 +274,8 @@ pub struct PeerReply {
     /// For [`PeerCall::Probe`].
     #[prost(message, optional, tag = "37")]
     pub probe: Option<ProbeReply>,
+    #[prost(message, optional, tag = "38")]
+    pub recovery: Option<super::recovery::RecoveryReply>,
     /// For [`PeerCall::Queue`] and [`PeerCall::Push`].
     #[prost(message, optional, tag = "40")]
     pub queue: Option<super::QueueReply>,

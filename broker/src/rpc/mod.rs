@@ -5,7 +5,7 @@
 //! identifies its peer, and needs no permissions that clients could also hold.
 //!
 //! `messages` defines the requests and replies, `queues` those for share groups, `state_topic` those
-//! for the state of front ends, and `stats` those for statistics.
+//! for the state of front ends, `stats` those for statistics, and `recovery` those for a forced recovery.
 //! [`crate::rpc_handlers`] serves them.
 
 pub mod connections;
@@ -13,6 +13,7 @@ pub mod keyed;
 mod messages;
 mod messaging;
 mod queues;
+pub mod recovery;
 mod state_topic;
 mod stats;
 pub mod topics;

@@ -124,12 +124,7 @@ pub async fn adopt(replica: &Replica) -> Result<(), TaskError> {
         super::description::Description::read(&replica.bucket, replica.topic.id).await?;
     let key = super::description::key(replica.topic.id);
     described.ok_or(RemoteError::Missing { key })?;
-    let contents = Contents::read(&replica.bucket, replica.key()).await?;
-    let ranges = stream::iter(contents.ranges).map(|range| describe(replica, range));
-    let adoption = Adoption {
-        start_offset: contents.start_offset,
-        ranges: ranges.buffered(CONCURRENT_FOOTERS).try_collect().await?,
-    };
+    let adoption = find_objects(replica).await?;
     let (start, end) = (adoption.start_offset, adoption.end_offset());
     replica.propose(RemoteChange::Adopted(adoption)).await?;
     tracing::info!(
@@ -137,6 +132,16 @@ pub async fn adopt(replica: &Replica) -> Result<(), TaskError> {
         replica.name()
     );
     Ok(())
+}
+
+/// The objects with which the partition's log can begin.
+pub async fn find_objects(replica: &Replica) -> Result<Adoption, RemoteError> {
+    let contents = Contents::read(&replica.bucket, replica.key()).await?;
+    let ranges = stream::iter(contents.ranges).map(|range| describe(replica, range));
+    Ok(Adoption {
+        start_offset: contents.start_offset,
+        ranges: ranges.buffered(CONCURRENT_FOOTERS).try_collect().await?,
+    })
 }
 
 /// Completes a range from its footer. A corrupt object is listed too, so that reading or searching

@@ -18,15 +18,18 @@ pub async fn check(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> 
     let image = cluster.metadata.load_full();
     let is_unused = image.unpurged.is_empty() && image.topics.values().all(|t| t.remote.is_none());
     let may_claim = !image.has_claimed_store || is_unused;
+    let stale = || {
+        Err(TaskError::Interrupted(
+            "the metadata may be stale".to_owned(),
+        ))
+    };
+    let (cluster_id, recovery) = (&image.cluster_id, image.recoveries.epoch());
     match bucket
-        .check_owner(&image.cluster_id, may_claim && is_current)
+        .check_owner(cluster_id, recovery, may_claim && is_current)
         .await
     {
-        Err(RemoteError::Unclaimed { .. }) if may_claim => {
-            return Err(TaskError::Interrupted(
-                "the metadata may be stale".to_owned(),
-            ));
-        }
+        Err(RemoteError::Unclaimed { .. }) if may_claim => return stale(),
+        Err(RemoteError::Recovered) if !is_current => return stale(),
         checked => checked?,
     }
     if !image.has_claimed_store && image.metadata_version() >= FIRST_WITH_TIERING {

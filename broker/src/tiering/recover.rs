@@ -132,7 +132,9 @@ pub async fn recover(cluster: &Cluster, request: Request<'_>) -> Result<Recovery
                 )));
             }
             Some(owner) => {
-                bucket.take_over(&image.cluster_id).await?;
+                bucket
+                    .take_over(&image.cluster_id, image.recoveries.epoch())
+                    .await?;
                 tracing::warn!("took remote storage over from cluster {owner:?}");
             }
             None => {}

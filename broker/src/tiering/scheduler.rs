@@ -222,7 +222,9 @@ impl Scheduler {
             let config = settings.topic(topic);
             let mut is_described = None;
             for meta in &topic.partitions {
-                let Some(partition) = self.cluster.node.partition(meta.group) else {
+                let partition = self.cluster.node.partition(meta.group);
+                let Some(partition) = partition.filter(|_| !image.recoveries.is_sealed(meta.group))
+                else {
                     continue;
                 };
                 let replica = Replica {

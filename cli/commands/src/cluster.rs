@@ -4,6 +4,7 @@ pub(crate) mod backup;
 mod check;
 pub mod diagnosis;
 mod feature;
+pub mod force_recover;
 mod quorum;
 mod status;
 
@@ -44,6 +45,17 @@ enum Command {
     /// Show and set feature levels
     #[command(subcommand)]
     Feature(feature::Feature),
+    /// Continue from the surviving brokers after the loss of a majority
+    ///
+    /// Records that only the lost brokers had are gone for good, even if they were acknowledged. The
+    /// command first prints what survives. If the cluster has a controller, it recovers the partitions
+    /// that have lost their majority. Otherwise run it with --config on every survivor, and restart
+    /// them. Repeating the command prints the report. See docs/guides/recovery.md.
+    #[command(
+        after_help = "Examples:\n  tidelog cluster force-recover --config broker.toml --lost 2,3 \
+                      --dry-run\n  tidelog cluster force-recover --profile prod --lost 4,5"
+    )]
+    ForceRecover(force_recover::ForceRecover),
     /// Back up topics with their records, settings and committed offsets to a directory
     Backup(backup::Backup),
     /// Restore a backup into a cluster that has no topics
@@ -51,7 +63,7 @@ enum Command {
 }
 
 impl Cluster {
-    pub fn run(self) -> Result<()> {
+    pub fn run(self, open_data_dir: force_recover::OpenDataDir) -> Result<()> {
         let target = &self.target;
         match &self.command {
             // `status` may have to wait until a broker is reachable.
@@ -62,6 +74,7 @@ impl Cluster {
             Command::Feature(feature) => {
                 target.administer(async |admin, json| feature.run(admin, json).await)
             }
+            Command::ForceRecover(recover) => recover.run(target, open_data_dir),
             Command::Backup(backup) => {
                 target.administer(async |admin, _| backup.run(target, admin).await)
             }

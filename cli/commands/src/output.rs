@@ -231,6 +231,19 @@ impl Target {
         }
     }
 
+    /// Whether --bootstrap or a profile names the cluster.
+    pub(crate) fn is_named(&self) -> bool {
+        self.bootstrap.is_some() || self.profile.is_some() || variable("TIDELOG_PROFILE").is_some()
+    }
+
+    /// Uses `address` unless the cluster is named.
+    pub(crate) fn or_bootstrap(mut self, address: String) -> Target {
+        if !self.is_named() {
+            self.bootstrap = Some(address);
+        }
+        self
+    }
+
     /// Sets a flag from a partial command line, for completion.
     pub fn set_flag(&mut self, option: &str) {
         self.login.set_flag(option);

@@ -14,7 +14,7 @@ pub struct Message {
     pub request: u64,
     #[prost(
         oneof = "message::Body",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub body: ::core::option::Option<message::Body>,
 }
@@ -74,6 +74,10 @@ pub mod message {
         Admit(super::Admit),
         #[prost(message, tag = "28")]
         AdmitReply(super::AdmitReply),
+        #[prost(message, tag = "29")]
+        RecoveryQuery(super::RecoveryQuery),
+        #[prost(message, tag = "30")]
+        RecoveryReply(super::RecoveryReply),
     }
 }
 /// The caller's identity and view of the cluster. The receiver responds with its own Hello.
@@ -110,6 +114,9 @@ pub struct Hello {
     /// The sender's build handles `Admit`.
     #[prost(bool, tag = "11")]
     pub handles_admission: bool,
+    /// The forced recoveries of the metadata group that the sender's data has been through, oldest first.
+    #[prost(bytes = "bytes", repeated, tag = "12")]
+    pub recoveries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// A broker with a new data directory asks a member of a cluster to admit it. This is the first and
 /// only request of a bulk connection.
@@ -134,6 +141,9 @@ pub struct AdmitReply {
     /// The other brokers, including the sender.
     #[prost(message, repeated, tag = "5")]
     pub members: ::prost::alloc::vec::Vec<Member>,
+    /// As in `Hello`.
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    pub recoveries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Nested message and enum types in `AdmitReply`.
 pub mod admit_reply {
@@ -197,6 +207,54 @@ pub struct Member {
     /// The broker is a voter of the metadata group.
     #[prost(bool, tag = "5")]
     pub is_voter: bool,
+}
+/// Asks a broker for its part in a forced recovery of the metadata group. This is the first and only
+/// request of a bulk connection.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoveryQuery {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecoveryReply {
+    #[prost(message, optional, tag = "1")]
+    pub hello: ::core::option::Option<Hello>,
+    /// The metadata group has a leader that a majority confirms.
+    #[prost(bool, tag = "2")]
+    pub has_controller: bool,
+    /// Present while the sender waits for the other survivors.
+    #[prost(message, optional, tag = "3")]
+    pub pending: ::core::option::Option<PendingRecovery>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PendingRecovery {
+    #[prost(int32, repeated, tag = "1")]
+    pub lost: ::prost::alloc::vec::Vec<i32>,
+    #[prost(message, optional, tag = "2")]
+    pub report: ::core::option::Option<ReplicaReport>,
+    /// The peer addresses that the sender knows.
+    #[prost(message, repeated, tag = "3")]
+    pub members: ::prost::alloc::vec::Vec<Member>,
+    /// The choice that the sender has recorded, in the format of `Hello.recoveries`. Empty if none.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub choice: ::prost::bytes::Bytes,
+}
+/// What a replica that has survived the loss of its group's majority has stored.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplicaReport {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// The last entry that it knows to be committed.
+    #[prost(message, optional, tag = "2")]
+    pub committed: ::core::option::Option<LogId>,
+    /// The first entry of each term after `committed`.
+    #[prost(message, repeated, tag = "3")]
+    pub term_starts: ::prost::alloc::vec::Vec<LogId>,
+    #[prost(message, optional, tag = "4")]
+    pub last: ::core::option::Option<LogId>,
+    /// The newest membership in its log.
+    #[prost(message, optional, tag = "5")]
+    pub membership: ::core::option::Option<StoredMembership>,
+    /// It has every vote and entry that it ever acknowledged as a voter.
+    #[prost(bool, tag = "6")]
+    pub is_intact: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Heartbeat {

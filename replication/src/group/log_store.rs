@@ -232,6 +232,36 @@ impl GroupLog {
             .submit(vec![Record::Remove { group: self.group }], None);
     }
 
+    /// Journals the group's full state for the last time, and returns it as a restart would find it.
+    /// `state` is that of the last applied entry.
+    pub fn close(&self, applied: Option<LogId>, state: Bytes) -> RecoveredGroup {
+        let mut entries = self.entries.lock();
+        let unapplied = entries
+            .queue
+            .iter()
+            .filter(|e| e.log_id.index >= end_of(applied));
+        let closed = RecoveredGroup {
+            vote: entries.vote.map(|vote| entries.vote_record(&vote)),
+            applied: applied.as_ref().map(position),
+            state: Some(state),
+            entries: unapplied.map(entry_to_record).collect(),
+            committed: None,
+        };
+        self.journal.submit(closed.records(self.group), None);
+        entries.closed = true;
+        self.total_bytes.sub(entries.bytes);
+        entries.queue.clear();
+        entries.bytes = 0;
+        closed
+    }
+
+    /// The ids of the entries after `applied`.
+    pub fn ids_after(&self, applied: Option<LogId>) -> Vec<LogId> {
+        let entries = self.entries.lock();
+        let ids = entries.queue.iter().map(|entry| entry.log_id);
+        ids.filter(|id| id.index >= end_of(applied)).collect()
+    }
+
     /// Id of the last entry, even if it is purged or not yet synced.
     pub fn last_log_id(&self) -> Option<LogId> {
         self.entries.lock().last_log_id()

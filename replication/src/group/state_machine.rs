@@ -139,28 +139,50 @@ impl GroupMachine {
             partition.remove_unreferenced()?;
         }
         loop {
-            let (applied, membership, ticket) = {
-                let applied = self.applied.lock();
-                let ticket = match &self.machine {
-                    Machine::Partition(partition) => Ok(partition.begin_flush()?),
-                    Machine::Metadata(machine) => Err(machine.lock().snapshot()),
-                };
-                log.pin(applied.last.map(|id| id.index));
-                (applied.last, applied.membership.clone(), ticket)
-            };
-            let machine = match ticket {
-                Ok(ticket) => Bytes::from(ticket.finish()?),
-                Err(metadata) => metadata,
-            };
-            let state = peer::GroupState {
-                version: GROUP_STATE_VERSION,
-                membership: Some(stored_membership_to_proto(&membership)),
-                machine,
-            };
-            if log.checkpoint(applied, Bytes::from(state.encode_to_vec())) {
+            let (applied, state) = self.flush(log)?;
+            if log.checkpoint(applied, state) {
                 return Ok(());
             }
         }
+    }
+
+    /// Like [`GroupMachine::checkpoint`] for a stopped partition, whose files are not touched
+    /// afterwards. `journal` must journal the state and close `log`.
+    pub(crate) fn checkpoint_finally(
+        &self,
+        log: &GroupLog,
+        journal: impl FnOnce(Option<LogId>, Bytes),
+    ) -> Result<(), StorageError> {
+        let _guard = self.checkpointing.lock();
+        let (applied, state) = self.flush(log)?;
+        journal(applied, state);
+        if let Machine::Partition(partition) = &self.machine {
+            partition.close();
+        }
+        Ok(())
+    }
+
+    /// Makes the applied state durable, and returns its last entry and its form in a checkpoint.
+    fn flush(&self, log: &GroupLog) -> Result<(Option<LogId>, Bytes), StorageError> {
+        let (applied, membership, ticket) = {
+            let applied = self.applied.lock();
+            let ticket = match &self.machine {
+                Machine::Partition(partition) => Ok(partition.begin_flush()?),
+                Machine::Metadata(machine) => Err(machine.lock().snapshot()),
+            };
+            log.pin(applied.last.map(|id| id.index));
+            (applied.last, applied.membership.clone(), ticket)
+        };
+        let machine = match ticket {
+            Ok(ticket) => Bytes::from(ticket.finish()?),
+            Err(metadata) => metadata,
+        };
+        let state = peer::GroupState {
+            version: GROUP_STATE_VERSION,
+            membership: Some(stored_membership_to_proto(&membership)),
+            machine,
+        };
+        Ok((applied, Bytes::from(state.encode_to_vec())))
     }
 
     /// A snapshot of the applied state, for a replica that needs purged entries; `None` if nothing

@@ -9,6 +9,7 @@ use crate::group::guard::Phase;
 use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::rebuild;
 use crate::registry::{NodeShared, rebuild_marker};
+use crate::transport::history::{self, MetadataRecovery};
 use crate::transport::roster::{Incarnation, Relation};
 use crate::transport::{Admission, incarnation_from_wire};
 use bytes::Bytes;
@@ -72,6 +73,7 @@ pub(super) async fn reply(shared: &NodeShared, to: BrokerId, decision: Admission
         generation,
         cluster: transport.cluster(),
         members: peers.chain([own]).collect(),
+        recoveries: transport.history.to_wire(),
     }
 }
 
@@ -148,6 +150,7 @@ impl Node {
 
     async fn enter_cluster(&self, reply: &AdmitReply) -> io::Result<()> {
         let transport = &self.shared.transport;
+        self.store_recoveries(&reply.recoveries).await?;
         let mut voters = BTreeMap::new();
         for member in &reply.members {
             let (broker, address) = (BrokerId(member.broker), member.address.clone());
@@ -193,6 +196,22 @@ impl Node {
         }
         transport.formation.end();
         rebuild::start(&self.shared, &self.metadata, &self.stop.subscribe());
+        Ok(())
+    }
+
+    /// Takes over the forced recoveries that the cluster has been through.
+    async fn store_recoveries(&self, recoveries: &[Bytes]) -> io::Result<()> {
+        let transport = &self.shared.transport;
+        if transport.history.to_wire() == recoveries {
+            return Ok(());
+        }
+        let recoveries = Vec::from_iter(recoveries.iter().filter_map(MetadataRecovery::from_wire));
+        let (data_dir, stored) = (self.config.data_dir.clone(), recoveries.clone());
+        let written = self
+            .host()
+            .spawn_blocking(move || history::write(&data_dir, &stored));
+        written.await.map_err(io::Error::other)??;
+        transport.history.set_recoveries(recoveries);
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! Handles messages from peers.
 
-use super::{admission, formation};
+use super::{admission, formation, recovery};
 use crate::group::RaftGroup;
 use crate::group::engine::{Input, SurveyRequest};
 use crate::group::lease::CONFIRMATION_TIMEOUT;
@@ -137,6 +137,12 @@ impl Handler for Incoming {
             let decision = decision.await;
             Body::AdmitReply(admission::reply(&shared, from, decision).await)
         });
+    }
+
+    fn describe_recovery(&self, to: ReplyTo) {
+        if let Some(shared) = self.shared.upgrade() {
+            to.send_later(async move { Body::RecoveryReply(recovery::reply(&shared).await) });
+        }
     }
 }
 

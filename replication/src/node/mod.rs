@@ -4,6 +4,7 @@
 //! [`crate::registry`]. `replicas` opens and removes replicas, and `disk_space` reports free space.
 //! `directory` checks the data directory at the start. A new one helps to form a cluster
 //! (`formation`) or is admitted to one (`admission`).
+//! `recovery` closes replicas for a forced recovery.
 //! `incoming` handles messages from peers, and `rpc` carries the broker's own requests.
 //! `membership` changes a group's replicas, `leader_transfer` transfers its leadership, and
 //! `confirm` confirms leadership. `metadata_group` runs group 0. `in_sync`, `quorum` and `metrics`
@@ -21,6 +22,7 @@ pub mod membership;
 pub mod metadata_group;
 mod metrics;
 pub mod quorum;
+mod recovery;
 mod replicas;
 pub mod rpc;
 mod start;

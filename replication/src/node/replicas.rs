@@ -3,6 +3,7 @@
 use super::Node;
 use crate::boxed;
 use crate::error::ReplicationError;
+use crate::forced::closed;
 use crate::group::guard::VoteGuard;
 use crate::group::lease::LEADER_LEASE;
 use crate::group::log_store::GroupLog;
@@ -105,6 +106,9 @@ impl Node {
 
     /// Looks up the replica's recovered journal state.
     fn recover(&self, spec: PartitionSpec) -> Result<PendingReplica, ReplicationError> {
+        if let Some(start) = spec.forced {
+            closed::force(&self.shared, spec.group, start, None)?;
+        }
         let (recovered, state) = take_recovered(&self.shared, spec.group)?;
         let rebuilding = self.shared.rebuild.is_active();
         if rebuilding && recovered.is_none() && spec.replicas.len() == 1 && spec.dir.exists() {
@@ -212,6 +216,10 @@ impl Node {
     #[boxed]
     pub async fn remove_replica(&self, group: GroupId) -> Result<(), ReplicationError> {
         self.shared.leaders.record_resignation(group);
+        if self.shared.group(group).is_none() {
+            // A forced recovery may have stopped the replica without closing it.
+            self.close_replica(group).await?;
+        }
         let partition = self.shared.partitions.write().remove(&group);
         let open = self.shared.groups.write().remove(&group);
         let mut journaled = None;

@@ -12,6 +12,7 @@ use crate::boxed;
 use crate::catch_up::PeerCatchUp;
 use crate::config::{MetadataMachine, NodeConfig, PeerAddress};
 use crate::error::ReplicationError;
+use crate::forced::start::Survivor;
 use crate::group::GroupContext;
 use crate::group::leaders::LeaderTable;
 use crate::group::speculative_writes::SpeculativeWrites;
@@ -37,7 +38,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(30);
 
 impl Node {
     /// Opens the journal, listens for peers, recovers every group found in the journal lazily and
-    /// starts the metadata group. Returns before a leader is elected.
+    /// starts the metadata group. Returns before a leader is elected, but after the other survivors of
+    /// a forced recovery have agreed.
     #[boxed]
     pub async fn start(
         config: NodeConfig,
@@ -101,18 +103,27 @@ impl Node {
             workers: Workers::new(),
             timers: Arc::default(),
         };
-        let metadata = open_metadata(&shared, &context, &config, metadata)?;
-        metadata.start().await?;
         let handler: Arc<dyn Handler> = Arc::new(Incoming::new(&shared));
-
         let (stop, stopped) = watch::channel(false);
-        context.timers.start(&stopped);
-        tasks::spawn(server::serve(
+        let serving = server::serve(
             listener,
             transport.clone(),
             handler.clone(),
             stopped.clone(),
-        ));
+        );
+        // The survivors of a forced recovery agree over the peer port, before the group is opened.
+        let mut serving = Some(Box::pin(serving));
+        if let Some(mut survivor) = Survivor::load(&shared, &config)? {
+            serving.take().map(tasks::spawn);
+            let choice = survivor.agree(&handler).await?;
+            let command = metadata.recovery_command(survivor.number(), &choice);
+            survivor.act(choice, command).await?;
+        }
+        let metadata = open_metadata(&shared, &context, &config, metadata)?;
+        metadata.start().await?;
+
+        context.timers.start(&stopped);
+        serving.map(tasks::spawn);
         for seed in &config.seeds {
             transport.set_peer(seed.broker, &seed.address, &handler);
         }

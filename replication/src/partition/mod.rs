@@ -19,6 +19,7 @@ use crate::tasks;
 use in_sync::Tracker;
 
 use crate::group::checkpoint::checkpoint_durably;
+use crate::raft::forced::ForcedStart;
 use crate::raft::types::{Command, Reply};
 use crate::transport::Transport;
 use crate::{BrokerId, GroupId, ProposeError};
@@ -54,6 +55,8 @@ pub struct PartitionSpec {
     pub first_sequences: bool,
     /// Whether a new log is a mirror. The same on all replicas, and never changed.
     pub begins_as_mirror: bool,
+    /// The beginning of the group's new history, during its forced recovery.
+    pub forced: Option<ForcedStart>,
     pub config: LogConfig,
 }
 

@@ -59,11 +59,12 @@ impl Rebuild {
         members: &GroupReplicas,
         log: &GroupLog,
     ) -> Phase {
-        if self.is_active() && members.replicas.iter().any(|replica| *replica != me) {
-            return Phase::Lost;
-        }
+        let has_others = members.replicas.iter().any(|replica| *replica != me);
         match log.floor() {
+            // During a rebuild only a forced recovery stores a floor, and that ends all earlier
+            // promises.
             (_, Some(floor)) => Phase::Joining(floor),
+            _ if self.is_active() && has_others => Phase::Lost,
             _ if !members.initial_voters.is_empty() => Phase::Member,
             // A broker never deletes its replica of the metadata group, so it has had no other.
             (false, None) if group != METADATA_GROUP => Phase::New,

@@ -2,6 +2,7 @@
 
 use super::fence::Pass;
 use super::formation::PeerStanding;
+use super::history::Lineage;
 use super::roster::{self, Incarnation, Relation};
 use super::{PROTOCOL_VERSION, Transport};
 use crate::ids::BrokerId;
@@ -64,6 +65,7 @@ impl Transport {
             is_new,
             forbids_formation: self.formation.forbids_formation(),
             handles_admission: true,
+            recoveries: self.history.to_wire(),
         }
     }
 
@@ -87,6 +89,7 @@ impl Transport {
         };
         self.record_standing(id, standing, &hello.cluster).await;
         self.check_admitted(id, hello, standing)?;
+        self.check_history(id, hello).await?;
         self.check_incarnation(id, incarnation, hello).await?;
         self.rejections.record_accepted(id);
         if !hello.cluster.is_empty() && !self.has_no_cluster() {
@@ -179,6 +182,45 @@ impl Transport {
             return Err(HelloRejection::new(Kind::Unregistered, reason));
         }
         Ok(())
+    }
+
+    /// A new directory learns the history at its admission.
+    async fn check_history(&self, id: BrokerId, hello: &wire::Hello) -> Result<(), HelloRejection> {
+        let me = self.identity.broker;
+        let other = |reason| Err(HelloRejection::new(Kind::Other, reason));
+        let missed = |behind, ahead| {
+            other(format!(
+                "broker {behind} has missed a forced recovery that broker {ahead} has been through: \
+                 run `tidelog cluster force-recover` on broker {behind} with the same --lost list, \
+                 and restart it"
+            ))
+        };
+        if self.history.pending().is_some() {
+            return other(format!(
+                "broker {me} is waiting for the other survivors of a forced recovery"
+            ));
+        }
+        if hello.is_new || self.formation.is_new() {
+            return Ok(());
+        }
+        match self.history.compare(me, id, &hello.recoveries) {
+            Lineage::Same => Ok(()),
+            Lineage::PeerIsLost => {
+                let reason = format!("a forced recovery has declared broker {id} lost");
+                Err(HelloRejection::new(Kind::Replaced, reason))
+            }
+            Lineage::ThisIsLost => {
+                self.record_replaced().await;
+                other(format!("a forced recovery has declared broker {me} lost"))
+            }
+            Lineage::PeerHasMissed => missed(id, me),
+            Lineage::ThisHasMissed => missed(me, id),
+            Lineage::Diverged => other(format!(
+                "brokers {id} and {me} were recovered separately, and their histories cannot be \
+                 merged: keep one of them, and start the other with an empty data.dir; see \
+                 docs/guides/recovery.md"
+            )),
+        }
     }
 
     async fn check_incarnation(
@@ -279,9 +321,9 @@ impl Transport {
 pub fn replaced_message(broker: BrokerId) -> String {
     format!(
         "the data directory of broker {broker} has been replaced: the cluster has admitted another \
-         one under this id, and this one can never take part again. Start the broker with its \
-         current data.dir. `tidelog log dump` can still read the records in this one; see \
-         docs/guides/recovery.md"
+         one under this id, or a forced recovery has declared this one lost, and it can never take \
+         part again. Start the broker with its current data.dir, or with an empty one. `tidelog log \
+         dump` can still read the records in this one; see docs/guides/recovery.md"
     )
 }
 

@@ -8,18 +8,19 @@
 //!
 //! Every connection begins with a [`hello`]. [`fence`] keeps out the replaced data directories that
 //! the [`roster`] records, and [`rejections`] detects that the cluster rejects this broker. A new data
-//! directory takes part in a [`formation`], or asks for its [`admission`].
+//! directory takes part in a [`formation`], or asks for its admission with a [`single_request`].
+//! [`history`] keeps brokers apart that have not been through the same forced recoveries.
 //!
 //! `broker_lease` is one lease for all idle partitions of two brokers, `interruptions` detects that
 //! this process was paused, and `throttle` limits the replication rate of learners. `rpc` is the
 //! interface through which the broker serves RPCs.
 
-pub mod admission;
 pub mod broker_lease;
 mod bulk;
 mod fence;
 mod formation;
 mod hello;
+pub mod history;
 pub mod interruptions;
 mod outbox;
 mod peer;
@@ -28,6 +29,7 @@ mod reply;
 pub mod roster;
 mod rpc;
 pub mod server;
+pub mod single_request;
 pub mod throttle;
 mod tls;
 
@@ -45,6 +47,7 @@ use broker_lease::BrokerLeases;
 use bytes::Bytes;
 use fence::Fence;
 use formation::Formation;
+use history::History;
 use interruptions::Interruptions;
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, HashMap};
@@ -78,6 +81,8 @@ pub trait Handler: Send + Sync + 'static {
     fn suspected(&self, peer: BrokerId);
     /// Responds to a broker with a new data directory that asks to be admitted. Must not block.
     fn admit(&self, from: BrokerId, registration: Bytes, to: ReplyTo);
+    /// Responds to a query about this broker's part in a forced recovery. Must not block.
+    fn describe_recovery(&self, to: ReplyTo);
 }
 
 /// The identity that this broker presents to peers.
@@ -110,6 +115,7 @@ pub struct Transport {
     peers: RwLock<HashMap<BrokerId, Arc<Peer>>>,
     pub fence: Arc<Fence>,
     pub formation: Formation,
+    pub history: History,
     /// Brokers that were unregistered, each with its last generation.
     unregistered: RwLock<BTreeMap<BrokerId, u64>>,
     /// The cluster that this broker's data belongs to; empty until it has joined one.
@@ -143,6 +149,7 @@ impl Transport {
             security: PeerSecurity::new(tls),
             fence: Fence::new(identity.incarnation),
             formation: Formation::new(),
+            history: History::default(),
             identity,
             cluster: RwLock::default(),
             required_version: AtomicU32::new(0),

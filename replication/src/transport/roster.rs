@@ -90,17 +90,22 @@ impl Roster {
 
     /// Replaces the file atomically and durably.
     pub fn write(&self, data_dir: &Path) -> io::Result<()> {
-        let temporary = data_dir.join(format!("{FILE_NAME}.tmp"));
-        let mut file = File::create(&temporary)?;
-        file.write_all(&serde_json::to_vec_pretty(self)?)?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, data_dir.join(FILE_NAME))?;
-        File::open(data_dir)?.sync_all()
+        write_json(data_dir, FILE_NAME, self)
     }
 
     pub fn peer(&self, broker: BrokerId) -> Option<Incarnation> {
         self.peers.get(&broker.0).copied()
     }
+}
+
+/// Replaces a file of the data directory atomically and durably.
+pub fn write_json(data_dir: &Path, name: &str, contents: &impl Serialize) -> io::Result<()> {
+    let temporary = data_dir.join(format!("{name}.tmp"));
+    let mut file = File::create(&temporary)?;
+    file.write_all(&serde_json::to_vec_pretty(contents)?)?;
+    file.sync_all()?;
+    std::fs::rename(&temporary, data_dir.join(name))?;
+    File::open(data_dir)?.sync_all()
 }
 
 /// Many JSON readers round integers of 128 bits.

@@ -37,8 +37,8 @@ const CONNECTIONS_BASE: usize = 128;
 const CONNECTIONS_PER_PEER: usize = 8;
 /// Calls on one gRPC connection. A broker makes one.
 const STREAMS_MAX: u32 = 4;
-/// The request id in the reply to a request for admission. 0 would mean that none is expected.
-const ADMISSION_REQUEST: u64 = 2;
+/// The request id in the reply to a connection's single request. 0 would mean that none is expected.
+const SINGLE_REQUEST: u64 = 2;
 
 #[derive(Clone)]
 struct Service {
@@ -161,7 +161,7 @@ impl Service {
             from: None,
             activity,
             busy: None,
-            has_requested_admission: false,
+            has_sent_single_request: false,
         }
     }
 
@@ -249,7 +249,7 @@ struct Session {
     activity: Activity,
     /// Exempts the connection from the hello timeout once the hello is accepted.
     busy: Option<Busy>,
-    has_requested_admission: bool,
+    has_sent_single_request: bool,
 }
 
 impl Session {
@@ -304,12 +304,18 @@ impl Session {
             Body::Admit(Admit {
                 hello: Some(hello),
                 registration,
-            }) if !self.has_requested_admission => {
-                self.has_requested_admission = true;
+            }) if !self.has_sent_single_request => {
+                self.has_sent_single_request = true;
                 let from = self.transport.check_compatible(&hello);
-                let to = || ReplyTo::new(&self.outbox, 0, ADMISSION_REQUEST);
+                let to = || ReplyTo::new(&self.outbox, 0, SINGLE_REQUEST);
                 let admit = |from| self.handler.admit(from, registration, to());
                 (hello.broker, from.map(admit))
+            }
+            Body::RecoveryQuery(_) if !self.has_sent_single_request => {
+                self.has_sent_single_request = true;
+                let to = ReplyTo::new(&self.outbox, 0, SINGLE_REQUEST);
+                self.handler.describe_recovery(to);
+                return true;
             }
             _ => {
                 let reason = "the first message must be a hello".to_owned();

@@ -470,6 +470,7 @@ fn spec(
         replicas,
         initial_voters,
         begins_as_mirror: false,
+        forced: None,
         first_sequences: true,
         config: LogConfig::default(),
     }

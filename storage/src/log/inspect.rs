@@ -8,6 +8,7 @@ use crate::batch::{BatchHeader, HEADER_BYTES, batch_crc, for_each_record};
 use crate::error::StorageError;
 use crate::ids::Offset;
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -69,6 +70,72 @@ pub fn local_start(dir: &Path) -> Result<Option<Offset>, StorageError> {
 /// Returns [`StorageError::Io`], or [`StorageError::Corrupt`] if their file is invalid.
 pub fn remote_ranges(dir: &Path) -> Result<Vec<super::RemoteRange>, StorageError> {
     Ok(super::RangeFile::inspect(dir)?.ranges)
+}
+
+/// The extent of a log.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LogSummary {
+    pub start_offset: Offset,
+    pub end_offset: Offset,
+    /// The largest timestamp of the last batch, if that is known.
+    pub last_timestamp_ms: Option<i64>,
+    /// The ids of the producers with an open transaction.
+    pub open_transactions: BTreeSet<i64>,
+}
+
+impl LogSummary {
+    /// The log in `dir` as of its `checkpoint`.
+    ///
+    /// # Errors
+    /// Returns [`StorageError::Corrupt`] if the checkpoint is invalid.
+    pub fn read(dir: &Path, checkpoint: Option<&[u8]>) -> Result<LogSummary, StorageError> {
+        let Some(checkpoint) = checkpoint else {
+            return Ok(LogSummary::default());
+        };
+        let state = super::checkpoint::LogState::read(checkpoint, dir)?;
+        let open = state
+            .producers
+            .iter()
+            .filter(|p| p.txn_first_offset.is_some());
+        Ok(LogSummary {
+            start_offset: state.start_offset,
+            end_offset: state.end_offset,
+            last_timestamp_ms: last_timestamp(dir, state.end_offset),
+            open_transactions: open.map(|producer| producer.id).collect(),
+        })
+    }
+
+    /// Adds a batch at the end.
+    pub fn add(&mut self, header: &BatchHeader) {
+        self.end_offset += i64::from(header.last_offset_delta) + 1;
+        self.last_timestamp_ms = Some(header.max_timestamp);
+        if header.is_control() {
+            self.open_transactions.remove(&header.producer_id);
+        } else if header.is_transactional() {
+            self.open_transactions.insert(header.producer_id);
+        }
+    }
+}
+
+/// The largest timestamp of the last batch before `end`. `None` if no local segment has one.
+pub fn last_timestamp(dir: &Path, end: Offset) -> Option<i64> {
+    let (_, path) = segments(dir)
+        .ok()?
+        .into_iter()
+        .rfind(|(base, _)| *base < end)?;
+    let index = offset_index(&path.with_extension("index")).unwrap_or_default();
+    let indexed = index.iter().rfind(|entry| entry.offset < end);
+    let mut reader = SegmentReader::open(&path).ok()?;
+    reader.position = indexed.map_or(0, |entry| entry.position.min(reader.length));
+    let mut last = None;
+    while let Ok(Ok(batch)) = reader.batch_at(reader.position) {
+        if batch.header.base_offset >= end {
+            break;
+        }
+        last = Some(batch.header.max_timestamp);
+        reader.position += batch.bytes.len() as u64;
+    }
+    last.filter(|timestamp| *timestamp >= 0)
 }
 
 /// Reads the parts of one segment sequentially.

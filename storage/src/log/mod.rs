@@ -401,6 +401,14 @@ impl PartitionLog {
         }
     }
 
+    /// Ends all use of the log and keeps its files, so that they can be opened again from the last
+    /// checkpoint.
+    pub fn close(&self) {
+        self.dir_guard.mark_deleted();
+        // This waits for a write in progress.
+        drop(self.writer.lock());
+    }
+
     /// Removes the log's directory. Reads in flight keep their data.
     pub fn delete(&self) -> Result<(), StorageError> {
         // A running compaction notices this and stops.

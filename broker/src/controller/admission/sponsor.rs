@@ -49,6 +49,9 @@ pub async fn admit(cluster: &Cluster, applicant: BrokerId, registration: Bytes) 
         }
         Decision::Respond(admission) => return admission,
         Decision::Register => (Command::RegisterBroker(registration), 0),
+        Decision::Replace(_) if cluster.is_recovering(&image) => {
+            return Admission::Wait("a forced recovery is in progress".to_owned());
+        }
         Decision::Replace(_) if !has_tried_all_peers => {
             return Admission::Wait(format!("broker {me} has only just started"));
         }

@@ -17,6 +17,7 @@ mod modern;
 pub mod offsets;
 pub mod protocol;
 pub mod records;
+mod recovery;
 mod request;
 pub mod share;
 pub mod streams;
@@ -27,7 +28,7 @@ mod transactions;
 pub use commits::{FetchedOffset, FetchedTopic};
 pub use request::{
     CommitOffset, CommitRequest, Confirmed, FetchRequest, GroupProgress, GroupResponse,
-    JoinRequest, LeavingMember, Listed, Request, SyncRequest, TxnCommitRequest,
+    JoinRequest, LeavingMember, Listed, OffsetsByPartition, Request, SyncRequest, TxnCommitRequest,
 };
 
 use super::timers::Timers;
@@ -476,6 +477,14 @@ impl Shard for GroupShard {
                 effects.respond_as_leader(token, GroupResponse::Listed(listed));
             }
             Request::Progress => effects.respond(token, GroupResponse::Progress(self.progress())),
+            Request::HighestOffsets => {
+                let highest = GroupResponse::HighestOffsets(self.highest_offsets());
+                effects.respond_as_leader(token, highest);
+            }
+            Request::LowerOffsets(ends) => {
+                self.lower_offsets(&ends, effects);
+                effects.respond_as_leader(token, GroupResponse::Done(Ok(())));
+            }
             Request::DeleteGroups(groups) => {
                 let results = groups
                     .iter()

@@ -173,6 +173,12 @@ impl Offsets {
         self.committed.entries(group)
     }
 
+    /// The offsets of all groups, including those of open transactions.
+    pub fn committed_and_pending(&self) -> impl Iterator<Item = (&str, i32, &Committed)> {
+        let tables = self.pending.values().chain([&self.committed]);
+        tables.flat_map(|table| table.0.keys().flat_map(|group| table.entries(group)))
+    }
+
     /// The distinct partitions for which a group has a committed or pending offset.
     pub fn partitions(&self, group: &str) -> Vec<(String, i32)> {
         let mut partitions: Vec<(String, i32)> = self

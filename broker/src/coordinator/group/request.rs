@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
     ConsumerGroupHeartbeatResponse, JoinGroupResponse, SyncGroupResponse,
 };
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use uuid::Uuid;
 
 /// A JoinGroup, as plain data.
@@ -159,7 +160,14 @@ pub enum Request {
     DeleteGroups(Vec<String>),
     /// The committed offsets of every group.
     Progress,
+    /// For a forced recovery: the highest committed or pending offset of any group in each partition.
+    HighestOffsets,
+    /// For a forced recovery: lowers the offsets without a leader epoch to these log ends.
+    LowerOffsets(Arc<OffsetsByPartition>),
 }
+
+/// An offset for each topic and partition index.
+pub type OffsetsByPartition = BTreeMap<(String, i32), i64>;
 
 /// The committed offsets of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -209,4 +217,5 @@ pub enum GroupResponse {
     Described(Vec<DescribedGroup>),
     Listed(Vec<Listed>),
     Progress(Vec<GroupProgress>),
+    HighestOffsets(OffsetsByPartition),
 }

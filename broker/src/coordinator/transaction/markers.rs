@@ -75,6 +75,10 @@ pub async fn run(writer: Arc<MarkerWriter>, mut stop: watch::Receiver<bool>) {
 async fn send_for_partition(writer: Arc<MarkerWriter>, partition: i32) {
     let mut sending = JoinSet::new();
     loop {
+        // The decisions of a coordinator that was set back could end a later transaction.
+        while writer.transactions.is_sealed(partition) {
+            tokio::time::sleep(RETRY_MAX).await;
+        }
         let request = writer
             .transactions
             .call_partition(partition, Request::TakeEnded);
@@ -279,6 +283,9 @@ async fn write_one(
 /// Markers for committed offsets go through the group coordinator, which is the only writer of its
 /// partitions.
 async fn write_offsets(writer: &MarkerWriter, marker: TxnMarker, partition: i32) -> Outcome {
+    if writer.groups.is_sealed(partition) {
+        return Err(ResponseError::CoordinatorLoadInProgress);
+    }
     let request = group::Request::EndTransaction {
         marker: Marker {
             producer_id: marker.producer_id,

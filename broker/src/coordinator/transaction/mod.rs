@@ -8,6 +8,7 @@
 
 pub mod markers;
 pub mod records;
+mod recovery;
 pub mod remote;
 mod request;
 pub mod state;
@@ -413,6 +414,11 @@ impl Shard for TransactionShard {
                 Response::Described(described.collect())
             }
             Request::List(filters) => Response::Listed(self.list(turn, &filters)),
+            Request::Recover {
+                partitions,
+                producer_ids,
+            } => self.recover(turn, &partitions, &producer_ids, effects),
+            Request::Retire(producer_ids) => self.retire(turn, producer_ids.as_deref(), effects),
         };
         effects.respond(token, response);
     }

@@ -1,7 +1,9 @@
 //! Requests to a transaction shard, and its responses.
 
-use super::state::{Identity, TopicPartition};
+use super::state::{Identity, TopicPartition, Transaction};
 use kafka_protocol::error::ResponseError;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// A request to a transaction shard.
 #[derive(Debug, Clone)]
@@ -37,6 +39,14 @@ pub enum Request {
     },
     Describe(Vec<String>),
     List(Filters),
+    /// For a forced recovery: aborts the ongoing transactions that include one of `partitions`.
+    /// Returns all that are running, and those of `producer_ids`.
+    Recover {
+        partitions: Arc<BTreeSet<TopicPartition>>,
+        producer_ids: Arc<BTreeSet<i64>>,
+    },
+    /// For a forced recovery: fences these producer ids for good, or all if `None`.
+    Retire(Option<Arc<BTreeSet<i64>>>),
 }
 
 /// The filters of ListTransactions. An empty list matches everything.
@@ -86,4 +96,6 @@ pub enum Response {
     Done,
     Described(Vec<(String, Option<Described>)>),
     Listed(Vec<Described>),
+    /// By transactional id.
+    Recovered(Vec<(String, Transaction)>),
 }

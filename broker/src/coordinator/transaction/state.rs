@@ -354,6 +354,19 @@ impl Transaction {
         self.prepare(false, VERSION_2, now_ms);
     }
 
+    /// Fences the producer in every epoch, and aborts its ongoing transaction. The next producer gets
+    /// another id, because partitions may know higher epochs of this one than the coordinator does.
+    /// Returns false if that was done before.
+    pub fn retire(&mut self, now_ms: i64) -> bool {
+        if self.state == State::Ongoing {
+            self.fence(now_ms);
+        } else if self.epoch == i16::MAX {
+            return false;
+        }
+        (self.epoch, self.last_epoch) = (i16::MAX, None);
+        true
+    }
+
     fn prepare(&mut self, commit: bool, version: i16, now_ms: i64) {
         self.state = if commit {
             State::PrepareCommit

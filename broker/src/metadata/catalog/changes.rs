@@ -34,6 +34,10 @@ impl Catalog {
         self.last_id
     }
 
+    pub(in crate::metadata) fn skip_ids(&mut self, count: u64) {
+        self.last_id += count;
+    }
+
     /// Records that the pool has this many partitions.
     pub(super) fn grow_pool(&mut self, partitions: usize) {
         for partition in self.free.len() + self.borrowed.len()..partitions {

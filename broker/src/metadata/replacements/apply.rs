@@ -54,7 +54,8 @@ pub fn replace(image: &mut MetadataImage, command: &ReplaceBroker) -> Reply {
 fn endangered_by_rebuilds(image: &MetadataImage, command: &ReplaceBroker) -> Option<String> {
     let broker = BrokerId(command.registration.id);
     let voters = command.voters.iter().map(|set| brokers_of(&set.brokers));
-    let is_intact = |other| !image.replacements.is_rebuilding(other);
+    let replacements = &image.replacements;
+    let is_intact = |other| !replacements.is_rebuilding(other) && !replacements.is_absent(other);
     let endangered = Endangered::find(image, &Vec::from_iter(voters), broker, is_intact)?;
     Some(format!(
         "too many replicas of {} are being rebuilt",

@@ -21,13 +21,16 @@ pub struct Endangered {
 impl Endangered {
     /// The groups that are endangered if `broker` loses its state, and only the brokers that are
     /// `is_intact` have theirs. `None` if there is none. A sole replica is lost in any case, and
-    /// does not count.
+    /// does not count. Nor does a broker whose state a forced recovery has given up.
     pub fn find(
         image: &MetadataImage,
         metadata_voters: &[Vec<BrokerId>],
         broker: BrokerId,
         is_intact: impl Fn(BrokerId) -> bool,
     ) -> Option<Endangered> {
+        if image.replacements.is_declared_lost(broker) {
+            return None;
+        }
         let mut brokers = BTreeSet::new();
         let mut is_endangered = |voters: &[BrokerId]| {
             let is_missing = |other: &&BrokerId| **other != broker && !is_intact(**other);

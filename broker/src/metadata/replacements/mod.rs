@@ -19,6 +19,8 @@ pub struct Replacements(Arc<BTreeMap<BrokerId, Replacement>>);
 struct Replacement {
     generation: u64,
     is_rebuilding: bool,
+    /// A forced recovery has given up the broker's state, and no later directory has been rebuilt.
+    is_declared_lost: bool,
     /// The replicas that cannot be rebuilt, because the lost one may have been the only voter. The
     /// broker does not open them: an empty one would lead, and reuse the offsets of lost records.
     lost: BTreeSet<GroupId>,
@@ -35,6 +37,8 @@ pub struct ReplacementRecord {
     is_rebuilding: bool,
     #[prost(uint64, repeated, tag = "4")]
     lost: Vec<u64>,
+    #[prost(bool, tag = "5")]
+    is_declared_lost: bool,
 }
 
 impl Replacements {
@@ -46,6 +50,29 @@ impl Replacements {
     /// Whether the broker has not reported the end of its rebuild yet.
     pub fn is_rebuilding(&self, broker: BrokerId) -> bool {
         self.0.get(&broker).is_some_and(|r| r.is_rebuilding)
+    }
+
+    /// Whether a forced recovery has declared the broker lost, and it has not been rebuilt since.
+    pub fn is_declared_lost(&self, broker: BrokerId) -> bool {
+        self.0.get(&broker).is_some_and(|r| r.is_declared_lost)
+    }
+
+    /// Whether the broker was declared lost, and has not returned. It keeps its place in the replica
+    /// lists, so that its partitions count as under-replicated, but is a member of no Raft group.
+    pub fn is_absent(&self, broker: BrokerId) -> bool {
+        self.is_declared_lost(broker) && !self.is_rebuilding(broker)
+    }
+
+    pub fn absent(&self) -> Vec<BrokerId> {
+        let brokers = self.0.keys().copied();
+        brokers.filter(|broker| self.is_absent(*broker)).collect()
+    }
+
+    /// Fences all data directories that the broker has had, up to `gap` generations after the last.
+    pub fn declare_lost(&mut self, broker: BrokerId, gap: u64) {
+        let latest = self.change(broker);
+        latest.generation += gap;
+        (latest.is_declared_lost, latest.is_rebuilding) = (true, false);
     }
 
     /// Whether the replica of `group` on `broker` was lost and cannot be rebuilt.
@@ -73,7 +100,8 @@ impl Replacements {
     /// Ends the rebuild of a broker, if there is one.
     pub fn end_rebuild(&mut self, broker: BrokerId) {
         if self.is_rebuilding(broker) {
-            self.change(broker).is_rebuilding = false;
+            let latest = self.change(broker);
+            (latest.is_declared_lost, latest.is_rebuilding) = (false, false);
         }
     }
 
@@ -86,6 +114,7 @@ impl Replacements {
             broker: broker.0,
             generation: latest.generation,
             is_rebuilding: latest.is_rebuilding,
+            is_declared_lost: latest.is_declared_lost,
             lost: latest.lost.iter().map(|group| group.0).collect(),
         };
         self.0.iter().map(record).collect()
@@ -96,6 +125,7 @@ impl Replacements {
             let latest = Replacement {
                 generation: record.generation,
                 is_rebuilding: record.is_rebuilding,
+                is_declared_lost: record.is_declared_lost,
                 lost: record.lost.iter().copied().map(GroupId).collect(),
             };
             (BrokerId(record.broker), latest)

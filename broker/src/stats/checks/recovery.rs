@@ -1,4 +1,5 @@
-//! Finds the brokers that are being rebuilt, and the replicas that were lost for good.
+//! Finds the brokers that are being rebuilt, the replicas that were lost for good, and what a forced
+//! recovery has left to do.
 
 use crate::cluster::Cluster;
 use crate::controller::admission::probe;
@@ -28,7 +29,42 @@ pub async fn check(cluster: &Cluster, is_visible: &(dyn Fn(&str) -> bool + Sync)
     });
     rebuilds
         .chain(lost_replicas(cluster, &image, is_visible))
+        .chain(running_recovery(cluster, &image))
+        .chain(declared_lost(&image))
         .collect()
+}
+
+fn running_recovery(cluster: &Cluster, image: &MetadataImage) -> Option<Finding> {
+    let recovery = image.recoveries.running()?;
+    Some(Finding {
+        check: "recovery".to_owned(),
+        problem: format!(
+            "A forced recovery of {} partitions is in progress.",
+            recovery.partitions.len()
+        ),
+        remedy: format!(
+            "Repeat `tidelog cluster force-recover` to see what it is waiting for, or read the log \
+             of broker {}.",
+            cluster.node.metadata_leader().unwrap_or(cluster.id)
+        ),
+        brokers: recovery.lost.clone(),
+        topics: Vec::new(),
+    })
+}
+
+fn declared_lost(image: &MetadataImage) -> Option<Finding> {
+    let registered = image.brokers.keys();
+    let lost = registered.filter(|broker| image.replacements.is_declared_lost(**broker));
+    let brokers = Vec::from_iter(lost.map(|broker| broker.0));
+    (!brokers.is_empty()).then(|| Finding {
+        check: "absent".to_owned(),
+        problem: "A forced recovery has declared brokers lost, and their partitions have fewer \
+                  copies until they are rebuilt."
+            .to_owned(),
+        remedy: "Start each with an empty data.dir, or decommission and unregister it.".to_owned(),
+        brokers,
+        topics: Vec::new(),
+    })
 }
 
 /// A replica whose partition has a leader is about to be rebuilt after all.
@@ -55,10 +91,9 @@ fn lost_replicas(
     Some(Finding {
         check: "lost".to_owned(),
         problem: format!("The only replica of {partitions} was lost with a data directory."),
-        remedy:
-            "Follow \"A lost partition\" in docs/guides/recovery.md. The steps differ for tiered \
-                 and internal topics."
-                .to_owned(),
+        remedy: "Reopen them with `tidelog cluster force-recover`, as \"A lost partition\" in \
+                 docs/guides/recovery.md describes."
+            .to_owned(),
         topics: names.filter(|name| is_visible(name)).collect(),
         brokers,
     })

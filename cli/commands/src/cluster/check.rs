@@ -8,7 +8,7 @@ use std::io::Write;
 use tidelog_client::{Admin, ClusterFinding};
 
 /// The names of the brokers' checks.
-const CHECKS: [&str; 12] = [
+const CHECKS: [&str; 14] = [
     "replicas",
     "racks",
     "tls",
@@ -20,6 +20,8 @@ const CHECKS: [&str; 12] = [
     "features",
     "rebuild",
     "lost",
+    "recovery",
+    "absent",
     "unchecked",
 ];
 /// The text output names at most this many topics of a finding.

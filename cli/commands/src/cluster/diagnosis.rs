@@ -61,14 +61,17 @@ pub async fn unwritable(
     cluster: &ClusterInfo,
     topics: &[Arc<TopicInfo>],
     reassignments: &[Reassignment],
+    recovery: &[ClusterFinding],
 ) -> Vec<String> {
+    let absent = recovery.iter().find(|finding| finding.check == "absent");
+    let absent = absent.map_or(&[][..], |finding| &finding.brokers);
     let under_replicated = |topic: &TopicInfo| -> Vec<UnderReplicated> {
         let under_replicated = topic.partitions.iter().filter_map(|partition| {
             let topic_partition = TopicPartition::new(&*topic.name, partition.index);
             let reassignment = reassignments
                 .iter()
                 .find(|m| m.partition == topic_partition);
-            UnderReplicated::of(topic_partition.to_string(), partition, reassignment)
+            UnderReplicated::of(topic_partition.to_string(), partition, reassignment, absent)
         });
         under_replicated.collect()
     };
@@ -115,6 +118,8 @@ struct UnderReplicated {
     name: String,
     in_sync: usize,
     replicas: usize,
+    /// The replicas without those that a forced recovery has declared lost.
+    voters: usize,
 }
 
 impl UnderReplicated {
@@ -122,6 +127,7 @@ impl UnderReplicated {
         name: String,
         partition: &PartitionInfo,
         reassignment: Option<&Reassignment>,
+        absent: &[i32],
     ) -> Option<Self> {
         partition.leader?;
         // Replicas that a reassignment is adding or removing do not count.
@@ -130,10 +136,12 @@ impl UnderReplicated {
             None => partition.replicas.len(),
         };
         let in_sync = partition.in_sync.len();
+        let present = partition.replicas.iter().filter(|b| !absent.contains(b));
         (in_sync < replicas).then_some(UnderReplicated {
             name,
             in_sync,
             replicas,
+            voters: present.count().min(replicas),
         })
     }
 
@@ -141,7 +149,7 @@ impl UnderReplicated {
     /// replica count.
     fn rejects_writes(&self, minimum: usize, needs_majority: bool) -> bool {
         let majority = if needs_majority {
-            self.replicas / 2 + 1
+            self.voters / 2 + 1
         } else {
             1
         };
@@ -158,6 +166,7 @@ mod tests {
             name: "orders-0".to_owned(),
             in_sync,
             replicas,
+            voters: replicas,
         }
     }
 

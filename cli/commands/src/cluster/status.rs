@@ -116,11 +116,11 @@ impl ClusterSnapshot {
             .await;
             reported.ok().and_then(Result::ok).unwrap_or_default()
         };
-        let unwritable = diagnosis::unwritable(admin, &cluster, &topics, &moving).await;
         let recovery = match quorum_error {
             None => diagnosis::recovery(no_retry).await,
             Some(_) => Vec::new(),
         };
+        let unwritable = diagnosis::unwritable(admin, &cluster, &topics, &moving, &recovery).await;
         Ok(ClusterSnapshot {
             cluster,
             topics,

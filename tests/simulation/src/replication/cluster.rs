@@ -153,6 +153,7 @@ impl Cluster {
                 Vec::new()
             },
             begins_as_mirror: false,
+            forced: None,
             first_sequences: true,
             config: LogConfig {
                 segment_bytes: 256 << 10,

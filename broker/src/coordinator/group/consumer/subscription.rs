@@ -48,7 +48,7 @@ fn resolve(regex: &Regex, visibilities: &[&Visibility], turn: &Turn) -> Resolved
             })
             .cloned()
             .collect(),
-        version: turn.image.applied_index as i64,
+        version: turn.image.change_id() as i64,
         timestamp_ms: turn.now_ms,
     }
 }

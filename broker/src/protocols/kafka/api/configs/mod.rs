@@ -7,6 +7,7 @@ mod catalog_backup;
 mod catalog_queues;
 mod cluster_check;
 mod describe_configs;
+mod force_recover;
 mod incremental_alter_configs;
 mod links;
 mod list_config_resources;

@@ -1,4 +1,5 @@
-//! The connection on which a new data directory asks a member of a cluster to admit it.
+//! Connections with a single request, between brokers that do not accept each other's hellos: a new
+//! data directory asks for its admission, and a forced recovery asks who has survived.
 
 use super::peer::HELLO_RESPONSE_TIMEOUT;
 use super::{Transport, bulk};
@@ -10,6 +11,8 @@ use tokio::io::AsyncWriteExt;
 
 /// The member asks all brokers, and commits a change of the metadata, before it responds.
 const REPLY_TIMEOUT: Duration = HELLO_RESPONSE_TIMEOUT.saturating_mul(3);
+/// The broker confirms its controller before it responds.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Transport {
     /// Sends this broker's `registration` to the member at `address`.
@@ -25,11 +28,35 @@ impl Transport {
             hello: Some(self.hello()),
             registration,
         });
-        let reply = tokio::time::timeout(REPLY_TIMEOUT, self.exchange(address, request)).await;
+        match self.request_once(address, request, REPLY_TIMEOUT).await? {
+            Body::AdmitReply(reply) => Ok(reply),
+            _ => Err(format!("{address} sent an unexpected response")),
+        }
+    }
+
+    /// Asks the broker at `address` for its part in a forced recovery.
+    ///
+    /// # Errors
+    /// Says why there is no reply.
+    pub async fn query_recovery(&self, address: &str) -> Result<wire::RecoveryReply, String> {
+        let request = Body::RecoveryQuery(wire::RecoveryQuery {});
+        match self.request_once(address, request, QUERY_TIMEOUT).await? {
+            Body::RecoveryReply(reply) => Ok(reply),
+            _ => Err(format!("{address} sent an unexpected response")),
+        }
+    }
+
+    async fn request_once(
+        &self,
+        address: &str,
+        body: Body,
+        limit: Duration,
+    ) -> Result<Body, String> {
+        let reply = tokio::time::timeout(limit, self.exchange(address, body)).await;
         match reply.map_err(|_| format!("{address} did not respond in time"))? {
-            Ok(Some(Body::AdmitReply(reply))) => Ok(reply),
             Ok(Some(Body::Refused(refused))) => Err(refused.reason),
-            Ok(_) => Err(format!(
+            Ok(Some(reply)) => Ok(reply),
+            Ok(None) => Err(format!(
                 "{address} closed the connection without a response"
             )),
             Err(error) => Err(format!("{address}: {error}")),

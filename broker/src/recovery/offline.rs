@@ -1,0 +1,294 @@
+//! Orders a recovery in a survivor's data directory, for a cluster without a controller. It changes no
+//! log: the broker carries the order out at its next start.
+
+use super::request::repeated;
+use crate::config::BrokerConfig;
+use crate::data_dir::{self, Inspected};
+use crate::listeners::tls::Tls;
+use crate::metadata::MetadataImage;
+use crate::metadata::recoveries::begin::begin;
+use crate::metadata::recoveries::commands::BeginRecovery;
+use crate::metadata::recoveries::partitions::Recovering;
+use crate::metadata::state_machine::{Hooks, StateMachine};
+use crate::metadata::version::FIRST_WITH_FORCED_RECOVERY;
+use anyhow::{Context as _, Result, bail, ensure};
+use arc_swap::ArcSwap;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tidelog_proto_recovery::{
+    MetadataOutcome, PartitionOutcome, PartitionRecovery, Recovery, RecoveryResponse,
+    SurvivingRecords,
+};
+use tidelog_replication::forced::{RecoveryOrder, StoredReplicas};
+use tidelog_replication::{BrokerId, GroupId, METADATA_GROUP};
+use tokio::sync::watch;
+
+/// Whether a broker with this configuration waits for other survivors at its start.
+pub fn is_ordered(config: &BrokerConfig) -> bool {
+    RecoveryOrder::path(Path::new(&config.fixed.data_dir)).exists()
+}
+
+/// A survivor's data directory, which its broker may be using.
+pub struct Survivor {
+    config: BrokerConfig,
+    data_dir: PathBuf,
+    identity: Inspected,
+}
+
+/// What an order would do, as far as one survivor can tell.
+pub struct LocalPlan {
+    pub response: RecoveryResponse,
+    /// `None` if the response describes a recovery with the same list that has already begun.
+    pub order: Option<RecoveryOrder>,
+}
+
+impl Survivor {
+    /// # Errors
+    /// Fails if the directory does not exist or belongs to another broker.
+    pub fn open(config: BrokerConfig) -> Result<Survivor> {
+        let data_dir = PathBuf::from(&config.fixed.data_dir);
+        let identity = data_dir::inspect(&data_dir, config.broker_id())?;
+        let identity = identity.with_context(|| {
+            format!(
+                "{} has no data of a broker: run the command on a survivor, with its configuration",
+                data_dir.display()
+            )
+        })?;
+        Ok(Survivor {
+            config,
+            data_dir,
+            identity,
+        })
+    }
+
+    /// The address for clients, if the broker is running and has no order to carry out first.
+    pub fn client_address(&self) -> Option<String> {
+        let listeners = self.config.client_listeners().ok()?;
+        let is_serving = self.identity.is_locked && !is_ordered(&self.config);
+        Some(
+            listeners
+                .first()
+                .filter(|_| is_serving)?
+                .advertised
+                .to_string(),
+        )
+    }
+
+    /// `lost` must be sorted. Blocks on the disk, and asks the other brokers.
+    ///
+    /// # Errors
+    /// Says why the recovery is refused.
+    #[crate::boxed]
+    pub async fn plan(&self, lost: &[i32]) -> Result<LocalPlan> {
+        let me = self.config.broker_id();
+        ensure!(
+            !lost.contains(&me.0),
+            "this is the data directory of broker {me}, which the list has as lost: run the command \
+             on the survivors"
+        );
+        let stored = StoredReplicas::read(&self.data_dir, me, self.identity.incarnation.as_u128())?;
+        let image = load_metadata(&stored)?;
+        if let Some(latest) = repeated(&image, lost, &[]) {
+            let response = RecoveryResponse {
+                recovery: latest.clone(),
+                ..RecoveryResponse::default()
+            };
+            return Ok(LocalPlan {
+                response,
+                order: None,
+            });
+        }
+        let version = self.identity.format_version;
+        ensure!(
+            version >= FIRST_WITH_FORCED_RECOVERY || stored.is_rebuilding,
+            "a forced recovery needs metadata.version {FIRST_WITH_FORCED_RECOVERY}, and this data \
+             directory is at {version}; see docs/guides/recovery.md"
+        );
+        let order = RecoveryOrder {
+            lost: lost.to_vec(),
+            position: stored.recoveries.len(),
+            addresses: self.addresses(&stored, &image),
+            choice: None,
+        };
+        self.check_other_brokers(&stored, &order).await?;
+        Ok(LocalPlan {
+            response: self.describe(&stored, image, &order)?,
+            order: Some(order),
+        })
+    }
+
+    /// Stores the order durably, and returns its path. An equal one keeps the choice that it has.
+    ///
+    /// # Errors
+    /// Fails if the data directory cannot be written.
+    pub fn store(&self, order: &RecoveryOrder) -> Result<PathBuf> {
+        let path = RecoveryOrder::path(&self.data_dir);
+        let earlier = RecoveryOrder::read(&self.data_dir).ok().flatten();
+        if earlier.is_none_or(|e| (&e.lost, e.position) != (&order.lost, order.position)) {
+            let written = order.write(&self.data_dir);
+            written.with_context(|| format!("cannot write {}", path.display()))?;
+        }
+        Ok(path)
+    }
+
+    fn addresses(&self, stored: &StoredReplicas, image: &MetadataImage) -> BTreeMap<i32, String> {
+        let seeds = self
+            .config
+            .seeds()
+            .into_iter()
+            .map(|s| (s.broker.0, s.address));
+        let registered = image
+            .brokers
+            .values()
+            .map(|b| (b.id.0, b.peer_address.clone()));
+        seeds
+            .chain(stored.admission().1.clone())
+            .chain(registered)
+            .collect()
+    }
+
+    async fn check_other_brokers(
+        &self,
+        stored: &StoredReplicas,
+        order: &RecoveryOrder,
+    ) -> Result<()> {
+        let tls = Tls::for_peers(&self.config)?.map(|(_, tls)| tls);
+        let cluster = match &*self.identity.cluster_id {
+            "" => stored.admission().0,
+            cluster => cluster,
+        };
+        for other in stored.ask_brokers(cluster, &order.addresses, tls).await {
+            let broker = other.broker;
+            if order.lost.contains(&broker.0) {
+                bail!(
+                    "broker {broker} is running, so it is not lost: leave it out of the list, or stop \
+                     it if its data is to be given up"
+                );
+            }
+            // A survivor that has missed a recovery needs the order all the same.
+            if other.has_controller && other.recoveries <= order.position {
+                bail!(
+                    "the cluster has a controller, as broker {broker} reports: start this broker, and \
+                     run the command while it is running"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Assumes that the other survivors are intact, and that the metadata has the voters.
+    fn describe(
+        &self,
+        stored: &StoredReplicas,
+        mut image: MetadataImage,
+        order: &RecoveryOrder,
+    ) -> Result<RecoveryResponse> {
+        let (me, lost) = (self.config.broker_id(), &order.lost);
+        let members = stored
+            .report(METADATA_GROUP)?
+            .membership
+            .and_then(|m| m.membership);
+        let voter_sets = members.into_iter().flat_map(|members| members.configs);
+        let survival = voter_sets.map(|set| {
+            let surviving = set
+                .voters
+                .iter()
+                .filter(|id| !lost.contains(&(**id as i32)));
+            (surviving.count() * 2).cmp(&set.voters.len())
+        });
+        let metadata = match survival.min() {
+            Some(std::cmp::Ordering::Greater) => MetadataOutcome::Intact,
+            Some(std::cmp::Ordering::Equal) => MetadataOutcome::Complete,
+            _ => MetadataOutcome::SetBack,
+        };
+        let command = BeginRecovery {
+            lost: lost.clone(),
+            ordered_number: u64::MAX,
+            metadata: metadata.into(),
+            ..BeginRecovery::default()
+        };
+        let earlier_lost = image.replacements.absent();
+        begin(&mut image, &command);
+        let mut partitions = Vec::new();
+        for recovering in image.recovering() {
+            partitions.extend(self.describe_partition(
+                stored,
+                &image,
+                recovering,
+                &earlier_lost,
+            )?);
+        }
+        let mut others = stored.members()?;
+        others.retain(|broker| *broker != me && !lost.contains(&broker.0));
+        let others = Vec::from_iter(others.iter().map(BrokerId::to_string));
+        Ok(RecoveryResponse {
+            recovery: Recovery {
+                partitions,
+                ..image.recoveries.latest().cloned().unwrap_or_default()
+            },
+            is_plan: true,
+            waiting_for: match &others[..] {
+                [] => String::new(),
+                [other] => format!("the same command and a restart on broker {other}"),
+                _ => format!(
+                    "the same command and a restart on the brokers {}",
+                    others.join(", ")
+                ),
+            },
+            ..RecoveryResponse::default()
+        })
+    }
+
+    /// `None` if the partition keeps a majority.
+    fn describe_partition(
+        &self,
+        stored: &StoredReplicas,
+        image: &MetadataImage,
+        Recovering { part, meta, .. }: Recovering<'_>,
+        earlier_lost: &[BrokerId],
+    ) -> Result<Option<PartitionRecovery>> {
+        let survival = meta.voter_sets().map(|set| {
+            let voters = set.iter().filter(|broker| !earlier_lost.contains(broker));
+            (image.present(set).len() * 2).cmp(&voters.count().max(1))
+        });
+        let survival = survival[0].min(survival[1]);
+        if survival.is_gt() {
+            return Ok(None);
+        }
+        let mut part = part.clone();
+        let survivors = image.present(&meta.replicas);
+        part.set_outcome(match survivors.is_empty() {
+            true => PartitionOutcome::Restarted,
+            false => PartitionOutcome::Forced,
+        });
+        part.may_have_lost |= survival.is_lt() || stored.is_rebuilding;
+        part.chosen = survivors
+            .first()
+            .filter(|_| survivors.len() == 1)
+            .map(|broker| broker.0);
+        let name = MetadataImage::partition_dir_name(&part.topic, part.partition as usize);
+        let dir = self.data_dir.join("partitions").join(name);
+        part.records = stored
+            .summary(GroupId(part.group), &dir)?
+            .map(|log| SurvivingRecords {
+                start_offset: log.start_offset,
+                end_offset: log.end_offset,
+                last_timestamp_ms: log.last_timestamp_ms,
+                open_transactions: log.open_transactions.len() as u32,
+            });
+        Ok(Some(part))
+    }
+}
+
+fn load_metadata(stored: &StoredReplicas) -> Result<MetadataImage> {
+    let published = Arc::new(ArcSwap::from_pointee(MetadataImage::default()));
+    let hooks = Hooks {
+        persist_version: Box::new(|_| Ok(())),
+        on_image: Box::new(|_| {}),
+        failed: watch::Sender::default(),
+    };
+    let mut machine = StateMachine::new(published.clone(), watch::Sender::default(), hooks);
+    stored.load_metadata(&mut machine)?;
+    Ok(Arc::unwrap_or_clone(published.load_full()))
+}

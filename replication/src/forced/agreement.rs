@@ -1,0 +1,288 @@
+//! How the survivors agree on the log with which the metadata group continues.
+//!
+//! Each waits for the reports of all members that are not listed as lost, makes the choice, and
+//! records it. It acts only when all of them have recorded the same choice, or when one has acted.
+
+use super::order::RecoveryOrder;
+use crate::ids::BrokerId;
+use crate::raft::forced::*;
+use crate::raft::types::end_of;
+use crate::transport::history::MetadataRecovery;
+use std::collections::{BTreeMap, BTreeSet};
+use tidelog_proto_peer::peer::{PendingRecovery, RecoveryReply};
+
+/// What one survivor knows.
+pub struct Facts<'a> {
+    pub me: BrokerId,
+    pub order: &'a RecoveryOrder,
+    pub report: &'a ReplicaReport,
+    /// The brokers of this cluster that have responded, without those on a new data directory.
+    pub replies: &'a BTreeMap<BrokerId, RecoveryReply>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Step {
+    Wait(String),
+    Record(MetadataRecovery),
+    Act(MetadataRecovery),
+    /// The broker cannot take part, and must exit.
+    Fail(String),
+}
+
+pub fn next_step(facts: &Facts<'_>) -> Step {
+    let order = facts.order;
+    let acted = facts.survivors().find_map(|(broker, reply)| {
+        let acted = reply.hello.as_ref()?.recoveries.get(order.position)?;
+        Some((broker, MetadataRecovery::from_wire(acted)?))
+    });
+    if let Some((broker, choice)) = acted {
+        return facts.adopt(broker, choice, Step::Act);
+    }
+    if let Some(choice) = &order.choice {
+        let has_recorded = |broker| facts.choice_of(broker).as_ref() == Some(choice);
+        let others = choice.survivors.iter().copied().map(BrokerId);
+        return match facts.missing(others.filter(|b| !has_recorded(*b))) {
+            Some(reason) => Step::Wait(reason),
+            None => Step::Act(choice.clone()),
+        };
+    }
+    let recorded = facts.survivors().find_map(|(broker, _)| {
+        let choice = facts.choice_of(broker)?;
+        let has_reported = choice.survivors.contains(&facts.me.0);
+        has_reported.then_some((broker, choice))
+    });
+    match recorded {
+        Some((broker, choice)) => facts.adopt(broker, choice, Step::Record),
+        None => facts.choose(),
+    }
+}
+
+impl Facts<'_> {
+    fn is_lost(&self, broker: BrokerId) -> bool {
+        self.order.lost.contains(&broker.0)
+    }
+
+    fn survivors(&self) -> impl Iterator<Item = (BrokerId, &RecoveryReply)> {
+        let replies = self.replies.iter().map(|(broker, reply)| (*broker, reply));
+        replies.filter(|(broker, _)| !self.is_lost(*broker))
+    }
+
+    /// The state of a broker that is waiting with the same order.
+    fn pending_of(&self, broker: BrokerId) -> Option<&PendingRecovery> {
+        let reply = self.replies.get(&broker)?;
+        let is_same_position = reply.hello.as_ref()?.recoveries.len() == self.order.position;
+        let pending = reply.pending.as_ref();
+        pending.filter(|pending| is_same_position && pending.lost == self.order.lost)
+    }
+
+    fn choice_of(&self, broker: BrokerId) -> Option<MetadataRecovery> {
+        let choice = &self.pending_of(broker)?.choice;
+        MetadataRecovery::from_wire(choice).filter(|_| !choice.is_empty())
+    }
+
+    /// Says what each of the `awaited` brokers needs. `None` if there is none but this one.
+    fn missing(&self, awaited: impl Iterator<Item = BrokerId>) -> Option<String> {
+        let state = |broker: BrokerId| match self.replies.get(&broker).map(|r| &r.pending) {
+            None => format!(
+                "broker {broker} does not respond: run the command there and start it, or add it \
+                 to --lost on every survivor"
+            ),
+            Some(None) => {
+                format!("broker {broker} is running: run the command there and restart it")
+            }
+            Some(Some(pending)) if pending.lost != self.order.lost => format!(
+                "broker {broker} lists {} as lost, and this broker lists {}: run the command with \
+                 the same list on every survivor, and restart them",
+                list(&pending.lost),
+                list(&self.order.lost)
+            ),
+            Some(Some(_)) => format!("broker {broker} has not recorded the same choice"),
+        };
+        let states = Vec::from_iter(awaited.filter(|broker| *broker != self.me).map(state));
+        (!states.is_empty()).then(|| states.join("; "))
+    }
+
+    /// Takes over the choice of `broker`, if this replica can follow it.
+    fn adopt(
+        &self,
+        broker: BrokerId,
+        choice: MetadataRecovery,
+        step: fn(MetadataRecovery) -> Step,
+    ) -> Step {
+        if choice.lost != self.order.lost {
+            return Step::Fail(format!(
+                "broker {broker} has been recovered with --lost {}: run the command here with that \
+                 list, or start this broker with an empty data.dir if the list includes it",
+                list(&choice.lost)
+            ));
+        }
+        if choice.start.is_some() && end_of(committed_of(self.report)) > choice.committed_end {
+            return Step::Fail(format!(
+                "broker {broker} has been recovered without the metadata that this broker has \
+                 applied, so this data directory cannot take part. Keep it for `tidelog log dump`, \
+                 and start this broker with an empty data.dir"
+            ));
+        }
+        step(choice)
+    }
+
+    fn choose(&self) -> Step {
+        if let Some(broker) = self.replies.keys().find(|broker| self.is_lost(**broker)) {
+            return Step::Wait(format!(
+                "broker {broker} is listed as lost, but it responds: stop it, or cancel the recovery"
+            ));
+        }
+        let pending = self.survivors().filter_map(|(broker, _)| {
+            let report = self.pending_of(broker)?.report.clone()?;
+            Some((broker, report))
+        });
+        let mut reports: BTreeMap<BrokerId, ReplicaReport> = pending.collect();
+        reports.insert(self.me, self.report.clone());
+        let members = |report| membership_of(report).members.nodes.clone();
+        let mut required: BTreeSet<BrokerId> = reports.values().flat_map(members).collect();
+        required.retain(|broker| !self.is_lost(*broker) && !reports.contains_key(broker));
+        if let Some(reason) = self.missing(required.into_iter()) {
+            return Step::Wait(reason);
+        }
+        let choice = Choice::of(&reports);
+        let Some((BrokerId(broker), index)) = choice.best else {
+            return Step::Wait("no survivor that has responded has any metadata".to_owned());
+        };
+        let Some(term) = forced_term(choice.highest_term) else {
+            let term = choice.highest_term;
+            return Step::Fail(format!("the term {term} is too high to be raised"));
+        };
+        let start = ForcedStart {
+            broker,
+            term,
+            index,
+        };
+        Step::Record(MetadataRecovery {
+            lost: self.order.lost.clone(),
+            survivors: reports.keys().map(|broker| broker.0).collect(),
+            start: (!choice.has_majority).then_some(start),
+            is_lossless: choice.is_lossless,
+            committed_end: choice.committed_end,
+        })
+    }
+}
+
+fn list(brokers: &[i32]) -> String {
+    Vec::from_iter(brokers.iter().map(i32::to_string)).join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::forced::tests::report;
+    use proptest::prelude::*;
+    use tidelog_proto_peer::peer::Hello;
+
+    const VOTERS: &[&[i32]] = &[&[1, 2, 3, 4, 5, 6, 7]];
+
+    /// The durable state of a survivor.
+    struct Survivor {
+        order: RecoveryOrder,
+        report: ReplicaReport,
+        acted: Option<MetadataRecovery>,
+    }
+
+    impl Survivor {
+        fn new(lost: &[i32], entries: usize, applied: usize) -> Survivor {
+            let order = RecoveryOrder {
+                lost: lost.to_vec(),
+                ..RecoveryOrder::default()
+            };
+            Survivor {
+                order,
+                report: report(&vec![1; entries], applied, VOTERS),
+                acted: None,
+            }
+        }
+
+        fn reply(&self) -> RecoveryReply {
+            let choice = self.order.choice.as_ref();
+            let pending = PendingRecovery {
+                lost: self.order.lost.clone(),
+                report: Some(self.report.clone()),
+                members: Vec::new(),
+                choice: choice.map(MetadataRecovery::to_wire).unwrap_or_default(),
+            };
+            let hello = Hello {
+                recoveries: self.acted.iter().map(MetadataRecovery::to_wire).collect(),
+                ..Hello::default()
+            };
+            RecoveryReply {
+                hello: Some(hello),
+                has_controller: false,
+                pending: self.acted.is_none().then_some(pending),
+            }
+        }
+    }
+
+    /// Survivor `at`, whose broker id is one higher, hears from those in the bit set `reachable`.
+    fn step(all: &mut [Survivor], at: usize, reachable: u8) -> Step {
+        let others = (0..all.len()).filter(|other| *other != at && reachable >> other & 1 == 1);
+        let replies = others.map(|other| (BrokerId(other as i32 + 1), all[other].reply()));
+        let step = next_step(&Facts {
+            me: BrokerId(at as i32 + 1),
+            order: &all[at].order,
+            report: &all[at].report,
+            replies: &replies.collect(),
+        });
+        match &step {
+            Step::Record(choice) => all[at].order.choice = Some(choice.clone()),
+            Step::Act(choice) => all[at].acted = Some(choice.clone()),
+            Step::Wait(_) | Step::Fail(_) => {}
+        }
+        step
+    }
+
+    fn waits_for(step: Step, expected: &str) -> bool {
+        matches!(step, Step::Wait(reason) if reason.contains(expected))
+    }
+
+    #[test]
+    fn survivors_with_different_lists_or_a_responding_lost_broker_wait() {
+        let mut all = [[3, 4, 5, 6, 7].as_slice(), &[3, 4, 5, 6]].map(|l| Survivor::new(l, 2, 1));
+        assert!(waits_for(step(&mut all, 0, 0), "broker 2 does not respond"));
+        assert!(waits_for(step(&mut all, 0, 2), "lists 3,4,5,6 as lost"));
+        all[0].order.lost.insert(0, 2);
+        assert!(waits_for(step(&mut all, 0, 2), "but it responds"));
+    }
+
+    #[test]
+    fn a_forgotten_survivor_follows_only_a_log_that_has_all_it_has_applied() {
+        for (applied, follows) in [(2, true), (3, false)] {
+            let lost = [3, 4, 5, 6, 7];
+            let mut all = [Survivor::new(&lost, 2, 2), Survivor::new(&lost, 3, applied)];
+            all[0].report = report(&[1, 1], 2, &[&[1, 3, 4]]);
+            assert!(matches!(step(&mut all, 0, 0), Step::Record(_)));
+            assert!(matches!(step(&mut all, 0, 0), Step::Act(_)));
+            assert_eq!(matches!(step(&mut all, 1, 1), Step::Act(_)), follows);
+        }
+    }
+
+    proptest! {
+        /// A crash between two steps loses nothing, because each step is stored before the next.
+        #[test]
+        fn all_survivors_act_on_one_choice_after_all_have_recorded_it(
+            logs in prop::collection::vec(1..6_usize, 3),
+            steps in prop::collection::vec((0..3_usize, 0..8_u8), 0..30),
+        ) {
+            let survivor = |entries: &usize| Survivor::new(&[4, 5, 6, 7], *entries, 1);
+            let mut all = Vec::from_iter(logs.iter().map(survivor));
+            for (at, reachable) in steps.into_iter().chain((0..9).map(|turn| (turn % 3, 7))) {
+                if all[at].acted.is_none() && let Step::Act(choice) = step(&mut all, at, reachable) {
+                    prop_assert!(all.iter().all(|s| s.order.choice.as_ref() == Some(&choice)));
+                }
+            }
+            let longest = logs.iter().max().map(|entries| *entries as u64);
+            for survivor in &all {
+                prop_assert_eq!(&survivor.acted, &all[0].acted);
+                let start = survivor.acted.as_ref().and_then(|choice| choice.start);
+                prop_assert_eq!(start.map(|start| start.index), longest);
+            }
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Reads the replicas of a data directory without changing it, for the command that orders a forced
+//! recovery.
+
+use super::{closed, start};
+use crate::config::MetadataMachine;
+use crate::error::ReplicationError;
+use crate::group::state_machine::decode_group_state;
+use crate::host::Host;
+use crate::ids::{BrokerId, METADATA_GROUP};
+use crate::raft::forced::{ReplicaReport, membership_of};
+use crate::raft::types::{Command, Payload};
+use crate::registry::rebuild_marker::Rebuild;
+use crate::transport::history::{self, MetadataRecovery};
+use crate::transport::roster::Roster;
+use crate::transport::{Identity, PeerTls, Timing, Transport, replaced_message};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::path::Path;
+use std::time::Duration;
+use tidelog_storage::batch::BatchHeader;
+use tidelog_storage::ids::GroupId;
+use tidelog_storage::journal::{RecoveredGroup, inspect};
+use tidelog_storage::log::inspect::LogSummary;
+
+/// The Raft state of a data directory.
+pub struct StoredReplicas {
+    broker: BrokerId,
+    groups: BTreeMap<GroupId, RecoveredGroup>,
+    roster: Roster,
+    pub is_rebuilding: bool,
+    /// The forced recoveries of the metadata group that the directory has been through.
+    pub recoveries: Vec<MetadataRecovery>,
+}
+
+/// What a running broker has said about itself.
+pub struct Responder {
+    pub broker: BrokerId,
+    pub has_controller: bool,
+    /// How many forced recoveries of the metadata group it has been through.
+    pub recoveries: usize,
+}
+
+fn rejected(error: impl Display) -> ReplicationError {
+    ReplicationError::Rejected(error.to_string())
+}
+
+impl StoredReplicas {
+    /// Blocks on the disk.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be read, has a corrupt journal, or has been replaced.
+    pub fn read(
+        data_dir: &Path,
+        broker: BrokerId,
+        incarnation: u128,
+    ) -> Result<StoredReplicas, ReplicationError> {
+        let unreadable = |source| ReplicationError::Io {
+            context: format!("cannot read {}", data_dir.display()),
+            source,
+        };
+        let roster = Roster::read(data_dir, incarnation).map_err(unreadable)?;
+        if roster.is_replaced {
+            return Err(rejected(replaced_message(broker)));
+        }
+        let recovered = inspect::state(&data_dir.join("journal"))?.recovered;
+        if let Some(corruption) = recovered.corruption {
+            return Err(rejected(format!(
+                "the journal cannot be read ({corruption}): if the broker is running, stop it and \
+                 repeat the command; otherwise treat this broker as lost"
+            )));
+        }
+        Ok(StoredReplicas {
+            broker,
+            groups: recovered.groups,
+            roster,
+            is_rebuilding: Rebuild::of(data_dir).is_active(),
+            recoveries: history::read(data_dir).map_err(unreadable)?,
+        })
+    }
+
+    /// Gives `machine` the stored metadata, including the changes that are not known to be committed.
+    ///
+    /// # Errors
+    /// Fails if the metadata cannot be decoded.
+    pub fn load_metadata(&self, machine: &mut dyn MetadataMachine) -> Result<(), ReplicationError> {
+        let Some(stored) = self.groups.get(&METADATA_GROUP) else {
+            return Ok(());
+        };
+        if let Some(state) = machine_state(stored)? {
+            machine.restore(&state).map_err(rejected)?;
+        }
+        for entry in closed::entries(stored) {
+            let entry = entry.map_err(rejected)?;
+            if let Payload::Normal(Command::Metadata { command, versioned }) = entry.payload {
+                let applied = machine.apply(entry.log_id.index, &command, versioned);
+                applied.map_err(rejected)?;
+            }
+        }
+        machine.publish();
+        Ok(())
+    }
+
+    /// # Errors
+    /// Fails if the replica's state cannot be decoded.
+    pub fn report(&self, group: GroupId) -> Result<ReplicaReport, ReplicationError> {
+        let report = |stored| closed::report(stored, self.is_rebuilding).map_err(rejected);
+        self.groups
+            .get(&group)
+            .map_or_else(|| Ok(ReplicaReport::default()), report)
+    }
+
+    /// The voters and learners of the metadata group.
+    ///
+    /// # Errors
+    /// As for [`StoredReplicas::report`].
+    pub fn members(&self) -> Result<BTreeSet<BrokerId>, ReplicationError> {
+        let membership = membership_of(&self.report(METADATA_GROUP)?);
+        Ok(membership.members.nodes.clone())
+    }
+
+    /// The records of the replica in `dir`, as if the journal's later batches were all appended.
+    /// `None` if there is no such replica. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Fails if the replica's state cannot be decoded.
+    pub fn summary(
+        &self,
+        group: GroupId,
+        dir: &Path,
+    ) -> Result<Option<LogSummary>, ReplicationError> {
+        let Some(stored) = self.groups.get(&group) else {
+            return Ok(None);
+        };
+        let mut summary = LogSummary::read(dir, machine_state(stored)?.as_deref())?;
+        for entry in closed::entries(stored) {
+            if let Payload::Normal(command) = entry.map_err(rejected)?.payload
+                && let Some((batch, _)) = command.batch()
+            {
+                summary.add(&BatchHeader::parse(batch).map_err(rejected)?);
+            }
+        }
+        Ok(Some(summary))
+    }
+
+    /// The cluster and its voters' peer addresses, if this directory is being rebuilt after its
+    /// admission.
+    pub fn admission(&self) -> (&str, &BTreeMap<i32, String>) {
+        (&self.roster.met_cluster, &self.roster.voters_at_admission)
+    }
+
+    /// Asks the other brokers of `cluster` at their peer `addresses`, and returns those that respond.
+    /// A broker on a new data directory does not count.
+    #[crate::boxed]
+    pub async fn ask_brokers(
+        &self,
+        cluster: &str,
+        addresses: &BTreeMap<i32, String>,
+        tls: Option<PeerTls>,
+    ) -> Vec<Responder> {
+        let identity = Identity {
+            broker: self.broker,
+            incarnation: self.roster.own.id,
+            seeds: String::new(),
+            address: String::new(),
+            metadata_version: 0,
+        };
+        // No connection lasts long enough for a heartbeat.
+        let timing = Timing {
+            heartbeat: Duration::from_secs(1),
+            suspicion: Duration::from_secs(1),
+        };
+        let transport = Transport::new(Host::System, identity, timing, tls);
+        transport.set_cluster(cluster);
+        let replies = start::ask_all(&transport, addresses).await.into_iter();
+        let responders = replies.map(|(broker, reply)| Responder {
+            broker,
+            has_controller: reply.has_controller,
+            recoveries: reply.hello.map_or(0, |hello| hello.recoveries.len()),
+        });
+        responders.collect()
+    }
+}
+
+fn machine_state(stored: &RecoveredGroup) -> Result<Option<Bytes>, ReplicationError> {
+    let state = stored.state.as_ref().filter(|state| !state.is_empty());
+    let decoded = state.map(|state| decode_group_state(state)).transpose();
+    Ok(decoded.map_err(rejected)?.map(|(_, machine)| machine))
+}

@@ -1,0 +1,140 @@
+//! What the broker needs for the forced recovery of partitions: it closes their replicas, collects
+//! the reports, and opens each with the choice in its [`crate::PartitionSpec`].
+
+use super::{Node, malformed};
+use crate::boxed;
+use crate::error::ReplicationError;
+use crate::forced::{MetadataRecovery, ReplicaReport, closed};
+use crate::group::RaftGroup;
+use crate::group::checkpoint::checkpoint_durably;
+use crate::ids::METADATA_GROUP;
+use crate::raft::forced::StoredState;
+use crate::registry::NodeShared;
+use std::io;
+use std::time::Duration;
+use tidelog_proto_peer::peer::{self as wire, RecoveryReply, message::Body};
+use tidelog_storage::ids::GroupId;
+
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// This broker's response to a query.
+pub(super) async fn reply(shared: &NodeShared) -> RecoveryReply {
+    let has_controller = has_controller(shared).await;
+    // Read before the hello, because a survivor adds the recovery before it clears this.
+    let pending = shared.transport.history.pending();
+    RecoveryReply {
+        hello: Some(shared.transport.hello()),
+        has_controller,
+        pending,
+    }
+}
+
+async fn has_controller(shared: &NodeShared) -> bool {
+    let Some(group) = shared.group(METADATA_GROUP) else {
+        return false;
+    };
+    if group.is_leader() {
+        return group.barrier(CONFIRMATION_TIMEOUT).await.is_some();
+    }
+    let Some(leader) = group.leader().0.and_then(|id| shared.transport.peer(id)) else {
+        return false;
+    };
+    let request = Body::Barrier(wire::Barrier {});
+    let reply = leader.request(METADATA_GROUP.0, request, CONFIRMATION_TIMEOUT);
+    matches!(reply.await, Ok(Body::BarrierReply(_)))
+}
+
+impl Node {
+    /// The forced recoveries of the metadata group that this broker has been through, oldest first.
+    pub fn metadata_recoveries(&self) -> Vec<MetadataRecovery> {
+        self.shared.transport.history.recoveries()
+    }
+
+    /// Stops a replica and keeps its data, as a restart does. A partial snapshot is dropped when the
+    /// replica is opened again.
+    ///
+    /// # Errors
+    /// Fails if the replica cannot be checkpointed. It is then stopped, and the call can be repeated.
+    #[boxed]
+    pub async fn close_replica(&self, group: GroupId) -> Result<(), ReplicationError> {
+        self.shared.partitions.write().remove(&group);
+        let open = self.shared.groups.write().remove(&group);
+        if let Some(open) = open {
+            open.guard.begin_leave();
+            open.stop().await;
+            self.shared.leaders.record_resignation(group);
+        }
+        let Some((log, machine)) = self.shared.logs.read().get(&group).cloned() else {
+            return Ok(());
+        };
+        let shared = self.shared.clone();
+        let close = move || {
+            machine.checkpoint_finally(&log, |applied, state| {
+                // Under the lock, so that the journal's checkpoint finds the group in one of the two
+                // places, or is followed by these records.
+                let mut closed = shared.recovered.lock();
+                closed.insert(group, log.close(applied, state));
+                shared.logs.write().remove(&group);
+            })
+        };
+        let closed = self.host().spawn_blocking(close).await;
+        Ok(closed.map_err(|error| ReplicationError::Rejected(error.to_string()))??)
+    }
+
+    /// Makes the applied metadata, the fence and the state of all closed replicas durable. After a
+    /// restart, this broker then closes the same replicas again before they can take part.
+    ///
+    /// # Errors
+    /// Fails if the data directory cannot be written.
+    #[boxed]
+    pub async fn sync_for_recovery(&self) -> io::Result<()> {
+        let (transport, metadata) = (&self.shared.transport, self.metadata.clone());
+        transport.fence.sync(&transport.host).await?;
+        let checkpoint = move || checkpoint_durably(&metadata.log, &metadata.machine);
+        let checkpointed = self.host().spawn_blocking(checkpoint).await;
+        checkpointed.map_err(io::Error::other)?
+    }
+
+    /// Whether the replica is running, or has not been closed completely.
+    pub fn is_open(&self, group: GroupId) -> bool {
+        self.shared.logs.read().contains_key(&group)
+    }
+
+    /// The state of a replica, which is empty if this broker has none. It is final only if the
+    /// replica is closed.
+    ///
+    /// # Errors
+    /// Fails if the stored state cannot be decoded.
+    pub fn report(&self, group: GroupId) -> Result<ReplicaReport, ReplicationError> {
+        let is_rebuilding = self.is_rebuilding();
+        if let Some(open) = self.shared.group(group) {
+            return Ok(report_of_open(&open, is_rebuilding));
+        }
+        match self.shared.recovered.lock().get(&group) {
+            Some(stored) => closed::report(stored, is_rebuilding).map_err(|e| malformed(group, &e)),
+            None => Ok(ReplicaReport::default()),
+        }
+    }
+
+    /// How many replicas are certain to have an entry that the group commits: a majority of its
+    /// voters. `None` if this broker has no replica of it.
+    pub fn majority_size(&self, group: GroupId) -> Option<usize> {
+        self.shared.group(group)?.inspect(|raft| {
+            let configs = raft.members().configs.iter();
+            configs.map(|voters| voters.len() / 2 + 1).max()
+        })
+    }
+}
+
+fn report_of_open(group: &RaftGroup, is_rebuilding: bool) -> ReplicaReport {
+    let applied = group.machine.applied_log_id();
+    let membership = group.inspect(|raft| raft.membership().clone());
+    let state = StoredState {
+        vote: group.log.vote(),
+        floor: group.log.floor().1,
+        applied,
+        membership: &membership,
+        is_rebuilding,
+    };
+    state.report(group.log.ids_after(applied).into_iter())
+}
