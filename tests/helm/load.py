@@ -49,19 +49,31 @@ class Load:
         partitions = {line.split()[0] for line in self.acknowledged()[since:]}
         return len(partitions) == PARTITIONS
 
-    def verify(self):
-        """Stops the producer. The topic must hold exactly the acknowledged records, at their acknowledged offsets."""
+    def finish(self):
+        """Stops the producer, and returns the stored records in the form of acknowledgements."""
         self.process.communicate(timeout=300)
         assert self.process.returncode == 0, self.errors.read_text()[-3000:]
         options = [f"-X{name}={value}" for name, value in self.settings.items()]
         output = self.sandbox.client(
             "kcat", "-m60", *options, "-Ceq", f"-t{TOPIC}", "-f%p %o %s\n"
         )
-        stored, acknowledged = set(output.splitlines()), set(self.acknowledged())
+        return set(output.splitlines())
+
+    def verify(self):
+        """The topic must hold exactly the acknowledged records, at their acknowledged offsets."""
+        stored, acknowledged = self.finish(), set(self.acknowledged())
         lost, extra = sorted(acknowledged - stored), sorted(stored - acknowledged)
         assert not lost, f"{len(lost)} records are lost, such as {lost[:5]}"
         assert not extra, f"{len(extra)} records are duplicates, such as {extra[:5]}"
         return len(acknowledged)
+
+    def verify_after_loss(self, survived):
+        """The first `survived` acknowledged records must be stored. Returns how many later ones are not."""
+        stored, acknowledged = self.finish(), self.acknowledged()
+        lost = sorted(set(acknowledged[:survived]) - stored)
+        assert not lost, f"{len(lost)} records are lost, such as {lost[:5]}"
+        assert acknowledged[-1] in stored
+        return len(set(acknowledged) - stored)
 
 
 def report(error, message):

@@ -202,6 +202,39 @@ class Membership(Installation):
         )
         self.verify()
 
+    def test_one_survivor_is_recovered_after_two_claims_are_deleted(self):
+        self.create_secrets()
+        self.install(SECURE)
+        self.wait_ready()
+        self.upgrade()
+        self.start_load(SECURE_CLIENT)
+        self.wait_replicated()
+        survived = len(self.load.acknowledged())
+        self.wait_for_writes()
+        for n in (1, 2):
+            self.kubectl("delete", "pvc", f"data-tidelog-{n}", "--wait=false")
+        lost = [self.pod(n) for n in (1, 2)]
+        self.kubectl("delete", "pod", "tidelog-1", "tidelog-2")
+        self.until(
+            "both pods wait on empty volumes",
+            lambda: all(
+                self.pod(n) not in lost and "not admitted" in self.pod(n).log()
+                for n in (1, 2)
+            ),
+        )
+
+        command = "cluster force-recover --lost 1,2 --json"
+        plan = json.loads(self.tidelog(f"{command} --dry-run", 0))
+        self.assertEqual((plan["state"], plan["metadata"]), ("planned", "may_have_lost"))
+        self.tidelog(f"{command} --yes", 0)
+        self.delete_pod(0)
+        self.wait_ready()
+        self.assertEqual(json.loads(self.tidelog(command, 0))["state"], "finished")
+        self.wait_replicated()
+        self.wait_for_writes()
+        self.tidelog("broker maintenance 0 on")
+        self.note(f"{self.load.verify_after_loss(survived)} records were lost")
+
     def test_an_upgrade_before_the_first_start_needs_permission_to_form(self):
         self.install({"image": {"tag": "misspelled"}})
         self.until("the pods are scheduled", lambda: len(self.kubelet.workers) == 3)

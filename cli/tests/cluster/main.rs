@@ -51,6 +51,7 @@ mod listeners;
 mod log_commands;
 mod log_escaping;
 mod lost_disk;
+mod lost_majority;
 mod maintenance;
 #[cfg(feature = "mqtt")]
 mod mqtt;

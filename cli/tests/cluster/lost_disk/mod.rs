@@ -21,7 +21,7 @@ use super::corruption::{broker_log_bytes, wait_for_failed_exit};
 /// The number of acknowledgements that show that a load makes progress.
 const STEP: u64 = 200;
 
-async fn start(brokers: BrokerId) -> Result<Cluster> {
+pub async fn start(brokers: BrokerId) -> Result<Cluster> {
     let options = ClusterOptions {
         brokers,
         // The tests place replicas themselves.
@@ -32,7 +32,7 @@ async fn start(brokers: BrokerId) -> Result<Cluster> {
 }
 
 /// Kills a broker and takes its data directory away. Returns where that is now.
-fn take_disk(cluster: &mut Cluster, id: BrokerId) -> Result<PathBuf> {
+pub fn take_disk(cluster: &mut Cluster, id: BrokerId) -> Result<PathBuf> {
     let broker = cluster.broker_mut(id);
     if broker.is_started() {
         broker.kill()?;
@@ -45,14 +45,14 @@ fn take_disk(cluster: &mut Cluster, id: BrokerId) -> Result<PathBuf> {
 }
 
 /// Kills a broker and gives it the data directory at `old`. Returns where its present one is now.
-fn return_disk(cluster: &mut Cluster, id: BrokerId, old: &Path) -> Result<PathBuf> {
+pub fn return_disk(cluster: &mut Cluster, id: BrokerId, old: &Path) -> Result<PathBuf> {
     let present = take_disk(cluster, id)?;
     fs::rename(old, &cluster.broker(id).data_dir)?;
     Ok(present)
 }
 
 /// Starts a broker that must exit with a failure, and returns what it has logged.
-async fn start_failing(cluster: &mut Cluster, id: BrokerId) -> Result<String> {
+pub async fn start_failing(cluster: &mut Cluster, id: BrokerId) -> Result<String> {
     let before = broker_log_bytes(cluster.broker(id));
     cluster.start_one(id)?;
     wait_for_failed_exit(cluster.broker_mut(id), before).await
@@ -70,7 +70,7 @@ async fn await_reason(cluster: &Cluster, id: BrokerId, expected: &str) -> Result
 }
 
 /// The output of `tidelog cluster status`, which is printed also if the cluster is unhealthy.
-fn status(cluster: &Cluster) -> Result<Value> {
+pub fn status(cluster: &Cluster) -> Result<Value> {
     let bootstrap = cluster.bootstrap();
     let args = [
         "cluster",
@@ -92,7 +92,7 @@ fn generation(cluster: &Cluster, id: BrokerId) -> Result<Value> {
 }
 
 /// The checksum of every file below `dir`, except the one that names the last process.
-fn checksums(dir: &Path) -> Result<BTreeMap<PathBuf, u64>> {
+pub fn checksums(dir: &Path) -> Result<BTreeMap<PathBuf, u64>> {
     use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(dir)? {
@@ -108,7 +108,7 @@ fn checksums(dir: &Path) -> Result<BTreeMap<PathBuf, u64>> {
 }
 
 /// Reads a topic of three partitions with a client and from each replica, and checks the history.
-async fn verify_replicas(cluster: &Cluster, topic: &str, mut history: History) -> Result<()> {
+pub async fn verify_replicas(cluster: &Cluster, topic: &str, mut history: History) -> Result<()> {
     let seen = read::read_by_client(&cluster.bootstrap(), topic, 3).await?;
     let metadata = topics::metadata(cluster, 1, topic).await?;
     for (partition, records) in (0..).zip(seen) {

@@ -3,6 +3,7 @@
 mod commands;
 mod faults;
 mod lifecycle;
+mod lost_majority;
 mod queues;
 mod reads;
 

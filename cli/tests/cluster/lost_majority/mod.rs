@@ -1,0 +1,129 @@
+//! `tidelog cluster force-recover`, after the loss of a majority.
+
+mod metadata;
+mod partitions;
+mod transactions;
+
+use std::ops::Range;
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use serde_json::Value;
+use tidelog_tests::group::{self, Committer};
+use tidelog_tests::wire::Wire;
+use tidelog_tests::{BrokerId, Cluster, dev, produce, read, topics, wait};
+
+use super::RECOVERY_TIMEOUT;
+use super::lost_disk::status;
+
+/// Runs the command with the configuration of broker `id`. Returns its last line of JSON, or its error.
+pub fn force_recover(cluster: &Cluster, id: BrokerId, lost: &str, flag: &str) -> Result<Value> {
+    let config = cluster.broker(id).config_path.to_str().context("a path")?;
+    let command = ["cluster", "force-recover", "--json", "--config", config];
+    let output = dev::run(&[&command[..], &["--lost", lost, flag]].concat())?;
+    ensure!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let printed = String::from_utf8(output.stdout)?;
+    Ok(serde_json::from_str(
+        printed.lines().last().context("a report")?,
+    )?)
+}
+
+fn refusal(cluster: &Cluster, id: BrokerId, lost: &str) -> Result<String> {
+    let result = force_recover(cluster, id, lost, "--yes");
+    Ok(result.err().context("the command succeeded")?.to_string())
+}
+
+/// Stops the only survivor, recovers it, and returns the final report.
+pub async fn recover_alone(cluster: &mut Cluster, id: BrokerId, lost: &str) -> Result<Value> {
+    if cluster.broker(id).is_started() {
+        cluster.broker_mut(id).kill()?;
+    }
+    force_recover(cluster, id, lost, "--yes")?;
+    cluster.restart(id).await?;
+    let report = force_recover(cluster, id, lost, "--yes")?;
+    ensure!(report["state"] == "finished", "{report}");
+    Ok(report)
+}
+
+/// A report's entry for a partition.
+pub fn entry<'a>(report: &'a Value, topic: &str, partition: i32) -> &'a Value {
+    let mut entries = report["partitions"].as_array().into_iter().flatten();
+    let found = entries.find(|entry| entry["topic"] == topic && entry["partition"] == partition);
+    found.unwrap_or(&Value::Null)
+}
+
+/// Creates a topic of one partition on exactly these brokers.
+pub async fn create_on(cluster: &Cluster, topic: &str, brokers: &str) -> Result<()> {
+    topics::create(cluster, topic, 1, brokers.split(',').count() as i16).await?;
+    cluster.command(&["topic", "move", topic, "--to", brokers, "--wait", "60"])?;
+    Ok(())
+}
+
+/// Appends one record to partition 0 for each of `values`, and returns the offset of the first.
+async fn write(cluster: &Cluster, topic: &str, values: Range<u64>) -> Result<i64> {
+    let batch = produce::batch(values.map(|value| Bytes::from(value.to_string())))?;
+    wait::until("the records are written", RECOVERY_TIMEOUT, async || {
+        let leader = cluster.broker(topics::leader_of(cluster, topic, 0).await?);
+        let mut wire = Wire::connect(leader.kafka).await?;
+        let result = produce::produce(&mut wire, topic, 0, batch.clone()).await?;
+        ensure!(result.error_code == 0, "{result:?}");
+        Ok(Some(result.base_offset))
+    })
+    .await
+}
+
+/// Waits until the replicas of partition 0 on `brokers` have these values from offset 0 on.
+async fn expect_values(
+    cluster: &Cluster,
+    topic: &str,
+    brokers: &[BrokerId],
+    values: impl IntoIterator<Item = u64>,
+) -> Result<()> {
+    let expected = Vec::from_iter((0..).zip(values));
+    for id in brokers {
+        let (address, end) = (cluster.broker(*id).kafka, expected.len() as i64);
+        let found = read::read_replica(address, topic, 0, end).await?;
+        ensure!(found == expected, "broker {id} has {found:?}");
+    }
+    Ok(())
+}
+
+/// Commits an offset without a leader epoch.
+pub async fn commit(cluster: &Cluster, group: &str, topic: &str, offset: i64) -> Result<()> {
+    wait::until("the offset is committed", RECOVERY_TIMEOUT, async || {
+        let mut wire = Wire::connect(group::coordinator(cluster, group).await?.kafka).await?;
+        let error =
+            group::commit(&mut wire, group, &Committer::non_member(), topic, offset).await?;
+        Ok(error.is_none().then_some(()))
+    })
+    .await
+}
+
+async fn committed(cluster: &Cluster, group: &str, topic: &str) -> Result<Option<i64>> {
+    wait::until("the committed offset", RECOVERY_TIMEOUT, async || {
+        let mut wire = Wire::connect(group::coordinator(cluster, group).await?.kafka).await?;
+        let offsets = group::offsets(&mut wire, group).await?;
+        Ok(Some(offsets.get(&(topic.to_owned(), 0)).copied()))
+    })
+    .await
+}
+
+/// Waits until every partition has all its replicas in sync, and no broker is absent.
+pub async fn wait_until_healed(cluster: &Cluster) -> Result<()> {
+    wait::until("all replicas are in sync", RECOVERY_TIMEOUT, async || {
+        let status = status(cluster)?;
+        let lists = [
+            "partitions_without_leader",
+            "partitions_under_replicated",
+            "recovery",
+        ];
+        let is_empty = |list: &&str| status[*list].as_array().is_some_and(Vec::is_empty);
+        ensure!(lists.iter().all(is_empty), "{status}");
+        Ok(Some(()))
+    })
+    .await
+}

@@ -1,0 +1,186 @@
+//! The cluster has a controller, and only some partitions have lost their majority.
+
+use anyhow::{Result, ensure};
+use tidelog_tests::batch::Batch;
+use tidelog_tests::produce::produce;
+use tidelog_tests::wire::Wire;
+use tidelog_tests::{Cluster, topics, wait};
+
+use super::{commit, committed, create_on, entry, expect_values, force_recover};
+use super::{wait_until_healed, write};
+use crate::RECOVERY_TIMEOUT;
+use crate::corruption::{broker_log_bytes, wait_for_failed_exit};
+use crate::lost_disk::{start, status, take_disk};
+
+/// Five brokers. Those from 1 to 3 have the committed offsets.
+async fn start_five() -> Result<Cluster> {
+    let cluster = start(5).await?;
+    topics::create(&cluster, "first", 1, 3).await?;
+    commit(&cluster, "first", "first", 0).await?;
+    for topic in ["__consumer_offsets", "first"] {
+        cluster.command(&["topic", "move", topic, "--to", "1,2,3", "--wait", "60"])?;
+    }
+    Ok(cluster)
+}
+
+/// Runs the command once the listed brokers are suspected.
+async fn force(cluster: &Cluster, lost: &str, flag: &str) -> Result<serde_json::Value> {
+    wait::until("the command succeeds", RECOVERY_TIMEOUT, async || {
+        force_recover(cluster, 1, lost, flag).map(Some)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
+    let mut cluster = start_five().await?;
+    for (topic, brokers) in [("kept", "4,1,2"), ("behind", "4,5,3"), ("gone", "4,5")] {
+        create_on(&cluster, topic, brokers).await?;
+        write(&cluster, topic, 0..10).await?;
+    }
+    expect_values(&cluster, "behind", &[3], 0..10).await?;
+    cluster.broker_mut(3).kill()?;
+    write(&cluster, "behind", 10..15).await?;
+    commit(&cluster, "billing", "behind", 15).await?;
+    commit(&cluster, "billing", "gone", 8).await?;
+    // The process of broker 4 outlives the recovery.
+    cluster.broker(4).pause()?;
+    take_disk(&mut cluster, 5)?;
+    cluster.start_one(3)?;
+    expect_values(&cluster, "first", &[3], []).await?;
+
+    let plan = wait::until("broker 3 reports", RECOVERY_TIMEOUT, async || {
+        let plan = force_recover(&cluster, 1, "4,5", "--dry-run")?;
+        Ok(plan["waiting_for"].is_null().then_some(plan))
+    });
+    let plan = plan.await?;
+    ensure!(
+        plan["state"] == "planned" && entry(&plan, "behind", 0)["broker"] == 3,
+        "{plan}"
+    );
+    let report = force(&cluster, "4,5", "--yes").await?;
+    let (behind, gone) = (entry(&report, "behind", 0), entry(&report, "gone", 0));
+    ensure!(
+        report["metadata"] == "intact" && entry(&report, "kept", 0).is_null(),
+        "{report}"
+    );
+    ensure!(
+        behind["end_offset"] == 10 && behind["highest_committed_offset"] == 15,
+        "{behind}"
+    );
+    ensure!(
+        gone["has_survivor"] == false && gone["start_offset"] == 8,
+        "{gone}"
+    );
+    ensure!(committed(&cluster, "billing", "behind").await? == Some(10));
+    ensure!(write(&cluster, "behind", 20..21).await? == 10);
+    ensure!(write(&cluster, "gone", 20..21).await? == 8);
+    ensure!(write(&cluster, "kept", 10..11).await? == 10);
+
+    let logged = broker_log_bytes(cluster.broker(4));
+    cluster.broker(4).resume()?;
+    let logged = wait_for_failed_exit(cluster.broker_mut(4), logged).await?;
+    ensure!(logged.contains("declared this one lost"), "{logged}");
+    take_disk(&mut cluster, 4)?;
+    cluster.start_all().await?;
+    wait_until_healed(&cluster).await?;
+    expect_values(&cluster, "behind", &[3, 4, 5], (0..10).chain([20])).await?;
+    expect_values(&cluster, "kept", &[1, 2, 4], 0..11).await?;
+    ensure!(write(&cluster, "gone", 21..22).await? == 9);
+    ensure!(force(&cluster, "4,5", "--yes").await? == report);
+    Ok(())
+}
+
+/// A survivor that is down is never skipped, because it may have the best log.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frozen_replica_stays_closed_across_a_restart_until_every_survivor_has_reported()
+-> Result<()> {
+    let mut cluster = start_five().await?;
+    cluster.join(6).await?;
+    create_on(&cluster, "orders", "1,4,5,6").await?;
+    write(&cluster, "orders", 0..10).await?;
+    expect_values(&cluster, "orders", &[1], 0..10).await?;
+    cluster.broker_mut(1).kill()?;
+    write(&cluster, "orders", 10..12).await?;
+    cluster.broker_mut(6).stop().await?;
+    take_disk(&mut cluster, 4)?;
+    take_disk(&mut cluster, 5)?;
+    cluster.start_one(1)?;
+    wait::until("the plan names broker 6", RECOVERY_TIMEOUT, async || {
+        let plan = force_recover(&cluster, 1, "4,5", "--dry-run")?;
+        let waiting_for = plan["waiting_for"].as_str().unwrap_or_default();
+        Ok(waiting_for
+            .starts_with("broker 6 does not respond")
+            .then_some(()))
+    })
+    .await?;
+
+    let mut command = std::process::Command::new(tidelog_tests::cluster::binary()?);
+    command.args([
+        "cluster",
+        "force-recover",
+        "--lost",
+        "4,5",
+        "--yes",
+        "--bootstrap",
+    ]);
+    let mut command = command
+        .arg(cluster.bootstrap())
+        .stdout(std::process::Stdio::null())
+        .spawn()?;
+    let begun = wait::until("the recovery has begun", RECOVERY_TIMEOUT, async || {
+        let report = force_recover(&cluster, 1, "4,5", "--dry-run")?;
+        Ok((report["state"] == "running").then_some(()))
+    });
+    let begun = begun.await;
+    // The brokers finish the recovery without the command.
+    command.kill()?;
+    command.wait()?;
+    begun?;
+    cluster.broker_mut(1).kill()?;
+    cluster.restart(1).await?;
+    ensure!(status(&cluster)?["recovery"][0]["check"] == "recovery");
+    cluster.restart(6).await?;
+    let report = force(&cluster, "4,5", "--yes").await?;
+    let orders = entry(&report, "orders", 0);
+    ensure!(
+        orders["broker"] == 6 && orders["may_have_lost"] == false,
+        "{orders}"
+    );
+    write(&cluster, "orders", 12..13).await?;
+    expect_values(&cluster, "orders", &[1, 6], 0..13).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sole_replica_that_was_lost_with_a_disk_is_reopened_on_the_running_broker() -> Result<()>
+{
+    let mut cluster = start(3).await?;
+    create_on(&cluster, "single", "2").await?;
+    write(&cluster, "single", 0..10).await?;
+    commit(&cluster, "billing", "single", 6).await?;
+    take_disk(&mut cluster, 2)?;
+    cluster.restart(2).await?;
+    let report = force(&cluster, "2", "--yes").await?;
+    ensure!(
+        report["partitions"]
+            .as_array()
+            .is_some_and(|all| all.len() == 1),
+        "{report}"
+    );
+    ensure!(entry(&report, "single", 0)["broker"] == 2, "{report}");
+
+    // A producer continues its sequence.
+    let batch = Batch::of(&[b"10"]).with_producer(7, 0, 10).encode();
+    let written = wait::until("the record is written", RECOVERY_TIMEOUT, async || {
+        let mut wire = Wire::connect(cluster.broker(2).kafka).await?;
+        let result = produce(&mut wire, "single", 0, batch.clone()).await?;
+        ensure!(result.error_code == 0, "{result:?}");
+        Ok(Some(result.base_offset))
+    });
+    ensure!(written.await? == 6);
+    cluster.broker_mut(2).kill()?;
+    cluster.restart(2).await?;
+    cluster.command(&["topic", "move", "single", "--to", "1", "--wait", "60"])?;
+    ensure!(write(&cluster, "single", 11..12).await? == 7);
+    wait_until_healed(&cluster).await
+}

@@ -1,0 +1,83 @@
+//! The objects of a lost history never pass for records of the new one.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use serde_json::Value;
+
+use super::{EARLIEST, EARLIEST_PENDING_UPLOAD, Tiered, offsets_of, verify};
+use crate::lost_disk::take_disk;
+use crate::lost_majority::{commit, entry, recover_alone, wait_until_healed};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_objects_of_a_lost_tail_are_moved_aside() -> Result<()> {
+    let mut tiered = Tiered::start(3).await?;
+    tiered.create("t", 3).await?;
+    tiered.write("t", 0..25).await?;
+    tiered.wait_until_dropped("t", 20).await?;
+    verify(tiered.cluster.broker(1), "t", 20..25).await?;
+    tiered.cluster.broker_mut(1).stop().await?;
+    tiered.write("t", 25..45).await?;
+    tiered
+        .wait_for_offset("t", EARLIEST_PENDING_UPLOAD, 40)
+        .await?;
+    take_disk(&mut tiered.cluster, 2)?;
+    take_disk(&mut tiered.cluster, 3)?;
+    // The lost leader has expired the first object.
+    let expired = tiered.objects()?.remove(0);
+    fs::remove_file(&expired)?;
+    let before = tiered.objects()?.len();
+
+    let report = recover_alone(&mut tiered.cluster, 1, "2,3").await?;
+    ensure!(entry(&report, "t", 0)["end_offset"] == 25, "{report}");
+    let objects = tiered.objects()?;
+    let is_aside = |object: &&std::path::PathBuf| object.to_string_lossy().contains("/lost-1/");
+    ensure!(
+        objects.len() >= before && objects.iter().filter(is_aside).count() >= 2,
+        "{objects:?}"
+    );
+    for object in objects.iter().filter(|object| !is_aside(object)) {
+        ensure!(offsets_of(object)?.end <= 25, "{object:?}");
+    }
+    let owner: Value = serde_json::from_slice(&fs::read(tiered.store().join("cluster.json"))?)?;
+    ensure!(owner["recovery"].as_u64() > Some(0), "{owner}");
+    let start = offsets_of(&expired)?.end;
+    ensure!(tiered.list_offset("t", EARLIEST).await? == start);
+
+    tiered.write("t", 25..45).await?;
+    tiered.cluster.start_all().await?;
+    wait_until_healed(&tiered.cluster).await?;
+    tiered.wait_until_dropped("t", 40).await?;
+    verify(tiered.cluster.broker(3), "t", start..45).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_without_a_survivor_adopts_its_objects() -> Result<()> {
+    let mut tiered = Tiered::start(3).await?;
+    tiered.create("t", 2).await?;
+    tiered
+        .cluster
+        .command(&["topic", "move", "t", "--to", "2,3", "--wait", "60"])?;
+    tiered.write("t", 0..25).await?;
+    tiered
+        .wait_for_offset("t", EARLIEST_PENDING_UPLOAD, 20)
+        .await?;
+    commit(&tiered.cluster, "billing", "t", 30).await?;
+    wait_until_healed(&tiered.cluster).await?;
+    tiered.cluster.broker_mut(1).stop().await?;
+    take_disk(&mut tiered.cluster, 2)?;
+    take_disk(&mut tiered.cluster, 3)?;
+
+    let report = recover_alone(&mut tiered.cluster, 1, "2,3").await?;
+    let entry = entry(&report, "t", 0);
+    ensure!(
+        entry["start_offset"] == 0 && entry["end_offset"] == 30,
+        "{entry}"
+    );
+    tiered.write("t", 30..45).await?;
+    tiered
+        .wait_for_offset("t", EARLIEST_PENDING_UPLOAD, 40)
+        .await?;
+    verify(tiered.cluster.broker(1), "t", 0..20).await?;
+    verify(tiered.cluster.broker(1), "t", 30..45).await
+}
