@@ -14,7 +14,8 @@
 //!   of those protocols. `volume` bounds the data of long runs.
 //! - Checks: [`stability`] checks stability under CPU contention alone, [`final_reads`] does the final reads,
 //!   [`replicas`] compares the brokers' stored data, `logs` finds their errors, [`verdict`] computes
-//!   the result, and [`html`] renders it.
+//!   the result, and [`html`] renders it. [`stalls`] finds the gaps between appends, and explains them
+//!   with the answers to the [`probes`].
 //!
 //! [`link`] is a separate run with two clusters.
 
@@ -36,6 +37,7 @@ pub mod nemesis;
 pub mod network;
 pub mod peer;
 pub mod plain;
+pub mod probes;
 pub mod process;
 pub mod queue;
 pub mod random;
@@ -48,6 +50,7 @@ pub mod seeker;
 pub mod share_session;
 pub mod sqs;
 pub mod stability;
+pub mod stalls;
 pub mod store;
 pub mod tiering;
 pub mod transfers;
@@ -281,6 +284,8 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
     let recorder = Arc::new(Recorder::default());
     nemesis.recorder = Arc::clone(&recorder);
     let clients = Clients::start(&options, &nemesis.run, &recorder);
+    let has_appends = topics.iter().any(|(topic, _)| *topic == APPENDED);
+    let probes = has_appends.then(|| probes::start(&nemesis, APPENDED, options.partitions));
     let baseline = match options.is_only_busy() {
         true => Some(Baseline::begin(&nemesis).await?),
         false => None,
@@ -309,6 +314,7 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
         Some(baseline) => baseline.disturbances(&nemesis).await,
         None => Vec::new(),
     };
+    drop(probes);
     failures.append(&mut nemesis.failures);
     failures.extend(clients.end().await);
     let mut verdict = Verdict {

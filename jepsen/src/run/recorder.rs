@@ -29,12 +29,46 @@ pub struct Span {
     pub ended_ms: u64,
 }
 
+/// How a broker answered a [probe](super::probes).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Answer {
+    /// The broker does not listen.
+    Refused,
+    /// The broker did not respond in time, or closed the connection.
+    Silent,
+    /// The broker does not lead the partition.
+    NoLeader,
+    /// The broker leads the partition, and a majority has confirmed that.
+    Leader,
+}
+
+/// A change in the answers of a broker about a partition.
+#[derive(Clone, Debug, Serialize)]
+pub struct Probe {
+    pub at_ms: u64,
+    pub broker: i32,
+    pub partition: i32,
+    pub answer: Answer,
+}
+
+/// A change of a partition's replicas.
+#[derive(Clone, Debug, Serialize)]
+pub struct Placement {
+    pub at_ms: u64,
+    pub partition: i32,
+    pub replicas: Vec<i32>,
+}
+
 /// Everything observed during a run.
 #[derive(Default)]
 pub struct Observed {
     pub history: History,
     pub timed: Vec<TimedOp>,
     pub spans: Vec<Span>,
+    /// In the order of their times.
+    pub probes: Vec<Probe>,
+    /// In the order of their times.
+    pub placements: Vec<Placement>,
     /// Client errors, counted by message.
     pub errors: std::collections::BTreeMap<String, u64>,
 }
@@ -76,6 +110,33 @@ impl Recorder {
     pub fn timed(&self, mut timed: TimedOp) {
         timed.ended_ms = self.now_ms();
         self.observed().timed.push(timed);
+    }
+
+    /// Records that a broker's answers about a partition have changed.
+    pub fn probe(&self, broker: i32, partition: i32, answer: Answer) {
+        let mut observed = self.observed();
+        observed.probes.push(Probe {
+            at_ms: self.now_ms(),
+            broker,
+            partition,
+            answer,
+        });
+    }
+
+    /// Records a partition's replicas, unless they are unchanged.
+    pub fn place(&self, partition: i32, replicas: Vec<i32>) {
+        let mut observed = self.observed();
+        let last = observed
+            .placements
+            .iter()
+            .rfind(|last| last.partition == partition);
+        if last.is_none_or(|last| last.replicas != replicas) {
+            observed.placements.push(Placement {
+                at_ms: self.now_ms(),
+                partition,
+                replicas,
+            });
+        }
     }
 
     /// Counts a client error.

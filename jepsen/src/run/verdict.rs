@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::fs;
-use std::ops::Range;
 use std::path::Path;
 
 use anyhow::{Context, Result};
@@ -15,6 +14,7 @@ use super::nemesis::Nemesis;
 use super::peer::Peer;
 use super::recorder::{Observed, Recorder, Span, TimedOp};
 use super::schedule::Step;
+use super::stalls::{Stall, stalls};
 use super::{Options, SETTLE, html};
 use crate::check::{self, Report};
 use crate::history::Kind;
@@ -29,17 +29,6 @@ pub struct Recovery {
     pub partition: i32,
     /// `None` if the next fault came first.
     pub took_ms: Option<u64>,
-}
-
-/// The gap between two consecutive acknowledged appends to a partition, or between the last one
-/// and the end of the load. Unlike a [`Recovery`], it can span several faults.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Stall {
-    pub partition: i32,
-    pub began_ms: u64,
-    pub ended_ms: u64,
-    /// The time within the gap during which no fault was active.
-    pub fault_free_ms: u64,
 }
 
 /// All findings of a run.
@@ -147,7 +136,7 @@ impl Verdict {
         self.long_stalls = found;
     }
 
-    /// Writes `report.txt`, `report.json` and `report.html`.
+    /// Writes `report.txt`, `report.json`, `report.html` and `probes.json`.
     ///
     /// # Errors
     /// Fails if a file cannot be written.
@@ -157,6 +146,7 @@ impl Verdict {
         };
         put("report.txt", self.to_string())?;
         put("report.json", serde_json::to_string_pretty(self)?)?;
+        put("probes.json", serde_json::to_string(&observed.probes)?)?;
         put("report.html", html::page(self, &observed.timed))
     }
 }
@@ -202,69 +192,6 @@ fn recoveries(observed: &Observed, partitions: i32, end_ms: u64) -> Vec<Recovery
         }
     }
     found
-}
-
-/// Every gap after an acknowledged append, however short.
-fn stalls(observed: &Observed, load_end_ms: u64) -> Vec<Stall> {
-    let mut acknowledged: BTreeMap<i32, Vec<u64>> = BTreeMap::new();
-    for timed in &observed.timed {
-        if let ("send", Kind::Ok, Some(partition)) = (timed.f, timed.kind, timed.partition) {
-            let times = acknowledged.entry(partition).or_default();
-            times.push(timed.ended_ms);
-        }
-    }
-    let faults = fault_periods(&observed.spans);
-    let mut found = Vec::new();
-    for (partition, mut times) in acknowledged {
-        times.sort_unstable();
-        if times.last().is_some_and(|last| *last < load_end_ms) {
-            times.push(load_end_ms);
-        }
-        for (&began_ms, &ended_ms) in times.iter().zip(times.iter().skip(1)) {
-            found.push(Stall {
-                partition,
-                began_ms,
-                ended_ms,
-                fault_free_ms: fault_free_ms(&faults, began_ms..ended_ms),
-            });
-        }
-    }
-    found
-}
-
-/// The periods in which any fault was active, sorted and disjoint. The spans of one step overlap.
-fn fault_periods(spans: &[Span]) -> Vec<Range<u64>> {
-    let mut sorted: Vec<&Span> = spans.iter().collect();
-    sorted.sort_by_key(|span| span.began_ms);
-    let mut periods: Vec<Range<u64>> = Vec::new();
-    for span in sorted {
-        match periods.last_mut() {
-            Some(last) if span.began_ms <= last.end => last.end = last.end.max(span.ended_ms),
-            _ => periods.push(span.began_ms..span.ended_ms),
-        }
-    }
-    periods
-}
-
-/// The time within `gap` that is outside `faults`, which must be sorted and disjoint.
-fn fault_free_ms(faults: &[Range<u64>], gap: Range<u64>) -> u64 {
-    let first = faults.partition_point(|fault| fault.end <= gap.start);
-    let faulty_ms: u64 = faults[first..]
-        .iter()
-        .take_while(|fault| fault.start < gap.end)
-        .map(|fault| fault.end.min(gap.end) - fault.start.max(gap.start))
-        .sum();
-    gap.end - gap.start - faulty_ms
-}
-
-impl fmt::Display for Stall {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            out,
-            "{} ms fault-free, partition {}, no append from {} to {} ms",
-            self.fault_free_ms, self.partition, self.began_ms, self.ended_ms
-        )
-    }
 }
 
 impl fmt::Display for Verdict {
@@ -385,48 +312,6 @@ mod tests {
         );
     }
 
-    fn stall(partition: i32, gap: Range<u64>, fault_free_ms: u64) -> Stall {
-        Stall {
-            partition,
-            began_ms: gap.start,
-            ended_ms: gap.end,
-            fault_free_ms,
-        }
-    }
-
-    #[test]
-    fn a_stall_adds_up_the_time_between_faults() {
-        let unacknowledged = TimedOp {
-            kind: Kind::Info,
-            ..append(0, 12_000)
-        };
-        let observed = Observed {
-            timed: vec![
-                append(0, 500),
-                append(1, 2_000),
-                append(1, 11_000),
-                unacknowledged,
-                append(0, 22_000),
-            ],
-            // The first two faults overlap.
-            spans: vec![
-                span(1_000, 5_000),
-                span(1_200, 5_000),
-                span(9_000, 13_000),
-                span(17_000, 20_000),
-            ],
-            ..Observed::default()
-        };
-        assert_eq!(
-            stalls(&observed, 22_000),
-            [
-                stall(0, 500..22_000, 10_500),
-                stall(1, 2_000..11_000, 4_000),
-                stall(1, 11_000..22_000, 6_000),
-            ]
-        );
-    }
-
     #[test]
     fn long_stalls_are_listed_but_do_not_fail_the_run() {
         let load_end_ms = 30_000 + SETTLE.as_millis() as u64;
@@ -445,9 +330,13 @@ mod tests {
             ..Verdict::default()
         };
         verdict.measure_stalls(&observed, 25_000);
-        let worst = stall(0, 11_000..load_end_ms, load_end_ms - 20_000);
-        assert_eq!(verdict.worst_stall.as_ref(), Some(&worst));
-        assert_eq!(verdict.long_stalls, [worst, stall(0, 5_000..11_000, 6_000)]);
+        assert_eq!(verdict.worst_stall.as_ref(), verdict.long_stalls.first());
+        let found = verdict.long_stalls.iter();
+        let found: Vec<_> = found
+            .map(|stall| (stall.began_ms..stall.ended_ms, stall.fault_free_ms))
+            .collect();
+        let worst = (11_000..load_end_ms, load_end_ms - 20_000);
+        assert_eq!(found, [worst, (5_000..11_000, 6_000)]);
         assert!(verdict.is_valid());
         let text = verdict.to_string();
         assert!(text.contains("long stall: 6000 ms fault-free"), "{text}");
