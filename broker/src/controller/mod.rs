@@ -14,6 +14,7 @@ pub mod quorum;
 pub mod rebuild;
 pub mod reconcile;
 pub mod registration;
+mod removal;
 mod replication_factor;
 pub mod schema_validation;
 pub mod tiering;

@@ -1,16 +1,14 @@
-//! Opens, configures and removes this broker's replicas to match the metadata.
+//! Opens and configures this broker's replicas to match the metadata, and has the others removed.
 
-use super::{changes, members};
+use super::{members, removal};
 use crate::cluster::Cluster;
 use crate::config::TopicConfig;
 use crate::config::table::DynamicValues;
-use crate::metadata::command::{Command, ReplicaRemoved};
 use crate::metadata::deleted::Deleted;
 use crate::metadata::image::{MetadataImage, PartitionMeta, Topic};
 use crate::metadata::topics::Topics;
 use crate::metadata::version::FIRST_WITH_REFERENCES;
 use futures_util::stream::{self, StreamExt as _};
-use kafka_protocol::error::ResponseError;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -45,9 +43,10 @@ pub async fn run(
 ) {
     let mut opened: HashSet<GroupId> = HashSet::new();
     let mut removed = Deleted::default();
-    let mut leftover_dirs = list_replica_dirs(&cluster).await;
+    let mut leftover_dirs = removal::list_replica_dirs(&cluster).await;
     let mut configs: HashMap<GroupId, Arc<TopicConfig>> = HashMap::new();
     let mut reconciled: Option<Reconciled> = None;
+    let mut has_opened_all = false;
     loop {
         changed.borrow_and_update();
         let began = Instant::now();
@@ -58,26 +57,21 @@ pub async fn run(
         let own_generation = cluster.node.incarnation().generation;
         let current = current && image.replacements.generation(cluster.id) == own_generation;
         update_peers(&cluster, &image);
-        for (group, dir_name) in image.deleted.since(&removed) {
-            cluster.node.remove_leader(group);
-            // Most deleted groups never had a replica here, or were removed long ago.
-            if cluster.node.has_group(group) {
-                remove(&cluster, group, dir_name, &image).await;
-                opened.remove(&group);
-                configs.remove(&group);
-            }
+        // Before any replica is opened, because a later topic may use the same directory.
+        for group in removal::remove_deleted(&cluster, &image, &removed).await {
+            opened.remove(&group);
+            configs.remove(&group);
         }
         removed = image.deleted.clone();
         // Stale metadata may not know a later topic that uses the same directory.
         if current {
             for dir_name in std::mem::take(&mut leftover_dirs) {
                 if image.deleted.had_dir(&dir_name) {
-                    remove_replica_dir(&cluster, &dir_name, &image).await;
+                    removal::remove_replica_dir(&cluster, &dir_name, &image).await;
                 }
             }
         }
-        let mut failed = !remove_dropped(&cluster, &image, &mut opened, &mut configs).await;
-        failed |= !close_frozen(&cluster, &image, &mut opened).await;
+        let mut failed = !close_frozen(&cluster, &image, &mut opened).await;
         let settings = cluster.settings();
         let mut missing = Vec::new();
         let recovery = (image.recoveries.position(), image.replacements.absent());
@@ -114,7 +108,13 @@ pub async fn run(
         let next_scan = began + (began.elapsed() * 5).min(MAX_SCAN_DELAY);
         failed |= !open(&cluster, missing, &mut opened, &mut configs).await;
         if !failed && current {
-            cluster.node.mark_all_replicas_open();
+            if !std::mem::replace(&mut has_opened_all, true) {
+                tracing::info!("the broker has opened its {} replicas", opened.len());
+            }
+            // A rebuild must not end while a replica that it has skipped can be reassigned back.
+            if removal::dropped(&cluster, &image).next().is_none() {
+                cluster.node.mark_all_replicas_open();
+            }
             reconciled = (!cluster.node.is_rebuilding()).then(|| Reconciled {
                 topics: image.topics.clone(),
                 broker_settings: settings.broker.clone(),
@@ -129,6 +129,14 @@ pub async fn run(
             },
             Ordering::Release,
         );
+        // After the other replicas are open, because no client waits for a removal.
+        for (group, removal) in removal::remove_some_dropped(&cluster, &image).await {
+            if removal.is_closed {
+                opened.remove(&group);
+                configs.remove(&group);
+            }
+            failed |= removal.needs_retry;
+        }
         let backoff = if failed && !current {
             Duration::from_millis(100)
         } else {
@@ -309,104 +317,4 @@ async fn open(
         }
     }
     succeeded
-}
-
-/// Removes the replicas that were reassigned to other brokers. Returns false if the caller must
-/// retry.
-///
-/// A replica must not respond to its leader once its removal is committed: the partition may be
-/// reassigned back, and the leader must not rely on data that is being removed. The replica
-/// therefore stops responding first.
-async fn remove_dropped(
-    cluster: &Arc<Cluster>,
-    image: &MetadataImage,
-    opened: &mut HashSet<GroupId>,
-    configs: &mut HashMap<GroupId, Arc<TopicConfig>>,
-) -> bool {
-    let local_replicas = image
-        .dropped
-        .iter()
-        .filter(|((id, _), _)| *id == cluster.id);
-    let mut succeeded = true;
-    for ((_, group), dropped) in local_replicas {
-        let (group, me) = (*group, cluster.id.0);
-        let report = |done| {
-            let removed = ReplicaRemoved {
-                broker: me,
-                group: group.0,
-                done,
-            };
-            changes::propose(cluster, Command::ReplicaRemoved(removed))
-        };
-        cluster.node.set_leaving(group, true);
-        if let Err(error) = report(false).await {
-            // Either newer metadata assigns the replica here again, or the metadata leader was
-            // unreachable and the removal is retried.
-            tracing::debug!(group = group.0, "replica not removed: {}", error.message);
-            succeeded &= error.error == ResponseError::NoReassignmentInProgress;
-            continue;
-        }
-        if let Err(error) = cluster.node.remove_replica(group).await {
-            tracing::error!(group = group.0, "cannot remove the replica: {error}");
-            succeeded = false;
-            continue;
-        }
-        opened.remove(&group);
-        configs.remove(&group);
-        let dir = cluster
-            .data_dir()
-            .join("partitions")
-            .join(&dropped.dir_name);
-        let delete = move || std::fs::remove_dir_all(dir);
-        let _ = cluster.node.host().spawn_blocking(delete).await;
-        match report(true).await {
-            Ok(_) => tracing::info!(
-                "removed replica {} after its reassignment",
-                dropped.dir_name
-            ),
-            Err(_) => succeeded = false,
-        }
-    }
-    succeeded
-}
-
-/// Lists the replica directories on disk at startup. A crash may have left directories of replicas
-/// that the journal no longer knows.
-async fn list_replica_dirs(cluster: &Cluster) -> HashSet<String> {
-    let dir = cluster.data_dir().join("partitions");
-    let list = move || {
-        let entries = std::fs::read_dir(dir).into_iter().flatten();
-        let names = entries.filter_map(|e| e.ok()?.file_name().into_string().ok());
-        names.collect()
-    };
-    cluster
-        .node
-        .host()
-        .spawn_blocking(list)
-        .await
-        .unwrap_or_default()
-}
-
-/// Removes the replica of a deleted partition.
-async fn remove(cluster: &Cluster, group: GroupId, dir_name: &str, image: &MetadataImage) {
-    if let Err(error) = cluster.node.remove_replica(group).await {
-        tracing::error!(group = group.0, "cannot remove the replica: {error}");
-    }
-    remove_replica_dir(cluster, dir_name, image).await;
-}
-
-/// Removes the directory of a deleted partition, unless a new topic of the same name uses it.
-async fn remove_replica_dir(cluster: &Cluster, dir_name: &str, image: &MetadataImage) {
-    let taken = dir_name
-        .rsplit_once('-')
-        .and_then(|(name, index)| {
-            let index: usize = index.parse().ok()?;
-            image.topic(name).map(|t| index < t.partitions.len())
-        })
-        .unwrap_or(false);
-    if !taken {
-        let dir = cluster.data_dir().join("partitions").join(dir_name);
-        let delete = move || std::fs::remove_dir_all(dir);
-        let _ = cluster.node.host().spawn_blocking(delete).await;
-    }
 }
