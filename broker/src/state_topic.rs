@@ -65,6 +65,11 @@ impl StateTopicClient {
         }
     }
 
+    /// After a forced recovery, offsets name other records, as they do in a new topic.
+    fn history_of(&self, topic: &Topic) -> u128 {
+        topic.id.as_u128() ^ u128::from(self.cluster.metadata.load().recovery_of(topic))
+    }
+
     async fn call(&self, topic: &Topic, call: PeerCall) -> Result<StateReply, StateError> {
         let name = self.name;
         let leader = self.cluster.node.leader_of(topic.partitions[0].group);
@@ -88,7 +93,7 @@ impl StateTopicClient {
                 ..StateRead::default()
             });
         };
-        let topic_id = topic.id.as_u128();
+        let topic_id = self.history_of(&topic);
         let request = StateFetch {
             group: topic.partitions[0].group.0,
             offset: if topic_id == from.topic_id {
@@ -110,6 +115,7 @@ impl StateTopicClient {
             },
             is_complete: reply.is_complete,
             has_gaps: reply.has_gaps,
+            loss_count: self.cluster.metadata.load().loss_count(&topic),
         })
     }
 
@@ -129,7 +135,7 @@ impl StateTopicClient {
         if let Some(reason) = mirror.and_then(|mirror| mirror.read_only_reason()) {
             return Err(StateError::Unusable(reason));
         }
-        if topic.id.as_u128() != end.topic_id {
+        if self.history_of(&topic) != end.topic_id {
             return Err(StateError::Conflict);
         }
         let mut batch = BatchBuilder::new(end.offset, 0, now_ms(), None);

@@ -10,7 +10,8 @@ use futures_util::future::BoxFuture;
 /// A position in a state topic. The default is the start of whichever topic has the name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogPosition {
-    /// Distinguishes a topic from a deleted one of the same name. 0 while there is no topic.
+    /// Distinguishes a topic from a deleted one of the same name, and from itself before a forced
+    /// recovery. 0 while there is no topic.
     pub topic_id: u128,
     pub offset: i64,
 }
@@ -34,6 +35,8 @@ pub struct StateRead {
     /// Whether records after the requested position have been removed, which may have been
     /// tombstones.
     pub has_gaps: bool,
+    /// How many forced recoveries may have lost acknowledged records of the topic.
+    pub loss_count: usize,
 }
 
 /// Why a state topic cannot be read or written.

@@ -17,6 +17,9 @@ pub struct Topic {
     pub id: [u8; 16],
     /// At the time of the look-up.
     pub partitions: usize,
+    /// The latest forced recovery that may have lost records of the topic, at the time of the look-up.
+    /// A reader keeps it with its offsets, and calls [`Topics::surviving_offset`] when it has risen.
+    pub recovery: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,6 +92,10 @@ pub trait Topics: Send + Sync + 'static {
 
     /// Looks a topic up for the adapter's own tasks, in metadata that may be stale.
     fn find_topic(&self, name: &str) -> Option<Topic>;
+
+    /// Where a reader continues that had reached `offset` while [`Topic::recovery`] was `since`. New
+    /// records have the offsets of the lost ones, and the reader would otherwise skip them.
+    fn surviving_offset(&self, of: (&Topic, usize), since: u64, offset: i64) -> i64;
 
     /// Checks that the client has, or still has, the permission.
     fn authorize_topic(&self, client: &Client, name: &str, access: TopicAccess) -> Result<()>;

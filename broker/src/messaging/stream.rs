@@ -16,6 +16,7 @@ use tidelog_messaging::{
     EndReason, Error, Outcome, Result, StreamStart,
 };
 use tokio::sync::mpsc;
+use uuid::Uuid;
 
 /// Sends credit to the task, or `None` to cancel it.
 struct Reader(mpsc::UnboundedSender<Option<Credit>>);
@@ -98,18 +99,28 @@ async fn read(
     mut requests: mpsc::UnboundedReceiver<Option<Credit>>,
     emit: &(impl Fn(ConsumerEvent) + Sync),
 ) -> Result<()> {
-    let fetch = |(partition, offset): (i32, i64)| async move {
+    let topic_id = Uuid::from_bytes(queue.topic_id);
+    // Returns the position that is left of `offset`, which was reached under the recovery `since`.
+    let surviving = |partition, since, offset| {
+        let image = core.broker.cluster.metadata.load();
+        image
+            .topic_by_id(topic_id)
+            .map_or((partition, since, offset), |topic| {
+                let offset = image.surviving_offset(topic, partition, since, offset);
+                (partition, image.recovery_of(topic), offset)
+            })
+    };
+    let fetch = |(partition, recovery, offset): (i32, u64, i64)| async move {
         let read = StreamRead {
             offset: Some(offset),
             ..StreamRead::default()
         };
-        (
-            partition,
-            core.request(queue, partition, QueueCall::Read(read)).await,
-        )
+        let reply = core.request(queue, partition, QueueCall::Read(read)).await;
+        (partition, recovery, reply)
     };
     let mut next_partition = offsets.last().map_or(0, |(partition, _)| partition + 1);
-    let mut reads: FuturesUnordered<_> = offsets.into_iter().map(fetch).collect();
+    let begin = |(partition, offset)| fetch(surviving(partition, u64::MAX, offset));
+    let mut reads: FuturesUnordered<_> = offsets.into_iter().map(begin).collect();
     let (mut credit, mut buffered) = (Allowance::default(), VecDeque::new());
     loop {
         tokio::select! {
@@ -117,15 +128,15 @@ async fn read(
                 Some(more) => credit.add(more),
                 None => return Ok(()),
             },
-            Some((partition, reply)) = reads.next(), if buffered.is_empty() => {
+            Some((partition, recovery, reply)) = reads.next(), if buffered.is_empty() => {
                 let reply = reply?;
                 buffered.extend(reply.records.into_iter().map(|record| delivery(partition, record)));
-                reads.push(fetch((partition, reply.next_offset)));
+                reads.push(fetch(surviving(partition, recovery, reply.next_offset)));
             }
         }
         core.check_read(client, queue)?;
         let end = partitions_of(&core.broker.cluster.metadata.load(), queue).end;
-        reads.extend((next_partition..end).map(|added| fetch((added, 0))));
+        reads.extend((next_partition..end).map(|added| begin((added, 0))));
         next_partition = next_partition.max(end);
         let mut deliveries = Vec::new();
         while let Some(next) = buffered.pop_front_if(|_| credit.is_left()) {

@@ -21,6 +21,7 @@ use tidelog_messaging::{
     SharedSubscription, Topic, TopicAccess, Topics, UniqueMessages, User, record,
 };
 use tidelog_storage::partitioning::partition_of_key;
+use uuid::Uuid;
 
 const LEADER_WAIT: Duration = Duration::from_secs(3);
 const CATCH_UP_WAIT: Duration = Duration::from_secs(5);
@@ -111,6 +112,20 @@ impl Topics for Core {
             name: name.to_owned(),
             id: topic.id.into_bytes(),
             partitions: topic.partitions.len(),
+            recovery: image.recovery_of(topic),
+        })
+    }
+
+    fn surviving_offset(
+        &self,
+        (topic, partition): (&Topic, usize),
+        since: u64,
+        offset: i64,
+    ) -> i64 {
+        let image = self.broker.cluster.metadata.load();
+        let topic = image.topic_by_id(Uuid::from_bytes(topic.id));
+        topic.map_or(offset, |topic| {
+            image.surviving_offset(topic, partition as i32, since, offset)
         })
     }
 

@@ -57,6 +57,25 @@ struct Head {
     topic_id: Vec<u8>,
     #[prost(btree_map = "uint32, int64", tag = "6")]
     ends: BTreeMap<u32, i64>,
+    /// The topic's latest forced recovery when the ends were reached.
+    #[prost(uint64, tag = "7")]
+    recovery: u64,
+}
+
+impl Head {
+    /// Moves the ends of a view back over the records that a forced recovery has lost.
+    fn follow_recoveries(&mut self, turn: &Turn) {
+        let id = uuid::Uuid::from_slice(&self.topic_id).ok();
+        let Some(topic) = id.and_then(|id| turn.image.topic_by_id(id)) else {
+            return;
+        };
+        for (partition, end) in &mut self.ends {
+            *end = turn
+                .image
+                .surviving_offset(topic, *partition as i32, self.recovery, *end);
+        }
+        self.recovery = turn.image.recovery_of(topic).max(self.recovery);
+    }
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -286,6 +305,7 @@ impl KeyedShard {
                 ..Head::default()
             };
         }
+        head.follow_recoveries(turn);
         let end = head.ends.entry(call.partition).or_default();
         if (call.from..call.until).contains(end) {
             *end = call.until;
@@ -294,7 +314,7 @@ impl KeyedShard {
         self.set_head(turn, key, head, output).summary()
     }
 
-    fn read(&self, key: &str, call: ReadCall) -> KeyedReply {
+    fn read(&self, turn: &Turn, key: &str, call: ReadCall) -> KeyedReply {
         let Some(entry) = self
             .entries
             .get(key)
@@ -303,6 +323,9 @@ impl KeyedShard {
             return KeyedReply::default();
         };
         let (mut reply, mut bytes) = (entry.summary(), 0);
+        let mut head = entry.head.clone();
+        head.follow_recoveries(turn);
+        reply.ends = head.ends;
         for (name, content) in entry.fields.range(call.from..) {
             if call.until.as_ref().is_some_and(|until| name >= until) {
                 break;
@@ -393,7 +416,7 @@ impl Shard for KeyedShard {
                 ..KeyedReply::default()
             },
             KeyedCall::Update(call) => self.update(turn, &key, call, output),
-            KeyedCall::Read(call) => self.read(&key, call),
+            KeyedCall::Read(call) => self.read(turn, &key, call),
         };
         output.respond_as_leader(token, reply);
     }

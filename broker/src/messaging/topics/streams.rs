@@ -96,6 +96,7 @@ impl Core {
                 name: topic.name.clone(),
                 id: topic.id.into_bytes(),
                 partitions,
+                recovery: self.broker.cluster.metadata.load().recovery_of(topic),
             },
             partition: partition.unwrap_or(0),
             has_append_time: self.broker.cluster.settings().topic(topic).log_append_time,

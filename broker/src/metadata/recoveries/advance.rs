@@ -1,6 +1,7 @@
 //! Takes a forced recovery to its next stage, with what the controller has found in the current one.
 
 use super::commands::AdvanceRecovery;
+use super::lost_tails;
 use crate::metadata::command::{Rejection, Reply};
 use crate::metadata::image::{MetadataImage, PartitionMeta, Topic};
 use crate::metadata::state_machine::{next_group, rejected};
@@ -34,6 +35,9 @@ pub fn advance(image: &mut MetadataImage, command: AdvanceRecovery) -> Reply {
     }
     latest.transactions.extend(command.transactions);
     latest.stage += 1;
+    if stage == Stage::Inspecting {
+        lost_tails::record(image);
+    }
     Reply::default()
 }
 

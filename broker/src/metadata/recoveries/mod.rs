@@ -2,14 +2,16 @@
 //!
 //! This file has the state, and [`commands`] its changes. [`begin`] fences the lost brokers and
 //! freezes the affected [`partitions`], and [`advance`] takes a recovery to its next stage.
-//! `crate::recovery` does the work in between.
+//! `crate::recovery` does the work in between. `lost_tails` remembers where the logs were cut.
 
 pub mod advance;
 pub mod begin;
 pub mod commands;
+mod lost_tails;
 pub mod partitions;
 
 use prost::Message;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_proto_recovery::{PartitionRecovery, Recovery, Stage};
 use tidelog_replication::GroupId;
@@ -35,6 +37,29 @@ pub struct RecoveriesRecord {
     /// The Raft groups of the partitions that began again, in ascending order.
     #[prost(uint64, repeated, tag = "5")]
     restarted: Vec<u64>,
+    /// By topic name.
+    #[prost(btree_map = "string, message", tag = "6")]
+    lost_tails: BTreeMap<String, TopicTails>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct TopicTails {
+    #[prost(bytes = "vec", tag = "1")]
+    topic_id: Vec<u8>,
+    /// Oldest first.
+    #[prost(message, repeated, tag = "2")]
+    cuts: Vec<Cut>,
+}
+
+/// What one recovery has done to one topic.
+#[derive(Clone, PartialEq, Message)]
+struct Cut {
+    /// See [`Recoveries::epoch`].
+    #[prost(uint64, tag = "1")]
+    recovery: u64,
+    /// The ends of the partitions that may have lost records.
+    #[prost(btree_map = "int32, int64", tag = "2")]
+    ends: BTreeMap<i32, i64>,
 }
 
 impl Recoveries {

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use prost::Message as _;
 use std::sync::Arc;
 use tidelog_proto_link::Link;
-use tidelog_proto_recovery::{MetadataOutcome, PartitionOutcome, Stage};
+use tidelog_proto_recovery::{MetadataOutcome, PartitionOutcome, Stage, SurvivingRecords};
 use tidelog_replication::BrokerId;
 
 fn run(image: &mut MetadataImage, command: Command) -> Rejection {
@@ -72,6 +72,10 @@ fn advance(image: &mut MetadataImage) -> Rejection {
             part.chosen = Some(survivor.map_or(1, |broker| broker.0));
             (part.index, part.may_have_lost) = (u64::from(survivor.is_some()), true);
         }
+        part.records = Some(SurvivingRecords {
+            end_offset: 10 * number as i64,
+            ..SurvivingRecords::default()
+        });
         part
     };
     let command = AdvanceRecovery {
@@ -115,6 +119,23 @@ fn only_partitions_without_a_majority_are_frozen_and_they_stay_sealed_until_the_
     let partition = &image.topics["t"].partitions[0];
     assert_eq!(partition.replicas, brokers_of(&[1, 2, 3]));
     assert!(partition.founders.is_empty());
+}
+
+#[test]
+fn a_reader_goes_back_to_the_lowest_end_of_the_recoveries_that_it_has_missed() {
+    let mut image = cluster(&[&[1, 2], &[1, 3], &[1]]);
+    for lost in [2, 3] {
+        begin(&mut image, &[lost]);
+        while advance(&mut image) == Rejection::None {}
+    }
+    let topic = &image.topics["t"];
+    assert_eq!((image.recovery_of(topic), image.loss_count(topic)), (2, 2));
+    let offsets =
+        |since, offset| [0, 1, 2].map(|at| image.surviving_offset(topic, at, since, offset));
+    assert_eq!(offsets(0, 50), [10, 20, 50]);
+    assert_eq!(offsets(0, 15), [10, 15, 15]);
+    assert_eq!(offsets(1, 50), [50, 20, 50]);
+    assert_eq!(offsets(2, 50), [50, 50, 50]);
 }
 
 #[test]

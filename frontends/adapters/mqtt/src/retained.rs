@@ -37,8 +37,8 @@ struct Stored {
 #[derive(Default)]
 struct Known {
     bytes: u64,
-    /// By partition. The lock lets one update serve all connections that wait.
-    ends: HashMap<usize, Arc<tokio::sync::Mutex<i64>>>,
+    /// By partition and [`Topic::recovery`]. The lock lets one update serve all connections that wait.
+    ends: HashMap<(usize, u64), Arc<tokio::sync::Mutex<i64>>>,
 }
 
 pub struct Retained {
@@ -92,7 +92,7 @@ impl Retained {
             .entry(topic.id)
             .or_default()
             .ends
-            .entry(partition)
+            .entry((partition, topic.recovery))
             .or_default()
             .clone();
         if lock.try_lock().is_ok_and(|end| *end >= until) {

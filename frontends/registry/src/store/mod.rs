@@ -139,6 +139,7 @@ impl Store {
         }
         if let Some(state) = loading {
             blocking(|| apply(state, &read.records, read.next));
+            state.skip_lost_ids(read.loss_count);
             if let Some(loaded) = loading.take_if(|_| read.is_complete) {
                 let previous = std::mem::replace(&mut *self.state.write(), loaded);
                 blocking(|| drop(previous));

@@ -195,6 +195,12 @@ impl State {
         }
     }
 
+    /// Records and clients may still have the ids of schemas that forced recoveries have lost.
+    pub fn skip_lost_ids(&mut self, loss_count: usize) {
+        const IDS_PER_LOSS: usize = 1_000_000;
+        self.raise_max_id(i32::try_from(loss_count * IDS_PER_LOSS).ok());
+    }
+
     fn raise_max_id(&mut self, id: Option<i32>) {
         self.max_id = self.max_id.max(id.unwrap_or(0));
     }

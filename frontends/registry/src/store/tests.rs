@@ -50,6 +50,7 @@ impl Log {
             records: found.into_iter().map(|(_, r)| r.clone()).collect(),
             next: at(next),
             is_complete: next == self.end,
+            loss_count: 0,
         }
     }
 

@@ -25,6 +25,8 @@ struct Reader {
     partition: usize,
     reports_last_event: bool,
     next_offset: Mutex<i64>,
+    /// The topic's latest forced recovery when that offset was reached.
+    recovery: Mutex<u64>,
     throttled_until: Mutex<Instant>,
 }
 
@@ -57,6 +59,7 @@ pub async fn open(
         .desired_capabilities
         .contains("com.microsoft:enable-receiver-runtime-metric");
     Ok(Arc::new(Reader {
+        recovery: hub.topic.recovery.into(),
         hub,
         partition,
         reports_last_event,
@@ -142,6 +145,17 @@ async fn claim(peer: &Peer, address: String, attach: &Attach) -> Result {
 }
 
 impl Reader {
+    /// The next offset, after going back over the records that a forced recovery has lost.
+    fn position(&self) -> i64 {
+        let (core, mut offset) = (&self.hub.caller.core, self.next_offset.lock());
+        let current = core.find_topic(&self.hub.topic.name);
+        if let Some(topic) = current.filter(|current| current.id == self.hub.topic.id) {
+            let since = std::mem::replace(&mut *self.recovery.lock(), topic.recovery);
+            *offset = core.surviving_offset((&topic, self.partition), since, *offset);
+        }
+        *offset
+    }
+
     fn event(&self, record: LogRecord, last_event: &Item) -> Outgoing {
         let (offset, Caller { core, client }) = (record.offset, &self.hub.caller);
         let id = DeliveryId {
@@ -179,7 +193,7 @@ impl Source for Reader {
             throttle(pause).await;
             let (Caller { core, client }, partition) =
                 (&self.hub.caller, (&self.hub.topic, self.partition));
-            let from = *self.next_offset.lock();
+            let from = self.position();
             if !waits && core.offsets(partition).await?.end <= from {
                 return Ok(Vec::new());
             }

@@ -5,10 +5,10 @@ use super::link::Link;
 use super::loads::{Load, Loaded};
 use super::shared::Memberships;
 use super::window::Window;
-use crate::codec::{Options, Properties};
+use crate::codec::{Options, Properties, Reason};
 use crate::envelope::Envelope;
-use crate::failure::Result;
-use crate::feed::{Next, Tap};
+use crate::failure::{Failure, Result};
+use crate::feed::{End, Next, Tap};
 use crate::routes::Address;
 use crate::session::state::{InFlight, Part, Subscription};
 use std::task::{Context, Poll};
@@ -183,7 +183,12 @@ impl Outbound {
                     tap.selection(),
                 ));
             }
-            Some(Next::TopicDeleted) => return Err(link.lose_session(&topic.name)),
+            Some(Next::Ended(End::TopicDeleted)) => return Err(link.lose_session(&topic.name)),
+            // The session goes back when the client connects again.
+            Some(Next::Ended(End::TopicRecovered)) => {
+                let text = format!("'{}' has been through a forced recovery", topic.name);
+                return Err(Failure::new(Reason::UNAVAILABLE, text));
+            }
         }
         Ok(true)
     }

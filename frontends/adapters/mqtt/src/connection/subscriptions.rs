@@ -6,6 +6,7 @@ use crate::codec::{Options, Reason, Version};
 use crate::failure::{Failure, Result, unless_refused};
 use crate::routes::Address;
 use crate::server::Core;
+use crate::session::rewind::rewind;
 use crate::session::state::{Offsets, Part, Replay, Subscription};
 use crate::topic::is_filter;
 use futures_util::future::try_join_all;
@@ -249,6 +250,9 @@ fn remove_unused(link: &mut Link, outbound: &mut Outbound) {
 /// because they were deleted or the user may no longer read them, returns where they were.
 pub async fn resume(link: &mut Link, outbound: &mut Outbound) -> Result<Option<String>> {
     let (server, mut logs) = (link.server.clone(), Logs::default());
+    for part in rewind(&mut link.session.state, &*server.core) {
+        link.session.touch(part);
+    }
     let progress = &link.session.state.progress;
     for cursors in &progress.cursors {
         let topic = unless_refused(

@@ -81,6 +81,7 @@ impl Window {
                 (flight.topic, flight.topic_id) = (topic.name.clone(), topic.id.into());
                 (flight.partition, flight.offset) =
                     (envelope.partition() as u32, envelope.offset());
+                flight.recovery = topic.recovery;
                 link.session.state.progress.in_flight.push(flight);
                 link.session.touch(Part::Progress);
             }

@@ -47,7 +47,15 @@ pub enum Next {
     Record(Arc<Buffered>),
     /// The subscriber must scan these offsets of the partition.
     Behind(usize, Range<i64>),
+    Ended(End),
+}
+
+/// Why a feed has ended.
+#[derive(Clone, Copy)]
+pub enum End {
     TopicDeleted,
+    /// A forced recovery may have lost records that the feed has passed.
+    TopicRecovered,
 }
 
 /// Has every selected record from `complete_from` to the feed's position that was not taken yet.
@@ -101,7 +109,7 @@ pub struct Fanout {
     trie: Trie,
     subscribers: HashMap<u64, Subscriber>,
     last_id: u64,
-    is_closed: bool,
+    end: Option<End>,
     total: Arc<AtomicUsize>,
 }
 
@@ -127,8 +135,8 @@ impl Fanout {
         self.positions[partition]
     }
 
-    pub fn close(&mut self) {
-        self.is_closed = true;
+    pub fn close(&mut self, end: End) {
+        self.end = Some(end);
         self.subscribers
             .values()
             .for_each(|subscriber| subscriber.wake.notify_one());
@@ -254,7 +262,7 @@ impl Fanout {
                 return Some(Next::Record(record));
             }
         }
-        self.is_closed.then_some(Next::TopicDeleted)
+        self.end.map(Next::Ended)
     }
 }
 

@@ -2,7 +2,7 @@
 
 mod fanout;
 
-pub use fanout::Next;
+pub use fanout::{End, Next};
 
 use fanout::Fanout;
 use parking_lot::Mutex;
@@ -52,6 +52,7 @@ impl Feeds {
         let feed = by_topic
             .get(&topic.id)
             .and_then(Weak::upgrade)
+            .filter(|feed| feed.topic.recovery >= topic.recovery)
             .unwrap_or_else(|| {
                 let topic = Arc::new(topic.clone());
                 let fanout = Arc::new(Mutex::new(Fanout::new(ends, self.buffered_bytes.clone())));
@@ -78,6 +79,9 @@ async fn follow(core: Arc<dyn Topics>, topic: Arc<Topic>, fanout: Arc<Mutex<Fano
         .find_topic(&topic.name)
         .filter(|current| current.id == topic.id)
     {
+        if current.recovery > topic.recovery {
+            return fanout.lock().close(End::TopicRecovered);
+        }
         for partition in tails.len()..current.partitions {
             let mut position = fanout.lock().open(partition);
             let (core, topic, fanout) = (core.clone(), topic.clone(), fanout.clone());
@@ -99,7 +103,7 @@ async fn follow(core: Arc<dyn Topics>, topic: Arc<Topic>, fanout: Arc<Mutex<Fano
         }
         sleep(CHECK_INTERVAL).await;
     }
-    fanout.lock().close();
+    fanout.lock().close(End::TopicDeleted);
 }
 
 /// One session's place in a feed.

@@ -2,6 +2,7 @@
 
 mod owned;
 mod ownership;
+pub mod rewind;
 pub mod state;
 
 pub use owned::Session;

@@ -32,6 +32,9 @@ pub struct Offsets {
     pub topic_id: Vec<u8>,
     #[prost(int64, repeated, tag = "3")]
     pub offsets: Vec<i64>,
+    /// See [`Topic::recovery`].
+    #[prost(uint64, tag = "4")]
+    pub recovery: u64,
 }
 
 impl Offsets {
@@ -40,6 +43,7 @@ impl Offsets {
             topic: topic.name.clone(),
             topic_id: topic.id.into(),
             offsets,
+            recovery: topic.recovery,
         }
     }
 }
@@ -134,6 +138,9 @@ pub struct InFlight {
     pub subscription_ids: Vec<u32>,
     #[prost(bytes = "vec", tag = "11")]
     pub topic_id: Vec<u8>,
+    /// See [`Topic::recovery`].
+    #[prost(uint64, tag = "12")]
+    pub recovery: u64,
 }
 
 /// The retained messages of one Kafka topic that a subscription has yet to get.

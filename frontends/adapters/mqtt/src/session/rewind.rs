@@ -1,0 +1,59 @@
+//! Moves a stored session back over the records that a forced recovery has lost. New records have their
+//! offsets, so the session would otherwise skip those, or repeat a delivery with another message.
+
+use super::state::{InFlight, Offsets, Part, State};
+use tidelog_messaging::{Topic, Topics};
+
+/// Returns the parts that have changed.
+pub fn rewind(state: &mut State, topics: &dyn Topics) -> Vec<Part> {
+    let mut changed = Vec::new();
+    for (filter, subscription) in &mut state.subscriptions {
+        if lower_all(&mut subscription.starts, topics) {
+            changed.push(Part::Subscription(filter.clone()));
+        }
+    }
+    let progress = &mut state.progress;
+    let replays = progress.replays.iter_mut().map(|replay| &mut replay.ends);
+    let mut has_moved = lower_all(progress.cursors.iter_mut().chain(replays), topics);
+    progress.in_flight.retain_mut(|flight| {
+        if flight.is_released || !is_lost(flight, topics) {
+            return true;
+        }
+        // At QoS 2 the client may hold the packet id until it gets PUBREL.
+        (has_moved, flight.is_released) = (true, flight.qos == 2);
+        flight.is_released
+    });
+    changed.extend(has_moved.then_some(Part::Progress));
+    changed
+}
+
+/// The topic, if it has been through a recovery after `since`.
+fn recovered(topics: &dyn Topics, (name, id): (&str, &[u8]), since: u64) -> Option<Topic> {
+    let topic = topics.find_topic(name)?;
+    (topic.id == id && topic.recovery > since).then_some(topic)
+}
+
+/// Returns whether any has changed.
+fn lower_all<'a>(all: impl IntoIterator<Item = &'a mut Offsets>, topics: &dyn Topics) -> bool {
+    let mut has_changed = false;
+    for stored in all {
+        let since = stored.recovery;
+        if let Some(topic) = recovered(topics, (&stored.topic, &stored.topic_id), since) {
+            for (partition, offset) in stored.offsets.iter_mut().enumerate() {
+                *offset = topics.surviving_offset((&topic, partition), since, *offset);
+            }
+            (stored.recovery, has_changed) = (topic.recovery, true);
+        }
+    }
+    has_changed
+}
+
+fn is_lost(flight: &InFlight, topics: &dyn Topics) -> bool {
+    let (partition, since, end) = (
+        flight.partition as usize,
+        flight.recovery,
+        flight.offset + 1,
+    );
+    let topic = recovered(topics, (&flight.topic, &flight.topic_id), since);
+    topic.is_some_and(|topic| topics.surviving_offset((&topic, partition), since, end) < end)
+}
