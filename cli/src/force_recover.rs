@@ -1,6 +1,7 @@
 //! Gives `tidelog cluster force-recover` the data directory of a broker on this machine.
 
 use anyhow::{Context as _, Result};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use tidelog_broker::config::BrokerConfig;
 use tidelog_broker::recovery::offline::{LocalPlan, Survivor};
@@ -26,9 +27,13 @@ impl DataDir for LocalDataDir {
         self.survivor.client_address()
     }
 
-    fn plan(&mut self, lost: &[i32]) -> Result<RecoveryResponse> {
+    fn plan(
+        &mut self,
+        lost: &[i32],
+        survivors: &BTreeMap<i32, String>,
+    ) -> Result<RecoveryResponse> {
         output::run(async {
-            self.plan = Some(self.survivor.plan(lost).await?);
+            self.plan = Some(self.survivor.plan(lost, survivors).await?);
             Ok(())
         })?;
         Ok(self

@@ -1,6 +1,7 @@
 //! Orders a recovery in a survivor's data directory, for a cluster without a controller. It changes no
 //! log: the broker carries the order out at its next start.
 
+use super::participant::surviving_records;
 use super::request::repeated;
 use crate::config::BrokerConfig;
 use crate::data_dir::{self, Inspected};
@@ -18,7 +19,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tidelog_proto_recovery::{
     MetadataOutcome, PartitionOutcome, PartitionRecovery, Recovery, RecoveryResponse,
-    SurvivingRecords,
 };
 use tidelog_replication::forced::{RecoveryOrder, StoredReplicas};
 use tidelog_replication::{BrokerId, GroupId, METADATA_GROUP};
@@ -75,12 +75,13 @@ impl Survivor {
         )
     }
 
-    /// `lost` must be sorted. Blocks on the disk, and asks the other brokers.
+    /// `lost` must be sorted. `awaited` has the peer addresses of survivors that the directory may not
+    /// know. Blocks on the disk, and asks the other brokers.
     ///
     /// # Errors
     /// Says why the recovery is refused.
     #[crate::boxed]
-    pub async fn plan(&self, lost: &[i32]) -> Result<LocalPlan> {
+    pub async fn plan(&self, lost: &[i32], awaited: &BTreeMap<i32, String>) -> Result<LocalPlan> {
         let me = self.config.broker_id();
         ensure!(
             !lost.contains(&me.0),
@@ -105,13 +106,22 @@ impl Survivor {
             "a forced recovery needs metadata.version {FIRST_WITH_FORCED_RECOVERY}, and this data \
              directory is at {version}; see docs/guides/recovery.md"
         );
+        let mut addresses = self.addresses(&stored, &image);
+        addresses.extend(awaited.clone());
         let order = RecoveryOrder {
             lost: lost.to_vec(),
             position: stored.recoveries.len(),
-            addresses: self.addresses(&stored, &image),
+            addresses,
+            awaited: awaited.keys().copied().collect(),
             choice: None,
         };
         self.check_other_brokers(&stored, &order).await?;
+        // Some of the lost brokers may have joined after this directory was last written.
+        ensure!(
+            lost.iter()
+                .any(|broker| order.addresses.contains_key(broker)),
+            "none of the listed brokers is a member of the cluster, as far as this data directory shows"
+        );
         Ok(LocalPlan {
             response: self.describe(&stored, image, &order)?,
             order: Some(order),
@@ -125,10 +135,15 @@ impl Survivor {
     pub fn store(&self, order: &RecoveryOrder) -> Result<PathBuf> {
         let path = RecoveryOrder::path(&self.data_dir);
         let earlier = RecoveryOrder::read(&self.data_dir).ok().flatten();
-        if earlier.is_none_or(|e| (&e.lost, e.position) != (&order.lost, order.position)) {
-            let written = order.write(&self.data_dir);
-            written.with_context(|| format!("cannot write {}", path.display()))?;
-        }
+        let is_equal = |earlier: RecoveryOrder| {
+            (&earlier.lost, earlier.position) == (&order.lost, order.position)
+                && (earlier.choice.is_some() || earlier == *order)
+        };
+        let written = match earlier.is_some_and(is_equal) {
+            true => RecoveryOrder::renew(&self.data_dir),
+            false => order.write(&self.data_dir),
+        };
+        written.with_context(|| format!("cannot write {}", path.display()))?;
         Ok(path)
     }
 
@@ -219,15 +234,18 @@ impl Survivor {
                 &earlier_lost,
             )?);
         }
-        let mut others = stored.members()?;
-        others.retain(|broker| *broker != me && !lost.contains(&broker.0));
-        let others = Vec::from_iter(others.iter().map(BrokerId::to_string));
+        let mut survivors = stored.members()?;
+        survivors.extend(order.awaited.iter().copied().map(BrokerId).chain([me]));
+        survivors.retain(|broker| !lost.contains(&broker.0));
+        let others = survivors.iter().filter(|broker| **broker != me);
+        let others = Vec::from_iter(others.map(BrokerId::to_string));
         Ok(RecoveryResponse {
             recovery: Recovery {
                 partitions,
                 ..image.recoveries.latest().cloned().unwrap_or_default()
             },
             is_plan: true,
+            survivors: survivors.iter().map(|broker| broker.0).collect(),
             waiting_for: match &others[..] {
                 [] => String::new(),
                 [other] => format!("the same command and a restart on broker {other}"),
@@ -271,12 +289,7 @@ impl Survivor {
         let dir = self.data_dir.join("partitions").join(name);
         part.records = stored
             .summary(GroupId(part.group), &dir)?
-            .map(|log| SurvivingRecords {
-                start_offset: log.start_offset,
-                end_offset: log.end_offset,
-                last_timestamp_ms: log.last_timestamp_ms,
-                open_transactions: log.open_transactions.len() as u32,
-            });
+            .map(|log| surviving_records(&log));
         Ok(Some(part))
     }
 }

@@ -83,16 +83,22 @@ impl Participant<'_> {
         Ok(reply)
     }
 
+    /// Includes the batches that a replica has stored but not applied, because a recovery commits them.
     async fn describe(&self, replicas: Vec<Arc<Partition>>) -> BTreeMap<u64, SurvivingRecords> {
-        let describe = |replica: &Arc<Partition>| {
-            let (log, end_offset) = (replica.log(), replica.log().log_end_offset());
-            let records = SurvivingRecords {
+        let node = self.cluster.node.clone();
+        let describe = move |replica: &Arc<Partition>| {
+            let (group, log) = (replica.spec().group, replica.log());
+            let end_offset = log.log_end_offset();
+            let mut summary = inspect::LogSummary {
                 start_offset: log.log_start_offset(),
                 end_offset,
                 last_timestamp_ms: inspect::last_timestamp(log.dir(), end_offset),
-                open_transactions: open_producers(log).len() as u32,
+                open_transactions: open_producers(log).iter().map(|p| p.producer_id).collect(),
             };
-            (replica.spec().group.0, records)
+            for header in node.unapplied_batches(group) {
+                summary.add(&header);
+            }
+            (group.0, surviving_records(&summary))
         };
         let work = move || replicas.iter().map(describe).collect();
         let described = self.cluster.node.host().spawn_blocking(work).await;
@@ -279,11 +285,8 @@ impl Participant<'_> {
     }
 
     async fn lower_offsets(&self, image: &MetadataImage) -> RecoveryReply {
-        let ends = image.recovering().filter_map(|Recovering { part, .. }| {
-            let is_final = part.may_have_lost && image.following_mirror(&part.topic).is_none();
-            let end = part.records.filter(|_| is_final)?.end_offset;
-            Some(((part.topic.clone(), part.partition), end))
-        });
+        let ends = image.lost_ends();
+        let ends = ends.map(|(topic, partition, end)| ((topic.to_owned(), partition), end));
         let ends = Arc::new(OffsetsByPartition::from_iter(ends));
         let request = |_| group::Request::LowerOffsets(ends.clone());
         call_shards(self.groups, image, CONSUMER_OFFSETS, request)
@@ -356,6 +359,15 @@ async fn call_shards<S: Shard>(
         }
     }
     (reply, responses)
+}
+
+pub(super) fn surviving_records(log: &inspect::LogSummary) -> SurvivingRecords {
+    SurvivingRecords {
+        start_offset: log.start_offset,
+        end_offset: log.end_offset,
+        last_timestamp_ms: log.last_timestamp_ms,
+        open_transactions: log.open_transactions.len() as u32,
+    }
 }
 
 /// The open transactions of a mirror belong to its source.

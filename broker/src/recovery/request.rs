@@ -6,7 +6,7 @@ use crate::api_error::ApiError;
 use crate::cluster::Cluster;
 use crate::controller::admission::probe;
 use crate::controller::changes::{CATCH_UP_TIMEOUT, propose};
-use crate::metadata::command::Command;
+use crate::metadata::command::{Command, brokers_of};
 use crate::metadata::recoveries::begin::begin;
 use crate::metadata::recoveries::commands::BeginRecovery;
 use crate::metadata::version::FIRST_WITH_FORCED_RECOVERY;
@@ -58,6 +58,17 @@ pub async fn handle(
     };
     let plan = plan(cluster, &image, &command).await?;
     if plan.recovery.partitions.is_empty() && image.recoveries.running().is_none() {
+        // The lost brokers may just be returning with empty directories.
+        let is_returning = |id: &i32| {
+            image.replacements.is_rebuilding(BrokerId(*id))
+                || image.replacements.is_absent(BrokerId(*id))
+        };
+        let latest = image.recoveries.latest();
+        if let Some(latest) =
+            latest.filter(|r| r.lost == command.lost && r.lost.iter().all(is_returning))
+        {
+            return Ok(describe(cluster, latest));
+        }
         return Err(invalid(
             "No partition has lost its majority to these brokers, so nothing needs to be forced. \
              Start each with an empty data.dir, or decommission it."
@@ -133,7 +144,15 @@ async fn plan(
     let mut partitions = choices::choose_all(&image, &alive, report_of).map_err(invalid)?;
     partitions.retain(|part| part.outcome() != PartitionOutcome::Intact);
     for part in &mut partitions {
-        let chosen = previews.done.get(&BrokerId(part.chosen()));
+        let survivors = image.present(&brokers_of(&part.replicas));
+        let is_awaited = survivors.iter().any(|broker| !alive.contains(broker));
+        if is_awaited && part.outcome() == PartitionOutcome::Restarted {
+            part.set_outcome(PartitionOutcome::Pending);
+            part.chosen = None;
+        }
+        let chosen = part
+            .chosen
+            .and_then(|chosen| previews.done.get(&BrokerId(chosen)));
         part.records = chosen.and_then(|reply| reply.records.get(&part.group).copied());
         part.highest_commit = commits.get(&part.group).copied();
     }

@@ -210,8 +210,12 @@ pub struct Member {
 }
 /// Asks a broker for its part in a forced recovery of the metadata group. This is the first and only
 /// request of a bulk connection.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RecoveryQuery {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoveryQuery {
+    /// Present if the sender waits for the other survivors itself. The receiver may not know it yet.
+    #[prost(message, optional, tag = "1")]
+    pub survivor: ::core::option::Option<Member>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryReply {
     #[prost(message, optional, tag = "1")]

@@ -36,6 +36,9 @@ pub struct RecoveryResponse {
     /// What keeps the recovery from finishing. Empty if nothing is known.
     #[prost(string, tag = "5")]
     pub waiting_for: String,
+    /// In a plan without a controller, the brokers that must all get the order.
+    #[prost(int32, repeated, tag = "6")]
+    pub survivors: Vec<i32>,
 }
 
 /// How far a recovery has come.

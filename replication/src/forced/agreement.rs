@@ -6,7 +6,7 @@
 use super::order::RecoveryOrder;
 use crate::ids::BrokerId;
 use crate::raft::forced::*;
-use crate::raft::types::end_of;
+use crate::raft::types::{LogId, end_of};
 use crate::transport::history::MetadataRecovery;
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_proto_peer::peer::{PendingRecovery, RecoveryReply};
@@ -25,6 +25,8 @@ pub enum Step {
     Wait(String),
     Record(MetadataRecovery),
     Act(MetadataRecovery),
+    /// The order rests on a wrong assumption. No survivor has acted, or ever will, on this one's report.
+    Cancel(String),
     /// The broker cannot take part, and must exit.
     Fail(String),
 }
@@ -37,6 +39,9 @@ pub fn next_step(facts: &Facts<'_>) -> Step {
     });
     if let Some((broker, choice)) = acted {
         return facts.adopt(broker, choice, Step::Act);
+    }
+    if let Some(reason) = facts.reason_to_cancel() {
+        return Step::Cancel(reason);
     }
     if let Some(choice) = &order.choice {
         let has_recorded = |broker| facts.choice_of(broker).as_ref() == Some(choice);
@@ -80,6 +85,23 @@ impl Facts<'_> {
         MetadataRecovery::from_wire(choice).filter(|_| !choice.is_empty())
     }
 
+    /// Once this broker has recorded a choice, another may have acted on it. That is ruled out only if a
+    /// survivor that had to record it too is running in the old history.
+    fn reason_to_cancel(&self) -> Option<String> {
+        let choice = self.order.choice.as_ref();
+        self.replies.iter().find_map(|(broker, reply)| {
+            let is_in_old_history = reply.hello.as_ref()?.recoveries.len() == self.order.position;
+            let is_witness = choice.is_none_or(|choice| choice.survivors.contains(&broker.0));
+            if reply.has_controller && is_in_old_history && is_witness {
+                return Some(format!(
+                    "the cluster has a controller, as broker {broker} reports"
+                ));
+            }
+            let has_returned = self.is_lost(*broker) && choice.is_none();
+            has_returned.then(|| format!("broker {broker} is listed as lost, but it responds"))
+        })
+    }
+
     /// Says what each of the `awaited` brokers needs. `None` if there is none but this one.
     fn missing(&self, awaited: impl Iterator<Item = BrokerId>) -> Option<String> {
         let state = |broker: BrokerId| match self.replies.get(&broker).map(|r| &r.pending) {
@@ -116,10 +138,18 @@ impl Facts<'_> {
                 list(&choice.lost)
             ));
         }
-        if choice.start.is_some() && end_of(committed_of(self.report)) > choice.committed_end {
+        // After a crash this replica may not know what it has applied, so its whole log counts.
+        let is_ahead = |start: ForcedStart| {
+            let is_later =
+                |last: LogId| last.index >= start.index || last.term + TERM_GAP > start.term;
+            let was_considered = choice.survivors.contains(&self.me.0);
+            end_of(committed_of(self.report)) > choice.committed_end
+                || !was_considered && last_of(self.report).is_some_and(is_later)
+        };
+        if choice.start.is_some_and(is_ahead) {
             return Step::Fail(format!(
-                "broker {broker} has been recovered without the metadata that this broker has \
-                 applied, so this data directory cannot take part. Keep it for `tidelog log dump`, \
+                "broker {broker} has been recovered without the metadata that this broker \
+                 has, so this data directory cannot take part. Keep it for `tidelog log dump`, \
                  and start this broker with an empty data.dir"
             ));
         }
@@ -127,11 +157,6 @@ impl Facts<'_> {
     }
 
     fn choose(&self) -> Step {
-        if let Some(broker) = self.replies.keys().find(|broker| self.is_lost(**broker)) {
-            return Step::Wait(format!(
-                "broker {broker} is listed as lost, but it responds: stop it, or cancel the recovery"
-            ));
-        }
         let pending = self.survivors().filter_map(|(broker, _)| {
             let report = self.pending_of(broker)?.report.clone()?;
             Some((broker, report))
@@ -140,6 +165,7 @@ impl Facts<'_> {
         reports.insert(self.me, self.report.clone());
         let members = |report| membership_of(report).members.nodes.clone();
         let mut required: BTreeSet<BrokerId> = reports.values().flat_map(members).collect();
+        required.extend(self.order.awaited.iter().copied().map(BrokerId));
         required.retain(|broker| !self.is_lost(*broker) && !reports.contains_key(broker));
         if let Some(reason) = self.missing(required.into_iter()) {
             return Step::Wait(reason);
@@ -233,7 +259,7 @@ mod tests {
         match &step {
             Step::Record(choice) => all[at].order.choice = Some(choice.clone()),
             Step::Act(choice) => all[at].acted = Some(choice.clone()),
-            Step::Wait(_) | Step::Fail(_) => {}
+            Step::Wait(_) | Step::Cancel(_) | Step::Fail(_) => {}
         }
         step
     }
@@ -243,19 +269,35 @@ mod tests {
     }
 
     #[test]
-    fn survivors_with_different_lists_or_a_responding_lost_broker_wait() {
+    fn different_lists_make_survivors_wait_and_a_responding_lost_broker_cancels_the_order() {
         let mut all = [[3, 4, 5, 6, 7].as_slice(), &[3, 4, 5, 6]].map(|l| Survivor::new(l, 2, 1));
         assert!(waits_for(step(&mut all, 0, 0), "broker 2 does not respond"));
         assert!(waits_for(step(&mut all, 0, 2), "lists 3,4,5,6 as lost"));
         all[0].order.lost.insert(0, 2);
-        assert!(waits_for(step(&mut all, 0, 2), "but it responds"));
+        assert!(matches!(step(&mut all, 0, 2), Step::Cancel(_)));
     }
 
     #[test]
-    fn a_forgotten_survivor_follows_only_a_log_that_has_all_it_has_applied() {
-        for (applied, follows) in [(2, true), (3, false)] {
+    fn a_survivor_waits_for_a_broker_that_only_the_operator_knows() {
+        let mut all =
+            [(2, 2), (3, 0)].map(|(end, applied)| Survivor::new(&[3, 4, 5, 6, 7], end, applied));
+        all[0].report = report(&[1, 1], 2, &[&[1, 3, 4]]);
+        all[0].order.awaited = vec![2];
+        assert!(waits_for(step(&mut all, 0, 0), "broker 2 does not respond"));
+        let Step::Record(choice) = step(&mut all, 0, 2) else {
+            panic!("the survivor has not chosen");
+        };
+        assert_eq!(choice.start.map(|start| start.broker), Some(2));
+    }
+
+    #[test]
+    fn a_forgotten_survivor_follows_only_a_log_that_is_as_long_as_its_own() {
+        for (entries, applied, follows) in [(2, 2, true), (3, 3, false), (3, 0, false)] {
             let lost = [3, 4, 5, 6, 7];
-            let mut all = [Survivor::new(&lost, 2, 2), Survivor::new(&lost, 3, applied)];
+            let mut all = [
+                Survivor::new(&lost, 2, 2),
+                Survivor::new(&lost, entries, applied),
+            ];
             all[0].report = report(&[1, 1], 2, &[&[1, 3, 4]]);
             assert!(matches!(step(&mut all, 0, 0), Step::Record(_)));
             assert!(matches!(step(&mut all, 0, 0), Step::Act(_)));

@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 const FILE_NAME: &str = "force-recover.json";
+const LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// The contents of the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +21,8 @@ pub struct RecoveryOrder {
     pub position: usize,
     /// The peer addresses of the other brokers, by broker id.
     pub addresses: BTreeMap<i32, String>,
+    /// The brokers to wait for besides the known members of the metadata group. Sorted.
+    pub awaited: Vec<i32>,
     /// The choice, once this broker has recorded it.
     pub choice: Option<MetadataRecovery>,
 }
@@ -38,12 +42,41 @@ impl RecoveryOrder {
         }
     }
 
+    /// Whether the order is too old to be carried out. A broker that was stopped cannot know whether the
+    /// lost brokers have returned meanwhile, and have acknowledged more records.
+    pub(super) fn has_expired(&self, data_dir: &Path) -> bool {
+        let modified = std::fs::metadata(RecoveryOrder::path(data_dir)).and_then(|m| m.modified());
+        let age = modified.ok().and_then(|modified| modified.elapsed().ok());
+        self.choice.is_none() && age.is_some_and(|age| age > LIFETIME)
+    }
+
+    /// Starts the lifetime of the stored order again, without changing it.
+    ///
+    /// # Errors
+    /// Fails if there is no order, or the data directory cannot be written.
+    pub fn renew(data_dir: &Path) -> io::Result<()> {
+        let file = File::options()
+            .write(true)
+            .open(RecoveryOrder::path(data_dir))?;
+        file.set_modified(SystemTime::now())
+    }
+
     /// Replaces the file atomically and durably.
     ///
     /// # Errors
     /// Fails if the data directory cannot be written.
     pub fn write(&self, data_dir: &Path) -> io::Result<()> {
         write_json(data_dir, FILE_NAME, self)
+    }
+
+    /// Removes the order, and logs why.
+    pub(crate) fn cancel(data_dir: &Path, reason: &str) -> io::Result<()> {
+        RecoveryOrder::remove(data_dir)?;
+        tracing::warn!(
+            "the forced recovery is cancelled, because {reason}; if it is still needed, run `tidelog \
+             cluster force-recover` again"
+        );
+        Ok(())
     }
 
     pub(super) fn remove(data_dir: &Path) -> io::Result<()> {

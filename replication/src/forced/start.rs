@@ -23,6 +23,10 @@ use tidelog_proto_peer::peer::{Member, PendingRecovery, RecoveryReply};
 use tokio::time::Instant;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A survivor that this broker does not know makes itself known by asking. If it is already waiting, it
+/// asks within this many rounds, which last equally long on all survivors, and within this time.
+const LISTENING_ROUNDS: u32 = 3;
+const LISTENING_TIME: Duration = Duration::from_secs(1);
 const FIRST_REPORT_DELAY: Duration = Duration::from_secs(2);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -49,7 +53,8 @@ impl<'a> Survivor<'a> {
             ReplicationError::Rejected(format!("cannot read {}: {error}; {remedy}", path.display()))
         };
         let recoveries = history::read(data_dir).map_err(|error| {
-            let remedy = "copy it from another broker of this cluster";
+            let remedy =
+                "copy it from another broker of this cluster or from a backup of this directory";
             unreadable(&data_dir.join(history::FILE_NAME), remedy, error)
         })?;
         let order = RecoveryOrder::read(data_dir).map_err(|error| {
@@ -68,11 +73,17 @@ impl<'a> Survivor<'a> {
         }
         let stored = shared.recovered.lock().get(&METADATA_GROUP).cloned();
         let report = closed::report(&stored.unwrap_or_default(), shared.rebuild.is_active());
+        let report = report.map_err(|error| ReplicationError::Rejected(error.to_string()))?;
+        if order.has_expired(data_dir) {
+            RecoveryOrder::cancel(data_dir, "it was ordered more than an hour ago")
+                .map_err(not_stored)?;
+            return Ok(None);
+        }
         let survivor = Survivor {
             shared,
             config,
             order,
-            report: report.map_err(|error| ReplicationError::Rejected(error.to_string()))?,
+            report,
         };
         survivor.publish();
         Ok(Some(survivor))
@@ -100,17 +111,23 @@ impl<'a> Survivor<'a> {
         self.shared.transport.history.set_pending(Some(pending));
     }
 
-    /// Waits until the survivors have agreed.
+    /// Waits until the survivors have agreed. Returns `None` if the order is cancelled instead.
     ///
     /// # Errors
     /// Fails if this broker cannot follow the others, or cannot store its choice.
     pub async fn agree(
         &mut self,
         handler: &Arc<dyn Handler>,
-    ) -> Result<MetadataRecovery, ReplicationError> {
+    ) -> Result<Option<MetadataRecovery>, ReplicationError> {
         let (transport, me) = (&self.shared.transport, self.config.broker);
         let mut next_report = Instant::now() + FIRST_REPORT_DELAY;
+        let (began, mut rounds) = (Instant::now(), 0);
         loop {
+            rounds = LISTENING_ROUNDS.min(rounds + 1);
+            let has_listened = rounds == LISTENING_ROUNDS && began.elapsed() >= LISTENING_TIME;
+            for (broker, address) in transport.history.askers() {
+                self.order.addresses.entry(broker).or_insert(address);
+            }
             // TLS accepts only the certificates of known peers.
             for (broker, address) in &self.order.addresses {
                 transport.set_peer(BrokerId(*broker), address, handler);
@@ -131,7 +148,14 @@ impl<'a> Survivor<'a> {
                 replies: &replies,
             });
             match step {
-                Step::Act(choice) => return Ok(choice),
+                Step::Act(choice) => return Ok(Some(choice)),
+                Step::Cancel(reason) => {
+                    self.store(move |data_dir| RecoveryOrder::cancel(data_dir, &reason))
+                        .await?;
+                    transport.history.set_pending(None);
+                    return Ok(None);
+                }
+                Step::Record(_) if !has_listened => tokio::time::sleep(POLL_INTERVAL).await,
                 Step::Fail(reason) => {
                     let reason = format!("the forced recovery has failed: {reason}");
                     return Err(ReplicationError::Rejected(reason));

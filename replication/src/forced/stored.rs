@@ -75,7 +75,10 @@ impl StoredReplicas {
             groups: recovered.groups,
             roster,
             is_rebuilding: Rebuild::of(data_dir).is_active(),
-            recoveries: history::read(data_dir).map_err(unreadable)?,
+            recoveries: history::read(data_dir).map_err(|error| {
+                let path = data_dir.join(history::FILE_NAME);
+                rejected(format!("cannot read {}: {error}", path.display()))
+            })?,
         })
     }
 

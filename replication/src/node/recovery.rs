@@ -4,18 +4,25 @@
 use super::{Node, malformed};
 use crate::boxed;
 use crate::error::ReplicationError;
-use crate::forced::{MetadataRecovery, ReplicaReport, closed};
+use crate::forced::{MetadataRecovery, RecoveryOrder, ReplicaReport, closed};
 use crate::group::RaftGroup;
 use crate::group::checkpoint::checkpoint_durably;
 use crate::ids::METADATA_GROUP;
 use crate::raft::forced::StoredState;
+use crate::raft::types::{Payload, RaftEntry, end_of};
 use crate::registry::NodeShared;
 use std::io;
+use std::path::PathBuf;
+use std::sync::Weak;
 use std::time::Duration;
 use tidelog_proto_peer::peer::{self as wire, RecoveryReply, message::Body};
+use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::ids::GroupId;
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
+const ORDER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This broker's response to a query.
 pub(super) async fn reply(shared: &NodeShared) -> RecoveryReply {
@@ -26,6 +33,35 @@ pub(super) async fn reply(shared: &NodeShared) -> RecoveryReply {
         hello: Some(shared.transport.hello()),
         has_controller,
         pending,
+    }
+}
+
+/// Cancels an order that was stored while this broker was running, once the cluster has a controller
+/// again. At a later start the order would give up all that the cluster has acknowledged since.
+pub(super) async fn cancel_needless_orders(
+    shared: Weak<NodeShared>,
+    data_dir: PathBuf,
+    mut stopped: watch::Receiver<bool>,
+) {
+    let path = RecoveryOrder::path(&data_dir);
+    while timeout(
+        ORDER_CHECK_INTERVAL,
+        stopped.wait_for(|is_stopped| *is_stopped),
+    )
+    .await
+    .is_err()
+    {
+        let Some(shared) = shared.upgrade() else {
+            return;
+        };
+        if path.exists() && has_controller(&shared).await {
+            let data_dir = data_dir.clone();
+            let cancel =
+                move || RecoveryOrder::cancel(&data_dir, "the cluster has a controller again");
+            if let Ok(Err(error)) = shared.transport.host.spawn_blocking(cancel).await {
+                tracing::warn!("cannot remove {}: {error}", path.display());
+            }
+        }
     }
 }
 
@@ -114,6 +150,19 @@ impl Node {
             Some(stored) => closed::report(stored, is_rebuilding).map_err(|e| malformed(group, &e)),
             None => Ok(ReplicaReport::default()),
         }
+    }
+
+    /// The record batches in a running replica's Raft log that it has not applied.
+    pub fn unapplied_batches(&self, group: GroupId) -> Vec<BatchHeader> {
+        let entries = self.shared.group(group).and_then(|open| {
+            let start = end_of(open.machine.applied_log_id());
+            open.log.read(start, u64::MAX, usize::MAX)
+        });
+        let header = |entry: RaftEntry| match entry.payload {
+            Payload::Normal(command) => BatchHeader::parse(command.batch()?.0).ok(),
+            _ => None,
+        };
+        entries.into_iter().flatten().filter_map(header).collect()
     }
 
     /// How many replicas are certain to have an entry that the group commits: a majority of its

@@ -115,15 +115,22 @@ impl Node {
         let mut serving = Some(Box::pin(serving));
         if let Some(mut survivor) = Survivor::load(&shared, &config)? {
             serving.take().map(tasks::spawn);
-            let choice = survivor.agree(&handler).await?;
-            let command = metadata.recovery_command(survivor.number(), &choice);
-            survivor.act(choice, command).await?;
+            if let Some(choice) = survivor.agree(&handler).await? {
+                let command = metadata.recovery_command(survivor.number(), &choice);
+                survivor.act(choice, command).await?;
+            }
         }
         let metadata = open_metadata(&shared, &context, &config, metadata)?;
         metadata.start().await?;
 
         context.timers.start(&stopped);
         serving.map(tasks::spawn);
+        let (weak, data_dir) = (Arc::downgrade(&shared), config.data_dir.clone());
+        tasks::spawn(super::recovery::cancel_needless_orders(
+            weak,
+            data_dir,
+            stopped.clone(),
+        ));
         for seed in &config.seeds {
             transport.set_peer(seed.broker, &seed.address, &handler);
         }

@@ -12,11 +12,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use tidelog_proto_peer::peer::PendingRecovery;
+use tidelog_proto_peer::peer::{Member, PendingRecovery};
 
 pub const FILE_NAME: &str = "recoveries.json";
+const ASKERS_MAX: usize = 1_000;
+const ADDRESS_BYTES_MAX: usize = 300;
 
 /// What the survivors of one forced recovery have agreed on.
 #[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize)]
@@ -67,6 +70,8 @@ pub struct History {
     recoveries: Mutex<Vec<MetadataRecovery>>,
     /// While this is set, the broker accepts no peer.
     pending: Mutex<Option<PendingRecovery>>,
+    /// The peer addresses of the survivors that have asked this broker meanwhile.
+    askers: Mutex<BTreeMap<i32, String>>,
 }
 
 impl History {
@@ -89,6 +94,18 @@ impl History {
 
     pub fn set_pending(&self, pending: Option<PendingRecovery>) {
         *self.pending.lock() = pending;
+    }
+
+    pub fn askers(&self) -> BTreeMap<i32, String> {
+        self.askers.lock().clone()
+    }
+
+    pub fn add_asker(&self, survivor: Member) {
+        let is_waiting = self.pending.lock().is_some();
+        let mut askers = self.askers.lock();
+        if is_waiting && askers.len() < ASKERS_MAX && survivor.address.len() <= ADDRESS_BYTES_MAX {
+            askers.insert(survivor.broker, survivor.address);
+        }
     }
 
     /// Compares the list of broker `me` with `theirs`, from the hello of `peer`.

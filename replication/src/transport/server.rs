@@ -311,8 +311,11 @@ impl Session {
                 let admit = |from| self.handler.admit(from, registration, to());
                 (hello.broker, from.map(admit))
             }
-            Body::RecoveryQuery(_) if !self.has_sent_single_request => {
+            Body::RecoveryQuery(query) if !self.has_sent_single_request => {
                 self.has_sent_single_request = true;
+                if let Some(survivor) = query.survivor {
+                    self.transport.history.add_asker(survivor);
+                }
                 let to = ReplyTo::new(&self.outbox, 0, SINGLE_REQUEST);
                 self.handler.describe_recovery(to);
                 return true;

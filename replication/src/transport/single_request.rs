@@ -39,7 +39,12 @@ impl Transport {
     /// # Errors
     /// Says why there is no reply.
     pub async fn query_recovery(&self, address: &str) -> Result<wire::RecoveryReply, String> {
-        let request = Body::RecoveryQuery(wire::RecoveryQuery {});
+        let survivor = self.history.pending().map(|_| wire::Member {
+            broker: self.identity.broker.0,
+            address: self.identity.address.clone(),
+            ..wire::Member::default()
+        });
+        let request = Body::RecoveryQuery(wire::RecoveryQuery { survivor });
         match self.request_once(address, request, QUERY_TIMEOUT).await? {
             Body::RecoveryReply(reply) => Ok(reply),
             _ => Err(format!("{address} sent an unexpected response")),

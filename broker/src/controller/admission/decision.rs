@@ -108,6 +108,9 @@ fn old_version(facts: &Facts<'_>, is_retired: bool) -> String {
 fn no_majority(facts: &Facts<'_>, endangered: &Endangered) -> String {
     let state = |broker: &BrokerId| match facts.probes.contains_key(broker) {
         true => format!("broker {broker} is being rebuilt"),
+        false if facts.image.replacements.is_absent(*broker) => {
+            format!("broker {broker} was declared lost, and must be started with an empty data.dir")
+        }
         false => format!("broker {broker} is down, unreachable or has an empty data directory too"),
     };
     let states: Vec<String> = endangered.brokers.iter().map(state).collect();

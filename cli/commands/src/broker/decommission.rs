@@ -109,7 +109,8 @@ async fn check_majorities(admin: &Admin, id: i32, live: &[i32]) -> Result<()> {
             if replicas.contains(&id) && partition.leader.is_none() && up * 2 <= replicas.len() {
                 bail!(
                     "broker {id} is down, and {}-{} cannot be reassigned with {up} of its {} \
-                     replicas up; start the broker or delete the topic",
+                     replicas up; start the broker or, if it is lost for good, see `tidelog cluster \
+                     force-recover`",
                     topic.name,
                     partition.index,
                     replicas.len()

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
 use prost::Message as _;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, IsTerminal as _};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -27,8 +27,10 @@ const NOTICE_DELAY: Duration = Duration::from_secs(3);
 pub trait DataDir {
     /// The address for clients, if the broker is running.
     fn client_address(&self) -> Option<String>;
-    /// What a recovery without the `lost` brokers would do, or has done.
-    fn plan(&mut self, lost: &[i32]) -> Result<RecoveryResponse>;
+    /// What a recovery without the `lost` brokers would do, or has done. It waits for the
+    /// `survivors` at these peer addresses, and for those that the data directory knows.
+    fn plan(&mut self, lost: &[i32], survivors: &BTreeMap<i32, String>)
+    -> Result<RecoveryResponse>;
     /// Stores the order for the last plan, and returns its path.
     fn store_order(&self) -> Result<PathBuf>;
 }
@@ -41,6 +43,9 @@ pub struct ForceRecover {
     /// The ids of all brokers that are lost for good
     #[arg(long, required = true, value_name = "ID,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     lost: Vec<i32>,
+    /// Surviving brokers that a plan without a controller does not list, with their peer addresses
+    #[arg(long, value_name = "ID@HOST:PORT,...", value_delimiter = ',', value_parser = parse_survivor)]
+    survivors: Vec<(i32, String)>,
     /// Configuration file of a surviving broker on this machine; needed if there is no controller
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -62,6 +67,13 @@ impl ForceRecover {
             lost.len() <= LOST_MAX,
             "--lost may list at most {LOST_MAX} brokers"
         );
+        if let Some((broker, _)) = self
+            .survivors
+            .iter()
+            .find(|(broker, _)| lost.contains(broker))
+        {
+            bail!("both --lost and --survivors list broker {broker}");
+        }
         // A container has its settings in the environment.
         let is_in_container = std::env::var_os("TIDELOG_DATA_DIR").is_some() && !target.is_named();
         if self.config.is_none() && self.set.is_empty() && !is_in_container {
@@ -89,15 +101,16 @@ impl ForceRecover {
     }
 
     fn run_offline(&self, target: &Target, lost: &[i32], data_dir: &mut dyn DataDir) -> Result<()> {
-        let plan = data_dir.plan(lost)?;
+        let survivors = BTreeMap::from_iter(self.survivors.iter().cloned());
+        let plan = data_dir.plan(lost, &survivors)?;
         report::print(&plan, target.json())?;
         if !plan.is_plan || !self.is_confirmed()? {
             return Ok(());
         }
         let path = data_dir.store_order()?;
         eprintln!(
-            "The order is stored. Start or restart this broker to carry it out, and then repeat the \
-             command for the report.\nUntil then, deleting {} cancels it.",
+            "The order is stored. Start or restart this broker within an hour to carry it out, and \
+             then repeat the command with --dry-run for the report.\nUntil then, deleting {} cancels it.",
             path.display()
         );
         Ok(())
@@ -149,6 +162,15 @@ impl ForceRecover {
         ensure!(line.trim() == "yes", "nothing was changed");
         Ok(true)
     }
+}
+
+fn parse_survivor(text: &str) -> Result<(i32, String), &'static str> {
+    let parse = || {
+        let (id, address) = text.split_once('@')?;
+        address.rsplit_once(':')?.1.parse::<u16>().ok()?;
+        Some((id.parse().ok().filter(|id| *id >= 0)?, address.to_owned()))
+    };
+    parse().ok_or("expected ID@HOST:PORT, as in seed.brokers")
 }
 
 /// Why the cluster has no controller; `None` if it has one. An election takes less than this waits.

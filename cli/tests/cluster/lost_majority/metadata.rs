@@ -7,33 +7,14 @@ use kafka_protocol::error::ResponseError;
 use serde_json::json;
 use tidelog_client::{ClientConfig, Consumer, ConsumerConfig, Error, OffsetReset, StartPosition};
 use tidelog_tests::wire::Wire;
-use tidelog_tests::{BrokerId, Cluster, produce, topics, wait};
+use tidelog_tests::{produce, topics, wait};
 use tokio::time::timeout;
 
+use super::{TOPIC, await_log, refusal, start_with_records, wait_until_healed, write};
 use super::{commit, committed, create_on, entry, expect_values, force_recover, recover_alone};
-use super::{refusal, wait_until_healed, write};
 use crate::RECOVERY_TIMEOUT;
 use crate::lost_disk::{checksums, return_disk, start, start_failing, take_disk};
 use crate::reassignment::metadata_voters;
-
-const TOPIC: &str = "orders";
-
-/// Three brokers that all have the values 0 to 9.
-async fn start_with_records() -> Result<Cluster> {
-    let cluster = start(3).await?;
-    topics::create(&cluster, TOPIC, 1, 3).await?;
-    write(&cluster, TOPIC, 0..10).await?;
-    expect_values(&cluster, TOPIC, &[1, 2, 3], 0..10).await?;
-    Ok(cluster)
-}
-
-async fn await_log(cluster: &Cluster, id: BrokerId, expected: &str) -> Result<()> {
-    wait::until(expected, RECOVERY_TIMEOUT, async || {
-        let logged = fs::read_to_string(&cluster.broker(id).log_path)?;
-        Ok(logged.contains(expected).then_some(()))
-    })
-    .await
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks() -> Result<()> {
@@ -292,6 +273,7 @@ async fn a_refused_command_changes_nothing() -> Result<()> {
     ensure!(refusal(&cluster, 1, "7")?.contains("the cluster has a controller"));
     cluster.broker_mut(2).kill()?;
     cluster.broker_mut(3).kill()?;
+    ensure!(refusal(&cluster, 1, "7")?.contains("none of the listed brokers"));
     let unconfirmed = force_recover(&cluster, 1, "2,3", "--color=never");
     ensure!(unconfirmed.is_err_and(|error| error.to_string().contains("pass --yes")));
     ensure!(checksums(&data_dir)? == before);

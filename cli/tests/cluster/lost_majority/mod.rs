@@ -1,9 +1,12 @@
 //! `tidelog cluster force-recover`, after the loss of a majority.
 
 mod metadata;
+mod orders;
 mod partitions;
+mod readers;
 mod transactions;
 
+use std::fs;
 use std::ops::Range;
 
 use anyhow::{Context, Result, ensure};
@@ -14,13 +17,33 @@ use tidelog_tests::wire::Wire;
 use tidelog_tests::{BrokerId, Cluster, dev, produce, read, topics, wait};
 
 use super::RECOVERY_TIMEOUT;
-use super::lost_disk::status;
+use super::lost_disk::{start, status};
+
+const TOPIC: &str = "orders";
+
+/// Three brokers that all have the values 0 to 9.
+async fn start_with_records() -> Result<Cluster> {
+    let cluster = start(3).await?;
+    topics::create(&cluster, TOPIC, 1, 3).await?;
+    write(&cluster, TOPIC, 0..10).await?;
+    expect_values(&cluster, TOPIC, &[1, 2, 3], 0..10).await?;
+    Ok(cluster)
+}
+
+async fn await_log(cluster: &Cluster, id: BrokerId, expected: &str) -> Result<()> {
+    wait::until(expected, RECOVERY_TIMEOUT, async || {
+        let logged = fs::read_to_string(&cluster.broker(id).log_path)?;
+        Ok(logged.contains(expected).then_some(()))
+    })
+    .await
+}
 
 /// Runs the command with the configuration of broker `id`. Returns its last line of JSON, or its error.
-pub fn force_recover(cluster: &Cluster, id: BrokerId, lost: &str, flag: &str) -> Result<Value> {
+pub fn force_recover(cluster: &Cluster, id: BrokerId, lost: &str, flags: &str) -> Result<Value> {
     let config = cluster.broker(id).config_path.to_str().context("a path")?;
     let command = ["cluster", "force-recover", "--json", "--config", config];
-    let output = dev::run(&[&command[..], &["--lost", lost, flag]].concat())?;
+    let flags = Vec::from_iter(flags.split(' '));
+    let output = dev::run(&[&command[..], &["--lost", lost], &flags].concat())?;
     ensure!(
         output.status.success(),
         "{}",

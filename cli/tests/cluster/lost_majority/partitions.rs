@@ -46,6 +46,12 @@ async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
     // The process of broker 4 outlives the recovery.
     cluster.broker(4).pause()?;
     take_disk(&mut cluster, 5)?;
+    let plan = force(&cluster, "4,5", "--dry-run").await?;
+    let behind = entry(&plan, "behind", 0);
+    ensure!(
+        behind["has_survivor"] == true && behind["end_offset"].is_null(),
+        "{plan}"
+    );
     cluster.start_one(3)?;
     expect_values(&cluster, "first", &[3], []).await?;
 
@@ -58,6 +64,8 @@ async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
         plan["state"] == "planned" && entry(&plan, "behind", 0)["broker"] == 3,
         "{plan}"
     );
+    // Broker 3 has not applied these records again since it was killed.
+    ensure!(entry(&plan, "behind", 0)["end_offset"] == 10, "{plan}");
     let report = force(&cluster, "4,5", "--yes").await?;
     let (behind, gone) = (entry(&report, "behind", 0), entry(&report, "gone", 0));
     ensure!(

@@ -59,6 +59,7 @@ fn to_json(response: &RecoveryResponse) -> Value {
         },
         "partitions": Vec::from_iter(recovery.partitions.iter().map(partition)),
         "transactions": Vec::from_iter(recovery.transactions.iter().map(transaction)),
+        "survivors": Some(&response.survivors).filter(|survivors| !survivors.is_empty()),
         "paused_links": recovery.paused_links,
         "waiting_for": Some(&response.waiting_for).filter(|reason| !reason.is_empty()),
     })
@@ -90,6 +91,9 @@ fn print_text(response: &RecoveryResponse, out: &mut impl Write) -> Result<()> {
     let recovery = &response.recovery;
     writeln!(out, "recovery      {}", state(response))?;
     writeln!(out, "lost brokers  {}", ids(&recovery.lost))?;
+    if !response.survivors.is_empty() {
+        writeln!(out, "survivors     {}", ids(&response.survivors))?;
+    }
     let metadata = match recovery.metadata() {
         MetadataOutcome::Intact => "has a majority",
         MetadataOutcome::Complete => "has lost its majority, but no change",
@@ -187,6 +191,13 @@ fn notes(response: &RecoveryResponse) -> Vec<String> {
         notes.push(
             "Deleted topics, revoked credentials and old ACLs may be back, and the newest topics may \
              be missing."
+                .to_owned(),
+        );
+    }
+    if !response.survivors.is_empty() {
+        notes.push(
+            "If a surviving broker is missing above, it has joined later and has newer data: name it \
+             with --survivors."
                 .to_owned(),
         );
     }
