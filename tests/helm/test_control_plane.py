@@ -225,7 +225,9 @@ class Membership(Installation):
 
         command = "cluster force-recover --lost 1,2 --json"
         plan = json.loads(self.tidelog(f"{command} --dry-run", 0))
-        self.assertEqual((plan["state"], plan["metadata"]), ("planned", "may_have_lost"))
+        self.assertEqual(
+            (plan["state"], plan["metadata"]), ("planned", "may_have_lost")
+        )
         self.tidelog(f"{command} --yes", 0)
         self.delete_pod(0)
         self.wait_ready()
