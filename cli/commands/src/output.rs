@@ -231,14 +231,14 @@ impl Target {
         }
     }
 
-    /// Whether --bootstrap or a profile names the cluster.
-    pub(crate) fn is_named(&self) -> bool {
-        self.bootstrap.is_some() || self.profile.is_some() || variable("TIDELOG_PROFILE").is_some()
+    /// Whether --bootstrap or --profile names the cluster.
+    pub(crate) fn is_named_by_flag(&self) -> bool {
+        self.bootstrap.is_some() || self.profile.is_some()
     }
 
     /// Uses `address` unless the cluster is named.
     pub(crate) fn or_bootstrap(mut self, address: String) -> Target {
-        if !self.is_named() {
+        if !self.is_named_by_flag() && variable("TIDELOG_PROFILE").is_none() {
             self.bootstrap = Some(address);
         }
         self

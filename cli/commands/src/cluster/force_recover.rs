@@ -74,8 +74,9 @@ impl ForceRecover {
         {
             bail!("both --lost and --survivors list broker {broker}");
         }
-        // A container has its settings in the environment.
-        let is_in_container = std::env::var_os("TIDELOG_DATA_DIR").is_some() && !target.is_named();
+        // A container has its settings in the environment, and often a profile for its own broker.
+        let is_in_container =
+            std::env::var_os("TIDELOG_DATA_DIR").is_some() && !target.is_named_by_flag();
         if self.config.is_none() && self.set.is_empty() && !is_in_container {
             if let Some(reason) = quorum_error(target)? {
                 bail!(
