@@ -112,9 +112,10 @@ pub async fn metadata_voters(cluster: &Cluster, queried: BrokerId) -> Result<Vec
         DescribeQuorumRequest::default().with_topics(vec![topic.with_partitions(partition)]);
     let mut wire = Wire::connect(cluster.broker(queried).kafka).await?;
     let response = wire.call(&request, 2).await?;
-    let partitions = response.topics.into_iter().flat_map(|t| t.partitions);
-    let voters = partitions.flat_map(|p| p.current_voters);
-    Ok(voters.map(|v| v.replica_id.0).collect())
+    let mut partitions = response.topics.into_iter().flat_map(|t| t.partitions);
+    let described = partitions.find(|p| p.error_code == 0);
+    let voters = described.context("there is no controller")?.current_voters;
+    Ok(voters.iter().map(|v| v.replica_id.0).collect())
 }
 
 pub async fn wait_for_reassignments(cluster: &Cluster, queried: BrokerId) -> Result<()> {

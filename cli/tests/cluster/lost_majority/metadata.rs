@@ -7,14 +7,23 @@ use kafka_protocol::error::ResponseError;
 use serde_json::json;
 use tidelog_client::{ClientConfig, Consumer, ConsumerConfig, Error, OffsetReset, StartPosition};
 use tidelog_tests::wire::Wire;
-use tidelog_tests::{produce, topics, wait};
+use tidelog_tests::{BrokerId, Cluster, produce, topics, wait};
 use tokio::time::timeout;
 
+use super::await_commit_on;
 use super::{TOPIC, await_log, refusal, start_with_records, wait_until_healed, write};
 use super::{commit, committed, create_on, entry, expect_values, force_recover, recover_alone};
 use crate::RECOVERY_TIMEOUT;
 use crate::lost_disk::{checksums, return_disk, start, start_failing, take_disk};
 use crate::reassignment::metadata_voters;
+
+/// Waits until broker `id` knows a controller, and returns the voters.
+async fn await_controller(cluster: &Cluster, id: BrokerId) -> Result<Vec<i32>> {
+    wait::until("a controller is elected", RECOVERY_TIMEOUT, async || {
+        metadata_voters(cluster, id).await.map(Some)
+    })
+    .await
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks() -> Result<()> {
@@ -22,7 +31,7 @@ async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks(
     create_on(&cluster, "pairs", "1,2").await?;
     write(&cluster, "pairs", 0..4).await?;
     commit(&cluster, "billing", TOPIC, 7).await?;
-    wait_until_healed(&cluster).await?;
+    await_commit_on(&cluster, 1).await?;
     cluster.broker_mut(1).kill()?;
     write(&cluster, TOPIC, 10..15).await?;
     topics::create(&cluster, "late", 1, 2).await?;
@@ -72,7 +81,8 @@ async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks(
     ensure!(write(&cluster, TOPIC, 22..23).await? == 12);
     expect_values(&cluster, TOPIC, &[2, 3], (0..10).chain(20..23)).await?;
     expect_values(&cluster, "late", &[2, 3], 0..3).await?;
-    ensure!(metadata_voters(&cluster, 2).await? == [1, 2, 3]);
+    let voters = await_controller(&cluster, 2).await?;
+    ensure!(voters == [1, 2, 3], "{voters:?}");
     Ok(())
 }
 
@@ -201,7 +211,7 @@ async fn a_survivor_that_is_being_rebuilt_takes_part() -> Result<()> {
 async fn a_survivor_that_is_killed_at_any_step_recovers_at_its_next_start() -> Result<()> {
     let mut cluster = start_with_records().await?;
     commit(&cluster, "billing", TOPIC, 12).await?;
-    wait_until_healed(&cluster).await?;
+    await_commit_on(&cluster, 1).await?;
     cluster.broker_mut(1).stop().await?;
     take_disk(&mut cluster, 2)?;
     take_disk(&mut cluster, 3)?;
@@ -266,10 +276,7 @@ async fn a_refused_command_changes_nothing() -> Result<()> {
     let before = checksums(&data_dir)?;
     ensure!(refusal(&cluster, 1, "1,2")?.contains("which the list has as lost"));
     ensure!(refusal(&cluster, 1, "2,3")?.contains("broker 2 is running"));
-    wait::until("a controller is elected", RECOVERY_TIMEOUT, async || {
-        metadata_voters(&cluster, 2).await.map(Some)
-    })
-    .await?;
+    await_controller(&cluster, 2).await?;
     ensure!(refusal(&cluster, 1, "7")?.contains("the cluster has a controller"));
     cluster.broker_mut(2).kill()?;
     cluster.broker_mut(3).kill()?;

@@ -126,6 +126,22 @@ pub async fn commit(cluster: &Cluster, group: &str, topic: &str, offset: i64) ->
     .await
 }
 
+/// Waits until broker `id` has the cluster's only offset commit, which the others may have
+/// acknowledged without it.
+pub async fn await_commit_on(cluster: &Cluster, id: BrokerId) -> Result<()> {
+    const OFFSETS: &str = "__consumer_offsets";
+    wait_until_healed(cluster).await?;
+    let address = cluster.broker(id).kafka;
+    wait::until("the commit is replicated", RECOVERY_TIMEOUT, async || {
+        let mut records = 0;
+        for partition in topics::leaders(cluster, id, OFFSETS).await?.into_keys() {
+            records += read::end_offset(address, OFFSETS, partition).await?;
+        }
+        Ok((records > 0).then_some(()))
+    })
+    .await
+}
+
 async fn committed(cluster: &Cluster, group: &str, topic: &str) -> Result<Option<i64>> {
     wait::until("the committed offset", RECOVERY_TIMEOUT, async || {
         let mut wire = Wire::connect(group::coordinator(cluster, group).await?.kafka).await?;

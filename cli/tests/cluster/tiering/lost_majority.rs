@@ -1,13 +1,14 @@
 //! The objects of a lost history never pass for records of the new one.
 
 use std::fs;
+use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use super::{EARLIEST, EARLIEST_PENDING_UPLOAD, Tiered, offsets_of, verify};
 use crate::lost_disk::take_disk;
-use crate::lost_majority::{commit, entry, recover_alone, wait_until_healed};
+use crate::lost_majority::{await_commit_on, commit, entry, recover_alone, wait_until_healed};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_objects_of_a_lost_tail_are_moved_aside() -> Result<()> {
@@ -26,14 +27,18 @@ async fn the_objects_of_a_lost_tail_are_moved_aside() -> Result<()> {
     // The lost leader has expired the first object.
     let expired = tiered.objects()?.remove(0);
     fs::remove_file(&expired)?;
-    let before = tiered.objects()?.len();
+    // An object may contain several segments.
+    let before = tiered.objects()?;
+    let is_lost = |object: &&PathBuf| offsets_of(object).is_ok_and(|offsets| offsets.end > 25);
+    let lost_count = before.iter().filter(is_lost).count();
+    ensure!(lost_count > 0, "{before:?}");
 
     let report = recover_alone(&mut tiered.cluster, 1, "2,3").await?;
     ensure!(entry(&report, "t", 0)["end_offset"] == 25, "{report}");
     let objects = tiered.objects()?;
-    let is_aside = |object: &&std::path::PathBuf| object.to_string_lossy().contains("/lost-1/");
+    let is_aside = |object: &&PathBuf| object.to_string_lossy().contains("/lost-1/");
     ensure!(
-        objects.len() >= before && objects.iter().filter(is_aside).count() >= 2,
+        objects.len() >= before.len() && objects.iter().filter(is_aside).count() == lost_count,
         "{objects:?}"
     );
     for object in objects.iter().filter(|object| !is_aside(object)) {
@@ -63,7 +68,7 @@ async fn a_partition_without_a_survivor_adopts_its_objects() -> Result<()> {
         .wait_for_offset("t", EARLIEST_PENDING_UPLOAD, 20)
         .await?;
     commit(&tiered.cluster, "billing", "t", 30).await?;
-    wait_until_healed(&tiered.cluster).await?;
+    await_commit_on(&tiered.cluster, 1).await?;
     tiered.cluster.broker_mut(1).stop().await?;
     take_disk(&mut tiered.cluster, 2)?;
     take_disk(&mut tiered.cluster, 3)?;
