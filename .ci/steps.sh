@@ -52,6 +52,16 @@ failures() {
   done
 }
 
+# Prints the start of each failed test's error, for a CI service that keeps only the end of the output.
+test_errors() {
+  local entry
+  for entry in ${FAILURES[@]+"${FAILURES[@]}"}; do
+    awk '/^---- .* stdout ----/ {name = $2; left = 0}
+      name != "" && /^Error: |panicked at/ {left = 2; printf "%s:\n", name; name = ""}
+      left > 0 {print "  " substr($0, 1, 400); left--}' "${entry##*|}"
+  done | awk 'NR <= 15'
+}
+
 # Prints the times of the tests, the failures, the table of steps and the totals.
 finish() {
   print_test_times
@@ -59,6 +69,7 @@ finish() {
   echo "== steps"
   printf '%s\n' "${TABLE[@]}"
   printf '%6d s  in all\n' "$SECONDS"
+  test_errors
   echo "$PASSED passed, $FAILED failed"
   [ "$FAILED" = 0 ]
 }
