@@ -26,9 +26,9 @@ import pathlib
 import shutil
 import sys
 
-from measure import cases, catalog, load, options, processes, rounds, space
+from measure import builds, cases, catalog, load, options, processes, rounds, space, sustained
 from measure.baseline import Baseline
-from measure.report import Samples, table
+from measure.report import Samples, table, table_against
 
 
 def parse():
@@ -38,6 +38,12 @@ def parse():
                                                  f"{', '.join(catalog.COMMON)}")
     parser.add_argument("--baseline", type=pathlib.Path, metavar="FILE",
                         help="another build of Tidelog, measured as an additional system")
+    parser.add_argument("--variant", type=builds.parse, action="append", default=[], metavar=builds.SYNTAX,
+                        help="a build of Tidelog as an additional system, with broker settings and, in capitals, "
+                             "environment variables; may be given several times. Without --systems, only the variants "
+                             "run. Ratios are to the first system")
+    parser.add_argument("--sustained-seconds", type=options.number(float, 1), metavar="SECONDS",
+                        help="how long a sustained load sends; default 40 times --scale")
     parser.add_argument("--samples", type=options.number(int, 1), default=3, help="rounds; default 3")
     parser.add_argument("--scale", type=options.number(float, 0.0001, 100), default=1, metavar="FACTOR",
                         help="of how many records are written and read; default 1")
@@ -53,8 +59,18 @@ def parse():
                         help="in a queue when its memory is looked at; default 1,000,000")
     parser.add_argument("--json", type=pathlib.Path, default=load.BUILT / "compare.json", metavar="FILE",
                         help="default target/bench/compare.json")
+    default_systems = parser.get_default("systems").split(",")
+    parser.set_defaults(systems=None)
     arguments = parser.parse_args()
+    if arguments.systems is None:
+        arguments.systems = [] if arguments.variant else default_systems
+    names = [*arguments.systems, *(variant.name for variant in arguments.variant)]
+    names += [Baseline.name] if arguments.baseline else []
+    if len(set(names)) < len(names) or len(names) > rounds.MAX_SYSTEMS:
+        parser.error(f"at most {rounds.MAX_SYSTEMS} systems can run, and their names must differ: {', '.join(names)}")
     arguments.cases = catalog.expand(arguments.cases)
+    if catalog.is_sustained(arguments.cases):
+        arguments.broker_settings = sustained.BROKER_SETTINGS
     if arguments.warm_up_limit < arguments.warm_up:
         parser.error("--warm-up-limit must not be less than --warm-up")
     if arguments.baseline:
@@ -71,7 +87,8 @@ def main():
     processes.end_on_signals()
     options.install(arguments)
     catalog.install(arguments)
-    systems = options.systems(arguments) + ([Baseline] if arguments.baseline else [])
+    systems = options.systems(arguments) + [builds.system(variant) for variant in arguments.variant]
+    systems += [Baseline] if arguments.baseline else []
     scenes = catalog.scenes(arguments.cases)
     guests = [guest for scene in scenes if isinstance(scene, cases.WarmScene) for guest in scene.beside]
     for guest in guests:
@@ -83,7 +100,12 @@ def main():
             warm_ups += rounds.on_warm_clusters(scene, [*systems, *scene.beside], arguments, samples)
         else:
             rounds.on_fresh_clusters(scene, systems, arguments, samples)
-    print(table(catalog.ROWS, samples, [(system.name, system.title) for system in [*systems, *guests]]))
+    sustained.add_disk_shares(samples, (system.name for system in systems))
+    columns = [(system.name, system.title) for system in [*systems, *guests]]
+    if arguments.variant:
+        print(table_against(systems[0].name, catalog.ROWS, samples, columns))
+    else:
+        print(table(catalog.ROWS, samples, columns))
     for summary in warm_ups:
         print(f"\n{summary}")
 

@@ -14,11 +14,13 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /**
  * Produces records without keys as fast as possible, with the default settings of Kafka's producer.
  *
- * <p>Each input line, {@code BOOTSTRAP TOPIC RECORDS SIZE}, runs one load with a new producer. The response is one
- * line with the nanoseconds until the last acknowledgement. The program exits at the end of its input, or when a
- * record fails.
+ * <p>Each input line, {@code BOOTSTRAP TOPIC RECORDS SIZE NANOS}, runs one load with a new producer, which stops
+ * sending after RECORDS or NANOS. The response is one line with the number of records and the nanoseconds until the
+ * last acknowledgement. The program exits at the end of its input, or when a record fails.
  */
 public final class DefaultProducer {
+    private record Result(long records, long nanos) { }
+
     private DefaultProducer() { }
 
     public static void main(String[] arguments) throws Exception {
@@ -27,12 +29,12 @@ public final class DefaultProducer {
             String[] fields = line.split(" ");
             byte[] value = new byte[Integer.parseInt(fields[3])];
             new Random().nextBytes(value);
-            long nanos;
+            Result result;
             try (KafkaProducer<byte[], byte[]> producer = newProducer(fields[0])) {
                 connect(producer, fields[1], value);
-                nanos = produce(producer, fields[1], Integer.parseInt(fields[2]), value);
+                result = produce(producer, fields[1], Long.parseLong(fields[2]), Long.parseLong(fields[4]), value);
             }
-            System.out.println(nanos);
+            System.out.println(result.records() + " " + result.nanos());
             System.out.flush();
         }
     }
@@ -55,7 +57,8 @@ public final class DefaultProducer {
         }
     }
 
-    private static long produce(KafkaProducer<byte[], byte[]> producer, String topic, int records, byte[] value) {
+    private static Result produce(
+            KafkaProducer<byte[], byte[]> producer, String topic, long records, long nanos, byte[] value) {
         AtomicReference<Exception> failure = new AtomicReference<>();
         Callback callback = (metadata, error) -> {
             if (error != null) {
@@ -63,13 +66,14 @@ public final class DefaultProducer {
             }
         };
         long start = System.nanoTime();
-        for (int sent = 0; sent < records && failure.get() == null; sent++) {
+        long sent = 0;
+        for (; sent < records && System.nanoTime() - start < nanos && failure.get() == null; sent++) {
             producer.send(new ProducerRecord<byte[], byte[]>(topic, value), callback);
         }
         producer.flush();
         if (failure.get() != null) {
             throw new IllegalStateException("a record for " + topic + " was not acknowledged", failure.get());
         }
-        return System.nanoTime() - start;
+        return new Result(sent, System.nanoTime() - start);
     }
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,13 +32,13 @@ func noise(size int) []byte {
 }
 
 func produce(ctx context.Context, s *settings) (told, error) {
-	var failed atomic.Int64
+	var sent, failed atomic.Int64
 	var group sync.WaitGroup
 	errs := make(chan error, s.clients)
 	began, spent := time.Now(), cpuSeconds()
 	for number := range s.clients {
 		share := (s.records + number) / s.clients
-		group.Go(func() { errs <- produceShare(ctx, s, share, &failed) })
+		group.Go(func() { errs <- produceShare(ctx, s, share, &sent, &failed) })
 	}
 	group.Wait()
 	took := time.Since(began).Seconds()
@@ -45,19 +47,25 @@ func produce(ctx context.Context, s *settings) (told, error) {
 			return nil, err
 		}
 	}
-	acknowledged := float64(s.records) - float64(failed.Load())
+	acknowledged := float64(sent.Load() - failed.Load())
 	return told{
 		"records_per_second": acknowledged / took,
 		"bytes_per_second":   acknowledged * float64(s.size) / took,
 		"seconds":            took,
+		"acked":              int64(acknowledged),
 		"failed":             failed.Load(),
 		"client_cpu_seconds": cpuSeconds() - spent,
 	}, nil
 }
 
-func produceShare(ctx context.Context, s *settings, records int, failed *atomic.Int64) error {
+func produceShare(ctx context.Context, s *settings, records int, sent, failed *atomic.Int64) error {
+	buffer := 256 << 20
+	if s.duration > 0 {
+		// Draining a larger buffer would prolong the load by several seconds.
+		buffer = s.buffer
+	}
 	// The largest record and the batch around it must fit.
-	client, err := producer(s, kgo.MaxBufferedBytes(max(256<<20, 4*s.batch)))
+	client, err := producer(s, kgo.MaxBufferedBytes(max(buffer, 4*s.batch)))
 	if err != nil {
 		return err
 	}
@@ -69,14 +77,22 @@ func produceShare(ctx context.Context, s *settings, records int, failed *atomic.
 			binary.BigEndian.PutUint32(value[1:], uint32(s.schema))
 		}
 	}
-	for index := range records {
+	var expired atomic.Bool
+	if s.duration > 0 {
+		records = math.MaxInt
+		defer time.AfterFunc(s.duration, func() { expired.Store(true) }).Stop()
+	}
+	defer context.AfterFunc(ctx, func() { expired.Store(true) })()
+	index := 0
+	for ; index < records && !expired.Load(); index++ {
 		client.Produce(ctx, &kgo.Record{Topic: s.topic, Value: values[index%len(values)]}, func(_ *kgo.Record, err error) {
 			if err != nil {
 				failed.Add(1)
 			}
 		})
 	}
-	return client.Flush(ctx)
+	sent.Add(int64(index))
+	return errors.Join(client.Flush(ctx), ctx.Err())
 }
 
 func consume(ctx context.Context, s *settings) (told, error) {

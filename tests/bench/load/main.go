@@ -4,7 +4,7 @@
 //	load wait    until -nodes brokers are in the metadata
 //	load create  makes -topic, and waits until each of its partitions has a leader
 //	load delete  removes -topic
-//	load produce as fast as it goes, -records in all from -clients
+//	load produce as fast as it goes, -records in all from -clients, or for -duration
 //	load consume -records from the start of -topic, by each of -clients
 //	load offer   -rate records a second for -seconds from -clients, whatever becomes of them
 //	load sync    -clients producers that each wait for one record, for -seconds, while -groups consumer groups read
@@ -58,6 +58,7 @@ type settings struct {
 	groups      int
 	rate        float64
 	seconds     float64
+	duration    time.Duration
 	limit       time.Duration
 	read        bool
 	windows     bool
@@ -123,11 +124,12 @@ func parse() (string, *settings) {
 	flags.DurationVar(&s.linger, "linger", 5*time.Millisecond, "how long producers collect a batch")
 	flags.IntVar(&s.batch, "batch", 128<<10, "bytes of a batch at most")
 	flags.StringVar(&s.compression, "compression", "none", "codec of batches: none, gzip, snappy, lz4 or zstd")
-	flags.IntVar(&s.buffer, "buffer", 32<<20, "bytes that each client of `offer` buffers at most")
+	flags.IntVar(&s.buffer, "buffer", 32<<20, "bytes that each client of `offer`, or of `produce` with -duration, buffers at most")
 	flags.IntVar(&s.clients, "clients", 1, "producing or consuming clients, or workers of a queue")
 	flags.IntVar(&s.groups, "groups", 0, "consumer groups that read during `sync`")
 	flags.Float64Var(&s.rate, "rate", 1000, "records a second of all clients of `offer`")
 	flags.Float64Var(&s.seconds, "seconds", 10, "how long `offer` or `sync` goes on")
+	flags.DurationVar(&s.duration, "duration", 0, "`produce` sends for this time and ignores -records")
 	flags.DurationVar(&s.limit, "limit", 10*time.Minute, "give up after this time")
 	flags.BoolVar(&s.read, "read", false, "`offer` also reads, and tells when records were seen")
 	flags.BoolVar(&s.windows, "windows", false, "`offer` tells each second apart")

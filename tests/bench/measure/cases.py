@@ -72,14 +72,16 @@ def transfer(cluster, case, mode, records, size, **flags):
     return values
 
 
-def create(cluster, topic, partitions):
-    return load.run("create", cluster.bootstrap, topic=topic, partitions=partitions, rf=cluster.nodes)
+def create(cluster, topic, partitions, replicas=None, config=None):
+    pairs = ",".join(f"{name}={value}" for name, value in (config or {}).items())
+    return load.run("create", cluster.bootstrap, topic=topic, partitions=partitions, rf=replicas or cluster.nodes,
+                    config=pairs)
 
 
-def new_topic(cluster, purpose, partitions):
+def new_topic(cluster, purpose, partitions, replicas=None, config=None):
     """Creates a topic that is deleted after the sample, and returns its name."""
     topic = cluster.topics.name(purpose)
-    create(cluster, topic, partitions)
+    create(cluster, topic, partitions, replicas, config)
     time.sleep(FOLLOWER_START_SECONDS)
     return topic
 

@@ -10,6 +10,7 @@ from . import (
     java_producer,
     share_group,
     small_batches,
+    sustained,
     sync_producers,
     variants,
 )
@@ -37,8 +38,9 @@ COMMON: dict[str, Load] = {
     "latency": cases.latency,
     "latency_after_bulk": after_bulk.latency,
 }
-LOADS: dict[str, Load] = {**COMMON, **cases.LOADED}
+LOADS: dict[str, Load] = {**COMMON, **sustained.LOADS, **cases.LOADED}
 STABLE = (
+    *(f"{case}.bytes" for case in sustained.LOADS),
     "produce1k.bytes",
     "consume.bytes",
     "produce1k_rf1.bytes",
@@ -57,6 +59,7 @@ STABLE = (
     "many_written.records",
 )
 ROWS = [
+    *sustained.ROWS,
     *cases.ROWS,
     *small_batches.ROWS,
     *variants.ROWS,
@@ -98,13 +101,20 @@ def names() -> list[str]:
 
 
 def expand(chosen: Collection[str]) -> list[str]:
-    """Replaces `common` with its cases."""
-    return [
+    """Replaces `common` with its cases, and adds the disk's limit to sustained loads."""
+    expanded = [
         case for name in chosen for case in (COMMON if name == "common" else [name])
     ]
+    if is_sustained(expanded) and "disk_rate" not in expanded:
+        expanded.append("disk_rate")
+    return expanded
+
+
+def is_sustained(chosen: Collection[str]) -> bool:
+    return any(case in sustained.LOADS for case in chosen)
 
 
 def install(options: Namespace) -> None:
     """Builds the additional clients that the chosen cases need."""
-    if "small_batches_java" in options.cases:
+    if {"small_batches_java", "sustained_java"} & set(options.cases):
         java_producer.install(options.kafka_version)

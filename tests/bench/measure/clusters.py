@@ -113,6 +113,7 @@ class Tidelog(Cluster):
     name = "tidelog"
     title = "Tidelog"
     has_console = True
+    properties = {}
 
     def command(self, broker):
         port = self.port(broker)
@@ -127,6 +128,7 @@ class Tidelog(Cluster):
             **({"first.user": f"{USER}:{PASSWORD}"} if self.tls == "SASL_SSL" else {}),
             **self.tls_settings(),
             **self.options.broker_settings,
+            **self.properties,
         }
         words = [self.options.tidelog, "start"]
         for setting in [f"{name}={value}" for name, value in settings.items()] + self.options.tidelog_set:
@@ -137,6 +139,14 @@ class Tidelog(Cluster):
     def install(options):
         if not options.tidelog.exists():
             sys.exit(f"no {options.tidelog}: run `cargo build --release` first, or name the program with --tidelog")
+
+
+class TidelogCached(Tidelog):
+    """Tidelog that acknowledges a record before it is on the disk, as Kafka does."""
+
+    name = "tidelog-cached"
+    title = "Tidelog, write caching"
+    properties = {"write.caching": "true"}
 
 
 class Kafka(Cluster):
@@ -211,7 +221,7 @@ class KafkaFsync(Kafka):
     properties = {"log.flush.interval.messages": 1}
 
 
-SYSTEMS = {system.name: system for system in (Tidelog, Kafka, KafkaFsync)}
+SYSTEMS = {system.name: system for system in (Tidelog, TidelogCached, Kafka, KafkaFsync)}
 # Any will do for a cluster that lives for minutes.
 CLUSTER_ID = "dGlkZWxvZy1iZW5jaC0wMQ"
 

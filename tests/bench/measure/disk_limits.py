@@ -19,7 +19,7 @@ REPLICAS = {"produce1k": 3, "produce1k_rf1": 1}
 
 
 def rate(cluster: Cluster, options: Namespace) -> Sample:
-    if space.is_tmpfs(cluster.folder):
+    if options.warming_up or space.is_tmpfs(cluster.folder):
         return {}
     total = max(int(TOTAL_BYTES * options.scale), max(WRITERS) * disk.WRITE_BYTES)
     space.require(cluster.folder.parent, "disk_rate", total)

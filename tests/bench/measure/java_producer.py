@@ -12,6 +12,7 @@ MAIN_CLASS = "DefaultProducer"
 SOURCE = load.HERE / "java" / f"{MAIN_CLASS}.java"
 CLASSES = load.BUILT / "java-producer"
 HEAP = "512m"
+UNLIMITED = 2**63 - 1
 
 
 def install(kafka_version: str) -> None:
@@ -40,14 +41,27 @@ class JavaProducer:
 
     def produce(self, bootstrap: str, topic: str, records: int, size: int) -> float:
         """Returns the seconds from the first record to the last acknowledgement."""
+        return self.run(bootstrap, topic, records, size, UNLIMITED)[1]
+
+    def produce_for(
+        self, bootstrap: str, topic: str, seconds: float, size: int
+    ) -> tuple[int, float]:
+        """Sends for `seconds`. Returns the records, and the seconds until the last acknowledgement."""
+        return self.run(bootstrap, topic, UNLIMITED, size, int(seconds * 1e9))
+
+    def run(
+        self, bootstrap: str, topic: str, records: int, size: int, nanos: int
+    ) -> tuple[int, float]:
         assert self.process.stdin and self.process.stdout, "both are pipes"
-        print(bootstrap, topic, records, size, file=self.process.stdin, flush=True)
-        nanos = self.process.stdout.readline()
-        if not nanos:
+        request = (bootstrap, topic, records, size, nanos)
+        print(*request, file=self.process.stdin, flush=True)
+        response = self.process.stdout.readline()
+        if not response:
             status = self.process.wait()
             sys.exit(f"the Java producer exited with {status} while writing {topic}")
         self.completed_loads += 1
-        return int(nanos) / 1e9
+        sent, elapsed_nanos = map(int, response.split())
+        return sent, elapsed_nanos / 1e9
 
     def cpu_seconds(self) -> float:
         return float(processes.cpu_seconds([self.process.pid]))

@@ -57,10 +57,10 @@ def cell(values, row):
     return f"{shown} [{row.form.format(min(values) * row.scale)}–{row.form.format(max(values) * row.scale)}]"
 
 
-def ratio(ours, theirs):
+def ratio(ours, theirs, form=".2g"):
     if not ours or not theirs or statistics.median(theirs) == 0:
         return ""
-    return f"{statistics.median(ours) / statistics.median(theirs):.2g}"
+    return f"{statistics.median(ours) / statistics.median(theirs):{form}}"
 
 
 def table(rows, samples, systems, head="Case"):
@@ -74,4 +74,17 @@ def table(rows, samples, systems, head="Case"):
             continue
         cells = [cell(found, row) for found in values] + [ratio(values[0], found) for found in values[1:]]
         lines.append(f"| {row.title} | {' | '.join(cells)} |")
+    return "\n".join(lines)
+
+
+def table_against(reference, rows, samples, systems):
+    """`systems` are (name, title); what the others have is divided by what the one named `reference` has."""
+    others = [(name, title) for name, title in systems if name != reference]
+    heads = ["Load", *(title for _, title in systems), *(f"{title} ÷ {dict(systems)[reference]}" for _, title in others)]
+    lines = [f"| {' | '.join(heads)} |", "|" + "---|" * len(heads)]
+    for row in rows:
+        cells = [cell(samples.of(name, row.key), row) for name, _ in systems]
+        if any(cells):
+            cells += [ratio(samples.of(name, row.key), samples.of(reference, row.key), ".2f") for name, _ in others]
+            lines.append(f"| {row.title} | {' | '.join(cells)} |")
     return "\n".join(lines)

@@ -3,7 +3,8 @@
 import argparse
 import contextlib
 import functools
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from . import options, warmup
@@ -12,6 +13,8 @@ from .report import Samples
 
 # Between the ports of clusters that run at the same time.
 PORT_STEP = 10
+# The client ports of further clusters would be the peer ports of the first.
+MAX_SYSTEMS = 10
 
 
 def on_fresh_clusters(
@@ -42,6 +45,7 @@ def on_warm_clusters(
     """
     chosen = [case for case in scene.cases if case in arguments.cases]
     loads = scene.loads(chosen)
+    warming_up = argparse.Namespace(**vars(arguments) | {"warming_up": True})
     summaries = []
     with contextlib.ExitStack() as running:
         clusters = []
@@ -53,7 +57,7 @@ def on_warm_clusters(
             cluster.wait()
             clusters.append(cluster)
             options.say(f"warm-up: {cluster.title}: {', '.join(loads)}")
-            sample_loads = functools.partial(sample, scene, cluster, arguments, loads)
+            sample_loads = functools.partial(sample, scene, cluster, warming_up, loads)
             if not cluster.is_jvm:
                 sample_loads()
                 continue
@@ -69,17 +73,25 @@ def on_warm_clusters(
         for number in range(1, arguments.samples + 1):
             for cluster in clusters:
                 options.say(f"round {number}: {cluster.title}: {', '.join(chosen)}")
-                samples.add(cluster.name, sample(scene, cluster, arguments, chosen))
+                save = functools.partial(samples.add, cluster.name)
+                sample(scene, cluster, arguments, chosen, save)
     return summaries
 
 
 def sample(
-    scene: WarmScene, cluster: Any, arguments: argparse.Namespace, chosen: list[str]
+    scene: WarmScene,
+    cluster: Any,
+    arguments: argparse.Namespace,
+    chosen: list[str],
+    save: Callable[[warmup.Sample], None] = lambda _values: None,
 ) -> warmup.Sample:
-    """Runs the `chosen` cases once, and deletes their topics."""
+    """Runs the `chosen` cases once, passes each one's values to `save`, and deletes their topics."""
     found: warmup.Sample = {}
     for values in scene.sample(cluster, arguments, chosen):
-        options.say(f"  {values}")
+        if values:
+            shown = ", ".join(f"{key} {value:.4g}" for key, value in values.items())
+            options.say(f"  {time.strftime('%T')} {shown}")
+            save(values)
         found |= values
     cluster.topics.delete_all()
     return found

@@ -3,15 +3,19 @@
 import contextlib
 import os
 import shutil
+import signal
 import sys
+import threading
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Self
 
 DISK_LIMIT_BYTES = 20 * 10**9
 TMPFS_LIMIT_BYTES = 8 * 10**9
 # Batch headers, indexes and journals, as a factor of the records' size.
 OVERHEAD = 1.15
 BLOCK_BYTES = 512
+WATCH_SECONDS = 2
 
 
 def is_tmpfs(directory: Path) -> bool:
@@ -47,9 +51,13 @@ def unlinked_bytes(pids: Iterable[int]) -> int:
     return sum(blocks.values()) * BLOCK_BYTES
 
 
+def limit_bytes(directory: Path) -> int:
+    return TMPFS_LIMIT_BYTES if is_tmpfs(directory) else DISK_LIMIT_BYTES
+
+
 def require(directory: Path, case: str, record_bytes: float) -> None:
     """Exits unless `record_bytes` more, all replicas included, fit into `directory`."""
-    limit = TMPFS_LIMIT_BYTES if is_tmpfs(directory) else DISK_LIMIT_BYTES
+    limit = limit_bytes(directory)
     available = min(limit - used_bytes(directory), shutil.disk_usage(directory).free)
     needed = record_bytes * OVERHEAD
     if needed > available:
@@ -58,3 +66,35 @@ def require(directory: Path, case: str, record_bytes: float) -> None:
             f"are available (the limit is {limit / 1e9:.0f} GB); choose another directory with "
             "--work, or less data with --scale, --recovery-gb or --waiting"
         )
+
+
+class Watch:
+    """Ends the program if a load that relies on retention exceeds the limit while the `with` lasts."""
+
+    def __init__(self, directory: Path, pids: list[int]) -> None:
+        self.directory, self.pids = directory, pids
+        self.highest = 0
+        self.done = threading.Event()
+        self.thread = threading.Thread(target=self.watch, daemon=True)
+
+    def watch(self) -> None:
+        limit = limit_bytes(self.directory)
+        while not self.done.wait(WATCH_SECONDS):
+            used = used_bytes(self.directory) + unlinked_bytes(self.pids)
+            self.highest = max(self.highest, used)
+            if used > limit:
+                print(
+                    f"the brokers hold {used / 1e9:.1f} GB in {self.directory}, and the limit is "
+                    f"{limit / 1e9:.0f} GB: retention does not keep up; lower --sustained-seconds",
+                    file=sys.stderr,
+                )
+                os.kill(os.getpid(), signal.SIGTERM)
+                return
+
+    def __enter__(self) -> Self:
+        self.thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.done.set()
+        self.thread.join()
