@@ -46,8 +46,8 @@ pub(super) struct Accepted<'a> {
     /// Index of the Raft entry, or 0 if the batch was copied from another replica.
     pub index: u64,
     pub header: BatchHeader,
-    patched: [u8; HEADER_BYTES],
-    rest: &'a [u8],
+    pub patched: [u8; HEADER_BYTES],
+    pub rest: &'a [u8],
     step: TxnStep,
 }
 
@@ -210,6 +210,7 @@ impl PartitionLog {
                 let end = run.last().map_or(0, |a| a.header.last_offset() + 1);
                 self.dropped_below.store(end, Ordering::Relaxed);
             }
+            self.recent.record_applied(run);
             for batch in run {
                 segment.publish(&batch.header, interval);
                 let (epoch, base_offset) = (batch.header.leader_epoch, batch.header.base_offset);

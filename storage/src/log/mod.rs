@@ -6,7 +6,8 @@
 //! - Files: `segment` and `index` hold the data, `seek` finds batches and `window` maps them.
 //! - Writes: `append` applies committed batches and `speculative` writes uncommitted ones early.
 //!   `flush` makes one log durable and `batch_flush` many.
-//! - Reads: `read` reads up to one of the `watermarks`.
+//! - Reads: `read` reads up to one of the `watermarks`, and `recent` serves the end of the log from
+//!   the broker's `recent_cache`.
 //! - State: `producers` detects duplicate batches, `transactions` tracks open transactions,
 //!   `txn_index` aborted ones, `epochs` leader epochs and `shares` the progress of share groups.
 //! - Replication: `catch_up` copies the log from another replica and `repair` replaces corrupt
@@ -36,6 +37,8 @@ mod mirror;
 mod producers;
 mod read;
 mod read_activity;
+mod recent;
+mod recent_cache;
 mod remote;
 mod repair;
 mod roll;
@@ -67,6 +70,7 @@ pub use lookup::TimestampedOffset;
 pub use mirror::{LogMode, MirrorChange, MirrorLag, MirrorStatus, ModeChange};
 pub use producers::{BatchOrigin, ProducedBatch, ProducerExpiry, ProducerRejection};
 pub use read::LogRead;
+pub use recent_cache::{RecentCache, RequestBuffer};
 pub use remote::{
     Adoption, CHUNK_BYTES, ChunkInfo, CutSearch, CutTransaction, Footer, FooterTransactions,
     ObjectError, ObjectWriter, RemoteChange, RemoteChunk, RemoteRange, RemoteSummary,
@@ -95,6 +99,7 @@ use files::{DirSync, Mark};
 use parking_lot::{Mutex, RwLock};
 use producers::Producers;
 use read_activity::ReadActivity;
+use recent::RecentBatches;
 use remote::{RangeFile, Remote};
 use segment::Segment;
 use shares::Shares;
@@ -150,6 +155,8 @@ pub struct PartitionLog {
     dir_guard: Arc<DirGuard>,
     /// Tracks whether consumers read this replica.
     read_activity: ReadActivity,
+    /// Its lock comes after `writer`, and no other is taken while it is held.
+    recent: RecentBatches,
     /// Data below this offset may have been dropped from the page cache.
     dropped_below: AtomicI64,
     /// One past the last Raft entry that the journal no longer references.
@@ -257,6 +264,7 @@ impl PartitionLog {
             config: RwLock::new(config),
             dir_guard: Arc::new(DirGuard::new(dir)),
             read_activity: ReadActivity::default(),
+            recent: RecentBatches::default(),
             dropped_below: AtomicI64::new(0),
             settled: AtomicU64::new(0),
             compaction: Mutex::new(compaction),
@@ -400,6 +408,7 @@ impl PartitionLog {
     /// and no resident pages. Also ages the record of consumer reads.
     pub fn release_idle(&self) {
         self.read_activity.tick();
+        self.recent.release_idle();
         for segment in self.segments.read().iter() {
             segment.windows.release_idle();
         }

@@ -21,11 +21,15 @@ impl Default for ReadActivity {
 }
 
 impl ReadActivity {
-    fn is_active(&self) -> bool {
+    pub fn inactive() -> ReadActivity {
+        ReadActivity(AtomicU8::new(0))
+    }
+
+    pub fn is_active(&self) -> bool {
         self.0.load(Ordering::Relaxed) > 0
     }
 
-    fn record_fetch(&self) {
+    pub fn record_fetch(&self) {
         // Every fetch calls this, so skip the store if nothing would change.
         if self.0.load(Ordering::Relaxed) < RECENT_TICKS {
             // The replica may have just become the leader.
@@ -64,7 +68,7 @@ mod tests {
 
     #[test]
     fn read_activity_expires_without_fetches() {
-        let activity = ReadActivity(AtomicU8::new(0));
+        let activity = ReadActivity::inactive();
         for _ in 0..2 {
             activity.record_fetch();
             activity.tick();

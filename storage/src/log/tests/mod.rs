@@ -15,6 +15,7 @@ mod lookup;
 mod mirror;
 mod producers;
 mod read;
+mod recent;
 mod remote;
 mod repair;
 mod retention;
