@@ -3,7 +3,7 @@
 
 Each bar is a ratio of medians. Loads and systems that were not sampled are left out.
 
-  compare.py --cases common --systems tidelog,kafka,kafka-fsync
+  compare.py --cases headline --systems tidelog,tidelog-cached,kafka
   chart.py target/bench/compare.json throughput.svg
 """
 
@@ -19,14 +19,19 @@ from pathlib import Path
 from typing import Any
 
 TITLE = "Tidelog's throughput as a multiple of Kafka's"
+SUBTITLE = "Kafka runs with its defaults, without fsync."
 LOADS = {
-    "produce1k": "1 KiB records, large batches",
-    "small_batches": "16 KiB batches",
-    "small_batches_java": "16 KiB batches, Java client",
-    "produce100": "100 B records",
-    "produce1k_zstd": "zstd compression",
-    "produce1k_tls": "TLS",
-    "produce1k_rf1": "One replica, one partition",
+    "sustained": "Sustained, large batches",
+    "sustained_small": "Sustained, 16 KiB batches",
+    "sustained_java": "Sustained, Java's defaults",
+    "sustained_rf1": "Sustained, one replica",
+    "produce1k": "Short burst, large batches",
+    "small_batches": "Short burst, 16 KiB batches",
+    "small_batches_java": "Short burst, Java's defaults",
+    "produce100": "Short burst, 100 B records",
+    "produce1k_zstd": "Short burst, zstd",
+    "produce1k_tls": "Short burst, TLS",
+    "produce1k_rf1": "Short burst, one replica",
     "sync_many": "64 synchronous producers",
     "sync_one": "One synchronous producer",
     "consume": "Consumer, from the cache",
@@ -35,9 +40,9 @@ LOADS = {
 
 # Lengths are in pixels.
 WIDTH, MARGIN = 760, 20
-PLOT_LEFT, PLOT_WIDTH, PLOT_TOP = 220, 480, 84
+PLOT_LEFT, PLOT_WIDTH, PLOT_TOP = 220, 480, 100
 BAR_HEIGHT, BAR_STEP, LOAD_GAP = 14, 16, 12
-LEGEND_STEP = 290
+LEGEND_STEP = 245
 MAX_INTERVALS = 6
 TEXT_COLOR, GRID_COLOR = "#1f2328", "#e4e7eb"
 
@@ -48,16 +53,18 @@ class SamplesError(Exception):
 
 @dataclasses.dataclass(frozen=True)
 class Reference:
-    """A system whose throughput Tidelog's is divided by."""
+    """The throughput of the system `tidelog` is divided by that of the system `name`."""
 
+    tidelog: str
     name: str
     legend: str
     color: str
 
 
 REFERENCES = (
-    Reference("kafka", "against Kafka's defaults (no fsync)", "#1565c0"),
-    Reference("kafka-fsync", "against Kafka with fsync", "#f0a43a"),
+    Reference("tidelog", "kafka", "default: every record is synced", "#1565c0"),
+    Reference("tidelog-cached", "kafka", "with write caching", "#4db6ac"),
+    Reference("tidelog", "kafka-fsync", "default, against Kafka with fsync", "#f0a43a"),
 )
 
 # The bars of each load, by the load's label.
@@ -89,14 +96,14 @@ def ratios_of(content: object) -> Ratios:
         raise SamplesError('it has no "samples" object; name a file of compare.py')
     ratios: Ratios = {}
     for (load, label), reference in itertools.product(LOADS.items(), REFERENCES):
-        ours = median_rate(samples, "tidelog", load)
+        ours = median_rate(samples, reference.tidelog, load)
         theirs = median_rate(samples, reference.name, load)
         if ours and theirs:
             ratios.setdefault(label, {})[reference] = ours / theirs
     if not ratios:
         raise SamplesError(
             "none of the chart's loads was sampled on both Tidelog and Kafka; "
-            "run compare.py --cases common --systems tidelog,kafka,kafka-fsync"
+            "run compare.py --cases headline --systems tidelog,tidelog-cached,kafka"
         )
     return ratios
 
@@ -167,6 +174,7 @@ def draw(ratios: Ratios) -> str:
         f"<title>{escape(TITLE, quote=False)}</title>",
         box(0, 0, WIDTH, height, "#fff"),
         text(MARGIN, MARGIN + 8, TITLE, ' font-size="17" font-weight="bold"'),
+        text(MARGIN, MARGIN + 30, SUBTITLE),
         *legend(ratios),
         *axis(end, bottom),
         *shapes,

@@ -6,13 +6,22 @@ three consecutive samples agree within 10 %. Other systems run the loads once. T
 so that a slow period of the machine affects all of them, and topics are deleted between samples. The cases idle_empty,
 idle_many, start and recovery measure brokers that have just started, so each of their samples gets a new cluster.
 
-The load is one franz-go client (tests/bench/load), idempotent with acks=all; small_batches_java uses Kafka's own
-producer (tests/bench/java). CPU and memory are those of all brokers together, from /proc. The data stays below 20 GB on
-a disk and 8 GB on tmpfs.
+The load is one franz-go client (tests/bench/load), idempotent with acks=all; the cases ending in _java use Kafka's
+own producer (tests/bench/java). CPU and memory are those of all brokers together, from /proc. The data stays below
+20 GB on a disk and 8 GB on tmpfs.
+
+The sustained cases send for 40 s while retention deletes old segments, so that every system writes to the disk. The
+other produce cases are short bursts. The disk's figures are those of the whole device, so nothing else should use it.
+The system tidelog-cached is Tidelog with write.caching=true. Beside tidelog, it skips beside_cached, which sets
+write.caching on its topics.
 
 Prints a Markdown table with the median and the range of all rounds, and keeps the samples as JSON.
 
-  compare.py                                     all cases; two to three hours
+  compare.py                                     all cases; three to four hours
+  compare.py --cases headline --systems tidelog,tidelog-cached,kafka
+                                                 the README's loads, with shorter ones as the warm-up; about 40 minutes
+  compare.py --cases sustained --variant old=FILE --variant new=FILE,write.caching=true
+                                                 builds or settings of Tidelog, without Kafka
   compare.py --cases common                      the common loads, after one warm-up per JVM; up to an hour
   compare.py --cases produce1k,latency           some of them
   compare.py --systems tidelog,kafka,kafka-fsync also beside Kafka that syncs before it acknowledges
@@ -26,22 +35,22 @@ import pathlib
 import shutil
 import sys
 
-from measure import builds, cases, catalog, load, options, processes, rounds, space, sustained
+from measure import builds, cases, catalog, headline, load, options, processes, rounds, space, sustained
 from measure.baseline import Baseline
 from measure.report import Samples, table, table_against
 
 
 def parse():
     parser = options.parser(__doc__)
-    parser.add_argument("--cases", type=options.named([*catalog.names(), "common"]), default=catalog.names(),
+    parser.add_argument("--cases", type=options.named([*catalog.names(), *catalog.GROUPS]), default=catalog.names(),
                         metavar="NAME,...", help=f"of {', '.join(catalog.names())}; default all. common stands for "
-                                                 f"{', '.join(catalog.COMMON)}")
+                                                 f"{', '.join(catalog.COMMON)}, and headline for {', '.join(headline.CASES)}")
     parser.add_argument("--baseline", type=pathlib.Path, metavar="FILE",
                         help="another build of Tidelog, measured as an additional system")
     parser.add_argument("--variant", type=builds.parse, action="append", default=[], metavar=builds.SYNTAX,
                         help="a build of Tidelog as an additional system, with broker settings and, in capitals, "
                              "environment variables; may be given several times. Without --systems, only the variants "
-                             "run. Ratios are to the first system")
+                             "run. Ratios are to Kafka, or else to the first system")
     parser.add_argument("--sustained-seconds", type=options.number(float, 1), metavar="SECONDS",
                         help="how long a sustained load sends; default 40 times --scale")
     parser.add_argument("--samples", type=options.number(int, 1), default=3, help="rounds; default 3")
@@ -49,8 +58,9 @@ def parse():
                         help="of how many records are written and read; default 1")
     parser.add_argument("--warm-up", type=options.number(float, 0), default=300, metavar="SECONDS",
                         help="the shortest warm-up of a JVM; default 300")
-    parser.add_argument("--warm-up-limit", type=options.number(float, 0), default=600, metavar="SECONDS",
-                        help="ends a warm-up whose samples still disagree, which the output reports; default 600")
+    parser.add_argument("--warm-up-limit", type=options.number(float, 0), metavar="SECONDS",
+                        help="ends a warm-up whose samples still disagree, which the output reports; default 600, "
+                             f"with --cases headline {headline.WARM_UP_LIMIT_SECONDS}")
     parser.add_argument("--settle", type=options.number(float, 0), default=30, metavar="SECONDS",
                         help="before idle brokers are looked at; default 30")
     parser.add_argument("--recovery-gb", type=options.number(float, 0.001), metavar="GB",
@@ -68,6 +78,11 @@ def parse():
     names += [Baseline.name] if arguments.baseline else []
     if len(set(names)) < len(names) or len(names) > rounds.MAX_SYSTEMS:
         parser.error(f"at most {rounds.MAX_SYSTEMS} systems can run, and their names must differ: {', '.join(names)}")
+    arguments.headline = "headline" in arguments.cases
+    if arguments.headline:
+        arguments.warm_up_scale = headline.WARM_UP_SCALE
+    if arguments.warm_up_limit is None:
+        arguments.warm_up_limit = max(headline.WARM_UP_LIMIT_SECONDS, arguments.warm_up) if arguments.headline else 600
     arguments.cases = catalog.expand(arguments.cases)
     if catalog.is_sustained(arguments.cases):
         arguments.broker_settings = sustained.BROKER_SETTINGS
@@ -102,8 +117,11 @@ def main():
             rounds.on_fresh_clusters(scene, systems, arguments, samples)
     sustained.add_disk_shares(samples, (system.name for system in systems))
     columns = [(system.name, system.title) for system in [*systems, *guests]]
-    if arguments.variant:
-        print(table_against(systems[0].name, catalog.ROWS, samples, columns))
+    reference = "kafka" if "kafka" in arguments.systems else systems[0].name
+    if arguments.headline:
+        print(table_against(reference, headline.ROWS, samples, columns), end="\n\nAll figures:\n\n")
+    if arguments.headline or arguments.variant or "tidelog-cached" in arguments.systems:
+        print(table_against(reference, catalog.ROWS, samples, columns))
     else:
         print(table(catalog.ROWS, samples, columns))
     for summary in warm_ups:

@@ -24,6 +24,42 @@ type consumerGroup struct {
 
 type consumerGroups []*consumerGroup
 
+// joinGroups starts -groups groups. The caller closes them, also after an error.
+func joinGroups(ctx context.Context, s *settings) (consumerGroups, error) {
+	var groups consumerGroups
+	for index := range s.groups {
+		group, err := joinGroup(ctx, s, index)
+		if err != nil {
+			return groups, err
+		}
+		groups = append(groups, group)
+	}
+	return groups, nil
+}
+
+func (groups consumerGroups) close() {
+	for _, group := range groups {
+		group.member.Close()
+	}
+}
+
+// awaitFirstRecords writes a record to each partition and waits until every group has read them, which proves that
+// the groups are at the end of the log. It returns the number of records, and writes none if there is no group.
+func (groups consumerGroups) awaitFirstRecords(ctx context.Context, s *settings) (int64, error) {
+	if len(groups) == 0 {
+		return 0, nil
+	}
+	sender, err := producer(s)
+	if err != nil {
+		return 0, err
+	}
+	defer sender.Close()
+	if _, err := oneToEach(ctx, sender, s); err != nil {
+		return 0, err
+	}
+	return int64(s.partitions), groups.awaitRecords(ctx, int64(s.partitions))
+}
+
 // joinGroup starts a group that reads until its member is closed.
 func joinGroup(ctx context.Context, s *settings, index int) (*consumerGroup, error) {
 	name := fmt.Sprintf("%s-group-%d", s.topic, index)

@@ -23,6 +23,7 @@ const (
 
 // offer does not wait for the cluster: a record is made when it is due, and counts as refused when its client's
 // buffer has no room for it. Latency is from there to the acknowledgement. A signal ends it early, with all it saw.
+// With -groups, the topic must be empty, and the load ends when every group has read every record.
 func offer(ctx context.Context, s *settings) (told, error) {
 	seen := newSeen()
 	if s.read {
@@ -32,6 +33,15 @@ func offer(ctx context.Context, s *settings) (told, error) {
 		}
 		defer client.Close()
 		time.Sleep(readerHeadStart)
+	}
+	groups, err := joinGroups(ctx, s)
+	defer groups.close()
+	if err != nil {
+		return nil, err
+	}
+	unmeasured, err := groups.awaitFirstRecords(ctx, s)
+	if err != nil {
+		return nil, err
 	}
 	spent := cpuSeconds()
 	seen.began = time.Now()
@@ -47,10 +57,15 @@ func offer(ctx context.Context, s *settings) (told, error) {
 		}
 	}
 	drained := time.Since(seen.ended)
+	if err := groups.awaitRecords(ctx, unmeasured+seen.acked.TotalCount()); err != nil {
+		return nil, err
+	}
+	groupsLag := time.Since(seen.ended) - drained
 	if s.read {
 		seen.awaitReader(readerPatience)
 	}
 	found := seen.tell(s)
+	found["groups_lag_seconds"] = groupsLag.Seconds()
 	found["drained_seconds"] = drained.Seconds()
 	found["client_cpu_seconds"] = cpuSeconds() - spent
 	return found, nil

@@ -13,14 +13,10 @@ import (
 // -groups consumer groups read the topic, which must be empty. The producers stop after -seconds, or after -records in
 // all. The measured time ends when every group has read every record, so a broker gains nothing by starving consumers.
 func produceSync(ctx context.Context, s *settings) (told, error) {
-	groups := make(consumerGroups, s.groups)
-	for index := range groups {
-		group, err := joinGroup(ctx, s, index)
-		if err != nil {
-			return nil, err
-		}
-		defer group.member.Close()
-		groups[index] = group
+	groups, err := joinGroups(ctx, s)
+	defer groups.close()
+	if err != nil {
+		return nil, err
 	}
 	producers := make([]*kgo.Client, s.clients)
 	for index := range producers {
@@ -32,7 +28,7 @@ func produceSync(ctx context.Context, s *settings) (told, error) {
 	}
 
 	// Connections, producer IDs and the groups' first rebalance are not part of the measurement.
-	err := inParallel(producers, func(sender *kgo.Client) error {
+	err = inParallel(producers, func(sender *kgo.Client) error {
 		_, err := oneToEach(ctx, sender, s)
 		return err
 	})

@@ -1,11 +1,12 @@
 """The cases of compare.py. A scene is what is measured on one cluster; it yields the values of its rows."""
 import concurrent.futures
 import dataclasses
+import os
 import sys
 import time
 import typing
 
-from . import disk, load, neighbours, space
+from . import disk, load, neighbours, processes, space
 from .rabbitmq import QuorumQueues
 from .report import Row
 
@@ -49,10 +50,13 @@ class WarmScene:
 
 def loaded(cluster, case, mode, **flags):
     """Runs the load: what it told, and what the brokers spent on it."""
-    before = cluster.cpu_seconds()
+    before, switches = cluster.cpu_seconds(), processes.context_switches(cluster.pids)
     told = load.run(mode, cluster.bootstrap, **flags)
-    spent = cluster.cpu_seconds() - before
-    return told, {f"{case}.cpu": spent, f"{case}.memory": cluster.resident_mib()}
+    values = {f"{case}.cpu": cluster.cpu_seconds() - before, f"{case}.memory": cluster.resident_mib()}
+    if mode in ("sync", "offer") and told["acked"]:
+        switches = processes.switches_between(switches, processes.context_switches(cluster.pids))
+        values[f"{case}.switches_per_record"] = switches / told["acked"]
+    return told, values
 
 
 def transfer(cluster, case, mode, records, size, **flags):
@@ -117,6 +121,8 @@ def consume(cluster, options):
     if "produce1k" not in options.cases:
         produce1k(cluster, options)
     topic = cluster.topics.name("produce1k")
+    # Otherwise the kernel might still be writing the records back during the measurement.
+    os.sync()
     # Some machines take pages out of the cache that were not used for seconds.
     load.run("consume", cluster.bootstrap, topic=topic, records=records(options, 1_000_000))
     return transfer(cluster, "consume", "consume", records(options, 1_000_000), 1024, topic=topic)
@@ -129,25 +135,31 @@ def produce100(cluster, options):
 
 def latency(cluster, options):
     topic = new_topic(cluster, "latency", 1)
-    told, _ = loaded(cluster, "latency", "offer", topic=topic, rate=1000, seconds=max(1, 10 * options.scale), size=200,
-                     linger="0s", read=True)
+    told, values = loaded(cluster, "latency", "offer", topic=topic, rate=1000, seconds=max(1, 10 * options.scale),
+                          size=200, linger="0s", read=True)
     if told["errors"] or told["refused"]:
         sys.exit(f"latency: not all records were acknowledged: {told}")
-    return {f"latency.{name}": told["ack_ms"][name] for name in ("p50", "p99", "p999")} | {
+    return values | {f"latency.{name}": told["ack_ms"][name] for name in ("p50", "p99", "p999")} | {
         f"latency.read_{name}": told["read_ms"][name] for name in ("p50", "p99", "p999")}
 
 
-def beside(cluster, options):
+def beside(cluster, options, case="beside", config=None, bulk_config=None):
     """Single records, while others write 20 MB/s to partitions of their own."""
-    topic, bulk = new_topic(cluster, "beside", 1), new_topic(cluster, "others", PARTITIONS)
+    topic = new_topic(cluster, case, 1, config=config)
+    bulk = new_topic(cluster, "others", PARTITIONS, config=bulk_config)
     seconds = max(1, 12 * options.scale)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         others = pool.submit(load.run, "offer", cluster.bootstrap, topic=bulk, rate=20_000, seconds=seconds + 2,
                              size=1024, linger="5ms")
         time.sleep(1)
         told = load.run("offer", cluster.bootstrap, topic=topic, rate=1000, seconds=seconds, size=200, linger="0s")
-        others.result()
-    return {f"beside.{name}": told["ack_ms"][name] for name in ("p50", "p99", "p999")}
+        bulk_rate = others.result()["acked"] * 1024 / (seconds + 2)
+    return {f"{case}.{name}": told["ack_ms"][name] for name in ("p50", "p99", "p999")} | {f"{case}.others": bulk_rate}
+
+
+def beside_cached(cluster, options):
+    """The single records go to a synced topic, and the others to a cached one. Kafka has no such setting."""
+    return beside(cluster, options, "beside_cached", cluster.write_caching(False), cluster.write_caching(True))
 
 
 def many_new(cluster, options):
@@ -173,7 +185,8 @@ def idle_written(cluster, options):
 
 
 LOADED = {"produce1k": produce1k, "consume": consume, "produce100": produce100, "latency": latency, "beside": beside,
-          "many_new": many_new, "many_written": many_written, "idle_written": idle_written}
+          "beside_cached": beside_cached, "many_new": many_new, "many_written": many_written,
+          "idle_written": idle_written}
 # These cases use the topic of the case before them.
 CONTINUING = {"consume": {"produce1k"}, "many_written": {"many_new"}, "idle_written": {"many_new", "many_written"}}
 
@@ -321,7 +334,7 @@ SCENES: list[WarmScene | FreshScene] = [
 
 
 ROWS = [
-    Row("produce1k.bytes", "produce 1 KiB, 6 partitions, RF 3: MB/s", "{:.0f}", MB),
+    Row("produce1k.bytes", "short burst, produce 1 KiB, 6 partitions, RF 3: MB/s", "{:.0f}", MB),
     Row("produce1k.cpu_per_gb", "– CPU of all brokers, s per GB", "{:.1f}"),
     Row("produce1k.load_cpu_per_gb", "– CPU of the load program, s per GB", "{:.1f}"),
     Row("produce1k.disk_written", "– the disk writes meanwhile, MB/s", "{:.0f}", MB),
@@ -338,9 +351,14 @@ ROWS = [
     Row("latency.p999", "– p99.9, ms", "{:.1f}"),
     Row("latency.read_p50", "– seen by a consumer: p50, ms", "{:.2f}"),
     Row("latency.read_p99", "– p99, ms", "{:.2f}"),
+    Row("latency.switches_per_record", "– context switches of all brokers per record"),
     Row("beside.p50", "1,000 records/s of 200 B beside 20 MB/s of others, RF 3, acknowledged: p50, ms", "{:.2f}"),
     Row("beside.p99", "– p99, ms", "{:.1f}"),
     Row("beside.p999", "– p99.9, ms", "{:.1f}"),
+    Row("beside_cached.p50", "1,000 records/s of 200 B to a synced topic beside a cached one: p50, ms", "{:.2f}"),
+    Row("beside_cached.p99", "– p99, ms", "{:.1f}"),
+    Row("beside_cached.p999", "– p99.9, ms", "{:.1f}"),
+    Row("beside_cached.others", "– the cached topic acknowledges, MB/s", "{:.0f}", MB),
     Row("many_new.records", "200 B to 1,000 partitions just created, RF 3: records/s", "{:,.0f}"),
     Row("many_new.cpu", "– CPU of all brokers, creation and 500,000 records, s", "{:.1f}"),
     Row("many_new.create", "– until all 1,000 have a leader, s", "{:.2f}"),

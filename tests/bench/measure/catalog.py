@@ -7,15 +7,18 @@ from . import (
     after_bulk,
     cases,
     disk_limits,
+    headline,
     java_producer,
     share_group,
     small_batches,
     sustained,
     sync_producers,
+    tail_reads,
     variants,
 )
 from .cases import FreshScene, WarmScene
-from .clusters import Cluster
+from .clusters import Cluster, TidelogCached
+from .report import Row
 from .warmup import Sample
 
 Load = Callable[[Cluster, Namespace], Sample]
@@ -38,7 +41,15 @@ COMMON: dict[str, Load] = {
     "latency": cases.latency,
     "latency_after_bulk": after_bulk.latency,
 }
-LOADS: dict[str, Load] = {**COMMON, **sustained.LOADS, **cases.LOADED}
+LOADS: dict[str, Load] = {
+    **COMMON,
+    **sustained.LOADS,
+    "consume_tail": tail_reads.measure,
+    **cases.LOADED,
+}
+GROUPS: dict[str, Collection[str]] = {"common": COMMON, "headline": headline.CASES}
+# This case sets write.caching on its topics, so the brokers' default makes no difference.
+SAME_WITH_CACHING = "beside_cached"
 STABLE = (
     *(f"{case}.bytes" for case in sustained.LOADS),
     "produce1k.bytes",
@@ -54,7 +65,9 @@ STABLE = (
     "share.records",
     "latency.p50",
     "latency_after_bulk.p50",
+    "consume_tail.producer_cpu_per_gb",
     "beside.p50",
+    "beside_cached.p50",
     "many_new.records",
     "many_written.records",
 )
@@ -66,6 +79,8 @@ ROWS = [
     *sync_producers.ROWS,
     *share_group.ROWS,
     *after_bulk.ROWS,
+    *tail_reads.ROWS,
+    Row("loads.memory", "memory of all brokers, highest after a load: MiB", "{:,.0f}"),
     *disk_limits.ROWS,
 ]
 
@@ -73,6 +88,8 @@ ROWS = [
 def sample_loads(
     cluster: Cluster, options: Namespace, chosen: list[str]
 ) -> Iterator[Sample]:
+    if isinstance(cluster, TidelogCached) and "tidelog" in options.systems:
+        chosen = [case for case in chosen if case != SAME_WITH_CACHING]
     sample: Sample = {}
     for before, case in zip([None, *chosen], chosen):
         if before not in cases.CONTINUING.get(case, ()):
@@ -82,6 +99,8 @@ def sample_loads(
         yield values
     if utilization := disk_limits.utilization(sample):
         yield utilization
+    if memory := [mib for key, mib in sample.items() if key.endswith(".memory")]:
+        yield {"loads.memory": max(memory)}
 
 
 def all_scenes(chosen: Collection[str]) -> list[WarmScene | FreshScene]:
@@ -101,10 +120,8 @@ def names() -> list[str]:
 
 
 def expand(chosen: Collection[str]) -> list[str]:
-    """Replaces `common` with its cases, and adds the disk's limit to sustained loads."""
-    expanded = [
-        case for name in chosen for case in (COMMON if name == "common" else [name])
-    ]
+    """Replaces groups with their cases, and adds the disk's limit to sustained loads."""
+    expanded = [case for name in chosen for case in GROUPS.get(name, [name])]
     if is_sustained(expanded) and "disk_rate" not in expanded:
         expanded.append("disk_rate")
     return expanded

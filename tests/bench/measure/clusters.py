@@ -58,6 +58,10 @@ class Cluster:
         told = {"brokers": ",".join(addresses), "ca": self.folder / "broker.pem"}
         return told | ({"user": USER, "password": PASSWORD} if self.tls == "SASL_SSL" else {})
 
+    def write_caching(self, enabled):
+        """The settings of a topic with or without write caching, if the system has the choice."""
+        return {}
+
     def prepare(self):
         """What has to be done once before brokers start."""
 
@@ -114,6 +118,9 @@ class Tidelog(Cluster):
     title = "Tidelog"
     has_console = True
     properties = {}
+
+    def write_caching(self, enabled):
+        return {"write.caching": str(enabled).lower()}
 
     def command(self, broker):
         port = self.port(broker)

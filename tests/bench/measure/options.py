@@ -22,7 +22,7 @@ def parser(doc, systems="tidelog,kafka"):
     common.add_argument("--work", type=pathlib.Path, default=load.BUILT / "brokers", metavar="DIR",
                         help="where brokers have their data, removed afterwards; default target/bench/brokers")
     # Of all systems' brokers, for programs that need some.
-    made.set_defaults(broker_settings={}, warming_up=False)
+    made.set_defaults(broker_settings={}, warming_up=False, warm_up_scale=1)
     return made
 
 

@@ -72,6 +72,23 @@ def cpu_seconds(pids):
     return ticks / TICKS_PER_SECOND
 
 
+def context_switches(pids):
+    """Voluntary and involuntary ones so far, by thread. The kernel lists none for threads that have ended."""
+    counts = {}
+    for pid in pids:
+        for thread in pathlib.Path(f"/proc/{pid}/task").iterdir():
+            try:
+                lines = (thread / "status").read_text().splitlines()
+            except OSError:
+                continue  # ended meanwhile
+            counts[int(thread.name)] = sum(int(line.split()[1]) for line in lines if "ctxt_switches:" in line)
+    return counts
+
+
+def switches_between(before, after):
+    return sum(count - before.get(thread, 0) for thread, count in after.items())
+
+
 def resident_mib(pids):
     kib = 0
     for pid in pids:

@@ -15,6 +15,8 @@ class Row:
     title: str
     form: str = "{:.1f}"
     scale: float = 1
+    # False for a figure that can be close to zero, for which `table_against` then shows no ratio.
+    has_ratio: bool = True
 
 
 class Samples:
@@ -85,6 +87,7 @@ def table_against(reference, rows, samples, systems):
     for row in rows:
         cells = [cell(samples.of(name, row.key), row) for name, _ in systems]
         if any(cells):
-            cells += [ratio(samples.of(name, row.key), samples.of(reference, row.key), ".2f") for name, _ in others]
+            divisor = samples.of(reference, row.key) if row.has_ratio else []
+            cells += [ratio(samples.of(name, row.key), divisor, ".2f") for name, _ in others]
             lines.append(f"| {row.title} | {' | '.join(cells)} |")
     return "\n".join(lines)

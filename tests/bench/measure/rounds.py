@@ -45,7 +45,10 @@ def on_warm_clusters(
     """
     chosen = [case for case in scene.cases if case in arguments.cases]
     loads = scene.loads(chosen)
-    warming_up = argparse.Namespace(**vars(arguments) | {"warming_up": True})
+    scale = arguments.scale * arguments.warm_up_scale
+    warming_up = argparse.Namespace(
+        **vars(arguments) | {"warming_up": True, "scale": scale}
+    )
     summaries = []
     with contextlib.ExitStack() as running:
         clusters = []

@@ -186,6 +186,7 @@ def rows(case: str, title: str) -> list[Row]:
             f"{case}.written_later_percent",
             "– of those, written after the load, %",
             "{:.0f}",
+            has_ratio=False,
         ),
         Row(f"{case}.cpu_per_gb", "– CPU of all brokers, s per GB"),
         Row(f"{case}.load_cpu_per_gb", "– CPU of the load program, s per GB"),

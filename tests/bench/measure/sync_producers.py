@@ -71,6 +71,7 @@ def rows(case: str, title: str) -> list[Row]:
         Row(f"{case}.records", f"{title}, RF 3: records/s", "{:,.0f}"),
         Row(f"{case}.p50", "– acknowledged: p50, ms", "{:.2f}"),
         Row(f"{case}.p99", "– p99, ms", "{:.2f}"),
+        Row(f"{case}.switches_per_record", "– context switches per record"),
         Row(f"{case}.cpu_per_million", "– CPU of all brokers, s per million", "{:.0f}"),
         Row(
             f"{case}.load_cpu_per_million",
