@@ -22,6 +22,7 @@ use tidelog_broker_api::link::LinkService;
 use tidelog_broker_api::{RestApi, SchemaRegistry};
 use tidelog_messaging::catalog::RunId;
 use tidelog_replication::{BrokerId, Node};
+use tidelog_storage::log::RecentCache;
 use tokio::sync::watch;
 
 /// This broker's view of its cluster.
@@ -31,6 +32,8 @@ pub struct Cluster {
     pub config: Arc<BrokerConfig>,
     pub(crate) settings: Arc<LiveSettings>,
     pub node: Arc<Node>,
+    /// The produced batches that are kept in memory for consumers at the end of the log.
+    pub recent_batches: RecentCache,
     /// `None` unless tiered storage is enabled.
     pub remote: Option<RemoteStorage>,
     /// The newest applied metadata; replaced as a whole by the metadata state machine.

@@ -32,6 +32,7 @@ use tidelog_replication::tasks;
 use tidelog_replication::{Appended, Partition, ProposeError, Role};
 use tidelog_storage::batch::{self, BatchError, BatchHeader};
 use tidelog_storage::compression::Compression;
+use tidelog_storage::log::RequestBuffer;
 use tidelog_values::clock::now_ms;
 use tokio::task::JoinSet;
 pub use validation::InvalidRecord;
@@ -106,6 +107,8 @@ pub struct ProduceContext<'a> {
     /// The trace that records the proposed batches.
     pub trace: Option<&'a RequestTrace>,
     pub budget: RequestBudget,
+    /// The allocation that holds the batches. If it is unknown, they are not kept for consumers.
+    pub buffer: Option<RequestBuffer<'a>>,
 }
 
 /// Limits one request's share of the broker's decompression capacity.
@@ -216,6 +219,12 @@ impl ProduceContext<'_> {
         } else {
             self.validate_inline(&header, &records, (config, schema_ids.as_ref()), now_ms)?
         };
+        let is_rewritten = |batch: &Validated| batch.records.as_ptr() != records.as_ptr();
+        if let Some(buffer) = &mut self.buffer
+            && !validated.as_ref().is_some_and(is_rewritten)
+        {
+            partition.log().offer_verified(&records, buffer);
+        }
         let traced = self.trace.map(|trace| (trace, records.clone()));
         let mut pending = match validated {
             Some(batch) => {

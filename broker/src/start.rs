@@ -23,7 +23,9 @@ use crate::data_dir::DataDir;
 use crate::dead_letters;
 use crate::frontend::FrontEnd;
 use crate::housekeeping::cleaner::{Cleaner, CleanerStatus, Removals};
-use crate::housekeeping::{balance, consumed, producer_expiry, retention, token_expiry};
+use crate::housekeeping::{
+    balance, consumed, producer_expiry, recent_batches, retention, token_expiry,
+};
 use crate::http;
 use crate::listeners::accept::{self, Admitter};
 use crate::listeners::admission::Limits;
@@ -62,6 +64,7 @@ use tidelog_remote::ObjectStore;
 use tidelog_replication::host::Host;
 use tidelog_replication::tasks;
 use tidelog_replication::{Node, NodeConfig, PeerAddress, PeerTls};
+use tidelog_storage::log::RecentCache;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -171,6 +174,7 @@ impl RunningBroker {
             settings,
             remote: store.map(|store| RemoteStorage::new(store, &config, &node, data_dir.path())),
             node,
+            recent_batches: RecentCache::new(recent_batches::BYTES_MAX),
             metadata: metadata.clone(),
             opened_index: AtomicU64::new(0),
             metadata_changes: changes.clone(),
@@ -310,6 +314,7 @@ impl RunningBroker {
         tasks::spawn(runs::end_stale(cluster.clone(), stopped.clone()));
         tasks::spawn(tiering::run(cluster.clone(), stopped.clone()));
         tasks::spawn(producer_expiry::run(cluster.clone(), stopped.clone()));
+        tasks::spawn(recent_batches::run(cluster.clone(), stopped.clone()));
         tasks::spawn(token_expiry::run(cluster.clone(), stopped.clone()));
         tasks::spawn(fail_if_rejected(
             cluster.clone(),
@@ -349,6 +354,7 @@ impl RunningBroker {
         let clients = Clients {
             broker: broker.clone(),
             fetch_sessions: Arc::new(FetchSessions::new(slots)),
+            is_forwarded: false,
         };
         let limits = broker.limits.clone();
         let served = clients.clone();

@@ -95,6 +95,7 @@ pub async fn append_local(appender: &Arc<Appender>, request: AppendDeadLetters) 
             transaction: None,
             trace: None,
             budget: RequestBudget::default(),
+            buffer: None,
         };
         let config = appender.cluster.settings().topic(&topic);
         producing.append(&topic, &config, request.partition, Some(request.records))

@@ -26,7 +26,7 @@ pub struct Sources<'a> {
 /// Name, help text, value.
 type Metric = (&'static str, &'static str, fn(&Sources<'_>) -> u64);
 
-pub const GAUGES: [Metric; 22] = [
+pub const GAUGES: [Metric; 23] = [
     (
         "ready",
         "Whether this broker is ready, as reported by /readyz",
@@ -88,6 +88,11 @@ pub const GAUGES: [Metric; 22] = [
         "Raft log entries held in memory",
         |sources| sources.node.log_bytes,
     ),
+    (
+        "recent_batches_bytes",
+        "Memory of the produced batches that are kept for consumers at the end of the log",
+        |sources| sources.broker.cluster.recent_batches.used_bytes() as u64,
+    ),
     ("disk_total_bytes", "Size of the data disk", |sources| {
         sources.disk.0
     }),
@@ -135,7 +140,7 @@ pub const GAUGES: [Metric; 22] = [
 ];
 
 /// Their series names end with `_total`.
-pub const COUNTERS: [Metric; 16] = [
+pub const COUNTERS: [Metric; 17] = [
     (
         "audit_events",
         "Lines written to the audit log",
@@ -163,6 +168,11 @@ pub const COUNTERS: [Metric; 16] = [
         "cleaner_records_removed",
         "Records that compaction has removed",
         |sources| load(&sources.broker.cleaner.records_removed),
+    ),
+    (
+        "recent_batches_read_bytes",
+        "Bytes that consumers have fetched from memory instead of a segment",
+        |sources| load(&sources.broker.metrics.counters.recent_bytes_read),
     ),
     ("leader_changes", "Leaderships gained", |sources| {
         sources.node.leader_changes

@@ -137,6 +137,7 @@ pub(super) fn produce_in_epoch(
         transaction: Some(Verification::trusted()),
         trace: None,
         budget: RequestBudget::default(),
+        buffer: None,
     };
     let config = broker.cluster.settings().topic(topic);
     match context.append_in_epoch(topic, &config, (partition, epoch), Some(batch)) {

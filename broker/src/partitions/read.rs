@@ -29,6 +29,10 @@ const DOWNLOADS_MAX: usize = 8;
 /// Otherwise every new batch would cause all earlier ones to be read again.
 const ESTIMATE_THRESHOLD_BYTES: usize = 64 * 1024;
 
+/// A response with this many slices takes no further batches from memory, which need two slices
+/// each. This bounds the memory of its list of slices.
+const RECENT_SLICES_MAX: usize = 2048;
+
 const MAX_DELAY_FACTOR: f64 = 4.0;
 /// The longest that a cold fetch is delayed in favor of producers.
 const MAX_COLD_DELAY: Duration = Duration::from_millis(500);
@@ -49,6 +53,8 @@ pub struct FetchParams<'a> {
     pub listener: &'a str,
     /// Decides where downloaded records are cached.
     pub reader: ReaderKind,
+    /// Whether every slice must consist of whole batches, which rules out reads from memory.
+    pub needs_whole_batches: bool,
 }
 
 /// The part of a fetch for one partition.
@@ -98,6 +104,8 @@ pub struct PartitionRead {
     pub records: Vec<Slice>,
     /// The number of offsets that the records span.
     pub offsets: u64,
+    /// The size of the records if they come from memory, and otherwise 0.
+    pub recent_bytes: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -126,6 +134,7 @@ pub async fn read(
             image: &image,
             params,
             bytes: 0,
+            slices: 0,
             available: 0,
             cold_read_time: Duration::ZERO,
             respond_now: false,
@@ -166,6 +175,7 @@ struct Pass<'a> {
     image: &'a MetadataImage,
     params: FetchParams<'a>,
     bytes: usize,
+    slices: usize,
     /// The bytes available, up to the limits. Only whole batches are read, so a response can be
     /// below its limit although more data exists.
     available: usize,
@@ -397,14 +407,18 @@ impl Pass<'_> {
         }
         let may_download = self.downloads < DOWNLOADS_MAX && (first || bytes_max > 0);
         let kind = may_download.then_some(self.params.reader);
-        let records = LogReader::new(self.cluster, &found.partition, kind).read(ReadRange {
+        let reader = LogReader::new(self.cluster, &found.partition, kind);
+        let range = ReadRange {
             from: requested.offset,
             upper,
             bytes_max,
             at_least_one: first,
             committed: self.params.committed,
-        });
-        match records {
+        };
+        let tries_memory = !self.params.needs_whole_batches && self.slices < RECENT_SLICES_MAX;
+        let recent = tries_memory.then(|| reader.read_recent(range)).flatten();
+        read.recent_bytes = recent.as_ref().map_or(0, |records| records.batches.bytes);
+        match recent.map_or_else(|| reader.read(range), Ok) {
             Ok(records) => {
                 let aborted = records.aborted.iter();
                 let aborted = aborted.map(|a| (a.producer_id, a.first_offset));
@@ -412,6 +426,7 @@ impl Pass<'_> {
                 self.cold_read_time += records.cold_time;
                 let batches = records.batches;
                 self.bytes += batches.bytes;
+                self.slices += batches.slices.len();
                 // The read may be empty, because compaction leaves gaps.
                 if self.bytes > 0 {
                     let is_cut = batches.next_offset < upper;

@@ -1,4 +1,4 @@
-//! Reads the batches of one replica, from its segments or from the cache of remote storage.
+//! Reads the batches of one replica, from memory, its segments or the cache of remote storage.
 
 use crate::blocking::blocking;
 use crate::cluster::Cluster;
@@ -134,6 +134,14 @@ impl<'a> LogReader<'a> {
         })
     }
 
+    /// Like [`LogReader::read`], from the batches that the broker keeps in memory. Each batch takes
+    /// two slices. Returns `None` if the range has to be read in the usual way.
+    pub fn read_recent(&self, range: ReadRange) -> Option<Records> {
+        let ReadRange { from, upper, .. } = range;
+        let batches = (self.log).read_recent(from, upper, range.bytes_max, range.at_least_one)?;
+        with_aborted(self.log, range, (batches, Duration::ZERO)).ok()
+    }
+
     /// Waits until `offset` can be read. Returns the end of its chunk, or `None` if it is not
     /// remote.
     ///
@@ -163,9 +171,17 @@ impl<'a> LogReader<'a> {
 }
 
 fn read_local(log: &PartitionLog, range: ReadRange) -> Result<Records, StorageError> {
-    let ReadRange { from, upper, .. } = range;
     let (batches, cold_time) = read_segments(log, range);
-    let batches = batches?;
+    with_aborted(log, range, (batches?, cold_time))
+}
+
+/// Adds the aborted transactions of the batches, if `range` asks for them.
+fn with_aborted(
+    log: &PartitionLog,
+    range: ReadRange,
+    (batches, cold_time): (LogRead, Duration),
+) -> Result<Records, StorageError> {
+    let ReadRange { from, upper, .. } = range;
     let aborted = match range.committed {
         true => log.aborted_transactions(from, batches.next_offset.min(upper.max(from)))?,
         false => Vec::new(),

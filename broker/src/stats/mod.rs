@@ -51,6 +51,8 @@ pub struct Counters {
     requests: AtomicU64,
     records_read: AtomicU64,
     bytes_read: AtomicU64,
+    /// The part of `bytes_read` that came from the recent batches in memory.
+    pub recent_bytes_read: AtomicU64,
     produce_latency: Histogram,
     fetch_latency: Histogram,
 }
@@ -69,6 +71,11 @@ impl Counters {
         self.records_read.fetch_add(records, Ordering::Relaxed);
         self.bytes_read.fetch_add(bytes, Ordering::Relaxed);
         self.fetch_latency.record(elapsed);
+    }
+
+    /// Counts bytes that a consumer got from the recent batches in memory.
+    pub fn record_recent_read(&self, bytes: u64) {
+        self.recent_bytes_read.fetch_add(bytes, Ordering::Relaxed);
     }
 }
 

@@ -136,11 +136,10 @@ settings! {
     /// default for the topic setting cleanup.policy
     log_cleanup_policy: Cleanup = "delete", CLEANUP, "log.cleanup.policy";
 
-    /// accepted for compatibility: every acknowledged record is already on disk on a majority of
-    /// replicas
+    /// default for the topic setting flush.messages
     log_flush_interval_messages: i64 = 9223372036854775807, POSITIVE, "log.flush.interval.messages";
 
-    /// accepted for compatibility; see log.flush.interval.messages
+    /// default for the topic setting flush.ms
     log_flush_interval_ms: i64 = 9223372036854775807, NOT_NEGATIVE, "log.flush.interval.ms";
 
     /// default for the topic setting index.interval.bytes
@@ -292,4 +291,8 @@ settings! {
 
     /// only false is accepted: a replica that lacks acknowledged records is never elected leader
     unclean_leader_election_enable: bool = false, NEVER_UNCLEAN, "unclean.leader.election.enable";
+
+    /// default for the topic setting write.caching, with which the crash of a majority of replicas can
+    /// lose acknowledged records
+    write_caching: bool = false, Kind::Bool, "write.caching";
 }

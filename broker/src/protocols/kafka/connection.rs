@@ -47,6 +47,8 @@ const STALLED_AFTER: Duration = Duration::from_secs(5);
 pub struct Clients {
     pub broker: Arc<Broker>,
     pub fetch_sessions: Arc<FetchSessions>,
+    /// Whether the requests come through another broker.
+    pub is_forwarded: bool,
 }
 
 /// Serves one client until it disconnects, violates the protocol or the broker stops.

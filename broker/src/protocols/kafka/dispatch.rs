@@ -182,6 +182,7 @@ fn start_inline(
             fetch_sessions: clients.fetch_sessions.clone(),
             api,
             request_bytes: bytes,
+            is_forwarded: clients.is_forwarded,
             usage: usage.clone(),
             trace: trace.clone(),
         };

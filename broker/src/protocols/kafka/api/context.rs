@@ -28,6 +28,8 @@ pub struct RequestContext {
     pub api: &'static Api,
     /// The size of the request, whose buffer all byte fields of the decoded request share.
     pub request_bytes: usize,
+    /// Whether another broker forwarded the request, which may then be part of a larger buffer.
+    pub is_forwarded: bool,
     /// The request's quota usage, if any quotas are set.
     pub usage: Option<Arc<RequestUsage>>,
     /// The request's trace.

@@ -102,6 +102,8 @@ async fn serve(
             Some(CONSOLE_CLIENT_ID) => ReaderKind::Scan,
             _ => ReaderKind::Consumer,
         },
+        // A trace parses the batches.
+        needs_whole_batches: context.trace.is_some(),
     };
     let rejected = fetch_authorization::check(&context, head.version, &request, &mut fetch);
     let requested = fetch.requested.clone();
@@ -117,6 +119,7 @@ async fn serve(
     let elapsed = began.elapsed().saturating_sub(waited);
     let found = read.iter().filter(|read| !read.records.is_empty());
     let found: u64 = found.map(|read| read.offsets).sum();
+    let recent_bytes: usize = read.iter().map(|read| read.recent_bytes).sum();
     let image = cluster.metadata.load_full();
     let leaders = read
         .iter()
@@ -143,6 +146,7 @@ async fn serve(
     if found > 0 {
         let counts = &context.broker.metrics.counters;
         counts.record_read((found, bytes() as u64), elapsed);
+        counts.record_recent_read(recent_bytes as u64);
     }
     if let Some(trace) = &context.trace {
         let responses = requested.iter().zip(&responses);

@@ -144,6 +144,8 @@ fn propose(
         transaction: request.transactional_id.as_ref().map(verification),
         trace: context.trace.as_deref(),
         budget: RequestBudget::default(),
+        buffer: (!context.is_forwarded)
+            .then(|| broker.cluster.recent_batches.request(context.request_bytes)),
     };
     let has_valid_acks = matches!(request.acks, -1..=1);
     let detach = |records| detach_if_small(records, context.request_bytes);

@@ -76,10 +76,10 @@ impl ResponseBuffer {
 
     /// Appends a slice without copying it, after the contents of the buffer.
     fn push_slice(&mut self, chunk: Slice) {
-        let filled = self.buffer.split();
         match &self.first {
-            Some(_) => self.chunks.push(filled.freeze().into()),
-            None => self.first = Some(filled),
+            Some(_) if self.buffer.is_empty() => {}
+            Some(_) => self.chunks.push(self.buffer.split().freeze().into()),
+            None => self.first = Some(self.buffer.split()),
         }
         self.chunks.push(chunk);
     }
