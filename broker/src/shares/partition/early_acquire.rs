@@ -23,16 +23,21 @@ pub struct EarlyAcquisition {
 }
 
 impl Shares {
-    /// Proposes a client's batch, described by `header`, and acquires it for waiting members.
+    /// Proposes a client's batch, described by `header`, and acquires it for waiting members. A batch
+    /// that share groups read is never cached, because its acquisition would wait for the sync anyway.
     pub fn produce(
         &self,
         partition: &Partition,
         header: &BatchHeader,
         records: bytes::Bytes,
+        may_cache: bool,
     ) -> Proposal {
         let queues = self.of_partition(partition.spec().group);
         if queues.is_empty() {
-            return partition.propose(records);
+            return match may_cache {
+                true => partition.propose_cacheable(records, header),
+                false => partition.propose(records),
+            };
         }
         partition.propose_with_offset(records.clone(), header, |base_offset| {
             let header = BatchHeader {

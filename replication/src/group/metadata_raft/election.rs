@@ -152,6 +152,7 @@ fn respond(to: ReplyTo, vote: Vote, last: Option<LogId>, granted: bool) {
         vote,
         last,
         granted,
+        is_doubtful: false,
     };
     to.send(response_to_wire(response, false));
 }

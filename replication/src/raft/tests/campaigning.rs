@@ -42,6 +42,7 @@ fn voted(granted: bool) -> Response {
         vote: Vote::default(),
         last: None,
         granted,
+        is_doubtful: false,
     }
 }
 
