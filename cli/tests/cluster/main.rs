@@ -79,6 +79,7 @@ mod quorum;
 mod quotas;
 mod reassign_commands;
 mod reassignment;
+mod recent_batches;
 mod record_responses;
 mod record_validation;
 #[cfg(all(feature = "amqp", feature = "sqs"))]
