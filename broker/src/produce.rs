@@ -21,7 +21,7 @@ use crate::coordinator::transaction::verify::{
 use crate::metadata::Topic;
 use crate::partitions::find::{PartitionError, find_replica};
 use crate::shares::Shares;
-use crate::topic_name::{SCHEMAS, is_internal};
+use crate::topic_name::is_internal;
 use crate::traces::{Failure, RequestTrace};
 use bytes::Bytes;
 use decompression::{InlineAllowance, Slot, USUAL_BYTES_MAX};
@@ -100,9 +100,6 @@ pub struct ProduceContext<'a> {
     pub enforce_min_insync: bool,
     /// Whether the topic's schema id validation applies. Dead letters are exempt.
     pub validates_schema_ids: bool,
-    /// Whether the topic's `write.caching` applies. What the broker and its adapters write is always
-    /// synced.
-    pub may_cache: bool,
     /// A codec that the client's protocol version does not support.
     pub unsupported_codec: Option<Compression>,
     /// The transaction that the batches belong to.
@@ -228,16 +225,11 @@ impl ProduceContext<'_> {
         {
             partition.log().offer_verified(&records, buffer);
         }
-        let target = Target {
-            partition,
-            epoch,
-            may_cache: self.may_cache && topic.name != SCHEMAS,
-        };
         let traced = self.trace.map(|trace| (trace, records.clone()));
         let mut pending = match validated {
             Some(batch) => {
                 let verification = self.transaction.as_mut();
-                let admitted = admit(self.appender, &target, batch, verification);
+                let admitted = admit(self.appender, (&partition, epoch), batch, verification);
                 PendingOutcome::Admitted(admitted?)
             }
             None => {
@@ -247,7 +239,8 @@ impl ProduceContext<'_> {
                     config: config.clone(),
                     schema_ids,
                     now_ms,
-                    target,
+                    partition,
+                    epoch,
                     verification: self
                         .transaction
                         .as_ref()
@@ -319,14 +312,6 @@ impl ProduceContext<'_> {
     }
 }
 
-/// Where and how a batch is proposed.
-struct Target {
-    partition: Arc<Partition>,
-    /// The only leader epoch in which a batch outside a transaction may be written.
-    epoch: Option<i32>,
-    may_cache: bool,
-}
-
 /// A batch that is validated off the request threads, and the parts that propose it afterwards.
 struct Deferred {
     header: BatchHeader,
@@ -334,7 +319,8 @@ struct Deferred {
     config: Arc<TopicConfig>,
     schema_ids: Option<SchemaIdCheck>,
     now_ms: i64,
-    target: Target,
+    partition: Arc<Partition>,
+    epoch: Option<i32>,
     verification: Option<Verification>,
     in_request: Ticket,
     in_producer: ProducerTicket,
@@ -363,7 +349,12 @@ impl Deferred {
         let _in_request = has_grown.then_some(self.in_request);
         self.in_producer.turn().await;
         let verification = self.verification.as_mut();
-        let admitted = admit(&self.appender, &self.target, batch, verification)?;
+        let admitted = admit(
+            &self.appender,
+            (&self.partition, self.epoch),
+            batch,
+            verification,
+        )?;
         drop(self.in_producer);
         start_verification(&self.appender, self.verification);
         Ok(admitted.proposed().await?.await?)
@@ -428,23 +419,18 @@ fn exceeds_limit<T>(result: &Result<T, ValidationError>) -> bool {
 /// Proposes a batch, or queues it until the coordinator confirms its transaction.
 fn admit(
     appender: &Appender,
-    target: &Target,
+    (partition, epoch): (&Arc<Partition>, Option<i32>),
     batch: Validated,
     verification: Option<&mut Verification>,
 ) -> Result<Admitted, ProduceError> {
     let Validated { header, records } = batch;
-    let partition = &target.partition;
     if !header.is_transactional() {
         return Ok(Admitted::Proposed(partition.in_time_order(
             &header,
             records,
-            |header, records| {
-                match target.epoch {
-                    Some(epoch) => partition.propose_in_epoch(records, epoch),
-                    None => appender
-                        .shares
-                        .produce(partition, header, records, target.may_cache),
-                }
+            |header, records| match epoch {
+                Some(epoch) => partition.propose_in_epoch(records, epoch),
+                None => appender.shares.produce(partition, header, records),
             },
         )));
     }

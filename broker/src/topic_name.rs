@@ -11,8 +11,6 @@ pub const TRANSACTION_STATE: &str = "__transaction_state";
 pub const TEMPORARY_QUEUES: &str = "__temporary_queues";
 /// The keyed store, with MQTT's sessions and retained messages.
 pub const KEYED_STATE: &str = "__keyed_state";
-/// The schema registry's records. Clients may write to it, so it is not internal.
-pub const SCHEMAS: &str = "_schemas";
 
 /// Whether no Kafka request may create the topic.
 pub fn is_reserved(name: &str) -> bool {

@@ -181,7 +181,6 @@ pub fn plan_topic(
         .and_then(|()| check_compaction_lags(&new.configs, &cluster.config, &image.broker_configs))
         .and_then(|()| super::cleanup_policy::check(&image, &new.configs))
         .and_then(|()| super::schema_validation::check(cluster, &new.configs))
-        .and_then(|()| super::write_caching::check(&image, &new.configs))
         .and_then(|()| super::tiering::check(cluster, &new.name, &new.configs, None))
         .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))?;
     if image.topics.contains_key(&new.name) {

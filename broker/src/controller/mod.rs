@@ -18,4 +18,3 @@ mod removal;
 mod replication_factor;
 pub mod schema_validation;
 pub mod tiering;
-pub mod write_caching;

@@ -91,7 +91,6 @@ pub async fn append_local(appender: &Arc<Appender>, request: AppendDeadLetters) 
             appender,
             enforce_min_insync: true,
             validates_schema_ids: false,
-            may_cache: false,
             unsupported_codec: None,
             transaction: None,
             trace: None,

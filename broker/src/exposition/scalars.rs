@@ -26,7 +26,7 @@ pub struct Sources<'a> {
 /// Name, help text, value.
 type Metric = (&'static str, &'static str, fn(&Sources<'_>) -> u64);
 
-pub const GAUGES: [Metric; 27] = [
+pub const GAUGES: [Metric; 23] = [
     (
         "ready",
         "Whether this broker is ready, as reported by /readyz",
@@ -82,26 +82,6 @@ pub const GAUGES: [Metric; 27] = [
         "rebuilding_replicas",
         "Replicas being rebuilt from their peers",
         |sources| sources.node.rebuilding,
-    ),
-    (
-        "doubtful_replicas",
-        "Replicas that may have lost cached records in a crash and have not caught up since",
-        |sources| sources.node.doubtful,
-    ),
-    (
-        "caching_replicas",
-        "Replicas that are caching writes, and that a crash would make doubtful",
-        |sources| sources.node.caching,
-    ),
-    (
-        "write_cache_unsynced_bytes",
-        "Cached batches that this broker has acknowledged and not yet synced",
-        |sources| sources.node.write_cache.unsynced_bytes,
-    ),
-    (
-        "write_cache_unsynced_age_milliseconds",
-        "Age of the oldest cached batch that this broker has not yet synced",
-        |sources| sources.node.write_cache.unsynced_age.as_millis() as u64,
     ),
     (
         "raft_log_bytes",
@@ -160,7 +140,7 @@ pub const GAUGES: [Metric; 27] = [
 ];
 
 /// Their series names end with `_total`.
-pub const COUNTERS: [Metric; 18] = [
+pub const COUNTERS: [Metric; 17] = [
     (
         "audit_events",
         "Lines written to the audit log",
@@ -193,11 +173,6 @@ pub const COUNTERS: [Metric; 18] = [
         "recent_batches_read_bytes",
         "Bytes that consumers have fetched from memory instead of a segment",
         |sources| load(&sources.broker.metrics.counters.recent_bytes_read),
-    ),
-    (
-        "write_cache_bytes",
-        "Bytes of batches that this broker has acknowledged before syncing them",
-        |sources| sources.node.write_cache.total_bytes,
     ),
     ("leader_changes", "Leaderships gained", |sources| {
         sources.node.leader_changes

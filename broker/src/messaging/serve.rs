@@ -133,7 +133,6 @@ pub(super) fn produce_in_epoch(
         appender: &broker.appender,
         enforce_min_insync: true,
         validates_schema_ids: true,
-        may_cache: false,
         unsupported_codec: None,
         transaction: Some(Verification::trusted()),
         trace: None,

@@ -308,9 +308,6 @@ pub struct AppendRequest {
     pub commit: ::core::option::Option<LogId>,
     #[prost(message, repeated, tag = "4")]
     pub entries: ::prost::alloc::vec::Vec<Entry>,
-    /// One past the last index of the leader's log; 0 from older builds and in the metadata group.
-    #[prost(uint64, tag = "5")]
-    pub leader_end: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {
@@ -388,9 +385,6 @@ pub struct VoteReply {
     pub last: ::core::option::Option<LogId>,
     #[prost(bool, tag = "3")]
     pub granted: bool,
-    /// The voter may have lost cached entries that it has acknowledged.
-    #[prost(bool, tag = "4")]
-    pub doubtful: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Membership {
@@ -641,9 +635,6 @@ pub struct RebuildStateReply {
     /// The receiver's replica leads in `term`, and has committed an entry of that term.
     #[prost(bool, tag = "8")]
     pub established_leader: bool,
-    /// The receiver's replica may have lost cached entries that it has acknowledged.
-    #[prost(bool, tag = "9")]
-    pub doubtful: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogEnd {
@@ -674,13 +665,6 @@ pub struct RenewLeaseReply {
 pub struct VoteFloor {
     #[prost(message, optional, tag = "15")]
     pub floor: ::core::option::Option<LogId>,
-}
-/// Follows a Vote in the same journal record, while the replica may have acknowledged entries that it
-/// has not synced (replication/src/raft/caching.rs).
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VoteCacheFlag {
-    #[prost(bool, tag = "14")]
-    pub is_set: bool,
 }
 /// A group's state in a journal checkpoint.
 #[derive(Clone, PartialEq, ::prost::Message)]

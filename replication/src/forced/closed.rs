@@ -34,7 +34,6 @@ pub fn report(stored: &RecoveredGroup, is_rebuilding: bool) -> Result<ReplicaRep
         applied: stored.applied.map(|(index, term)| log_id(term, index)),
         membership: &membership,
         is_rebuilding,
-        is_doubtful: stored.vote.as_deref().is_some_and(has_cache_flag),
     };
     Ok(state.report(stored.entries.iter().map(|e| log_id(e.term, e.index))))
 }

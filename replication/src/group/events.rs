@@ -17,7 +17,7 @@ use super::workers::Work;
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::raft::types::*;
-use crate::raft::{CacheState, LEASE, Raft, RaftIo, Request, Response, SendResult, SnapshotMeta};
+use crate::raft::{LEASE, Raft, RaftIo, Request, Response, SendResult, SnapshotMeta};
 use crate::transport::ReplyTo;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -42,7 +42,6 @@ pub(super) struct CoreState {
     committed: u64,
     /// A commit notification is scheduled for followers that serve no consumers.
     is_commit_notify_scheduled: bool,
-    pub is_caching_check_scheduled: bool,
     pub used: Activity,
 }
 
@@ -52,10 +51,9 @@ impl CoreState {
         let (vote, terms, memberships) = log.recovered_state(machine.membership());
         let applied = machine.applied_end();
         CoreState {
-            raft: Raft::new(me, (vote, log.cache_state()), terms, applied, memberships),
+            raft: Raft::new(me, vote, terms, applied, memberships),
             committed: applied,
             is_commit_notify_scheduled: false,
-            is_caching_check_scheduled: false,
             used: Activity::ActiveAt(Instant::now()),
         }
     }
@@ -200,11 +198,7 @@ impl RaftGroup {
     }
 
     pub(crate) fn on_timer(self: &Arc<Self>, due: TimerEvent) {
-        match due {
-            // A replica that has failed handles no events, but must still sync its entries.
-            TimerEvent::Flush => self.log.flush_on_timer(),
-            due => self.post(Event::Timer(due)),
-        }
+        self.post(Event::Timer(due));
     }
 
     fn handle(self: &Arc<Self>, event: Event) {
@@ -221,7 +215,6 @@ impl RaftGroup {
             };
             state.used = Activity::ActiveAt(group_io.now);
             group_io.dispatch(&mut state, event);
-            group_io.watch_caching(&mut state);
             group_io.publish_changes(&mut state);
         }));
         if handled.is_err() {
@@ -264,8 +257,6 @@ impl GroupIo<'_> {
                 state.is_commit_notify_scheduled = false;
                 raft.notify_commit(now, commit_notify_delay, self);
             }
-            Event::Timer(TimerEvent::Flush) => self.group.log.flush_on_timer(),
-            Event::Timer(TimerEvent::CheckCaching) => self.check_caching(state),
             Event::Other(action) => action(raft, self),
         }
     }
@@ -375,7 +366,7 @@ impl GroupIo<'_> {
         })
     }
 
-    pub(super) fn schedule(&self, delay: Delay, due: TimerEvent) {
+    fn schedule(&self, delay: Delay, due: TimerEvent) {
         let group = Arc::downgrade(self.group);
         self.group.context.timers.push(group, delay, due);
     }
@@ -402,26 +393,14 @@ fn snapshot_meta(manifest: &Manifest) -> SnapshotMeta {
 }
 
 impl RaftIo<ReplyTo> for GroupIo<'_> {
-    fn save_vote(&mut self, vote: Vote, cache: CacheState, io: u64) {
+    fn save_vote(&mut self, vote: Vote, io: u64) {
         let done = self.once_written(io);
-        self.group.log.save_vote_and_flag(vote, cache, done);
+        self.group.log.save_vote(vote, done);
     }
 
     fn append(&mut self, entries: Vec<RaftEntry>, io: u64) {
         let done = self.once_written(io);
         self.group.log.append(entries, done);
-    }
-
-    fn can_cache(&self) -> bool {
-        self.group.context.write_cache.has_capacity(self.now)
-    }
-
-    fn append_cached(&mut self, entries: Vec<RaftEntry>) {
-        self.defer(entries);
-    }
-
-    fn is_alive(&self, broker: BrokerId) -> bool {
-        self.group.context.transport.is_alive(broker)
     }
 
     fn truncate(&mut self, end: u64) {

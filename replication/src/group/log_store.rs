@@ -4,29 +4,26 @@
 //! follower that needs older entries catches up from the partition log instead.
 //!
 //! When a partition has many bytes waiting for the disk, its batches are written speculatively to
-//! the segment and the journal stores only `references`, which halves the bytes written. The records
-//! of `cached` entries wait in memory for a short time.
-
-mod cached;
-mod references;
+//! the segment and the journal stores only references (`GroupLog::write_speculatively`), which
+//! halves the bytes written.
 
 use super::log_bytes::LogBytes;
 use super::speculative_writes::SpeculativeWrites;
+use super::state_machine::leader_epoch;
+use crate::raft::Terms;
 use crate::raft::configuration::{GroupMembership, Memberships};
 use crate::raft::types::*;
-use crate::raft::{CacheState, Terms};
 use bytes::Bytes;
-use cached::Deferred;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use tidelog_storage::batch::{BatchHeader, UNCHECKED_BYTES};
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::{
     Completion, EntryReference, Journal, Record, RecoveredGroup, ReferencedFile,
 };
-use tidelog_storage::log::PartitionLog;
-use tokio::time::Instant;
+use tidelog_storage::log::{PartitionLog, PendingBatch, SpeculativeBatch};
 
 /// Maximum entry bytes in one message to a follower.
 pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
@@ -39,8 +36,6 @@ struct Entries {
     vote: Option<Vote>,
     /// Stored with the vote; see `rebuild/join.rs`.
     floor: Option<LogId>,
-    /// Its flag is stored with the vote; see `raft/caching.rs`.
-    cache: CacheState,
     bytes: usize,
     /// While a checkpoint runs, entries above this index must be kept even if they are purged.
     pinned_after: Option<u64>,
@@ -53,12 +48,14 @@ struct Entries {
     /// Locations of the batches that were written speculatively and are not yet applied, ordered by
     /// index.
     references: VecDeque<EntryReference>,
-    deferred: Option<Box<Deferred>>,
-    is_flush_scheduled: bool,
-    /// When an entry was last deferred.
-    cached_at: Option<Instant>,
-    /// A cached entry has been appended since the log was opened.
-    has_cached: bool,
+}
+
+/// Entries whose batches were written to a segment.
+struct SegmentReferences {
+    /// Must be synced before the journal references it.
+    file: Arc<dyn ReferencedFile>,
+    /// The location of each entry's batch, if it was written.
+    references: Vec<Option<EntryReference>>,
 }
 
 /// Shared by the group, its state machine and the checkpointer.
@@ -85,8 +82,7 @@ impl Entries {
 
     /// Encodes `vote` for the journal.
     fn vote_record(&self, vote: &Vote) -> Bytes {
-        let vote = with_floor(vote_to_bytes(vote), self.floor);
-        with_cache_flag(vote, self.cache.is_flag_set())
+        with_floor(vote_to_bytes(vote), self.floor)
     }
 
     /// The journal record for an entry: a reference if its batch is already in a segment.
@@ -124,8 +120,6 @@ impl GroupLog {
             entries.applied = recovered.applied.map_or(0, |(index, _)| index);
             entries.vote = recovered.vote.as_deref().map(vote_from_bytes).transpose()?;
             entries.floor = recovered.vote.as_deref().and_then(floor_from_bytes);
-            entries.cache =
-                CacheState::at_start(recovered.vote.as_deref().is_some_and(has_cache_flag));
             for record in recovered.entries {
                 let entry = entry_from_parts(record.index, record.term, record.kind, record.body)?;
                 entries.bytes += entry_bytes(&entry);
@@ -208,7 +202,6 @@ impl GroupLog {
         let settle = settled.map(|(partition, applied)| -> Completion {
             Box::new(move || partition.mark_checkpointed(applied))
         });
-        self.flush(&mut entries);
         self.journal.submit_deferred(records, settle);
         if let Some(upto) = entries.deferred_purge.take() {
             self.drop_through(&mut entries, upto);
@@ -232,7 +225,6 @@ impl GroupLog {
     pub fn remove(&self) {
         let mut entries = self.entries.lock();
         entries.closed = true;
-        entries.deferred = None;
         self.total_bytes.sub(entries.bytes);
         entries.queue.clear();
         entries.bytes = 0;
@@ -244,7 +236,6 @@ impl GroupLog {
     /// `state` is that of the last applied entry.
     pub fn close(&self, applied: Option<LogId>, state: Bytes) -> RecoveredGroup {
         let mut entries = self.entries.lock();
-        self.flush(&mut entries);
         let unapplied = entries
             .queue
             .iter()
@@ -313,6 +304,76 @@ impl GroupLog {
         }
     }
 
+    /// Writes the batches of the `new` entries to the partition's segment, if enough bytes are
+    /// waiting for the disk.
+    fn write_speculatively(
+        &self,
+        new: &[RaftEntry],
+        new_bytes: usize,
+    ) -> Option<SegmentReferences> {
+        let partition = self.partition.as_ref().filter(|_| new_bytes > 0)?;
+        let is_worthwhile = self.write_speculatively.is_worthwhile(
+            new_bytes,
+            self.unsynced_bytes.load(Ordering::Relaxed),
+            self.prefers_segment.load(Ordering::Relaxed),
+        );
+        self.prefers_segment.store(is_worthwhile, Ordering::Relaxed);
+        if !is_worthwhile
+            || !self.write_speculatively.allowed.load(Ordering::Relaxed)
+            || self.journal.is_sync_queue_full()
+        {
+            return None;
+        }
+        let mut pending: Vec<PendingBatch> = {
+            let entries = self.entries.lock();
+            let newest = entries.queue.iter().rev();
+            let unapplied = newest.take_while(|e| e.log_id.index > entries.applied);
+            let batches = unapplied.filter_map(|e| PendingBatch::of(e.log_id.index, batch_of(e)?));
+            batches.collect()
+        };
+        pending.reverse();
+        let batches = new.iter().filter_map(|entry| {
+            let leader_epoch = match &entry.payload {
+                Payload::Normal(Command::Mirrored(batch)) => {
+                    BatchHeader::parse(batch).ok()?.leader_epoch
+                }
+                _ => leader_epoch(entry.log_id.term),
+            };
+            Some(SpeculativeBatch {
+                index: entry.log_id.index,
+                leader_epoch,
+                bytes: batch_of(entry)?.clone(),
+                // Other commands carry more than the batch, which a reference would lose.
+                write: matches!(
+                    entry.payload,
+                    Payload::Normal(Command::Produce(_) | Command::Mirrored(_))
+                ),
+            })
+        });
+        let batches: Vec<SpeculativeBatch> = batches.collect();
+        let written = partition.write_speculative(&pending, &batches)?;
+        let path = written.path().strip_prefix(self.journal.data_dir());
+        let segment: Arc<str> = path.ok()?.to_str()?.into();
+        let mut positions = batches.iter().zip(&written.positions).peekable();
+        let reference = |entry: &RaftEntry| {
+            let index = entry.log_id.index;
+            let (batch, position) = positions.next_if(|(batch, _)| batch.index == index)?;
+            let record = entry_to_record(entry);
+            Some(EntryReference {
+                index,
+                term: record.term,
+                kind: record.kind,
+                segment: segment.clone(),
+                position: (*position)?,
+                head: batch.bytes[..UNCHECKED_BYTES].try_into().ok()?,
+            })
+        };
+        Some(SegmentReferences {
+            references: new.iter().map(reference).collect(),
+            file: written.file,
+        })
+    }
+
     /// The entries in `start..end`, up to `bytes_max` but at least one. `None` if the first is
     /// purged or the group is removed.
     pub fn read(&self, start: u64, end: u64, bytes_max: usize) -> Option<Vec<RaftEntry>> {
@@ -345,22 +406,13 @@ impl GroupLog {
 
     /// Journals a vote; `done` runs once it is durable.
     pub fn save_vote(&self, vote: Vote, done: Completion) {
-        self.save_vote_and_flag(vote, CacheState::Synced, done);
-    }
-
-    /// Like [`GroupLog::save_vote`], for a replica that may cache entries.
-    pub fn save_vote_and_flag(&self, vote: Vote, cache: CacheState, done: Completion) {
         let mut entries = self.entries.lock();
-        if !entries.closed {
-            entries.cache = cache;
-            self.submit_vote(&mut entries, vote, done);
+        if entries.closed {
+            return;
         }
-    }
-
-    fn submit_vote(&self, entries: &mut Entries, vote: Vote, done: Completion) {
-        self.flush(entries);
         entries.vote = Some(vote);
-        let (group, vote) = (self.group, entries.vote_record(&vote));
+        let vote = entries.vote_record(&vote);
+        let group = self.group;
         self.journal
             .submit(vec![Record::Vote { group, vote }], Some(done));
     }
@@ -379,52 +431,14 @@ impl GroupLog {
     /// Appends entries that follow the last one; `done` runs once they are durable.
     pub fn append(&self, new: Vec<RaftEntry>, done: Completion) {
         let new_bytes: usize = new.iter().map(batch_bytes).sum();
-        let written = self.is_worth_a_segment_sync(new_bytes);
-        let written = written.then(|| self.write_speculatively(&new));
-        let (file, references) = written.flatten().map(|w| (w.file, w.references)).unzip();
+        let written = self.write_speculatively(&new, new_bytes);
+        let written = written.map(|r| (r.file, r.references));
+        let (referenced_file, references) = written.unzip();
+        let mut references = references.into_iter().flatten();
         let mut entries = self.entries.lock();
         if entries.closed {
             return;
         }
-        self.flush(&mut entries);
-        let records = self.add_entries(&mut entries, new, references.unwrap_or_default());
-        let done: Completion = match new_bytes {
-            0 => done,
-            _ => {
-                let unsynced_bytes = self.unsynced_bytes.clone();
-                unsynced_bytes.fetch_add(new_bytes, Ordering::Relaxed);
-                Box::new(move || {
-                    unsynced_bytes.fetch_sub(new_bytes, Ordering::Relaxed);
-                    done();
-                })
-            }
-        };
-        self.submit_after(file, records, done);
-    }
-
-    /// Whether enough bytes are waiting for the disk to write `new_bytes` speculatively.
-    fn is_worth_a_segment_sync(&self, new_bytes: usize) -> bool {
-        if self.partition.is_none() || new_bytes == 0 {
-            return false;
-        }
-        let is_worthwhile = self.write_speculatively.is_worthwhile(
-            new_bytes,
-            self.unsynced_bytes.load(Ordering::Relaxed),
-            self.prefers_segment.load(Ordering::Relaxed),
-        );
-        self.prefers_segment.store(is_worthwhile, Ordering::Relaxed);
-        is_worthwhile
-    }
-
-    /// Adds entries to the log in memory, and returns their journal records. `references` has the
-    /// location of each entry's batch, or is empty.
-    fn add_entries(
-        &self,
-        entries: &mut Entries,
-        new: Vec<RaftEntry>,
-        references: Vec<Option<EntryReference>>,
-    ) -> Vec<Record> {
-        let mut references = references.into_iter();
         let mut records = Vec::with_capacity(new.len());
         let mut added = 0;
         for entry in new {
@@ -438,23 +452,26 @@ impl GroupLog {
             entries.references.extend(references.next().flatten());
             records.push(entries.record_of(self.group, &entry));
             added += entry_bytes(&entry);
-            entries.has_cached |= entry.payload.is_cached();
             entries.queue.push_back(entry);
         }
         entries.bytes += added;
         self.total_bytes.add(added);
-        records
-    }
-
-    /// Journals `records`, after syncing the `file` that they reference.
-    fn submit_after(
-        &self,
-        file: Option<Arc<dyn ReferencedFile>>,
-        records: Vec<Record>,
-        done: Completion,
-    ) {
-        match file {
-            Some(file) => self.journal.submit_after(file, records, Some(done)),
+        let done: Completion = match new_bytes {
+            0 => done,
+            _ => {
+                let unsynced_bytes = self.unsynced_bytes.clone();
+                unsynced_bytes.fetch_add(new_bytes, Ordering::Relaxed);
+                Box::new(move || {
+                    unsynced_bytes.fetch_sub(new_bytes, Ordering::Relaxed);
+                    done();
+                })
+            }
+        };
+        match referenced_file {
+            Some(referenced_file) => {
+                self.journal
+                    .submit_after(referenced_file, records, Some(done))
+            }
             None => self.journal.submit(records, Some(done)),
         }
     }
@@ -465,7 +482,6 @@ impl GroupLog {
         if entries.closed {
             return;
         }
-        self.flush(&mut entries);
         let mut freed = 0;
         while let Some(removed) = entries.queue.pop_back_if(|e| e.log_id.index >= end) {
             freed += entry_bytes(&removed);
@@ -538,4 +554,90 @@ fn batch_bytes(entry: &RaftEntry) -> usize {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+    use tidelog_storage::journal::JournalConfig;
+
+    fn journal(dir: &std::path::Path) -> (Journal, Option<RecoveredGroup>) {
+        let config = JournalConfig {
+            dir: dir.to_owned(),
+            file_bytes: 1 << 20,
+            direct_io: false,
+            ..JournalConfig::default()
+        };
+        let (journal, mut recovered) = Journal::open(config).expect("a journal");
+        (journal, recovered.groups.remove(&GroupId(9)))
+    }
+
+    fn log_of(journal: &Journal, recovered: Option<RecoveredGroup>) -> Arc<GroupLog> {
+        let (journal, bytes) = (journal.clone(), Arc::default());
+        GroupLog::new(GroupId(9), journal, bytes, recovered, None, Arc::default()).expect("a log")
+    }
+
+    fn entry(index: u64) -> RaftEntry {
+        let payload = Payload::Normal(Command::LogStart(0));
+        RaftEntry {
+            log_id: log_id(1, index),
+            payload,
+        }
+    }
+
+    fn indices(log: &GroupLog, from: u64) -> Option<Vec<u64>> {
+        let read = log.read(from, 6, usize::MAX)?;
+        Some(read.iter().map(|e| e.log_id.index).collect())
+    }
+
+    #[test]
+    fn entries_are_read_until_they_are_purged() {
+        let dir = tempfile::tempdir().expect("a temp dir");
+        let (opened, _) = journal(dir.path());
+        let log = log_of(&opened, None);
+        log.append((0..6).map(entry).collect(), Box::new(|| {}));
+        assert_eq!(indices(&log, 0), Some((0..6).collect()));
+        assert_eq!(log.read(0, 6, 1).map(|read| read.len()), Some(1));
+        log.set_applied(2);
+        log.purge(log_id(1, 2));
+        assert_eq!(indices(&log, 2), None);
+        assert_eq!(indices(&log, 3), Some(vec![3, 4, 5]));
+        assert_eq!(indices(&log, 6), Some(Vec::new()));
+        log.truncate(4);
+        assert_eq!(indices(&log, 3), Some(vec![3]));
+        log.remove();
+        assert_eq!(indices(&log, 3), None);
+        opened.close();
+    }
+
+    /// After a crash during snapshot installation, previously acknowledged entries must still be
+    /// there.
+    #[test]
+    fn entries_are_journaled_until_a_snapshot_replaces_them() {
+        let dir = tempfile::tempdir().expect("a temp dir");
+        let (opened, _) = journal(dir.path());
+        let log = log_of(&opened, None);
+        log.append((0..6).map(entry).collect(), Box::new(|| {}));
+        log.set_applied(3);
+        assert!(log.checkpoint(Some(log_id(1, 3)), bytes::Bytes::from_static(b"old")));
+        assert!(log.sync());
+        opened.close();
+        let (opened, recovered) = journal(dir.path());
+        let recovered = recovered.expect("the group");
+        assert_eq!(recovered.applied, Some((3, 1)));
+        let kept: Vec<u64> = recovered.entries.iter().map(|e| e.index).collect();
+        assert_eq!(kept, [4, 5]);
+
+        let log = log_of(&opened, Some(recovered));
+        log.set_applied(20);
+        assert!(log.checkpoint(Some(log_id(1, 20)), bytes::Bytes::from_static(b"new")));
+        log.purge(log_id(1, 20));
+        // A state from before the snapshot is rejected.
+        assert!(!log.checkpoint(Some(log_id(1, 3)), bytes::Bytes::from_static(b"old")));
+        assert!(log.sync());
+        opened.close();
+        let (_, recovered) = journal(dir.path());
+        let recovered = recovered.expect("the group");
+        assert_eq!(
+            (recovered.applied, recovered.entries.len()),
+            (Some((20, 1)), 0)
+        );
+    }
+}

@@ -62,7 +62,6 @@ fn append_to_wire(append: Append) -> (Body, usize) {
         prev: append.prev.as_ref().map(log_id_to_proto),
         commit: append.commit.as_ref().map(log_id_to_proto),
         entries,
-        leader_end: append.leader_end,
     });
     (body, bytes)
 }
@@ -79,7 +78,6 @@ pub fn append_from_wire(append: wire::AppendRequest) -> Result<Append, Malformed
         prev: append.prev.as_ref().map(log_id_from_proto),
         commit: append.commit.as_ref().map(log_id_from_proto),
         entries,
-        leader_end: append.leader_end,
     })
 }
 
@@ -139,12 +137,10 @@ pub fn response_to_wire(response: Response, has_readers: bool) -> Body {
             vote,
             last,
             granted,
-            is_doubtful,
         } => Body::VoteReply(wire::VoteReply {
             vote: Some(vote_to_proto(&vote)),
             last: last.as_ref().map(log_id_to_proto),
             granted,
-            doubtful: is_doubtful,
         }),
         Response::SnapshotInstalled(vote) => Body::SnapshotReply(wire::SnapshotReply {
             vote: Some(vote_to_proto(&vote)),
@@ -176,7 +172,6 @@ pub fn response_from_wire(body: &Body) -> (Response, Option<bool>) {
                 vote: vote(&reply.vote),
                 last: reply.last.as_ref().map(log_id_from_proto),
                 granted: reply.granted,
-                is_doubtful: reply.doubtful,
             };
             (response, None)
         }

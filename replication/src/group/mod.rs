@@ -7,8 +7,6 @@
 //! - Log: [`log_store`] holds the entries, [`log_bytes`] counts their memory, and [`checkpoint`]
 //!   lets the journal release them. [`speculative_writes`] decides which batches bypass the
 //!   journal. [`snapshot`] installs a snapshot from the leader.
-//! - Write caching: [`caching`] schedules a replica's flushes, and [`write_cache`] bounds the unsynced
-//!   entries of the broker.
 //! - Writes: [`proposals`] wait for their outcome, and [`offset_prediction`] predicts their
 //!   offsets. [`apply`] passes committed entries to the [`state_machine`].
 //! - Leadership: [`lease`] is the leader lease, and [`leaders`] the cluster-wide leader table.
@@ -18,7 +16,6 @@
 //! - Idle replicas: [`usage`] releases their memory and files.
 
 pub mod apply;
-pub mod caching;
 pub mod checkpoint;
 pub mod engine;
 pub mod events;
@@ -39,7 +36,6 @@ pub(crate) mod survey;
 pub mod timers;
 pub mod usage;
 pub mod workers;
-pub mod write_cache;
 
 use crate::catch_up::CatchUp;
 use crate::error::ProposeError;
@@ -66,7 +62,6 @@ use tidelog_storage::ids::GroupId;
 use timers::Timers;
 use tokio::time::Instant;
 use workers::Workers;
-use write_cache::WriteCache;
 
 /// Broker-wide services that a Raft group uses.
 #[derive(Clone)]
@@ -78,7 +73,6 @@ pub struct GroupContext {
     pub propose_timeout: Duration,
     pub workers: Arc<Workers>,
     pub timers: Arc<Timers>,
-    pub write_cache: Arc<WriteCache>,
 }
 
 /// The replicas a group is opened with.
@@ -410,7 +404,6 @@ impl RaftGroup {
             prev: Some(log_id(0, 0)),
             commit: None,
             entries: Vec::new(),
-            leader_end: 0,
         };
         self.submit(Input::Append(append, crate::transport::ReplyTo::discard()));
     }
@@ -439,11 +432,10 @@ impl RaftGroup {
     }
 
     /// Stops the replica. No entries are applied after this returns.
-    pub async fn stop(self: &Arc<Self>) {
+    pub async fn stop(&self) {
         const POLL_INTERVAL: Duration = Duration::from_millis(2);
         self.machine.stop();
         self.stop_engine().await;
-        self.stop_caching_finally();
         while self.is_applying() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -33,11 +33,6 @@ impl SpeculativeWrites {
         let has_backlog = unsynced_bytes + new_bytes >= self.bytes_min.saturating_mul(factor);
         self.bytes_min > 0 && (new_bytes >= self.bytes_min || has_backlog)
     }
-
-    /// Whether batches of `bytes` that are flushed together are worth a segment sync.
-    pub(super) fn fills_a_sync(&self, bytes: usize) -> bool {
-        self.bytes_min > 0 && bytes >= self.bytes_min
-    }
 }
 
 #[cfg(test)]

@@ -236,7 +236,6 @@ impl GroupMachine {
             let reply = match &entry.payload {
                 Payload::Normal(
                     Command::Produce(_)
-                    | Command::ProduceCached(_)
                     | Command::ProduceFenced(_)
                     | Command::ProduceVerified { .. }
                     | Command::Mirrored(_)

@@ -21,8 +21,6 @@ pub struct ReplicaState {
     pub is_learner: bool,
     /// It is being rebuilt itself.
     pub is_lost: bool,
-    /// It may have lost cached entries, so the replica that asks becomes doubtful too.
-    pub is_doubtful: bool,
     /// It leads in `term`, and has committed an entry of that term.
     pub is_established_leader: bool,
     /// The latest membership that it knows to be committed; `None` from builds that do not report it.
@@ -45,7 +43,6 @@ impl ReplicaState {
                 false => phase.is_joining(),
             },
             is_lost: phase.is_lost(),
-            is_doubtful: raft.is_doubtful(),
             is_established_leader: raft.is_leader() && applied_term == raft.term(),
             committed: Some(committed.clone()),
             pending: pending.cloned(),
@@ -68,7 +65,6 @@ impl ReplicaState {
             committed: self.committed.as_ref().map(stored_membership_to_proto),
             pending: self.pending.as_ref().map(stored_membership_to_proto),
             lost: self.is_lost,
-            doubtful: self.is_doubtful,
             established_leader: self.is_established_leader,
         }
     }
@@ -82,7 +78,6 @@ impl ReplicaState {
             is_empty: reply.empty,
             is_learner: reply.joining,
             is_lost: reply.lost,
-            is_doubtful: reply.doubtful,
             is_established_leader: reply.established_leader,
             committed: reply.committed.as_ref().map(membership),
             pending: reply.pending.as_ref().map(membership),

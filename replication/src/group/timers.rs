@@ -16,35 +16,20 @@ use tokio::time::{Instant, sleep_until};
 /// The available delays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Delay {
-    EarlyFlush,
     Short,
-    Flush,
     Medium,
     Long,
 }
 
 impl Delay {
-    const ALL: [Delay; 5] = [
-        Delay::EarlyFlush,
-        Delay::Short,
-        Delay::Flush,
-        Delay::Medium,
-        Delay::Long,
-    ];
+    const ALL: [Delay; 3] = [Delay::Short, Delay::Medium, Delay::Long];
 
     pub const fn duration(self) -> Duration {
         match self {
-            Delay::EarlyFlush => Duration::from_millis(9),
             Delay::Short => Duration::from_millis(50),
-            Delay::Flush => Duration::from_millis(90),
             Delay::Medium => Duration::from_millis(400),
             Delay::Long => Duration::from_millis(2000),
         }
-    }
-
-    /// How much later a timer may expire, so that it shares a wake-up with others.
-    pub fn slack(self) -> Duration {
-        self.duration() / 10
     }
 }
 
@@ -54,10 +39,6 @@ pub enum TimerEvent {
     NotifyCommit,
     /// Retry a follower that rejected a request.
     Retry(BrokerId),
-    /// Start the sync of the cached entries.
-    Flush,
-    /// Clear the cache flag if nothing has been cached for a while.
-    CheckCaching,
 }
 
 #[derive(Default)]
@@ -67,7 +48,7 @@ struct TimerQueue {
 }
 
 #[derive(Default)]
-pub struct Timers([TimerQueue; Delay::ALL.len()]);
+pub struct Timers([TimerQueue; 3]);
 
 impl Timers {
     pub fn push(&self, group: Weak<RaftGroup>, delay: Delay, event: TimerEvent) {
@@ -96,7 +77,8 @@ impl Timers {
 
 impl TimerQueue {
     async fn run(&self, delay: Delay) {
-        let slack = delay.slack();
+        // Coalesce timers that expire close together: one wake-up for many groups.
+        let slack = delay.duration() / 10;
         loop {
             let first = self.pending.lock().front().map(|(at, ..)| *at);
             let Some(first) = first else {

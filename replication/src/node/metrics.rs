@@ -2,11 +2,8 @@
 
 use super::Node;
 use crate::group::RaftGroup;
-use crate::group::write_cache::WriteCacheUsage;
-use crate::raft::CacheState;
 use std::sync::atomic::Ordering;
 use tidelog_storage::journal::JournalMetrics;
-use tokio::time::Instant;
 
 /// A snapshot of the node's counters.
 #[derive(Debug, Clone, Default)]
@@ -23,11 +20,6 @@ pub struct NodeMetrics {
     pub elections: u64,
     /// Replicas being rebuilt from their peers after the loss of the journal or the data directory.
     pub rebuilding: u64,
-    /// Replicas that may have lost cached entries in a crash, and have not caught up since.
-    pub doubtful: u64,
-    /// Replicas that a crash would make doubtful.
-    pub caching: u64,
-    pub write_cache: WriteCacheUsage,
     pub peer_bytes_out: u64,
     pub peer_bytes_in: u64,
     /// Raft log entries held in memory.
@@ -70,12 +62,6 @@ impl Node {
             group.replicas().iter().any(|r| !transport.is_alive(*r))
                 || partition.is_some_and(|partition| partition.is_under_replicated())
         };
-        let count_in = |state| {
-            groups
-                .iter()
-                .filter(|g| g.log.cache_state() == state)
-                .count() as u64
-        };
         NodeMetrics {
             journal: self.shared.journal.metrics(),
             groups: groups.len() as u64,
@@ -83,9 +69,6 @@ impl Node {
             groups_idle: groups.iter().filter(|g| g.is_quiescent()).count() as u64,
             under_replicated: led.iter().filter(|g| is_under_replicated(g)).count() as u64,
             rebuilding: groups.iter().filter(|g| g.guard.is_lost()).count() as u64,
-            doubtful: count_in(CacheState::Doubtful),
-            caching: count_in(CacheState::Caching),
-            write_cache: self.context.write_cache.usage(Instant::now()),
             leader_changes: self.shared.leaders.changes(),
             elections: self.shared.elections.load(Ordering::Relaxed),
             peer_bytes_out: transport.bytes_out.load(Ordering::Relaxed),

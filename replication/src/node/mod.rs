@@ -209,13 +209,6 @@ impl Node {
         speculative_writes.allowed.store(allowed, Ordering::Relaxed);
     }
 
-    /// Sets whether leaders on this broker may cache entries. Every build that may be started in this
-    /// cluster must support them.
-    pub fn allow_write_caching(&self, allowed: bool) {
-        let write_cache = &self.context.write_cache;
-        write_cache.allowed.store(allowed, Ordering::Relaxed);
-    }
-
     /// The fraction of recent time spent writing the journal, from 0 to 1.
     pub fn journal_load(&self) -> f64 {
         let written_us = self.shared.journal.metrics().sync_total_us;

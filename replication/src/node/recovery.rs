@@ -184,7 +184,6 @@ fn report_of_open(group: &RaftGroup, is_rebuilding: bool) -> ReplicaReport {
         applied,
         membership: &membership,
         is_rebuilding,
-        is_doubtful: group.is_doubtful(),
     };
     state.report(group.log.ids_after(applied).into_iter())
 }

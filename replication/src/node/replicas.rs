@@ -160,7 +160,6 @@ impl Node {
             transport: self.shared.transport.clone(),
             offset_prediction: OffsetPrediction::default(),
             append_clock: Default::default(),
-            cached_records: 0.into(),
             is_repairing: AtomicBool::new(false),
             in_sync: Default::default(),
             is_check_queued: AtomicBool::new(false),

@@ -102,7 +102,6 @@ impl Node {
             propose_timeout: Duration::from_millis(config.propose_timeout_ms),
             workers: Workers::new(),
             timers: Arc::default(),
-            write_cache: Arc::default(),
         };
         let handler: Arc<dyn Handler> = Arc::new(Incoming::new(&shared));
         let (stop, stopped) = watch::channel(false);

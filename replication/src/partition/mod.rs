@@ -3,11 +3,9 @@
 //! `in_sync` decides which followers are in sync, `log_end` whether the replica may report the end
 //! of its log to a consumer, and `repair` replaces corrupt records with data from another replica.
 //! `remote` has the operations of tiered storage, and `mirror` those of cluster links.
-//! `append_time` orders the times that the leader gives to batches, and `caching` has the operations
-//! of write caching.
+//! `append_time` orders the times that the leader gives to batches.
 
 mod append_time;
-mod caching;
 pub(crate) mod in_sync;
 pub mod log_end;
 mod mirror;
@@ -30,7 +28,7 @@ use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{
@@ -100,8 +98,6 @@ pub struct Partition {
     pub(crate) offset_prediction: OffsetPrediction,
     /// Locked before `offset_prediction`.
     pub(crate) append_clock: Mutex<append_time::AppendClock>,
-    /// The records that were proposed as cached since `flush.messages` last demanded a sync.
-    pub(crate) cached_records: AtomicU64,
     /// A repair of corrupt records is in progress.
     pub(crate) is_repairing: AtomicBool,
     /// The followers' progress while this replica leads. Locked before the group's state.

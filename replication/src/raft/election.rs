@@ -35,8 +35,6 @@ pub(super) struct Round {
     /// This replica's own vote is durable.
     pub(super) has_voted: bool,
     pub(super) voters: Vec<BrokerId>,
-    /// Those of the other `voters` that were not doubtful when they granted their vote.
-    pub(super) intact: Vec<BrokerId>,
 }
 
 impl Candidate {
@@ -112,7 +110,6 @@ impl<A> Raft<A> {
                 term,
                 has_voted: is_pre_vote,
                 voters: vec![me],
-                intact: Vec::new(),
             }),
         };
         let request = round.request;
@@ -161,7 +158,6 @@ impl<A> Raft<A> {
             vote: self.vote,
             last: self.terms.last(),
             granted,
-            is_doubtful: self.is_doubtful(),
         };
         if granted {
             self.once_written(now, AfterWrite::Response(from, response), out);
@@ -175,7 +171,7 @@ impl<A> Raft<A> {
         &mut self,
         now: Instant,
         (from, request): (BrokerId, u64),
-        (vote, granted, is_doubtful): (Vote, bool, bool),
+        (vote, granted): (Vote, bool),
         out: &mut impl RaftIo<A>,
     ) {
         if !granted {
@@ -189,11 +185,6 @@ impl<A> Raft<A> {
         for round in rounds.into_iter().flatten() {
             if round.request == request && !round.voters.contains(&from) {
                 round.voters.push(from);
-            }
-            if round.request == request {
-                // A retry may reach a voter whose doubt has ended.
-                round.intact.retain(|voter| *voter != from);
-                round.intact.extend((!is_doubtful).then_some(from));
             }
         }
         self.count_votes(now, out);
@@ -247,24 +238,13 @@ impl<A> Raft<A> {
         }
     }
 
-    /// A majority elects only if none of it is doubtful. Otherwise all voters must agree (`caching`).
-    fn has_enough_votes(&self, round: &Round) -> bool {
-        let is_intact = |voter| match voter == self.me {
-            true => !self.is_doubtful(),
-            false => round.intact.contains(&voter),
-        };
-        let members = self.members();
-        let mut voters = members.configs.iter().flatten();
-        members.majority(is_intact) || voters.all(|voter| round.voters.contains(voter))
-    }
-
     fn count_votes(&mut self, now: Instant, out: &mut impl RaftIo<A>) {
         let Role::Candidate(candidate) = &self.role else {
             return;
         };
         let is_won = |round: &Option<Round>, term: u64| {
             let round = round.as_ref().filter(|r| r.has_voted && r.term == term);
-            round.is_some_and(|round| self.has_enough_votes(round))
+            round.is_some_and(|r| self.members().majority(|voter| r.voters.contains(&voter)))
         };
         if is_won(&candidate.election, self.vote.term) {
             self.become_leader(now, out);

@@ -14,8 +14,6 @@ pub struct Append {
     /// The last entry known to be committed.
     pub commit: Option<LogId>,
     pub entries: Vec<RaftEntry>,
-    /// One past the last index of the leader's log; 0 if the leader does not report it.
-    pub leader_end: u64,
 }
 
 /// Describes a snapshot, which a leader sends in place of purged entries.
@@ -112,7 +110,6 @@ impl<A> Raft<A> {
             return out.respond(from, Response::HigherTerm(self.vote));
         }
         self.set_catch_up_target(append.commit, was_out_of_contact);
-        self.observe_leader_end(append.leader_end);
         if append.has_gaps() {
             return out.respond(from, Response::Rejected("the entries are not contiguous"));
         }
@@ -128,7 +125,6 @@ impl<A> Raft<A> {
         // Entries beyond this may be from another leader.
         let match_end = append.end();
         self.append_new(append.entries, out);
-        self.end_doubt_at(match_end, out);
         self.commit_to(end_of(append.commit).min(match_end));
         self.once_written(now, AfterWrite::Response(from, Response::Appended), out);
         self.campaign_if_transferee(now, out);
@@ -143,12 +139,10 @@ impl<A> Raft<A> {
             return;
         };
         entries.drain(..local);
-        let conflicts = first < self.end();
-        if conflicts {
+        if first < self.end() {
             self.truncate(first, out);
         }
-        // A truncation has no completion of its own, so an early acknowledgement would overtake it.
-        self.append_to_log(entries, !conflicts, out);
+        self.append_to_log(entries, out);
     }
 
     pub(super) fn truncate(&mut self, end: u64, out: &mut impl RaftIo<A>) {
@@ -219,7 +213,6 @@ impl<A> Raft<A> {
         }
         self.memberships.install(snapshot.members, last.index + 1);
         self.commit_to(last.index + 1);
-        self.end_doubt_at(last.index + 1, out);
         if let Some(from) = self.pending_snapshot.take() {
             out.respond(from, Response::SnapshotInstalled(self.vote));
         }

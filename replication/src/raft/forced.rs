@@ -113,8 +113,6 @@ pub(crate) struct StoredState<'a> {
     pub membership: &'a GroupMembership,
     /// Its broker is being rebuilt.
     pub is_rebuilding: bool,
-    /// It may have lost cached entries that it has acknowledged.
-    pub is_doubtful: bool,
 }
 
 impl StoredState<'_> {
@@ -135,10 +133,7 @@ impl StoredState<'_> {
             last: last.as_ref().map(log_id_to_proto),
             membership: Some(stored_membership_to_proto(self.membership)),
             // An empty replica, or one below its floor, may have replaced a voter that had more.
-            is_intact: !self.is_rebuilding
-                && !self.is_doubtful
-                && last.is_some()
-                && last >= self.floor,
+            is_intact: !self.is_rebuilding && last.is_some() && last >= self.floor,
         }
     }
 }
@@ -183,7 +178,6 @@ pub(crate) mod tests {
             applied: ids[..applied].last().copied(),
             membership: &membership,
             is_rebuilding: false,
-            is_doubtful: false,
         };
         state.report(ids[applied..].iter().copied())
     }

@@ -1,6 +1,5 @@
 //! The leader role: appends entries, tracks the followers' progress and advances the commit index.
 
-use super::caching::LeaderCache;
 use super::configuration::Change;
 use super::follower::Append;
 use super::progress::{Progress, ProgressState};
@@ -14,14 +13,13 @@ use tokio::time::Instant;
 /// A leader's state.
 #[derive(Clone)]
 pub(super) struct LeaderState {
-    /// End of the leader's own durable log, including cached entries.
+    /// End of the leader's own durable log.
     durable_end: u64,
     /// Index of the leader's first entry. Once it is committed, so are all earlier entries.
     pub(super) first: u64,
     /// A leader transfer is in progress, so no more entries are appended.
     is_transferring: bool,
     followers: Vec<Progress>,
-    pub(super) cache: LeaderCache,
 }
 
 impl LeaderState {
@@ -60,8 +58,6 @@ impl<A> Raft<A> {
 
     /// Becomes the leader after winning an election.
     pub(super) fn become_leader(&mut self, now: Instant, out: &mut impl RaftIo<A>) {
-        // The election has shown that this log has every entry that can still be committed.
-        self.end_doubt(out);
         self.vote.committed = true;
         let end = self.end();
         self.role = Role::Leader(Box::new(LeaderState {
@@ -70,7 +66,6 @@ impl<A> Raft<A> {
             first: end,
             is_transferring: false,
             followers: Vec::new(),
-            cache: LeaderCache::new(end),
         }));
         self.sync_progress();
         self.write(now, vec![Payload::Blank], out);
@@ -99,7 +94,7 @@ impl<A> Raft<A> {
             payload,
         };
         let entries = payloads.into_iter().zip(first..).map(entry).collect();
-        self.append_to_log(entries, true, out);
+        self.append_to_log(entries, out);
         if changes_members {
             // A removed voter must not receive its removal. It would never campaign again, and with
             // its longer log it would deny the replicas that still need its vote.
@@ -117,7 +112,7 @@ impl<A> Raft<A> {
     pub fn propose(
         &mut self,
         now: Instant,
-        mut payloads: Vec<Payload>,
+        payloads: Vec<Payload>,
         out: &mut impl RaftIo<A>,
     ) -> Result<LogId, ProposalRejection> {
         if self
@@ -127,7 +122,6 @@ impl<A> Raft<A> {
             return Err(ProposalRejection::NotLeader);
         }
         let (term, index) = (self.vote.term, self.end());
-        self.limit_caching(now, &mut payloads, out);
         self.write(now, payloads, out);
         Ok(LogId { term, index })
     }
@@ -158,9 +152,6 @@ impl<A> Raft<A> {
         if !next.is_voter(self.me) {
             return Err(ProposalRejection::RemovesLeader);
         }
-        if !self.is_transferring() {
-            self.before_membership_change();
-        }
         self.propose(now, vec![Payload::Membership(next.into())], out)
     }
 
@@ -176,7 +167,7 @@ impl<A> Raft<A> {
         }
     }
 
-    pub(super) fn send_all(&mut self, now: Instant, out: &mut impl RaftIo<A>) {
+    fn send_all(&mut self, now: Instant, out: &mut impl RaftIo<A>) {
         let followers = self
             .leader_state()
             .map_or(0, |leader| leader.followers.len());
@@ -185,23 +176,17 @@ impl<A> Raft<A> {
         }
     }
 
-    /// Sends the follower at position `at` its missing entries, up to the in-flight limit.
-    fn send(&mut self, now: Instant, at: usize, out: &mut impl RaftIo<A>) {
+    /// Sends a follower its missing entries, up to the in-flight limit.
+    fn send(&mut self, now: Instant, follower: usize, out: &mut impl RaftIo<A>) {
         let end = self.end();
         let commit = self.terms.before(self.committed);
-        let Some(id) = self.followers().get(at).map(|follower| follower.id) else {
-            return;
-        };
-        let is_learner = !self.members().is_voter(id);
-        if is_learner && self.withholds_from_learners() {
-            return;
-        }
         loop {
             let request = self.next_request();
+            let members = &self.memberships.newest().members;
             let Role::Leader(leader) = &mut self.role else {
                 return;
             };
-            let follower = &mut leader.followers[at];
+            let follower = &mut leader.followers[follower];
             if !follower.can_send(end) {
                 return;
             }
@@ -213,7 +198,16 @@ impl<A> Raft<A> {
                 false => out.read(from),
             };
             let Some(entries) = entries else {
-                return self.send_snapshot(now, at, request, out);
+                match out.send_snapshot(follower.id, request, self.vote) {
+                    Ok(last) => {
+                        follower.become_probe(from);
+                        follower.state = ProgressState::Snapshot;
+                        follower.on_sent(request, (from, last.index + 1), now);
+                    }
+                    Err(SendResult::Disconnected) => follower.state = ProgressState::Disconnected,
+                    Err(_) => follower.is_paused = true,
+                }
+                return;
             };
             let until = from + entries.len() as u64;
             let append = Append {
@@ -221,8 +215,8 @@ impl<A> Raft<A> {
                 prev,
                 commit,
                 entries,
-                leader_end: end,
             };
+            let is_learner = !members.is_voter(follower.id);
             match out.send(follower.id, request, Request::Append { append, is_learner }) {
                 SendResult::Disconnected => {
                     follower.state = ProgressState::Disconnected;
@@ -242,25 +236,6 @@ impl<A> Raft<A> {
                 follower.matched = follower.matched.max(until);
                 self.commit(now);
             }
-        }
-    }
-
-    fn send_snapshot(&mut self, now: Instant, at: usize, request: u64, out: &mut impl RaftIo<A>) {
-        let from = self.followers()[at].next;
-        if self.withholds_snapshot(out) {
-            // Nothing is cached while a follower is probed, so one sync is enough.
-            return self.followers_mut()[at].become_probe(from);
-        }
-        let vote = self.vote;
-        let follower = &mut self.followers_mut()[at];
-        match out.send_snapshot(follower.id, request, vote) {
-            Ok(last) => {
-                follower.become_probe(from);
-                follower.state = ProgressState::Snapshot;
-                follower.on_sent(request, (from, last.index + 1), now);
-            }
-            Err(SendResult::Disconnected) => follower.state = ProgressState::Disconnected,
-            Err(_) => follower.is_paused = true,
         }
     }
 
@@ -318,13 +293,8 @@ impl<A> Raft<A> {
         out: &mut impl RaftIo<A>,
     ) -> Option<u32> {
         match response {
-            Response::Voted {
-                vote,
-                granted,
-                is_doubtful,
-                ..
-            } => {
-                self.handle_vote_response(now, (from, request), (vote, granted, is_doubtful), out);
+            Response::Voted { vote, granted, .. } => {
+                self.handle_vote_response(now, (from, request), (vote, granted), out);
                 return None;
             }
             Response::HigherTerm(vote) | Response::SnapshotInstalled(vote)
@@ -338,20 +308,18 @@ impl<A> Raft<A> {
         }
         let at = self.position(from)?;
         let (oldest, end) = (self.terms.first_index() + 1, self.end());
-        let has_cached = (self.leader_state()).is_some_and(|leader| leader.cache.has_cached);
         let follower = &mut self.followers_mut()[at];
         let acked = follower.take_in_flight(request)?;
         match response {
             Response::Appended => follower.on_ack(&acked),
             Response::SnapshotInstalled(_) => follower.on_snapshot_installed(&acked),
-            Response::Conflict(last) => follower.on_conflict(&acked, last, oldest, has_cached),
+            Response::Conflict(last) => follower.on_conflict(&acked, last, oldest),
             Response::HigherTerm(_) | Response::Rejected(_) | Response::Voted { .. } => {
                 return Some(follower.on_rejection(end));
             }
         }
         self.commit(now);
         self.send(now, at, out);
-        self.send_withheld(now, out);
         None
     }
 
@@ -402,7 +370,7 @@ impl<A> Raft<A> {
         out: &mut impl RaftIo<A>,
     ) {
         let (vote, committed) = (self.vote, self.committed);
-        let (commit, leader_end) = (self.terms.before(committed), self.end());
+        let commit = self.terms.before(committed);
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
@@ -419,7 +387,6 @@ impl<A> Raft<A> {
                 prev: self.terms.before(follower.next),
                 commit,
                 entries: Vec::new(),
-                leader_end,
             };
             let is_learner = false;
             out.send(follower.id, 0, Request::Append { append, is_learner });
@@ -448,7 +415,6 @@ impl<A> Raft<A> {
                 prev,
                 commit,
                 entries: Vec::new(),
-                leader_end: self.end(),
             };
             let request = self.next_request();
             let is_learner = false;

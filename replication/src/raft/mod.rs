@@ -6,12 +6,10 @@
 //! checker (`model/`).
 //!
 //! `follower`, `election` and `leader` implement the roles, and `progress` is the leader's view of
-//! each other replica. `grace` keeps a voter from interrupting its candidate, and `caching` lets
-//! replicas acknowledge entries before they sync them. `terms` summarizes the log, [`configuration`]
-//! tracks the members, and `view` is the state that other modules read. Log indices start at 0; an
-//! *end* is one past the last index.
+//! each other replica. `grace` keeps a voter from interrupting its candidate. `terms` summarizes the
+//! log, [`configuration`] tracks the members, and `view` is the state that other modules read. Log
+//! indices start at 0; an *end* is one past the last index.
 
-mod caching;
 pub mod configuration;
 mod election;
 mod follower;
@@ -27,7 +25,6 @@ mod tests;
 pub mod types;
 mod view;
 
-pub use caching::CacheState;
 pub use election::VoteRequest;
 pub use follower::{Append, SnapshotMeta};
 pub use grace::GracePeriod;
@@ -36,7 +33,6 @@ pub use terms::Terms;
 pub use view::{FollowerStatus, RaftView};
 
 use crate::ids::BrokerId;
-use caching::Cache;
 use configuration::{Membership, Memberships};
 use leader::LeaderState;
 use std::collections::VecDeque;
@@ -80,7 +76,7 @@ pub enum SendResult {
 /// A response to another replica.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Response {
-    /// The entries of the request, and all earlier ones, are durable, unless they are cached.
+    /// The entries of the request, and all earlier ones, are durable.
     Appended,
     /// The log lacks the entry that precedes those of the request. Carries the log's last entry, if
     /// reported.
@@ -91,7 +87,6 @@ pub enum Response {
         vote: Vote,
         last: Option<LogId>,
         granted: bool,
-        is_doubtful: bool,
     },
     /// The snapshot is installed.
     SnapshotInstalled(Vote),
@@ -101,17 +96,10 @@ pub enum Response {
 
 /// The I/O that the core requests. `A` is the address to which a response is sent.
 pub trait RaftIo<A> {
-    /// Persists a vote and the flag of `cache`. The owner must call [`Raft::written`] with `io` once
-    /// they and all earlier writes are durable.
-    fn save_vote(&mut self, vote: Vote, cache: CacheState, io: u64);
+    /// Persists a vote. The owner must call [`Raft::written`] with `io` once it is durable.
+    fn save_vote(&mut self, vote: Vote, io: u64);
     /// Persists entries, with the same completion as `save_vote`.
     fn append(&mut self, entries: Vec<RaftEntry>, io: u64);
-    /// Whether the owner accepts more entries that are not synced.
-    fn can_cache(&self) -> bool;
-    /// Persists entries without a completion: soon, and before any later write.
-    fn append_cached(&mut self, entries: Vec<RaftEntry>);
-    /// Whether the failure detector considers `broker` alive.
-    fn is_alive(&self, broker: BrokerId) -> bool;
     /// Removes the entries from `end` on.
     fn truncate(&mut self, end: u64);
     /// Entries from index `from`, as many as fit in one message; `None` if they are purged.
@@ -179,7 +167,6 @@ pub struct Raft<A> {
     vote_write: u64,
     after_write: VecDeque<(u64, AfterWrite<A>)>,
     last_request: u64,
-    cache: Cache,
 }
 
 impl<A> Raft<A> {
@@ -187,7 +174,7 @@ impl<A> Raft<A> {
     /// `applied`.
     pub fn new(
         me: BrokerId,
-        (vote, cache): (Option<Vote>, CacheState),
+        vote: Option<Vote>,
         terms: Terms,
         applied: u64,
         memberships: Memberships,
@@ -214,10 +201,6 @@ impl<A> Raft<A> {
             vote_write: 0,
             after_write: VecDeque::new(),
             last_request: 1,
-            cache: Cache {
-                state: cache,
-                ..Cache::default()
-            },
         }
     }
 
@@ -286,7 +269,7 @@ impl<A> Raft<A> {
             log_id: LogId { term: 0, index: 0 },
             payload: Payload::Membership(members.into()),
         };
-        self.append_to_log(vec![first], false, out);
+        self.append_to_log(vec![first], out);
         true
     }
 
@@ -301,7 +284,6 @@ impl<A> Raft<A> {
         while let Some((_, after_write)) = self.after_write.pop_front_if(is_due) {
             self.run_action(now, after_write, out);
         }
-        self.send_withheld(now, out);
     }
 
     fn once_written(&mut self, now: Instant, after_write: AfterWrite<A>, out: &mut impl RaftIo<A>) {
@@ -324,33 +306,19 @@ impl<A> Raft<A> {
         self.vote = vote;
         self.transfer_end = None;
         self.catch_up_end = None;
-        self.cache.doubt_end = None;
-        // The vote is durable only after all earlier entries.
-        if self.cache.state == CacheState::Caching {
-            self.cache.state = CacheState::Synced;
-        }
-        self.store_vote(out);
-        self.vote_write = self.started;
-    }
-
-    fn store_vote(&mut self, out: &mut impl RaftIo<A>) {
         self.started += 1;
-        out.save_vote(self.vote, self.cache.state, self.started);
+        self.vote_write = self.started;
+        out.save_vote(vote, self.started);
     }
 
-    /// Appends entries that directly follow the log. With `may_defer`, cached entries need not be
-    /// synced before they are acknowledged.
-    fn append_to_log(
-        &mut self,
-        entries: Vec<RaftEntry>,
-        may_defer: bool,
-        out: &mut impl RaftIo<A>,
-    ) {
+    /// Appends entries that directly follow the log.
+    fn append_to_log(&mut self, entries: Vec<RaftEntry>, out: &mut impl RaftIo<A>) {
         for entry in &entries {
             self.terms.push(entry.log_id);
             self.memberships.on_append(entry);
         }
-        self.store_entries(entries, may_defer, out);
+        self.started += 1;
+        out.append(entries, self.started);
     }
 
     fn commit_to(&mut self, end: u64) {

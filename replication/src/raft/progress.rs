@@ -76,11 +76,6 @@ impl Progress {
             }
     }
 
-    /// Send time of the oldest request that the follower has not responded to.
-    pub(super) fn oldest_request_at(&self) -> Option<Instant> {
-        self.in_flight.front().map(|request| request.sent)
-    }
-
     pub(super) fn shrink(&mut self) {
         self.in_flight.shrink_to_fit();
     }
@@ -133,22 +128,17 @@ impl Progress {
     }
 
     /// Handles a conflict at the start of a request's entries. `last` is the follower's last entry,
-    /// if it reported one. The leader can send entries from index `oldest` on. If it `has_cached`
-    /// entries, a follower that has crashed is expected to lack some that it has acknowledged.
+    /// if it reported one. The leader can send entries from index `oldest` on.
     pub(super) fn on_conflict(
         &mut self,
         acked: &InFlightRequest,
         last: Option<LogId>,
         oldest: u64,
-        has_cached: bool,
     ) {
         let (from, _) = acked.entries;
         self.acked_at = self.acked_at.max(Some(acked.sent));
-        let is_shorter = last.is_some_and(|last| last.index + 1 < self.matched);
-        if from <= self.matched || is_shorter {
-            if !has_cached {
-                tracing::error!("broker {} lost acknowledged log entries", self.id);
-            }
+        if from <= self.matched {
+            tracing::error!("broker {} lost acknowledged log entries", self.id);
             self.matched = 0;
         }
         let known = last.map(|last| last.index + 1).filter(|end| *end < from);

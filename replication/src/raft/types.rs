@@ -15,8 +15,6 @@ use tidelog_storage::log::{BatchOrigin, MirrorChange, ProducerExpiry, ProducerRe
 pub enum Command {
     /// One v2 record batch, as the producer sent it.
     Produce(Bytes),
-    /// Like [`Command::Produce`], for a batch that replicas may acknowledge before they sync it.
-    ProduceCached(Bytes),
     /// One v2 record batch whose header specifies the offset and leader epoch that it must get.
     ProduceFenced(Bytes),
     /// One v2 record batch that may begin a transaction, if the producer's last marker is still
@@ -53,9 +51,7 @@ impl Command {
     /// The command's batch and its origin, if it has one.
     pub fn batch(&self) -> Option<(&Bytes, BatchOrigin)> {
         match self {
-            Command::Produce(batch) | Command::ProduceCached(batch) => {
-                Some((batch, BatchOrigin::Client))
-            }
+            Command::Produce(batch) => Some((batch, BatchOrigin::Client)),
             Command::ProduceFenced(batch) => Some((batch, BatchOrigin::Fenced)),
             Command::ProduceVerified {
                 last_marker,
@@ -142,13 +138,6 @@ pub struct RaftEntry {
     pub payload: Payload,
 }
 
-impl Payload {
-    /// Whether replicas may acknowledge the entry before they sync it.
-    pub fn is_cached(&self) -> bool {
-        matches!(self, Payload::Normal(Command::ProduceCached(_)))
-    }
-}
-
 impl RaftEntry {
     /// The configuration, if this is a membership entry.
     pub fn members(&self) -> Option<&Arc<Membership>> {
@@ -177,7 +166,6 @@ const KIND_REMOTE: u8 = 12;
 const KIND_MIRRORED: u8 = 13;
 const KIND_MIRROR_STATE: u8 = 14;
 const KIND_PRODUCE_CONTINUED: u8 = 15;
-const KIND_PRODUCE_CACHED: u8 = 16;
 
 /// The display name of a journal entry kind.
 #[must_use]
@@ -199,7 +187,6 @@ pub fn entry_kind_name(kind: u8) -> &'static str {
         KIND_MIRRORED => "mirrored",
         KIND_MIRROR_STATE => "mirror-state",
         KIND_PRODUCE_CONTINUED => "produce-continued",
-        KIND_PRODUCE_CACHED => "produce-cached",
         _ => "unknown",
     }
 }
@@ -230,7 +217,6 @@ pub fn entry_to_record(entry: &RaftEntry) -> EntryRecord {
             Bytes::from(membership_to_proto(m).encode_to_vec()),
         ),
         Payload::Normal(Command::Produce(batch)) => (KIND_PRODUCE, batch.clone()),
-        Payload::Normal(Command::ProduceCached(batch)) => (KIND_PRODUCE_CACHED, batch.clone()),
         Payload::Normal(Command::ProduceFenced(batch)) => (KIND_PRODUCE_FENCED, batch.clone()),
         Payload::Normal(Command::ProduceVerified {
             last_marker,
@@ -299,7 +285,6 @@ pub fn entry_from_parts(
             Payload::Membership(membership_from_proto(&stored).into())
         }
         KIND_PRODUCE => Payload::Normal(Command::Produce(body)),
-        KIND_PRODUCE_CACHED => Payload::Normal(Command::ProduceCached(body)),
         KIND_PRODUCE_FENCED => Payload::Normal(Command::ProduceFenced(body)),
         KIND_PRODUCE_VERIFIED | KIND_PRODUCE_CONTINUED if body.len() > 8 => {
             let mut batch = body;
@@ -411,20 +396,6 @@ pub fn floor_from_bytes(vote: &[u8]) -> Option<LogId> {
     Some(log_id_from_proto(&floor))
 }
 
-/// Appends the cache flag to an encoded vote, in the same way as [`with_floor`].
-pub fn with_cache_flag(vote: Bytes, is_set: bool) -> Bytes {
-    if !is_set {
-        return vote;
-    }
-    [&vote[..], &peer::VoteCacheFlag { is_set }.encode_to_vec()]
-        .concat()
-        .into()
-}
-
-pub fn has_cache_flag(vote: &[u8]) -> bool {
-    peer::VoteCacheFlag::decode(vote).is_ok_and(|flag| flag.is_set)
-}
-
 pub fn log_id_to_proto(id: &LogId) -> peer::LogId {
     peer::LogId {
         term: id.term,
@@ -504,25 +475,9 @@ mod tests {
         }
     }
 
-    proptest::proptest! {
-        #[test]
-        fn a_stored_vote_keeps_its_floor_and_its_cache_flag(
-            (term, node, committed) in (0..u64::MAX, 0..i32::MAX, proptest::bool::ANY),
-            floor in proptest::option::of((0..u64::MAX, 0..u64::MAX)),
-            is_set in proptest::bool::ANY,
-        ) {
-            let vote = Vote { term, node: BrokerId(node), committed };
-            let floor = floor.map(|(term, index)| log_id(term, index));
-            let stored = with_cache_flag(with_floor(vote_to_bytes(&vote), floor), is_set);
-            proptest::prop_assert_eq!(vote_from_bytes(&stored).ok(), Some(vote));
-            proptest::prop_assert_eq!(floor_from_bytes(&stored), floor);
-            proptest::prop_assert_eq!(has_cache_flag(&stored), is_set);
-        }
-    }
-
     #[test]
     fn an_entry_of_an_unknown_kind_is_rejected() {
-        let result = entry_from_parts(9, 3, KIND_PRODUCE_CACHED + 1, Bytes::new());
+        let result = entry_from_parts(9, 3, KIND_MIRROR_STATE + 1, Bytes::new());
         let message = result.expect_err("an unknown kind").to_string();
         assert!(
             message.contains("a newer build has written it"),

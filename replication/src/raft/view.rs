@@ -45,11 +45,6 @@ pub trait RaftView {
     /// missed while it was down, followed another leader or had none.
     fn is_caught_up(&self, applied: u64) -> bool;
 
-    /// Whether the replica may have lost cached entries that it has acknowledged.
-    fn is_doubtful(&self) -> bool {
-        false
-    }
-
     /// One past the last index of the log.
     fn end(&self) -> u64 {
         end_of(self.last())
@@ -127,9 +122,5 @@ impl<A> RaftView for Raft<A> {
 
     fn is_caught_up(&self, applied: u64) -> bool {
         Raft::is_caught_up(self, applied)
-    }
-
-    fn is_doubtful(&self) -> bool {
-        Raft::is_doubtful(self)
     }
 }

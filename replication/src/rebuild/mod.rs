@@ -125,12 +125,7 @@ impl<'a> Rebuilding<'a> {
         for member in self.survey.required(&known) {
             if refresh || !self.survey.has_responded(member) {
                 match request_state(self.shared, self.group, member).await {
-                    Ok(state) => {
-                        if state.is_doubtful {
-                            self.group.with_core(|raft, out| raft.begin_doubt(out));
-                        }
-                        self.survey.record(member, state);
-                    }
+                    Ok(state) => self.survey.record(member, state),
                     Err(reason) => {
                         let remedy = self.remedy_for(member, &known);
                         self.reporter.report(&format!("{reason}{remedy}"));

@@ -19,7 +19,6 @@ use crate::group::speculative_writes::SpeculativeWrites;
 use crate::group::state_machine::GroupMachine;
 use crate::ids::BrokerId;
 use crate::partition::Partition;
-use crate::raft::CacheState;
 use crate::transport::RpcHandler;
 use crate::transport::Transport;
 use load::JournalLoad;
@@ -128,13 +127,6 @@ impl NodeShared {
         tracing::debug!("starting elections for Raft groups led by broker {peer}");
         self.leaders.in_sync_checks.add_all();
         self.request_election_check();
-        // Otherwise a crash of this broker would block these groups until that one is back.
-        let is_caching = |group: &RaftGroup| group.log.cache_state() == CacheState::Caching;
-        for group in self.filter_groups(is_caching) {
-            if group.is_voter(peer) {
-                group.stop_caching();
-            }
-        }
     }
 
     pub fn request_election_check(&self) {

@@ -23,24 +23,6 @@ pub struct LogConfig {
     pub min_cleanable_dirty_ratio: f64,
     /// `follower.fetch.last.tiered.offset.enable`: an empty replica copies no uploaded records.
     pub copies_from_last_tiered_offset: bool,
-    /// `Some` with `write.caching=true`.
-    pub write_caching: Option<WriteCaching>,
-}
-
-/// When the records of a log with `write.caching=true` must be synced at the latest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct WriteCaching {
-    /// `flush.ms`
-    pub flush_ms: u64,
-    /// `flush.messages`
-    pub flush_messages: u64,
-}
-
-impl super::PartitionLog {
-    /// `None` if every record is synced before it is acknowledged.
-    pub fn write_caching(&self) -> Option<WriteCaching> {
-        self.config.read().write_caching
-    }
 }
 
 impl Default for LogConfig {
@@ -56,7 +38,6 @@ impl Default for LogConfig {
             max_compaction_lag_ms: i64::MAX,
             min_cleanable_dirty_ratio: 0.5,
             copies_from_last_tiered_offset: false,
-            write_caching: None,
         }
     }
 }

@@ -62,7 +62,7 @@ pub use compaction::{
     CompactionNeed, CompactionReport, CompactionRun, OffsetSet, RemoteBatches, SegmentRefresh,
     Throttle,
 };
-pub use config::{LogConfig, WriteCaching};
+pub use config::LogConfig;
 pub use flush::FlushTicket;
 pub use index::INDEX_STEP_MAX;
 pub use local_start::LocalSegment;

@@ -23,21 +23,16 @@ pub struct EarlyAcquisition {
 }
 
 impl Shares {
-    /// Proposes a client's batch, described by `header`, and acquires it for waiting members. A batch
-    /// that share groups read is never cached, because its acquisition would wait for the sync anyway.
+    /// Proposes a client's batch, described by `header`, and acquires it for waiting members.
     pub fn produce(
         &self,
         partition: &Partition,
         header: &BatchHeader,
         records: bytes::Bytes,
-        may_cache: bool,
     ) -> Proposal {
         let queues = self.of_partition(partition.spec().group);
         if queues.is_empty() {
-            return match may_cache {
-                true => partition.propose_cacheable(records, header),
-                false => partition.propose(records),
-            };
+            return partition.propose(records);
         }
         partition.propose_with_offset(records.clone(), header, |base_offset| {
             let header = BatchHeader {

@@ -152,7 +152,6 @@ fn respond(to: ReplyTo, vote: Vote, last: Option<LogId>, granted: bool) {
         vote,
         last,
         granted,
-        is_doubtful: false,
     };
     to.send(response_to_wire(response, false));
 }

@@ -78,7 +78,6 @@ impl Handle {
             prev: Some(manifest.last),
             commit: None,
             entries: Vec::new(),
-            leader_end: 0,
         });
         let raft = self.raft.clone();
         async move {

@@ -113,7 +113,6 @@ impl Client {
             prev: Convert::from_openraft(&request.prev_log_id),
             commit: Convert::from_openraft(&request.leader_commit),
             entries: request.entries.iter().map(Convert::from_openraft).collect(),
-            leader_end: 0,
         };
         let (vote, prev) = (append.vote, append.prev);
         let last = append.entries.last().map(|e: &RaftEntry| e.log_id).or(prev);
@@ -159,7 +158,6 @@ impl Client {
                 vote,
                 last,
                 granted,
-                ..
             } => Ok(VoteResponse {
                 vote: vote.to_openraft(),
                 vote_granted: granted,

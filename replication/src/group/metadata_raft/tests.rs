@@ -174,7 +174,6 @@ async fn heartbeat(handle: &Handle, leader: Vote) -> Response {
         prev: Some(log_id(1, 5)),
         commit: None,
         entries: Vec::new(),
-        leader_end: 0,
     };
     response(|to| handle.append(append, to)).await
 }
@@ -323,7 +322,6 @@ async fn malformed_requests_are_rejected_before_openraft_asserts() {
             log_id: log_id(term, index),
             payload: Payload::Blank,
         }],
-        leader_end: 0,
     };
     // A gap, a term that decreases, and a term after the leader's.
     for append in [append(2, 7), append(0, 6), append(3, 6)] {

@@ -133,7 +133,7 @@ fn hash_storage(node: &Node, hasher: &mut DefaultHasher) {
     io.unsynced.len().hash(hasher);
     for (_, record) in &io.unsynced {
         match record {
-            Record::Vote(vote, flag) => (0, vote, flag).hash(hasher),
+            Record::Vote(vote) => (0, vote).hash(hasher),
             Record::Entries(entries) => hash_entries(entries, hasher),
             Record::Truncate(end) => (1, end).hash(hasher),
             Record::Checkpoint(state) => (2, state).hash(hasher),

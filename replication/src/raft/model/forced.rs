@@ -76,7 +76,6 @@ impl World {
             applied: stored.checkpoint.as_ref().map(|state| state.last),
             membership: memberships.newest(),
             is_rebuilding: replica.recovery.phase.is_lost(),
-            is_doubtful: false,
         };
         state.report(stored.log.iter().map(|entry| entry.log_id))
     }

@@ -42,7 +42,6 @@ fn voted(granted: bool) -> Response {
         vote: Vote::default(),
         last: None,
         granted,
-        is_doubtful: false,
     }
 }
 

@@ -30,7 +30,6 @@ fn receive(node: &mut Node, now: Instant, term: u64, entries: Range<u64>, commit
         prev: entries.start.checked_sub(1).map(id),
         commit: committed.checked_sub(1).map(id),
         entries: entries.map(entry).collect(),
-        leader_end: 0,
     };
     node.raft.append(now, append, (LEADER, 1), &mut node.io);
 }

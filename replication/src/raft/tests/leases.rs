@@ -50,7 +50,6 @@ fn a_broker_lease_delays_an_election_once_however_often_it_is_renewed() {
         prev: None,
         commit: None,
         entries: Vec::new(),
-        leader_end: 0,
     };
     node.raft.append(start, append, (LEADER, 1), &mut node.io);
     node.sync(start, usize::MAX);

@@ -59,14 +59,12 @@ fn a_follower_honours_the_lease_after_seeing_a_higher_term() {
         prev: None,
         commit: None,
         entries: Vec::new(),
-        leader_end: 0,
     };
     raft.append(now, append, (leader, 1), io);
     let denied = Response::Voted {
         vote: vote(7, other, false),
         last: None,
         granted: false,
-        is_doubtful: false,
     };
     raft.handle_response(now, other, 1, denied, io);
     assert_eq!(raft.term(), 7);

@@ -1,7 +1,7 @@
 //! One test replica: a Raft core, its in-memory log and a lagging disk.
 
 use super::super::configuration::{GroupMembership, Memberships};
-use super::super::{CacheState, Raft, RaftIo, Request, Response, SendResult, SnapshotMeta, Terms};
+use super::super::{Raft, RaftIo, Request, Response, SendResult, SnapshotMeta, Terms};
 use crate::ids::BrokerId;
 use crate::raft::types::{LogId, RaftEntry, Vote, end_of};
 use crate::transport::broker_lease::BrokerLeases;
@@ -15,8 +15,7 @@ pub type ReplyAddress = (BrokerId, u64);
 /// A write to the disk.
 #[derive(Debug, Clone)]
 pub enum Record {
-    /// A vote and the cache flag.
-    Vote(Vote, bool),
+    Vote(Vote),
     Entries(Vec<RaftEntry>),
     Truncate(u64),
     /// The state that includes all entries up to its last.
@@ -35,7 +34,6 @@ pub enum Effect {
 #[derive(Clone, Default)]
 pub struct Stored {
     pub vote: Option<Vote>,
-    pub has_cache_flag: bool,
     pub checkpoint: Option<SnapshotMeta>,
     /// The entries after the checkpoint.
     pub log: Vec<RaftEntry>,
@@ -44,7 +42,7 @@ pub struct Stored {
 impl Stored {
     fn write(&mut self, record: Record) {
         match record {
-            Record::Vote(vote, flag) => (self.vote, self.has_cache_flag) = (Some(vote), flag),
+            Record::Vote(vote) => self.vote = Some(vote),
             Record::Entries(entries) => self.log.extend(entries),
             Record::Truncate(end) => self.log.retain(|e| e.log_id.index < end),
             Record::Checkpoint(state) => {
@@ -129,7 +127,7 @@ impl Node {
         Node {
             raft: Raft::new(
                 me,
-                (stored.vote, CacheState::at_start(stored.has_cache_flag)),
+                stored.vote,
                 terms,
                 end_of(applied),
                 stored.memberships(),
@@ -212,9 +210,8 @@ impl Node {
 }
 
 impl RaftIo<ReplyAddress> for TestIo {
-    fn save_vote(&mut self, vote: Vote, cache: CacheState, io: u64) {
-        let record = Record::Vote(vote, cache.is_flag_set());
-        self.unsynced.push_back((io, record));
+    fn save_vote(&mut self, vote: Vote, io: u64) {
+        self.unsynced.push_back((io, Record::Vote(vote)));
     }
 
     fn append(&mut self, entries: Vec<RaftEntry>, io: u64) {
@@ -223,18 +220,6 @@ impl RaftIo<ReplyAddress> for TestIo {
         }
         self.log.extend(entries.iter().cloned());
         self.unsynced.push_back((io, Record::Entries(entries)));
-    }
-
-    fn can_cache(&self) -> bool {
-        true
-    }
-
-    fn append_cached(&mut self, entries: Vec<RaftEntry>) {
-        self.append(entries, 0);
-    }
-
-    fn is_alive(&self, _broker: BrokerId) -> bool {
-        true
     }
 
     fn truncate(&mut self, end: u64) {

@@ -301,7 +301,6 @@ fn check_topic(context: &RequestContext, name: &str, changes: &Changes) -> Resul
     let checked = checked
         .and_then(|()| controller::cleanup_policy::check(&image, &set))
         .and_then(|()| controller::schema_validation::check(cluster, &set))
-        .and_then(|()| controller::write_caching::check(&image, &set))
         .and_then(|()| controller::tiering::check(cluster, name, &own, Some(&topic.configs)));
     checked.map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))
 }

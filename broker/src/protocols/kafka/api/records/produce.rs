@@ -140,7 +140,6 @@ fn propose(
         appender: &broker.appender,
         enforce_min_insync: request.acks == -1,
         validates_schema_ids: true,
-        may_cache: true,
         unsupported_codec: (version < FIRST_WITH_ZSTD).then_some(Compression::Zstd),
         transaction: request.transactional_id.as_ref().map(verification),
         trace: context.trace.as_deref(),
