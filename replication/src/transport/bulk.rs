@@ -149,6 +149,13 @@ pub async fn write_frame(
     Ok(bytes)
 }
 
+/// The frame of an envelope that is small enough to keep its bodies.
+pub fn small_frame(envelope: &Envelope) -> Bytes {
+    let encoded = envelope.encode_to_vec();
+    let length = (encoded.len() as u32).to_le_bytes();
+    [&length[..], &[0; 4], &encoded].concat().into()
+}
+
 /// Wraps `from` in a buffer sized for [`read_frame`].
 pub fn buffered<R: AsyncRead>(from: R) -> BufReader<R> {
     BufReader::with_capacity(BUFFER_BYTES, from)

@@ -4,7 +4,8 @@
 //! [`Peer`] is the outgoing side to one broker: its queues, pending requests, and the task that
 //! maintains the connections. [`server`] is the incoming side, and [`tls`] encrypts both kinds of
 //! connection. The rest of the crate uses only [`Transport`], [`Handler`] and [`ReplyTo`], so the
-//! wire protocol is replaceable.
+//! wire protocol is replaceable. `outbox` coalesces the messages of a connection, and `direct` writes
+//! a lone reply without waking its task.
 //!
 //! Every connection begins with a [`hello`]. [`fence`] keeps out the replaced data directories that
 //! the [`roster`] records, and [`rejections`] detects that the cluster rejects this broker. A new data
@@ -17,6 +18,7 @@
 
 pub mod broker_lease;
 mod bulk;
+mod direct;
 mod fence;
 mod formation;
 mod hello;

@@ -6,18 +6,65 @@ use futures_util::Stream;
 use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use tidelog_proto_peer::peer::{Envelope, Message};
 use tokio::sync::{Notify, Semaphore, TryAcquireError};
 
 /// Maximum queued payload for one stream, in KiB.
 const BUDGET_KIB: usize = 16 * 1024;
+/// A larger reply is left to the stream's task.
+const DIRECT_BYTES_MAX: usize = 512;
+
+/// Writes to a stream whose task is idle, from any thread.
+pub trait DirectWriter: Send + Sync {
+    /// Never blocks. Returns false if the stream's next envelope must complete the write.
+    fn write_now(&self, envelope: &Envelope) -> bool;
+}
+
+/// Counts as a reply that may soon be queued, until it is dropped.
+pub struct ExpectedReply(Arc<Outbox>);
+
+impl Drop for ExpectedReply {
+    fn drop(&mut self) {
+        self.0.expected_replies.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl ExpectedReply {
+    /// Sends the reply. If no other one could share its write, the stream's task is not woken.
+    pub fn send(self, message: Message) {
+        let outbox = &self.0;
+        let mut queue = outbox.queue.lock();
+        let is_alone = outbox.expected_replies.load(Ordering::Relaxed) == 1
+            && queue.messages.is_empty()
+            && !(queue.is_writing || queue.is_write_incomplete || queue.closed)
+            && message.encoded_len() <= DIRECT_BYTES_MAX;
+        let writer = queue.direct_writer.as_ref().filter(|_| is_alone);
+        let Some(writer) = writer.and_then(Weak::upgrade) else {
+            drop(queue);
+            outbox.push(message);
+            return;
+        };
+        let messages = vec![message];
+        if !writer.write_now(&Envelope { messages }) {
+            queue.is_write_incomplete = true;
+            outbox.filled.notify_one();
+        }
+    }
+}
 
 struct Queue {
     messages: VecDeque<(Message, u32)>,
     closed: bool,
     /// Groups that found the queue full and must be notified when it has space.
     blocked_groups: Vec<u64>,
+    /// The stream's task has taken an envelope, and has not asked for the next one yet.
+    is_writing: bool,
+    /// A direct write needs the stream's task.
+    is_write_incomplete: bool,
+    /// Weak, so that the socket closes with the stream's task.
+    direct_writer: Option<Weak<dyn DirectWriter>>,
 }
 
 /// A queue between many writers and the one stream that drains it.
@@ -26,6 +73,7 @@ pub struct Outbox {
     filled: Notify,
     /// Remaining payload capacity in KiB. Control messages are exempt.
     budget: Semaphore,
+    expected_replies: AtomicUsize,
 }
 
 impl Outbox {
@@ -35,10 +83,23 @@ impl Outbox {
                 messages: VecDeque::new(),
                 closed: false,
                 blocked_groups: Vec::new(),
+                is_writing: false,
+                is_write_incomplete: false,
+                direct_writer: None,
             }),
             filled: Notify::new(),
             budget: Semaphore::new(BUDGET_KIB),
+            expected_replies: AtomicUsize::new(0),
         })
+    }
+
+    pub fn set_direct_writer(&self, writer: Weak<dyn DirectWriter>) {
+        self.queue.lock().direct_writer = Some(writer);
+    }
+
+    pub fn expect_reply(self: &Arc<Self>) -> ExpectedReply {
+        self.expected_replies.fetch_add(1, Ordering::Relaxed);
+        ExpectedReply(self.clone())
     }
 
     /// Queues a message regardless of the budget. Returns false if the stream is closed.
@@ -122,9 +183,13 @@ impl Outbox {
                 envelope.messages.push(message);
             }
         }
+        // An envelope without messages completes a direct write too.
+        let is_due =
+            std::mem::take(&mut queue.is_write_incomplete) || !envelope.messages.is_empty();
+        queue.is_writing = is_due;
         drop(queue);
         self.budget.add_permits(kib as usize);
-        (!envelope.messages.is_empty()).then_some(envelope)
+        is_due.then_some(envelope)
     }
 
     /// Waits for the next envelope; `None` once the outbox is closed.

@@ -1,13 +1,13 @@
 //! Replies to peers' requests.
 
-use super::outbox::Outbox;
+use super::outbox::{ExpectedReply, Outbox};
 use crate::tasks;
 use std::sync::Arc;
 use tidelog_proto_peer::peer::{Message, Refused, TransferLeaderReply, message::Body};
 
 /// Sends the reply to one message, from any thread. Dropping it rejects the request.
 pub struct ReplyTo {
-    outbox: Option<Arc<Outbox>>,
+    expected: Option<ExpectedReply>,
     group: u64,
     request: u64,
 }
@@ -16,7 +16,7 @@ impl ReplyTo {
     /// `request` is 0 where no reply is expected.
     pub(super) fn new(outbox: &Arc<Outbox>, group: u64, request: u64) -> ReplyTo {
         ReplyTo {
-            outbox: (request > 0).then(|| outbox.clone()),
+            expected: (request > 0).then(|| outbox.expect_reply()),
             group,
             request,
         }
@@ -26,7 +26,7 @@ impl ReplyTo {
     #[cfg(debug_assertions)]
     pub fn discard() -> ReplyTo {
         ReplyTo {
-            outbox: None,
+            expected: None,
             group: 0,
             request: 0,
         }
@@ -70,8 +70,8 @@ impl ReplyTo {
     }
 
     fn push(&mut self, body: Body) {
-        if let Some(outbox) = self.outbox.take() {
-            outbox.push(Message {
+        if let Some(expected) = self.expected.take() {
+            expected.send(Message {
                 group: self.group,
                 request: self.request,
                 body: Some(body),
@@ -82,7 +82,7 @@ impl ReplyTo {
 
 impl Drop for ReplyTo {
     fn drop(&mut self) {
-        if self.outbox.is_some() {
+        if self.expected.is_some() {
             self.push(Body::Refused(Refused {
                 reason: "this replica is not accepting requests at the moment".to_owned(),
                 ..Default::default()

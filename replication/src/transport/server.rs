@@ -1,6 +1,7 @@
 //! The incoming side: one gRPC call and one bulk connection per peer, both on the peer listener.
 //! The messages of each are handled in order, and replies are coalesced.
 
+use super::direct::SharedWriter;
 use super::fence::Pass;
 use super::hello::HelloRejection;
 use super::outbox::Outbox;
@@ -167,7 +168,7 @@ impl Service {
 
     /// Serves one bulk connection until it ends.
     async fn serve_bulk(mut self, stream: Stream, activity: Activity) {
-        let (from, mut to) = stream.into_split();
+        let (from, to) = stream.into_split();
         let mut from = bulk::buffered(from);
         let mut magic = [0; bulk::MAGIC.len()];
         if from.read_exact(&mut magic).await.is_err() || magic != *bulk::MAGIC {
@@ -182,7 +183,10 @@ impl Service {
         let mut replies = JoinSet::new();
         {
             let (outbox, transport) = (outbox.clone(), self.transport.clone());
+            let writer = SharedWriter::new(to, transport.clone());
+            outbox.set_direct_writer(Arc::downgrade(&writer) as _);
             replies.spawn(async move {
+                let mut to = &*writer;
                 if let Err(error) = bulk::send_all(&mut to, &outbox, &transport, |_| {}).await {
                     tracing::debug!("cannot send replies to a peer: {error}");
                     outbox.close();
@@ -288,6 +292,8 @@ impl Session {
             return false;
         };
         self.transport.record_contact(*from);
+        // The replies that this envelope gets at once share one write.
+        let _more = self.outbox.expect_reply();
         for message in messages {
             if let Some(body) = message.body {
                 let to = ReplyTo::new(&self.outbox, message.group, message.request);
