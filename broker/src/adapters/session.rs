@@ -12,8 +12,9 @@ use crate::metadata::access::Access;
 use crate::metadata::access::keys::AccessKeyRecord;
 use crate::security::access_keys;
 use crate::security::sasl::{AuthContext, AuthSuccess, Exchange, Step};
-use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -261,7 +262,7 @@ impl tidelog_messaging::Session for AdapterSession {
 
     fn ended(&self) -> BoxFuture<'_, String> {
         let mut stop = self.stop.clone();
-        async move {
+        let ended = async move {
             tokio::select! {
                 _ = stop.wait_for(|stopped| *stopped) => "broker shutdown".to_owned(),
                 () = self.expired() => "the token or the session has expired".to_owned(),
@@ -269,7 +270,10 @@ impl tidelog_messaging::Session for AdapterSession {
                     self.connection.close_reason().map(|reason| reason.to_string()).unwrap_or_default()
                 }
             }
-        }
-        .boxed()
+        };
+        // A connection polls this several times for each message, and each of the three branches takes
+        // a lock. The set polls them only after one of them has woken it.
+        let mut woken = FuturesUnordered::from_iter([ended.boxed()]);
+        async move { woken.next().await.unwrap_or_default() }.boxed()
     }
 }
