@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use tidelog_broker_api::SubjectNameStrategy;
 use tidelog_replication::BrokerId;
 use tidelog_storage::compression::Compression;
-use tidelog_storage::log::{LogConfig, WriteCaching};
+use tidelog_storage::log::LogConfig;
 
 /// The effective settings of one topic, in the form that the broker uses.
 #[derive(Debug, Clone, PartialEq)]
@@ -77,10 +77,6 @@ impl From<&TopicValues> for TopicConfig {
                 min_cleanable_dirty_ratio: values.min_cleanable_dirty_ratio,
                 // A broker setting; see `Settings`.
                 copies_from_last_tiered_offset: false,
-                write_caching: values.write_caching.then_some(WriteCaching {
-                    flush_ms: values.flush_ms.unsigned_abs(),
-                    flush_messages: values.flush_messages.unsigned_abs(),
-                }),
             },
         }
     }

@@ -7,7 +7,7 @@ use crate::config::table::DynamicValues;
 use crate::metadata::deleted::Deleted;
 use crate::metadata::image::{MetadataImage, PartitionMeta, Topic};
 use crate::metadata::topics::Topics;
-use crate::metadata::version::{FIRST_WITH_REFERENCES, FIRST_WITH_WRITE_CACHING};
+use crate::metadata::version::FIRST_WITH_REFERENCES;
 use futures_util::stream::{self, StreamExt as _};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -165,8 +165,6 @@ fn update_peers(cluster: &Cluster, image: &MetadataImage) {
         .require_metadata_version(image.metadata_version());
     let references = image.metadata_version() >= FIRST_WITH_REFERENCES;
     cluster.node.allow_references(references);
-    let write_caching = image.metadata_version() >= FIRST_WITH_WRITE_CACHING;
-    cluster.node.allow_write_caching(write_caching);
     cluster.node.set_maintenance(image.in_maintenance());
     let joining = cluster.settings().broker.peer_hosts.clone();
     let joining = joining.split(',').filter(|host| !host.is_empty());

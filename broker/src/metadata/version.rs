@@ -9,7 +9,7 @@
 //! | 5 | broker addresses per listener; users, ACLs, quotas and delegation tokens |
 //! | 6 | share group state in partition logs |
 //! | 7 | tiered storage: remote ranges in partition logs; tiered, recovered and unpurged topics. The schema registry: RPCs for state topics; schema id validation. Messaging: the catalog, broker runs, the state and RPCs of its queues; `cleanup.policy=consumed`; access keys. Cluster links, and the modes and mirrored batches of partition logs |
-//! | 8 | transactional batches whose producer continues its sequence after a marker; the admission of a new data directory under a used broker id; the documents of adapters, and the members of shared subscriptions; forced recovery; read-only recovered topics, and the cut transactions of recovered ones; the discards, consumers and waiting dead letters of queues; the types of queues in policies; atomic transactions of adapters; topics that are restored into a namespace; links of whole clusters, and the coverage and stored lag of links; cached batches, and the cache flag beside a replica's vote |
+//! | 8 | transactional batches whose producer continues its sequence after a marker; the admission of a new data directory under a used broker id; the documents of adapters, and the members of shared subscriptions; forced recovery; read-only recovered topics, and the cut transactions of recovered ones; the discards, consumers and waiting dead letters of queues; the types of queues in policies; atomic transactions of adapters; topics that are restored into a namespace; links of whole clusters, and the coverage and stored lag of links |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -83,8 +83,6 @@ pub const FIRST_WITH_DOCUMENTS: u32 = 8;
 pub const FIRST_WITH_RESTORED_TOPICS: u32 = 8;
 /// The first version with links of whole clusters, and in which links store what they do not copy.
 pub const FIRST_WITH_STANDBYS: u32 = 8;
-/// The first version with batches that are acknowledged before they are synced.
-pub const FIRST_WITH_WRITE_CACHING: u32 = 8;
 
 impl MetadataImage {
     /// The `metadata.version` in use.

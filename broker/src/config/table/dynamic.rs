@@ -136,10 +136,11 @@ settings! {
     /// default for the topic setting cleanup.policy
     log_cleanup_policy: Cleanup = "delete", CLEANUP, "log.cleanup.policy";
 
-    /// default for the topic setting flush.messages
+    /// accepted for compatibility: every acknowledged record is already on disk on a majority of
+    /// replicas
     log_flush_interval_messages: i64 = 9223372036854775807, POSITIVE, "log.flush.interval.messages";
 
-    /// default for the topic setting flush.ms
+    /// accepted for compatibility; see log.flush.interval.messages
     log_flush_interval_ms: i64 = 9223372036854775807, NOT_NEGATIVE, "log.flush.interval.ms";
 
     /// default for the topic setting index.interval.bytes
@@ -291,8 +292,4 @@ settings! {
 
     /// only false is accepted: a replica that lacks acknowledged records is never elected leader
     unclean_leader_election_enable: bool = false, NEVER_UNCLEAN, "unclean.leader.election.enable";
-
-    /// default for the topic setting write.caching, with which the crash of a majority of replicas can
-    /// lose acknowledged records
-    write_caching: bool = false, Kind::Bool, "write.caching";
 }

@@ -63,13 +63,12 @@ settings! {
     file_delete_delay_ms: i64 = 60000, NOT_NEGATIVE,
         "file.delete.delay.ms", "log.segment.delete.delay.ms";
 
-    /// with write.caching=true, the batch that brings a partition to this many records is synced
-    /// before it is acknowledged; otherwise every batch is
+    /// accepted for compatibility: every acknowledged record is already on disk on a majority of
+    /// replicas
     flush_messages: i64 = 9223372036854775807, POSITIVE,
         "flush.messages", "log.flush.interval.messages";
 
-    /// with write.caching=true, a sync starts within this time or 100 ms, whichever is less; below
-    /// 10, every batch is synced before it is acknowledged
+    /// accepted for compatibility; see flush.messages
     flush_ms: i64 = 9223372036854775807, NOT_NEGATIVE, "flush.ms", "log.flush.interval.ms";
 
     /// accepted for compatibility; see leader.replication.throttled.replicas
@@ -180,9 +179,4 @@ settings! {
     /// only false is accepted: a replica that lacks acknowledged records is never elected leader
     unclean_leader_election_enable: bool = false, NEVER_UNCLEAN,
         "unclean.leader.election.enable", "unclean.leader.election.enable";
-
-    /// acknowledge a produced record once a majority of its replicas has it in memory, and sync it
-    /// afterwards; if a majority crashes before the sync, even by kill -9, acknowledged records can be
-    /// lost, and the partition is offline until all its replicas are back
-    write_caching: bool = false, Kind::Bool, "write.caching", "write.caching";
 }
