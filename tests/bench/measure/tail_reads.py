@@ -13,7 +13,8 @@ from .report import Row
 from .warmup import Sample
 
 CASE = "consume_tail"
-GROUPS = 4
+# Enough for the difference to exceed the variation of the producer's share.
+GROUPS = 8
 RECORDS_PER_SECOND = 20_000
 RECORD_BYTES = 1024
 SECONDS = 6
