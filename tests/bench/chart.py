@@ -3,7 +3,7 @@
 
 Each bar is a ratio of medians. Loads and systems that were not sampled are left out.
 
-  compare.py --cases headline --systems tidelog,tidelog-cached,kafka
+  compare.py --cases headline
   chart.py target/bench/compare.json throughput.svg
 """
 
@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 TITLE = "Tidelog's throughput as a multiple of Kafka's"
-SUBTITLE = "Kafka runs with its defaults, without fsync."
+SUBTITLE = "Tidelog syncs every record before it acknowledges it. Kafka by default does not."
 LOADS = {
     "sustained": "Sustained, large batches",
     "sustained_small": "Sustained, 16 KiB batches",
@@ -62,9 +62,8 @@ class Reference:
 
 
 REFERENCES = (
-    Reference("tidelog", "kafka", "default: every record is synced", "#1565c0"),
-    Reference("tidelog-cached", "kafka", "with write caching", "#4db6ac"),
-    Reference("tidelog", "kafka-fsync", "default, against Kafka with fsync", "#f0a43a"),
+    Reference("tidelog", "kafka", "against Kafka with its defaults", "#1565c0"),
+    Reference("tidelog", "kafka-fsync", "against Kafka with fsync", "#f0a43a"),
 )
 
 # The bars of each load, by the load's label.
@@ -103,7 +102,7 @@ def ratios_of(content: object) -> Ratios:
     if not ratios:
         raise SamplesError(
             "none of the chart's loads was sampled on both Tidelog and Kafka; "
-            "run compare.py --cases headline --systems tidelog,tidelog-cached,kafka"
+            "run compare.py --cases headline"
         )
     return ratios
 

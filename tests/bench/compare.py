@@ -12,15 +12,12 @@ own producer (tests/bench/java). CPU and memory are those of all brokers togethe
 
 The sustained cases send for 40 s while retention deletes old segments, so that every system writes to the disk. The
 other produce cases are short bursts. The disk's figures are those of the whole device, so nothing else should use it.
-The system tidelog-cached is Tidelog with write.caching=true. Beside tidelog, it skips beside_cached, which sets
-write.caching on its topics.
 
 Prints a Markdown table with the median and the range of all rounds, and keeps the samples as JSON.
 
   compare.py                                     all cases; three to four hours
-  compare.py --cases headline --systems tidelog,tidelog-cached,kafka
-                                                 the README's loads, with shorter ones as the warm-up; about 40 minutes
-  compare.py --cases sustained --variant old=FILE --variant new=FILE,write.caching=true
+  compare.py --cases headline                    the README's loads, with shorter ones as the warm-up; half an hour
+  compare.py --cases sustained --variant old=FILE --variant new=FILE,journal.direct.io=false
                                                  builds or settings of Tidelog, without Kafka
   compare.py --cases common                      the common loads, after one warm-up per JVM; up to an hour
   compare.py --cases produce1k,latency           some of them
@@ -120,7 +117,7 @@ def main():
     reference = "kafka" if "kafka" in arguments.systems else systems[0].name
     if arguments.headline:
         print(table_against(reference, headline.ROWS, samples, columns), end="\n\nAll figures:\n\n")
-    if arguments.headline or arguments.variant or "tidelog-cached" in arguments.systems:
+    if arguments.headline or arguments.variant:
         print(table_against(reference, catalog.ROWS, samples, columns))
     else:
         print(table(catalog.ROWS, samples, columns))

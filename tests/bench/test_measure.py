@@ -22,13 +22,13 @@ from measure import (
 
 class Variants(unittest.TestCase):
     def test_capitals_are_environment_variables_and_other_keys_are_settings(self):
-        variant = builds.parse(f"new={sys.executable},FAST=1,write.caching=true")
+        variant = builds.parse(f"new={sys.executable},FAST=1,journal.direct.io=false")
         options = argparse.Namespace(
             work=Path("work"), base_port=1, tidelog_set=["a=b"], broker_settings={}
         )
         command = builds.system(variant)(options).command(1)
         self.assertEqual(command[:3], ["env", "FAST=1", Path(sys.executable)])
-        self.assertEqual(command[-3:], ["a=b", "--set", "write.caching=true"])
+        self.assertEqual(command[-3:], ["a=b", "--set", "journal.direct.io=false"])
         self.assertEqual(options.tidelog_set, ["a=b"])
 
     def test_malformed_variants_are_rejected(self):
@@ -84,8 +84,8 @@ class Reports(unittest.TestCase):
             table.splitlines()[2:], ["| rate | 3.0 | 5.0 | 2.0 | 1.50 | 2.50 |"]
         )
 
-    def test_the_chart_has_a_bar_for_each_mode(self):
-        for name, rate in (("tidelog", 3), ("tidelog-cached", 5), ("kafka", 2)):
+    def test_the_chart_has_a_bar_for_each_reference(self):
+        for name, rate in (("tidelog", 3), ("kafka-fsync", 1), ("kafka", 2)):
             self.samples.add(name, {"sustained.records": rate})
         (bars,) = chart.ratios_of({"samples": self.samples.found}).values()
-        self.assertEqual(list(bars.values()), [1.5, 2.5])
+        self.assertEqual(list(bars.values()), [1.5, 3])

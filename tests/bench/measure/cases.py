@@ -143,23 +143,17 @@ def latency(cluster, options):
         f"latency.read_{name}": told["read_ms"][name] for name in ("p50", "p99", "p999")}
 
 
-def beside(cluster, options, case="beside", config=None, bulk_config=None):
+def beside(cluster, options):
     """Single records, while others write 20 MB/s to partitions of their own."""
-    topic = new_topic(cluster, case, 1, config=config)
-    bulk = new_topic(cluster, "others", PARTITIONS, config=bulk_config)
+    topic, bulk = new_topic(cluster, "beside", 1), new_topic(cluster, "others", PARTITIONS)
     seconds = max(1, 12 * options.scale)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         others = pool.submit(load.run, "offer", cluster.bootstrap, topic=bulk, rate=20_000, seconds=seconds + 2,
                              size=1024, linger="5ms")
         time.sleep(1)
         told = load.run("offer", cluster.bootstrap, topic=topic, rate=1000, seconds=seconds, size=200, linger="0s")
-        bulk_rate = others.result()["acked"] * 1024 / (seconds + 2)
-    return {f"{case}.{name}": told["ack_ms"][name] for name in ("p50", "p99", "p999")} | {f"{case}.others": bulk_rate}
-
-
-def beside_cached(cluster, options):
-    """The single records go to a synced topic, and the others to a cached one. Kafka has no such setting."""
-    return beside(cluster, options, "beside_cached", cluster.write_caching(False), cluster.write_caching(True))
+        others.result()
+    return {f"beside.{name}": told["ack_ms"][name] for name in ("p50", "p99", "p999")}
 
 
 def many_new(cluster, options):
@@ -185,8 +179,7 @@ def idle_written(cluster, options):
 
 
 LOADED = {"produce1k": produce1k, "consume": consume, "produce100": produce100, "latency": latency, "beside": beside,
-          "beside_cached": beside_cached, "many_new": many_new, "many_written": many_written,
-          "idle_written": idle_written}
+          "many_new": many_new, "many_written": many_written, "idle_written": idle_written}
 # These cases use the topic of the case before them.
 CONTINUING = {"consume": {"produce1k"}, "many_written": {"many_new"}, "idle_written": {"many_new", "many_written"}}
 
@@ -355,10 +348,6 @@ ROWS = [
     Row("beside.p50", "1,000 records/s of 200 B beside 20 MB/s of others, RF 3, acknowledged: p50, ms", "{:.2f}"),
     Row("beside.p99", "– p99, ms", "{:.1f}"),
     Row("beside.p999", "– p99.9, ms", "{:.1f}"),
-    Row("beside_cached.p50", "1,000 records/s of 200 B to a synced topic beside a cached one: p50, ms", "{:.2f}"),
-    Row("beside_cached.p99", "– p99, ms", "{:.1f}"),
-    Row("beside_cached.p999", "– p99.9, ms", "{:.1f}"),
-    Row("beside_cached.others", "– the cached topic acknowledges, MB/s", "{:.0f}", MB),
     Row("many_new.records", "200 B to 1,000 partitions just created, RF 3: records/s", "{:,.0f}"),
     Row("many_new.cpu", "– CPU of all brokers, creation and 500,000 records, s", "{:.1f}"),
     Row("many_new.create", "– until all 1,000 have a leader, s", "{:.2f}"),

@@ -17,7 +17,7 @@ from . import (
     variants,
 )
 from .cases import FreshScene, WarmScene
-from .clusters import Cluster, TidelogCached
+from .clusters import Cluster
 from .report import Row
 from .warmup import Sample
 
@@ -48,8 +48,6 @@ LOADS: dict[str, Load] = {
     **cases.LOADED,
 }
 GROUPS: dict[str, Collection[str]] = {"common": COMMON, "headline": headline.CASES}
-# This case sets write.caching on its topics, so the brokers' default makes no difference.
-SAME_WITH_CACHING = "beside_cached"
 STABLE = (
     *(f"{case}.bytes" for case in sustained.LOADS),
     "produce1k.bytes",
@@ -67,7 +65,6 @@ STABLE = (
     "latency_after_bulk.p50",
     "consume_tail.producer_cpu_per_gb",
     "beside.p50",
-    "beside_cached.p50",
     "many_new.records",
     "many_written.records",
 )
@@ -88,8 +85,6 @@ ROWS = [
 def sample_loads(
     cluster: Cluster, options: Namespace, chosen: list[str]
 ) -> Iterator[Sample]:
-    if isinstance(cluster, TidelogCached) and "tidelog" in options.systems:
-        chosen = [case for case in chosen if case != SAME_WITH_CACHING]
     sample: Sample = {}
     for before, case in zip([None, *chosen], chosen):
         if before not in cases.CONTINUING.get(case, ()):

@@ -58,10 +58,6 @@ class Cluster:
         told = {"brokers": ",".join(addresses), "ca": self.folder / "broker.pem"}
         return told | ({"user": USER, "password": PASSWORD} if self.tls == "SASL_SSL" else {})
 
-    def write_caching(self, enabled):
-        """The settings of a topic with or without write caching, if the system has the choice."""
-        return {}
-
     def prepare(self):
         """What has to be done once before brokers start."""
 
@@ -119,9 +115,6 @@ class Tidelog(Cluster):
     has_console = True
     properties = {}
 
-    def write_caching(self, enabled):
-        return {"write.caching": str(enabled).lower()}
-
     def command(self, broker):
         port = self.port(broker)
         settings = {
@@ -146,14 +139,6 @@ class Tidelog(Cluster):
     def install(options):
         if not options.tidelog.exists():
             sys.exit(f"no {options.tidelog}: run `cargo build --release` first, or name the program with --tidelog")
-
-
-class TidelogCached(Tidelog):
-    """Tidelog that acknowledges a record before it is on the disk, as Kafka does."""
-
-    name = "tidelog-cached"
-    title = "Tidelog, write caching"
-    properties = {"write.caching": "true"}
 
 
 class Kafka(Cluster):
@@ -228,7 +213,7 @@ class KafkaFsync(Kafka):
     properties = {"log.flush.interval.messages": 1}
 
 
-SYSTEMS = {system.name: system for system in (Tidelog, TidelogCached, Kafka, KafkaFsync)}
+SYSTEMS = {system.name: system for system in (Tidelog, Kafka, KafkaFsync)}
 # Any will do for a cluster that lives for minutes.
 CLUSTER_ID = "dGlkZWxvZy1iZW5jaC0wMQ"
 

@@ -1,4 +1,4 @@
-"""`--cases headline`: the comparison with Kafka that the README shows, in about 40 minutes."""
+"""`--cases headline`: the comparison with Kafka that the README shows, in about half an hour."""
 
 from . import sustained, tail_reads
 from .cases import MB
@@ -15,7 +15,6 @@ CASES = (
     "sustained_java",
     "sustained_rf1",
     "consume_tail",
-    "beside_cached",
 )
 # The warm-up repeats shorter loads, so that each of them has several turns within the limit.
 WARM_UP_SCALE = 0.25
@@ -59,7 +58,6 @@ ROWS = [
     Row("consume.cpu_per_gb", "– CPU of all brokers, s per GB", "{:.2f}"),
     Row("latency.p50", "1,000 records/s of 200 B, acknowledged: p50, ms", "{:.2f}"),
     Row("latency.p99", "– p99, ms", "{:.2f}"),
-    Row("beside_cached.p99", "– p99 beside 20 MB/s to a cached topic, ms", "{:.2f}"),
     Row(
         "disk_rate.1",
         "the disk alone, synced writes of 1 MiB: MB/s",
