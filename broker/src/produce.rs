@@ -36,7 +36,9 @@ use tidelog_storage::log::RequestBuffer;
 use tidelog_values::clock::now_ms;
 use tokio::task::JoinSet;
 pub use validation::InvalidRecord;
-use validation::{Validated, ValidationError, decompressed_bytes_max, inspect, prepare};
+use validation::{
+    Validated, ValidationError, decompressed_bytes_max, inspect, is_always_rewritten, prepare,
+};
 
 /// Why a partition rejects records.
 #[derive(Debug, thiserror::Error)]
@@ -219,9 +221,14 @@ impl ProduceContext<'_> {
         } else {
             self.validate_inline(&header, &records, (config, schema_ids.as_ref()), now_ms)?
         };
-        let is_rewritten = |batch: &Validated| batch.records.as_ptr() != records.as_ptr();
+        let is_rewritten = match &validated {
+            Some(batch) => batch.records.as_ptr() != records.as_ptr(),
+            None => is_always_rewritten(&header, config),
+        };
+        // A read of transactional batches includes their marker, which is only in the segment.
         if let Some(buffer) = &mut self.buffer
-            && !validated.as_ref().is_some_and(is_rewritten)
+            && !is_rewritten
+            && !header.is_transactional()
         {
             partition.log().offer_verified(&records, buffer);
         }

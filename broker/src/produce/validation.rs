@@ -161,6 +161,12 @@ pub fn prepare(
     })
 }
 
+/// Whether the topic's settings make [`prepare`] return other bytes than it was given.
+pub fn is_always_rewritten(header: &BatchHeader, config: &TopicConfig) -> bool {
+    let is_other_codec = |codec| header.compression() != Ok(codec);
+    config.log_append_time || config.compression.is_some_and(is_other_codec)
+}
+
 #[inline]
 fn check_record(record: RecordSummary, config: &TopicConfig, now_ms: i64) -> Option<InvalidRecord> {
     if config.compact && !record.has_key {

@@ -45,3 +45,19 @@ async fn the_end_of_the_log_is_served_from_memory_which_is_then_released() -> Re
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batches_that_the_leader_recompresses_are_not_kept() -> Result<()> {
+    let cluster = start().await?;
+    let mut wire = create_and_connect(&cluster, TOPIC, &[("compression.type", "lz4")]).await?;
+    // A batch of this size is validated in a task of its own.
+    let records = batch([Bytes::from(vec![7; 900_000])])?;
+    for _ in 0..3 {
+        let produced = produce(&mut wire, TOPIC, 0, records.clone()).await?;
+        let read = fetch(&mut wire, TOPIC, 0, produced.base_offset).await?;
+        ensure!(read.records.is_some_and(|records| !records.is_empty()));
+        let kept = metric(cluster.broker(1), "recent_batches_bytes").await?;
+        ensure!(kept == 0, "the broker keeps {kept} bytes");
+    }
+    Ok(())
+}

@@ -80,10 +80,15 @@ impl EncodedResponse {
         self.slices.iter().map(|piece| piece.len()).sum()
     }
 
-    /// The bytes before the first fetched record, or all bytes of a response without records.
-    /// Records are slices of the log.
+    /// The memory that belongs to this response alone. Fetched records are slices of the log or of its
+    /// recent batches, and do not count. The list of slices does, and so do the short ones between the
+    /// records, which hold the fields of partitions and the headers of recent batches.
     pub fn allocated_bytes(&self) -> usize {
-        self.slices.first().map_or(0, |first| first.len())
+        const COPIED_BYTES_MAX: usize = 256;
+        let mut lengths = self.slices.iter().map(|slice| slice.len());
+        let first = lengths.next().unwrap_or(0);
+        let copied: usize = lengths.filter(|bytes| *bytes <= COPIED_BYTES_MAX).sum();
+        first + copied + self.slices.len().saturating_sub(1) * size_of::<Slice>()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -115,4 +120,20 @@ pub fn finish(mut first: BytesMut, rest: Vec<Slice>) -> EncodedResponse {
     pieces.push(first.freeze().into());
     pieces.extend(rest);
     EncodedResponse { slices: pieces }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_is_charged_for_its_slices_but_not_for_its_records() {
+        let slice = |length| Slice::from(bytes::Bytes::from(vec![0; length]));
+        let charged = |slices| finish(BytesMut::zeroed(40), slices).allocated_bytes();
+        assert_eq!(charged(Vec::new()), 40);
+        assert_eq!(charged(vec![slice(1 << 20)]), 40 + size_of::<Slice>());
+        let batches = (0..500).flat_map(|_| [slice(61), slice(1000)]);
+        let expected = 40 + 500 * (61 + 2 * size_of::<Slice>());
+        assert_eq!(charged(batches.collect()), expected);
+    }
 }
