@@ -3,10 +3,13 @@
 import os
 import re
 import subprocess
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from . import CHECKOUT, PackageError
+from . import CHECKOUT, PackageError, training
+
+PROFILE_DIRECTORY = CHECKOUT / "target/static/profile"
 
 # glibc's own libraries, and the one of gcc that every distribution has beside them.
 ALWAYS_THERE = re.compile(r"lib(c|m|dl|rt|pthread|gcc_s)\.so\.\d+|ld-linux-.*")
@@ -35,12 +38,30 @@ def host() -> str:
     return found[1]
 
 
-def build() -> Path:
+def build(with_pgo: bool) -> Path:
+    """Builds the static binary. Profile-guided optimization builds it twice."""
+    if not with_pgo:
+        return build_static()
+    libraries = Path(output_of("rustc", "--print", "target-libdir").strip())
+    profdata = training.find_profdata(output_of("rustc", "-vV"), libraries)
+    if profdata is None:
+        print(
+            "deploy/package: llvm-profdata is missing, so the binary is built without "
+            "profile-guided optimization; `rustup component add llvm-tools` installs it",
+            file=sys.stderr,
+        )
+        return build_static()
+    instrumented = build_static("-Cprofile-generate")
+    profile = training.collect(instrumented, profdata, PROFILE_DIRECTORY)
+    return build_static(f"-Cprofile-use={profile}")
+
+
+def build_static(*rustc_flags: str) -> Path:
     """Builds the binary with everything in it that it needs."""
     target = host()
-    # Flags for a target that is named are not used for build scripts and macros, which
-    # cannot be static.
-    flags = f"CARGO_TARGET_{target.upper().replace('-', '_')}_RUSTFLAGS"
+    # With a named target, Cargo does not use the flags for build scripts and macros, which
+    # cannot be static. This encoding allows spaces in paths.
+    flags = "\x1f".join(["-Ctarget-feature=+crt-static", *rustc_flags])
     folder = CHECKOUT / "target/static"
     subprocess.run(
         [
@@ -56,7 +77,7 @@ def build() -> Path:
             *("--target", target, "--target-dir", folder),
         ],
         cwd=CHECKOUT,
-        env=os.environ | {flags: "-C target-feature=+crt-static"},
+        env=os.environ | {"CARGO_ENCODED_RUSTFLAGS": flags},
         check=True,
     )
     return folder / target / "dist/tidelog"

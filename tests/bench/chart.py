@@ -19,7 +19,9 @@ from pathlib import Path
 from typing import Any
 
 TITLE = "Tidelog's throughput as a multiple of Kafka's"
-SUBTITLE = "Tidelog syncs every record before it acknowledges it. Kafka by default does not."
+SUBTITLE = (
+    "Tidelog syncs every record before it acknowledges it. Kafka by default does not."
+)
 LOADS = {
     "sustained": "Sustained, large batches",
     "sustained_small": "Sustained, 16 KiB batches",
