@@ -1,11 +1,12 @@
 //! Several brokers that form one cluster.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -24,8 +25,24 @@ static MACHINE: RwLock<()> = RwLock::const_new(());
 /// A cluster's exclusive or shared use of the machine.
 #[expect(dead_code, reason = "the guards are held but never read")]
 enum MachineGuard {
-    Shared(RwLockReadGuard<'static, ()>),
+    Shared(Arc<RwLockReadGuard<'static, ()>>),
     Exclusive(RwLockWriteGuard<'static, ()>),
+}
+
+impl MachineGuard {
+    /// The clusters of one test, which runs on one thread, share a guard. A second guard would wait
+    /// behind an exclusive test, which waits for the first.
+    async fn shared() -> MachineGuard {
+        thread_local! {
+            static OF_TEST: RefCell<Weak<RwLockReadGuard<'static, ()>>> = RefCell::default();
+        }
+        let guard = match OF_TEST.with_borrow(Weak::upgrade) {
+            Some(guard) => guard,
+            None => Arc::new(MACHINE.read().await),
+        };
+        OF_TEST.set(Arc::downgrade(&guard));
+        MachineGuard::Shared(guard)
+    }
 }
 
 /// Returns the settings of one broker. All brokers but one write every batch only to its segment,
@@ -112,7 +129,7 @@ impl Cluster {
         let machine_guard = if options.exclusive {
             MachineGuard::Exclusive(MACHINE.write().await)
         } else {
-            MachineGuard::Shared(MACHINE.read().await)
+            MachineGuard::shared().await
         };
         let mut cluster = Self::configure(options, Some(machine_guard))?;
         cluster.start_all().await?;
@@ -124,8 +141,7 @@ impl Cluster {
     /// # Errors
     /// As for [`Cluster::start_with`].
     pub async fn start_linked<const N: usize>(options: [ClusterOptions; N]) -> Result<[Self; N]> {
-        // A second guard would wait behind an exclusive test, which waits for the first.
-        let mut guard = Some(MachineGuard::Shared(MACHINE.read().await));
+        let mut guard = Some(MachineGuard::shared().await);
         let clusters = options
             .into_iter()
             .map(|options| Self::configure(options, guard.take()));
