@@ -1,0 +1,171 @@
+"""What the scenarios share: a temporary cluster, child processes and the report."""
+
+import contextlib
+import json
+import os
+import queue
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
+
+BINARY = os.environ["TIDELOG_BIN"]
+INSTALLED = Path(os.environ["APPLICATION_DIR"])
+REPOSITORY = Path(__file__).resolve().parents[3]
+TIMEOUT_SECONDS = 120
+
+T = TypeVar("T")
+failures: list[str] = []
+
+
+@dataclass
+class Broker:
+    id: int
+    pid: int
+    kafka: str
+    endpoints: dict[str, str]
+
+    def port(self, endpoint: str) -> int:
+        return int(self.endpoints[endpoint].rsplit(":", 1)[1].rstrip("/"))
+
+    def kill(self) -> None:
+        os.kill(self.pid, signal.SIGKILL)
+
+
+@contextlib.contextmanager
+def cluster(front_ends: str, *flags: str) -> Iterator[list[Broker]]:
+    """Three brokers of `tidelog dev`, which does not restart a killed one."""
+    command = [BINARY, "dev", "--temporary", "--enable", front_ends, *flags]
+    with Process(*command) as process:
+        yield [
+            Broker(it["id"], it["pid"], it["address"], it["endpoints"])
+            for it in json.loads(process.line())["brokers"]
+        ]
+
+
+def tidelog(broker: Broker, *arguments: object) -> str:
+    return output(BINARY, *arguments, "-b", broker.kafka)
+
+
+def leader_first(brokers: list[Broker], topic: str) -> list[Broker]:
+    """The brokers, beginning with the leader of the topic's first partition."""
+
+    def leader() -> int | None:
+        described = json.loads(
+            tidelog(brokers[0], "topic", "describe", topic, "--json")
+        )
+        found = described["partitions"][0]["leader"]
+        return found if found and found > 0 else None
+
+    leader_id = until(f"a leader of {topic}", leader)
+    return sorted(brokers, key=lambda broker: broker.id != leader_id)
+
+
+class Process:
+    """A child process whose output is read by lines. It ends with the `with` block."""
+
+    def __init__(self, *command: object, **environment: str) -> None:
+        self.child = subprocess.Popen(
+            [*map(str, command)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            cwd=INSTALLED,
+            env=os.environ | environment,
+        )
+        self.lines: queue.Queue[str | None] = queue.Queue()
+        threading.Thread(target=self._read, daemon=True).start()
+
+    def _read(self) -> None:
+        for line in self.child.stdout:
+            self.lines.put(line.rstrip("\n"))
+        self.lines.put(None)
+
+    def line(self) -> str:
+        try:
+            line = self.lines.get(timeout=TIMEOUT_SECONDS)
+        except queue.Empty:
+            raise TimeoutError(f"{self.child.args} prints nothing") from None
+        if line is None:
+            raise EOFError(f"{self.child.args} ended with {self.child.wait()}")
+        return line
+
+    def wait_for(self, text: str) -> str:
+        """Skips lines until one contains the text, and returns that line."""
+        while text not in (line := self.line()):
+            print(line, file=sys.stderr)
+        return line
+
+    def send(self, line: str) -> None:
+        print(line, file=self.child.stdin, flush=True)
+
+    def __enter__(self) -> "Process":  # noqa: PYI034
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.child.terminate()
+        try:
+            self.child.wait(15)
+        except subprocess.TimeoutExpired:
+            self.child.kill()
+            self.child.wait()
+
+
+def output(*command: object) -> str:
+    return subprocess.check_output(
+        [*map(str, command)], text=True, timeout=TIMEOUT_SECONDS, cwd=INSTALLED
+    )
+
+
+def java(main_class: str) -> list[str]:
+    """The command that starts a class of the application's Maven project."""
+    classes = f"{INSTALLED}/target/classes:{INSTALLED}/target/dependency/*"
+    return [
+        "java",
+        "-XX:TieredStopAtLevel=1",
+        "-Xshare:auto",
+        "-cp",
+        classes,
+        main_class,
+    ]
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return server.getsockname()[1]
+
+
+def until(what: str, condition: Callable[[], T | None]) -> T:
+    """Polls until the condition returns a true value, and returns that value."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not (value := condition()):
+        if time.monotonic() > deadline:
+            raise TimeoutError(what)
+        time.sleep(0.05)
+    return value
+
+
+def expect(actual: object, expected: object) -> None:
+    if actual != expected:
+        raise AssertionError(f"{actual!r}, expected {expected!r}")
+
+
+@contextlib.contextmanager
+def check(name: str) -> Iterator[None]:
+    """Prints `pass NAME` or `FAIL NAME: REASON`, which the runner counts."""
+    try:
+        yield
+    except Exception as error:  # noqa: BLE001 - every failure becomes a line
+        failures.append(name)
+        traceback.print_exc()
+        reason = " ".join(f"{type(error).__name__}: {error}".split())
+        print(f"FAIL {name}: {reason[:500]}", flush=True)
+    else:
+        print(f"pass {name}", flush=True)
