@@ -150,6 +150,30 @@ impl Schema {
         each!(&self.0, schema => schema.decode(body))
     }
 
+    /// Checks a record in the format's own binary encoding, without a schema id or message indexes.
+    /// A Protobuf record is the file's first message.
+    ///
+    /// # Errors
+    /// Fails if the record does not match the schema or exceeds a limit.
+    pub fn check_binary(&self, record: &[u8]) -> Result<(), CodecError> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => schema.check_binary(record),
+            _ => self.decode(record).map(drop),
+        }
+    }
+
+    /// Checks a record in the format's own JSON encoding. For Avro, that is stricter than
+    /// [`encode`](Self::encode): every field is present, and the values of unions name their types.
+    ///
+    /// # Errors
+    /// Fails if the record does not match the schema or exceeds a limit.
+    pub fn check_json(&self, record: &str) -> Result<(), CodecError> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.check_json(record),
+            _ => self.encode(record, None).map(drop),
+        }
+    }
+
     /// Converts JSON to what follows the schema id in a record. It accepts all output of
     /// [`decode`](Self::decode). `message` names a Protobuf message; the default is the file's first.
     ///

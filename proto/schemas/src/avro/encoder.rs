@@ -15,6 +15,9 @@ const BODY_BYTES_MAX: usize = 2 * JSON_BYTES_MAX;
 enum Source {
     /// The user's record.
     Record,
+    /// A record in Avro's own JSON encoding: it has every field, and a wrapper around each value of a
+    /// union except null.
+    Standard,
     /// A default. It has no wrappers, takes the first branch that fits, and may have unknown fields.
     Default,
     /// A default that is only checked. As in Avro-Java, any string passes for an enum or for bytes.
@@ -56,6 +59,11 @@ impl<'a> Encoder<'a> {
     pub fn encode(&mut self, id: TypeId, value: &'a Json) -> Result<Vec<u8>, Mismatch> {
         self.value(id, value)?;
         Ok(std::mem::take(&mut self.out))
+    }
+
+    pub fn check_standard(&mut self, id: TypeId, value: &'a Json) -> Result<(), Mismatch> {
+        self.source = Source::Standard;
+        self.value(id, value)
     }
 
     pub fn check_default(&mut self, id: TypeId, value: &'a Json) -> Result<(), Mismatch> {
@@ -109,7 +117,7 @@ impl<'a> Encoder<'a> {
     fn number(&mut self, of: &Type, text: &str, value: &Json) -> Result<(), Mismatch> {
         self.budget.spend_on(text)?;
         let wrong = || Mismatch::expected(&of.describe(), value);
-        let is_default = self.source != Source::Record;
+        let is_default = matches!(self.source, Source::Default | Source::Check);
         match (&of.kind, of.decimal) {
             (Kind::Primitive(Primitive::Int), _) => {
                 self.long(value.as_integer::<i32>().ok_or_else(wrong)?.into());
@@ -127,7 +135,7 @@ impl<'a> Encoder<'a> {
                 let number = number.filter(|number| number.is_finite() || is_default);
                 self.out.extend(number.ok_or_else(wrong)?.to_le_bytes());
             }
-            (kind, Some(decimal)) if !is_default => {
+            (kind, Some(decimal)) if self.source == Source::Record => {
                 let bytes = value.as_decimal().and_then(|number| decimal.bytes(&number));
                 let wrong = || Mismatch::expected(&decimal.describe(), value);
                 self.bytes(kind, &bytes.ok_or_else(wrong)?);
@@ -175,7 +183,7 @@ impl<'a> Encoder<'a> {
     }
 
     fn record(&mut self, record: &'a Record, object: &'a Object) -> Result<(), Mismatch> {
-        if self.source == Source::Record {
+        if matches!(self.source, Source::Record | Source::Standard) {
             for (key, _) in object.iter() {
                 self.budget.spend_on(key)?;
                 if !record.positions.contains_key(key) {
@@ -187,6 +195,9 @@ impl<'a> Encoder<'a> {
             self.budget.spend_on(&field.name)?;
             let result = match (object.get(&field.name), &field.default) {
                 (Some(value), _) => self.value(field.type_id, value),
+                (None, _) if self.source == Source::Standard => {
+                    Err(Mismatch::new("the field is missing"))
+                }
                 (None, Some(_)) if self.source == Source::Check => Ok(()),
                 (None, Some(default)) => {
                     let source = std::mem::replace(&mut self.source, Source::Default);
@@ -227,6 +238,9 @@ impl<'a> Encoder<'a> {
     }
 
     fn union(&mut self, id: TypeId, union: &Union, value: &'a Json) -> Result<(), Mismatch> {
+        if self.source == Source::Standard {
+            return self.standard_union(union, value);
+        }
         let key = (id, value.address());
         if let Some(known) = self.choices.get(&key) {
             return self.branch(union, known.clone()?);
@@ -255,12 +269,29 @@ impl<'a> Encoder<'a> {
         result.map(drop)
     }
 
+    fn standard_union(&mut self, union: &Union, value: &'a Json) -> Result<(), Mismatch> {
+        let choice = match value {
+            Json::Null => union
+                .candidates
+                .of(value)
+                .first()
+                .map(|&null| (null, value)),
+            _ => self.unwrap(union, value),
+        };
+        let Some(choice) = choice else {
+            let names = list(union.branches.iter().map(|&id| self.types[id].full_name()));
+            let expected = format!("an object whose only key names one of the types {names}");
+            return Err(Mismatch::expected(&expected, value));
+        };
+        self.branch(union, choice)
+    }
+
     /// The branch and the value that a wrapper such as `{"string":"x"}` holds.
     fn unwrap(&self, union: &Union, value: &'a Json) -> Option<Choice<'a>> {
         let object = value.as_object().filter(|object| object.len() == 1)?;
         let (name, inner) = object.iter().next()?;
         let position = *union.positions.get(name)?;
-        (self.source == Source::Record).then_some((position, inner))
+        matches!(self.source, Source::Record | Source::Standard).then_some((position, inner))
     }
 
     /// Encodes the first candidate that fits, or returns the deepest mismatch.

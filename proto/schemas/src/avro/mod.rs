@@ -98,6 +98,13 @@ impl Schema {
         body.map_err(|mismatch| mismatch.into_error(self.root_name()))
     }
 
+    pub fn check_json(&self, json: &str) -> Result<(), CodecError> {
+        let value = Json::parse_record(json)?;
+        let checked =
+            encoder::Encoder::new(&self.types, json.len()).check_standard(self.root, &value);
+        checked.map_err(|mismatch| mismatch.into_error(self.root_name()))
+    }
+
     /// The beginning of paths in messages.
     fn root_name(&self) -> &str {
         let named = self.types[self.root].named.as_ref();

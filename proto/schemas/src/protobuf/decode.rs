@@ -19,6 +19,8 @@ type Written = Result<(), Failure>;
 struct Decoder<'a> {
     layouts: &'a Layouts,
     has_unknown_fields: bool,
+    /// Whether a missing `required` field is an error. A tool that shows records accepts it.
+    demands_required: bool,
     out: Vec<u8>,
 }
 
@@ -33,6 +35,7 @@ pub fn decode(
         let mut decoder = Decoder {
             layouts,
             has_unknown_fields: false,
+            demands_required: false,
             out: Vec::new(),
         };
         let result = (decoder.message(layouts.of(message), &[body], 0))
@@ -45,6 +48,22 @@ pub fn decode(
         first.get_or_insert(result);
     }
     first.expect("the indexes have a candidate")
+}
+
+/// Checks that `body` is a complete `message`. It may have unknown fields.
+pub fn check(
+    layouts: &Layouts,
+    message: &MessageDescriptor,
+    body: &[u8],
+) -> Result<(), CodecError> {
+    let mut decoder = Decoder {
+        layouts,
+        has_unknown_fields: false,
+        demands_required: true,
+        out: Vec::new(),
+    };
+    let decoded = decoder.message(layouts.of(message), &[body], 0);
+    decoded.map_err(|failure| failure.in_record(message))
 }
 
 fn check_size(bytes: usize) -> Written {
@@ -164,6 +183,13 @@ impl Decoder<'_> {
             });
         }
         entries.sort_by_key(|entry| entry.0);
+        let is_missing = |index: &&usize| values_of(&entries, **index).is_empty();
+        if self.demands_required
+            && let Some(&index) = layout.required.iter().find(is_missing)
+        {
+            let name = &layout.fields[index].name;
+            return Err(Failure::from("the required field is missing").in_field(name));
+        }
         Ok(entries)
     }
 

@@ -102,6 +102,11 @@ impl Schema {
         Ok(body)
     }
 
+    pub fn check_binary(&self, body: &[u8]) -> Result<(), CodecError> {
+        let message = indexes::find(&self.file.descriptor, None)?;
+        decode::check(self.layouts(), &message, body)
+    }
+
     fn layouts(&self) -> &Layouts {
         let pool = self.file.descriptor.parent_pool();
         self.layouts.get_or_init(|| Layouts::new(pool))

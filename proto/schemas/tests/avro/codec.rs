@@ -156,3 +156,16 @@ fn a_decoding_error_names_the_field() {
     assert_fails(schema("'string'").decode(b"\x02\xff"), "not UTF-8");
     assert_fails(schema("'boolean'").decode(b"\x02"), "not a boolean");
 }
+
+#[test]
+fn the_standard_json_encoding_has_all_fields_and_wraps_the_values_of_unions() {
+    let fields = "{'name':'a','type':['null','string'],'default':null}";
+    let schema = schema(&record("R", fields));
+    let check = |json: &str| schema.check_json(&quoted(json));
+    assert_eq!(check("{'a':null}"), Ok(()));
+    assert_eq!(check("{'a':{'string':'x'}}"), Ok(()));
+    assert_fails(check("{'a':'x'}"), "names one of the types");
+    assert_fails(check("{'a':{'string':1}}"), "string");
+    assert_fails(check("{}"), "the field is missing");
+    assert_fails(check("{'a':null,'b':1}"), "no such field");
+}

@@ -186,3 +186,13 @@ fn message_indexes_are_read_however_the_client_counts_map_entries() {
         assert_eq!(schema.decode(body).expect("valid"), json, "{body:?}");
     }
 }
+
+#[test]
+fn a_checked_record_has_no_indexes_and_all_required_fields() {
+    let schema =
+        parse("syntax = \"proto2\"; message M { required int32 a = 1; optional M next = 2; }");
+    assert_eq!(schema.check_binary(&[8, 1, 24, 7]), Ok(()));
+    assert_fails(schema.check_binary(&[]), "required");
+    assert_fails(schema.check_binary(&[8, 1, 18, 0]), "next.a");
+    assert!(schema.check_binary(&[8]).is_err());
+}
