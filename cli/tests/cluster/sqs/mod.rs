@@ -6,6 +6,7 @@ mod failover;
 mod protocols;
 mod queues;
 mod redrive;
+mod tls_policies;
 pub mod topics;
 
 use anyhow::Result;
@@ -36,6 +37,7 @@ async fn queues_and_topics_behave_as_in_aws() -> Result<()> {
         ("protocols", Box::pin(protocols::run(cluster))),
         ("queues", Box::pin(queues::run(cluster))),
         ("redrive", Box::pin(redrive::run(cluster))),
+        ("TLS policies", Box::pin(tls_policies::run(cluster))),
         ("topics", Box::pin(topics::run(cluster))),
     ])
     .await

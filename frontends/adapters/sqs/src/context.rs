@@ -21,6 +21,11 @@ pub struct Config {
     pub url: Option<String>,
     /// Stores the attributes that ask for encryption, although nothing is encrypted.
     pub ignores_encryption: bool,
+    /// Stores the policies that demand TLS without enforcing them.
+    pub ignores_tls_policies: bool,
+    /// The setting of a listener through which other protocols reach the broker over a network without
+    /// TLS. They would bypass such a policy.
+    pub plaintext_listener: Option<&'static str>,
 }
 
 impl Config {
@@ -80,6 +85,8 @@ pub struct Call<'a> {
     pub config: &'a Config,
     pub throttles: &'a Throttles,
     pub client: Client,
+    pub is_encrypted: bool,
+    pub action: &'a str,
     pub input: Input<'a>,
     /// What URLs begin with, such as `http://localhost:9324`.
     pub origin: &'a str,

@@ -5,7 +5,7 @@
 //! | [`error`], [`wire`], [`signature`] | error codes, the JSON and Query formats, Signature Version 4 |
 //! | [`message`], `stored`, `policy` | translate messages and attributes to the core's model and back |
 //! | [`filter`] | the filter policies of SNS |
-//! | `context`, `batch`, `append` | what the operations share |
+//! | `context`, `batch`, `append`, `tls_policy` | what the operations share |
 //! | `sqs`, `sns` | the operations, and the forwarders for move tasks and subscriptions |
 //! | `request`, `connection`, `server` | read, authenticate and answer requests |
 
@@ -25,6 +25,7 @@ pub mod signature;
 mod sns;
 mod sqs;
 mod stored;
+mod tls_policy;
 pub mod wire;
 
 pub use connection::attach;

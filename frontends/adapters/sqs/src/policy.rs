@@ -18,26 +18,11 @@ pub fn is_same(a: &str, b: &str) -> bool {
     a == b || document("", a).is_ok_and(|a| document("", b) == Ok(a))
 }
 
-fn statements(policy: &Json) -> Vec<Json> {
+pub fn statements(policy: &Json) -> Vec<Json> {
     match &policy["Statement"] {
         Json::Null => Vec::new(),
         Json::Array(all) => all.clone(),
         single => vec![single.clone()],
-    }
-}
-
-/// Refuses an access policy that denies something, because its author would rely on it.
-pub fn check(text: &str) -> Result<()> {
-    let denies = |each: &Json| {
-        each["Effect"]
-            .as_str()
-            .is_some_and(|effect| effect.eq_ignore_ascii_case("Deny"))
-    };
-    match statements(&document("Policy", text)?).iter().any(denies) {
-        true => Err(Error::unsupported(
-            "Tidelog does not enforce policies, so it refuses one with Deny. Use ACLs instead.",
-        )),
-        false => Ok(()),
     }
 }
 

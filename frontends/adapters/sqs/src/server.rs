@@ -99,6 +99,8 @@ impl Server {
             config: &self.config,
             throttles: &self.throttles,
             client: client(user, session.listener(), session.account().clone()),
+            is_encrypted: session.is_encrypted(),
+            action,
             input,
             origin: self.config.url.as_ref().unwrap_or(&request.origin),
             path: &request.path,

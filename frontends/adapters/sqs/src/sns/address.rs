@@ -4,6 +4,7 @@ use crate::context::{Call, Config};
 use crate::error::{Error, Result};
 use crate::message::derived_id;
 use crate::stored;
+use crate::tls_policy::Service;
 use std::sync::Arc;
 use tidelog_messaging::catalog::{Queue, QueueKind};
 
@@ -91,7 +92,8 @@ async fn find(
 /// The topic whose ARN is in the parameter.
 pub async fn topic(call: &Call<'_>, parameter: &str) -> Result<Arc<Queue>> {
     let name = call.config.resource("sns", call.input.required(parameter)?);
-    find(call, "Topic", name.map(topic_entry), is_topic).await
+    let topic = find(call, "Topic", name.map(topic_entry), is_topic).await?;
+    call.check_transport(Service::Sns, &topic).map(|()| topic)
 }
 
 pub async fn topic_of(call: &Call<'_>, subscription: &Queue) -> Result<Arc<Queue>> {

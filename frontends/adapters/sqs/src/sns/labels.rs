@@ -5,6 +5,7 @@ use crate::context::{Call, Config};
 use crate::error::{Error, Result};
 use crate::policy::{self, Permission};
 use crate::stored::Stored;
+use crate::tls_policy::Service;
 use crate::wire::Input;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -111,7 +112,7 @@ pub async fn add_permission(call: &Call<'_>) -> Result<Json> {
         let text = permission.added_to(current_policy(call.config, &topic, stored));
         let text = text.ok_or_else(|| Error::invalid("Statement already exists"))?;
         stored.set("Policy", &text);
-        policy::check(&text)
+        call.apply_policy(Service::Sns, stored)
     })
     .await?;
     Ok(Json::Null)
@@ -126,7 +127,7 @@ pub async fn remove_permission(call: &Call<'_>) -> Result<Json> {
         if let Some(text) = policy::without(current_policy(call.config, &topic, stored), label) {
             stored.set("Policy", &text);
         }
-        Ok(())
+        call.apply_policy(Service::Sns, stored)
     })
     .await?;
     Ok(Json::Null)

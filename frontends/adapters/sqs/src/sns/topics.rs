@@ -8,6 +8,7 @@ use crate::error::{Error, Result};
 use crate::message::MESSAGE_BYTES_MAX;
 use crate::policy;
 use crate::stored::{Stored, boolean};
+use crate::tls_policy::Service;
 use crate::wire::is_name;
 use serde_json::{Value as Json, json};
 use tidelog_messaging::DeleteConditions;
@@ -45,10 +46,7 @@ fn canonical(config: &Config, is_fifo: bool, name: &str, value: &str) -> Result<
         "Policy" | "DeliveryPolicy" | "KmsMasterKeyId" | "ArchivePolicy" if value.is_empty() => {
             valid_if(true)
         }
-        "Policy" => {
-            policy::check(value)?;
-            Some(policy::document(name, value)?.to_string())
-        }
+        "Policy" => Some(policy::document(name, value)?.to_string()),
         "DeliveryPolicy" => delivery_policy::effective(value, "").map(|_| valid_if(true))?,
         "KmsMasterKeyId" => config.check_encryption(name).map(|()| valid_if(true))?,
         "DisplayName" => valid_if(value.chars().count() <= 100),
@@ -91,6 +89,7 @@ pub async fn create(call: &Call<'_>) -> Result<Json> {
     for (name, value) in call.input.text_map("Attributes")? {
         requested.set(name, &canonical(call.config, is_fifo, name, value)?);
     }
+    call.apply_policy(Service::Sns, &mut requested)?;
     let definition = QueueDefinition {
         name: address::topic_entry(name),
         kind: QueueKind::Stream {
@@ -109,6 +108,7 @@ pub async fn create(call: &Call<'_>) -> Result<Json> {
         .declare_queue(&call.client, definition)
         .await?
         .entry;
+    call.check_transport(Service::Sns, &topic)?;
     let existing = configured(call.config, &topic);
     if !address::is_topic(&topic) {
         Err(Error::parameter(&format!(
@@ -171,7 +171,7 @@ pub async fn set(call: &Call<'_>) -> Result<Json> {
     )?;
     call.update(topic, &|stored, _| {
         stored.set(name, &value);
-        Ok(())
+        call.apply_policy(Service::Sns, stored)
     })
     .await?;
     Ok(Json::Null)

@@ -2,6 +2,7 @@
 
 use crate::context::Call;
 use crate::error::{Error, Result};
+use crate::tls_policy::Service;
 use crate::wire::query::encode;
 use percent_encoding::percent_decode_str;
 use std::sync::Arc;
@@ -30,9 +31,10 @@ pub async fn by_name(call: &Call<'_>, name: &str) -> Result<Arc<Queue>> {
         return Err(Error::no_queue());
     }
     let queue = call.core.queue(&call.client, name).await?;
-    Some(queue)
-        .filter(|queue| is_served(queue))
-        .ok_or_else(Error::no_queue)
+    if !is_served(&queue) {
+        return Err(Error::no_queue());
+    }
+    call.check_transport(Service::Sqs, &queue).map(|()| queue)
 }
 
 pub async fn by_arn(call: &Call<'_>, arn: &str) -> Result<Arc<Queue>> {

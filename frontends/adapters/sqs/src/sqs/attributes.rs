@@ -6,8 +6,8 @@ use crate::append::is_fifo;
 use crate::context::{Call, Config};
 use crate::error::{Error, Result};
 use crate::message::MESSAGE_BYTES_MAX;
-use crate::policy;
 use crate::stored::{Stored, Texts, boolean};
+use crate::tls_policy::{self, Service};
 use crate::wire::object;
 use serde_json::Value as Json;
 use tidelog_messaging::catalog::{Queue, QueueSettings};
@@ -70,7 +70,7 @@ fn canonical(config: &Config, is_fifo: bool, name: &str, value: &str) -> Result<
         "MessageRetentionPeriod" => number(60, RETENTION_MAX_SECONDS),
         "ReceiveMessageWaitTimeSeconds" => number(0, WAIT_MAX_SECONDS),
         "VisibilityTimeout" => number(0, VISIBILITY_MAX_SECONDS),
-        "Policy" => policy::check(value).map(unchanged)?,
+        "Policy" => tls_policy::denied_actions(value).map(|_| unchanged(()))?,
         "RedrivePolicy" => Some(RedrivePolicy::parse(value)?.text),
         "RedriveAllowPolicy" => redrive::check_allow_policy(value).map(unchanged)?,
         "KmsDataKeyReusePeriodSeconds" => number(60, 86_400),
@@ -106,7 +106,12 @@ pub async fn requested(call: &Call<'_>, queue: &str, is_fifo: bool) -> Result<Te
     Ok(all)
 }
 
-pub fn apply(requested: &Texts, stored: &mut Stored, settings: &mut QueueSettings) -> Result<()> {
+pub fn apply(
+    call: &Call,
+    requested: &Texts,
+    stored: &mut Stored,
+    settings: &mut QueueSettings,
+) -> Result<()> {
     for (name, value) in requested {
         let ms = value
             .parse::<u32>()
@@ -118,6 +123,10 @@ pub fn apply(requested: &Texts, stored: &mut Stored, settings: &mut QueueSetting
             "RedrivePolicy" => {
                 redrive::apply(value, settings)?;
                 stored.set(name, value);
+            }
+            "Policy" => {
+                stored.set(name, value);
+                call.apply_policy(Service::Sqs, stored)?;
             }
             _ => stored.set(name, value),
         }
@@ -190,7 +199,7 @@ pub async fn set(call: &Call<'_>) -> Result<Json> {
     let queue = address::of_request(call).await?;
     let requested = requested(call, &queue.definition.name, is_fifo(&queue)).await?;
     call.update(queue, &|stored, settings| {
-        apply(&requested, stored, settings)
+        apply(call, &requested, stored, settings)
     })
     .await?;
     Ok(Json::Null)

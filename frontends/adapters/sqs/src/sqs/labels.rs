@@ -5,6 +5,7 @@ use crate::context::Call;
 use crate::error::{Error, Result};
 use crate::policy::{self, Permission};
 use crate::stored::Stored;
+use crate::tls_policy::Service;
 use crate::wire::{is_name, object};
 use serde_json::{Value as Json, json};
 
@@ -113,7 +114,7 @@ pub async fn add_permission(call: &Call<'_>) -> Result<Json> {
             .added_to(current)
             .ok_or_else(|| Error::value("Label", permission.label, "Already exists."))?;
         stored.set("Policy", &text);
-        policy::check(&text)
+        call.apply_policy(Service::Sqs, stored)
     })
     .await?;
     Ok(Json::Null)
@@ -128,7 +129,7 @@ pub async fn remove_permission(call: &Call<'_>) -> Result<Json> {
         let text = text
             .ok_or_else(|| Error::value("Label", label, "can't find label on existing policy."))?;
         stored.set("Policy", &text);
-        Ok(())
+        call.apply_policy(Service::Sqs, stored)
     })
     .await?;
     Ok(Json::Null)

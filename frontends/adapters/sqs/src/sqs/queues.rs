@@ -6,6 +6,7 @@ use crate::context::Call;
 use crate::error::{Error, Result};
 use crate::policy;
 use crate::stored::Stored;
+use crate::tls_policy::Service;
 use crate::wire::{is_name, object};
 use serde_json::{Value as Json, json};
 use tidelog_messaging::catalog::{Queue, QueueDefinition, QueueSettings};
@@ -50,7 +51,7 @@ pub async fn create(call: &Call<'_>) -> Result<Json> {
     };
     let mut stored = Stored::default();
     stored.set("CreatedTimestamp", &(now_ms() / 1000).to_string());
-    attributes::apply(&requested, &mut stored, &mut settings)?;
+    attributes::apply(call, &requested, &mut stored, &mut settings)?;
     // The member has a capital only in the Query protocol.
     for parameter in ["tags", "Tags"] {
         stored.add_tags(
@@ -75,6 +76,7 @@ pub async fn create(call: &Call<'_>) -> Result<Json> {
             "A stream or a subscription has this name.",
         ));
     }
+    call.check_transport(Service::Sqs, &queue)?;
     let existing = attributes::configured(&queue);
     match requested
         .iter()
