@@ -15,7 +15,14 @@ pub fn settings(config: &BrokerConfig) -> Result<Config> {
         is_project(project),
         "pubsub.default.project must be an id such as my-project, but is {project:?}"
     );
+    let issuer = &config.fixed.pubsub_oidc_issuer;
+    let is_url = issuer.starts_with("http://") || issuer.starts_with("https://");
+    ensure!(
+        issuer.is_empty() || (is_url && !issuer.contains(['?', '#', ' '])),
+        "pubsub.oidc.issuer must be an http:// or https:// URL without a query, but is {issuer:?}"
+    );
     Ok(Config {
+        oidc_issuer: is_url.then(|| issuer.trim_end_matches('/').to_owned()),
         default_project: project.clone(),
         idle_timeout: Duration::from_millis(config.fixed.http_connections_max_idle_ms),
     })
@@ -26,7 +33,8 @@ pub fn serve(running: &mut RunningBroker) {
     let config = &running.broker.cluster.config;
     match (settings(config), super::push::sender(config)) {
         (Ok(config), Ok(sender)) => {
-            let server = Server::start(Arc::new(running.messaging.clone()), config, sender);
+            let core = Arc::new(running.messaging.clone());
+            let server = Server::start(core.clone(), core, config, sender);
             running
                 .adapters
                 .serve(Service::PubSub, move |accepted| server.serve(accepted));

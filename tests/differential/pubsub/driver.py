@@ -2,11 +2,17 @@
 
 import contextlib
 import functools
+import json
 import operator
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from google.api_core.exceptions import FailedPrecondition, InvalidArgument, NotFound
+from google.api_core.exceptions import (
+    BadRequest,
+    FailedPrecondition,
+    InvalidArgument,
+    NotFound,
+)
 
 from ..framework.trial import Trial
 from ..models.clock import SECOND_MS, Clock, to_datetime
@@ -14,6 +20,7 @@ from ..models.driver import MARGIN_MS, ModelDriver
 from ..models.management import Management
 from ..models.model import require
 from .model import SEEK_SECONDS, PubSub
+from .schema import Revision, Schema, definition, encode
 from .subscription import Delivery, Lease, Subscription
 
 PROJECT = "differential"
@@ -32,13 +39,15 @@ class PubSubDriver(ModelDriver[PubSub]):
         self,
         publisher: Any,
         subscriber: Any,
+        schemas: Any,
         management: Management,
         clock: Clock,
         trial: Trial,
     ) -> None:
         super().__init__(PubSub(clock.now_ms), clock, trial)
         self.publisher, self.subscriber = publisher, subscriber
-        self.management = management
+        self.schemas, self.management = schemas, management
+        self.schema: Schema | None = None
         self.topic = self._path("topics", "main")
         for topic in self.topic, self._path("topics", DEAD):
             publisher.create_topic(name=topic, **CALL)
@@ -125,16 +134,76 @@ class PubSubDriver(ModelDriver[PubSub]):
         if self.model.subscriptions.pop(subscription, None):
             self.subscriber.delete_subscription(self._request(subscription), **CALL)
 
+    def _schema(self) -> Schema:
+        """The first use creates the schema."""
+        if not self.schema:
+            parent, id = self._path("schemas", "main").split("/schemas/")
+            created = self.schemas.create_schema(
+                parent=parent, schema=definition(""), schema_id=id, **CALL
+            )
+            self.schema = Schema(created.name, [Revision(created.revision_id, "")])
+        return self.schema
+
+    def commit_revision(self, fields: str) -> None:
+        schema, id = self._schema(), None
+        with contextlib.suppress(BadRequest):
+            request = {"name": schema.name, "schema": definition(fields)}
+            id = self.schemas.commit_schema(request, **CALL).revision_id
+        schema.commit(fields, id)
+
+    def roll_back(self, age: int) -> None:
+        schema, id = self._schema(), None
+        original = schema.by_age(age)
+        with contextlib.suppress(BadRequest):
+            request = {"name": schema.name, "revision_id": original.id}
+            id = self.schemas.rollback_schema(request, **CALL).revision_id
+        schema.commit(original.letters, id)
+
+    def delete_revision(self, age: int) -> None:
+        schema = self._schema()
+        revision = schema.by_age(age)
+        request = {"name": f"{schema.name}@{revision.id}"}
+        succeeds = self._succeeds(
+            "delete the revision",
+            lambda: self.schemas.delete_schema_revision(request, **CALL),
+            BadRequest,
+        )
+        schema.delete(revision, succeeds)
+
+    def attach_schema(self, ages: Mapping[str, int]) -> None:
+        """`ages` may have the `first` and the `last` revision of the range."""
+        schema = self._schema()
+        settings = {"schema": schema.name, "encoding": "JSON"}
+        at = {end: schema.history.index(schema.by_age(n)) for end, n in ages.items()}
+        if at.get("first", 0) > at.get("last", len(schema.history)):
+            return
+        settings |= {f"{end}_revision_id": schema.history[at[end]].id for end in at}
+        topic = {"name": self.topic, "schema_settings": settings}
+        mask = {"paths": ["schema_settings"]}
+        self.publisher.update_topic({"topic": topic, "update_mask": mask}, **CALL)
+        schema.bounds = at.get("first"), at.get("last")
+
     def publish(
-        self, ids: Sequence[str], attributes: Mapping[str, str], key: str = ""
+        self,
+        ids: Sequence[str],
+        attributes: Mapping[str, str],
+        key: str = "",
+        fields: str = "",
     ) -> None:
         messages = [
-            {"data": id.encode(), "attributes": attributes, "ordering_key": key}
+            {"data": encode(id, fields), "attributes": attributes, "ordering_key": key}
             for id in ids
         ]
-        self.publisher.publish(topic=self.topic, messages=messages, **CALL)
-        for id in ids:
-            self.model.publish(id, key, attributes)
+        succeeds = self._succeeds(
+            "publish",
+            lambda: self.publisher.publish(topic=self.topic, messages=messages, **CALL),
+            BadRequest,
+        )
+        added = self.schema.attributes(fields) if self.schema else {}
+        require(succeeds == (added is not None), "only valid messages are published")
+        if added is not None:
+            for id in ids:
+                self.model.publish(id, key, {**attributes, **added})
 
     def pull(self, subscription: str, limit: int) -> Sequence[Lease]:
         if not (state := self._use(subscription)):
@@ -154,7 +223,7 @@ class PubSubDriver(ModelDriver[PubSub]):
         )
         return [
             Delivery(
-                received.message.data.decode(),
+                json.loads(received.message.data)["id"],
                 received.message.ordering_key,
                 dict(received.message.attributes),
                 received.delivery_attempt,
@@ -323,3 +392,5 @@ class PubSubDriver(ModelDriver[PubSub]):
                 self.subscriber.delete_subscription(self._request(name), **CALL)
         for name in "main", DEAD:
             self.publisher.delete_topic(topic=self._path("topics", name), **CALL)
+        if self.schema:
+            self.schemas.delete_schema(name=self.schema.name, **CALL)

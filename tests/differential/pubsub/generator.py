@@ -1,4 +1,4 @@
-"""Generates scripts for one topic with up to three subscriptions and two snapshots."""
+"""Generates scripts for one topic with up to three subscriptions, two snapshots and a schema."""
 
 from random import Random
 from typing import Any
@@ -6,11 +6,14 @@ from typing import Any
 from ..framework.script import Script
 from ..models.choices import MessageIds, some, weighted_steps
 from .filters import FILTERS
+from .schema import REQUIRED
 
 HOUR, DAY = 3600, 86_400
 SHORT_PAUSES = (5, 5, 15, 15, 45, 45, 200, 700)
 LONG_PAUSES = (400, 700, 2 * HOUR, 15 * HOUR, 15 * HOUR, 15 * HOUR, 4 * DAY)
 RETENTIONS = (600, HOUR, DAY, 10 * DAY)
+# The fields of revisions and messages.
+FIELDS = ("", "", "a", "a", "ab")
 
 
 class Generator:
@@ -19,6 +22,7 @@ class Generator:
         self.subscriptions = ["s1", "s2", "s3"][: random.choice((1, 1, 2, 3))]
         # Such a script is about retention and expiration rather than deadlines.
         self.spans_days = random.random() < 0.5
+        self.has_schema = random.random() < 0.25
 
     def script(self) -> Script:
         random = self.random
@@ -44,6 +48,10 @@ class Generator:
         if self.spans_days:
             weights |= {self.advance: 9, self.pull: 7, self.set_topic_retention: 2}
             weights |= {self.update: 3, self.seek_to_time: 3, self.seek_to_snapshot: 3}
+        if self.has_schema:
+            start += self.commit_revision() + self.attach_schema()
+            weights |= {self.publish: 16, self.commit_revision: 4, self.roll_back: 1}
+            weights |= {self.attach_schema: 3, self.delete_revision: 2}
         return start + weighted_steps(random, random.randint(25, 60), weights)
 
     def changeable_settings(self, probability: float) -> dict[str, Any]:
@@ -85,7 +93,22 @@ class Generator:
         attributes = some(random, 0.6, colour=("red", "rose", "Red", "blue"), size="12")
         ids = self.ids.take(random.choice((1, 1, 2, 3)))
         key = some(random, 0.7, key="aab")
-        return [{"op": "publish", "ids": ids, "attributes": attributes, **key}]
+        step = {"op": "publish", "ids": ids, "attributes": attributes, **key}
+        return [step | {"fields": random.choice(FIELDS)} if self.has_schema else step]
+
+    def commit_revision(self) -> Script:
+        fields = self.random.choice((*FIELDS, REQUIRED))
+        return [{"op": "commit_revision", "fields": fields}]
+
+    def roll_back(self) -> Script:
+        return [{"op": "roll_back", "age": self.age()}]
+
+    def delete_revision(self) -> Script:
+        return [{"op": "delete_revision", "age": self.age()}]
+
+    def attach_schema(self) -> Script:
+        ages = some(self.random, 0.4, first=(0, 1, 2), last=(0, 0, 1))
+        return [{"op": "attach_schema", "ages": ages}]
 
     def pull(self) -> Script:
         return self.on_subscription("pull", limit=self.random.choice((1, 2, 3, 100)))

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from random import Random
 
 import grpc
-from google.pubsub_v1.services import publisher, subscriber
+from google.pubsub_v1.services import publisher, schema_service, subscriber
 
 from ..framework.script import Script
 from ..framework.servers import Servers
@@ -102,9 +102,13 @@ class PubSubSuite(Suite):
         with grpc.insecure_channel(address, options) as channel:
             publishing = publisher.transports.PublisherGrpcTransport(channel=channel)
             pulling = subscriber.transports.SubscriberGrpcTransport(channel=channel)
+            schemas = schema_service.transports.SchemaServiceGrpcTransport(
+                channel=channel
+            )
             clients = (
                 publisher.PublisherClient(transport=publishing),
                 subscriber.SubscriberClient(transport=pulling),
+                schema_service.SchemaServiceClient(transport=schemas),
                 Management(brokers[0], PROJECT),
             )
             yield model_sides(functools.partial(PubSubDriver, *clients, clock))

@@ -4,6 +4,7 @@ use super::peer::Peer;
 use super::site::{Plan, Site};
 use crate::amqp::client::refused;
 use crate::amqp::scenarios;
+use crate::sqs::client::fails;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use tidelog_amqp091::codec::Properties;
@@ -15,7 +16,19 @@ use tidelog_tests::broker::http_status;
 #[tokio::test(flavor = "multi_thread")]
 async fn each_request_has_one_budget_of_steps() -> Result<()> {
     let site = Site::start(Plan::default()).await?;
-    scenarios!(&site; attributes_are_counted_first, records_share_their_steps, routing_is_bounded)
+    scenarios!(&site; attributes_are_counted_first, records_share_their_steps, routing_is_bounded,
+        a_message_expands_only_to_a_limit)
+}
+
+async fn a_message_expands_only_to_a_limit(site: &Site) -> Result<()> {
+    let client = site.pubsub(&site.guest("validator").await?)?;
+    let schema = json!({"type": "AVRO", "definition": r#"{"type":"array","items":"null"}"#});
+    // The message announces an array of 2^48 nulls, which take no bytes.
+    let request = json!({"schema": schema, "encoding": "BINARY", "message": "gICAgICAgAEA"});
+    fails(
+        client.call("POST schemas:validateMessage", request).await,
+        "limit",
+    )
 }
 
 async fn attributes_are_counted_first(site: &Site) -> Result<()> {

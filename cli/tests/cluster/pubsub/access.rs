@@ -2,10 +2,12 @@
 
 use super::client::{Client, all_data};
 use super::command;
+use super::oidc::{next_claims, public_document, push_as};
+use super::schemas::{attached, avro, publish};
 use crate::amqp::same;
 use crate::sqs::client::{fails, text};
 use crate::sqs::topics::Endpoint;
-use anyhow::Result;
+use anyhow::{Context, Result};
 use serde_json::{Value as Json, json};
 use tidelog_tests::cluster::free_port;
 use tidelog_tests::{Cluster, ClusterOptions};
@@ -18,6 +20,7 @@ async fn calls_need_a_token_and_permissions() -> Result<()> {
     let known: Json = serde_json::from_str(include_str!(
         "../../../../broker/src/security/oauth/known.json"
     ))?;
+    let endpoint = Endpoint::start().await?;
     let keys = tempfile::NamedTempFile::new()?;
     std::fs::write(&keys, known["jwks"].to_string())?;
     let settings = [
@@ -33,6 +36,11 @@ async fn calls_need_a_token_and_permissions() -> Result<()> {
         ),
         ("delegation.token.secret.key", "a shared secret"),
         ("super.users", "User:ANONYMOUS;User:ann"),
+        (
+            "webhook.targets",
+            endpoint.url.split('/').nth(2).context("a host")?,
+        ),
+        ("pubsub.oidc.issuer", "https://pubsub.example/"),
     ];
     let settings = settings
         .map(|(name, value)| (name.to_owned(), format!("'{value}'")))
@@ -72,6 +80,8 @@ async fn calls_need_a_token_and_permissions() -> Result<()> {
     )?;
     permissions_apply(cluster, &bob).await?;
     another_project_needs_read(cluster, &ann, &bob).await?;
+    schemas_have_acls(cluster, &ann, &bob).await?;
+    tokens_need_the_right_to_the_account(cluster, &ann, &bob, endpoint).await?;
 
     let mut stream = bob.stream(1, 0).await?;
     same(all_data(&stream.messages().await?), "a")?;
@@ -107,7 +117,12 @@ async fn permissions_apply(cluster: &Cluster, bob: &Client) -> Result<()> {
             .await?,
         json!({"permissions": ["pubsub.topics.publish"]}),
     )?;
-    same(bob.bare("GET topics/top:getIamPolicy").await?, json!({}))?;
+    bob.bare("GET topics/top:getIamPolicy").await?;
+    fails(
+        bob.call("POST topics/top:setIamPolicy", json!({"policy": {}}))
+            .await,
+        DENIED,
+    )?;
     allow("--create --topic shop.pubsub-snapshot.half")?;
     allow("--read --group shop.pubsub-snapshot.half")?;
     let source = json!({"subscription": bob.name("subscriptions/sub")});
@@ -135,4 +150,129 @@ async fn another_project_needs_read(cluster: &Cluster, ann: &Client, bob: &Clien
     fails(subscribe().await, DENIED)?;
     allow("--read --topic bank.top")?;
     subscribe().await.map(drop)
+}
+
+async fn schemas_have_acls(cluster: &Cluster, ann: &Client, bob: &Client) -> Result<()> {
+    let allow = |what: &str| command(cluster, &format!("acl add --user bob {what}"));
+    fails(
+        bob.call("POST schemas?schemaId=order", avro("a")).await,
+        DENIED,
+    )?;
+    let first = ann.call("POST schemas?schemaId=order", avro("a")).await?;
+    let binding = json!({"role": "roles/pubsub.admin", "members": ["allUsers"]});
+    ann.call(
+        "POST schemas/order:setIamPolicy",
+        json!({"policy": {"bindings": [binding]}}),
+    )
+    .await?;
+    same(bob.bare("GET schemas").await?, json!({}))?;
+    for line in [
+        "GET schemas/order",
+        "GET schemas/missing",
+        "GET schemas/order:listRevisions",
+    ] {
+        fails(bob.bare(line).await, DENIED)?;
+    }
+    let named = json!({"name": bob.name("schemas/order"), "encoding": "JSON"});
+    fails(
+        bob.call("POST schemas:validateMessage", named).await,
+        DENIED,
+    )?;
+    allow("--all --topic shop.typed")?;
+    fails(bob.call("PUT topics/typed", attached(bob)).await, DENIED)?;
+    ann.call("PUT topics/typed", attached(ann)).await?;
+    publish(bob, "typed", &[json!({"a": 1})]).await?;
+
+    allow("--describe --topic shop.pubsub-schema.order")?;
+    let revision = json!({"revisionId": first["revisionId"]});
+    ann.call("POST schemas/order:rollback", revision.clone())
+        .await?;
+    fails(
+        bob.call("POST schemas/order:rollback", revision).await,
+        DENIED,
+    )?;
+    fails(
+        bob.call("POST schemas/order:commit", json!({"schema": avro("a b")}))
+            .await,
+        DENIED,
+    )?;
+    let delete = format!(
+        "DELETE schemas/order@{}:deleteRevision",
+        text(&first["revisionId"])
+    );
+    fails(bob.bare(&delete).await, DENIED)?;
+    fails(bob.bare("DELETE schemas/order").await, DENIED)
+}
+
+async fn tokens_need_the_right_to_the_account(
+    cluster: &Cluster,
+    ann: &Client,
+    bob: &Client,
+    mut endpoint: Endpoint,
+) -> Result<()> {
+    const EMAIL: &str = "push@example.com";
+    let acl = |verb: &str, what: &str| command(cluster, &format!("acl {verb} --user bob {what}"));
+    let modify = async |user: &Client, email, url: &str| {
+        user.call(
+            "POST subscriptions/signed:modifyPushConfig",
+            push_as(email, url),
+        )
+        .await
+    };
+    let discovery = public_document(bob, "openid-configuration").await?;
+    same(
+        &discovery["jwks_uri"],
+        "https://pubsub.example/.well-known/jwks.json",
+    )?;
+    let (key_set, url) = (
+        public_document(bob, "jwks.json").await?,
+        endpoint.url.clone(),
+    );
+    ann.bare("PUT topics/events").await?;
+    acl("add", "--read --topic shop.events")?;
+    acl(
+        "add",
+        "--all --topic shop.pubsub.signed --group shop.pubsub.signed",
+    )?;
+    fails(
+        bob.subscribe("signed", "events", push_as("ann", &url))
+            .await,
+        "may not act as ann",
+    )?;
+    bob.subscribe("signed", "events", push_as("bob", &url))
+        .await?;
+
+    // The administrator becomes the owner, and the other user cannot redirect the tokens.
+    modify(ann, EMAIL, &url).await?;
+    fails(modify(bob, EMAIL, &format!("{url}/mine")).await, DENIED)?;
+    let redirect = json!({"subscription": {"pushConfig": {"pushEndpoint": format!("{url}/mine")}}});
+    fails(
+        bob.call(
+            "PATCH subscriptions/signed?updateMask=pushConfig.pushEndpoint",
+            redirect,
+        )
+        .await,
+        DENIED,
+    )?;
+    publish(ann, "events", &[json!(1)]).await?;
+    let claims = next_claims(&mut endpoint, &key_set).await?;
+    same(
+        (text(&claims["iss"]), text(&claims["email"])),
+        ("https://pubsub.example", EMAIL),
+    )?;
+
+    let account = format!("--alter --topic pubsub-service-account.{EMAIL}");
+    acl("add", &account)?;
+    modify(bob, EMAIL, &format!("{url}/mine")).await?;
+    acl("remove", &account)?;
+    let dead_letters = json!({"deadLetterPolicy": {"deadLetterTopic": ann.name("topics/dead")}});
+    ann.subscribe("unsent", "dead", json!({})).await?;
+    ann.call(
+        "PATCH subscriptions/signed?updateMask=deadLetterPolicy",
+        json!({"subscription": dead_letters}),
+    )
+    .await?;
+    publish(ann, "events", &[json!(2)]).await?;
+    // The endpoint accepts every push, so the dead letter shows that none was made.
+    same(all_data(&ann.take("unsent", 1).await?), "2")
 }

@@ -4,7 +4,9 @@ mod access;
 pub mod client;
 mod delivery;
 mod failover;
+mod oidc;
 mod resources;
+mod schemas;
 
 use anyhow::Result;
 use tidelog_tests::{Cluster, ClusterOptions};
@@ -34,6 +36,7 @@ async fn topics_and_subscriptions_behave_as_in_pubsub() -> Result<()> {
     crate::amqp::run_all(vec![
         ("delivery", Box::pin(delivery::run(cluster))),
         ("resources", Box::pin(resources::run(cluster))),
+        ("schemas", Box::pin(schemas::run(cluster))),
     ])
     .await
 }

@@ -14,7 +14,29 @@ use tidelog_tests::{Cluster, wait};
 pub async fn run(cluster: &Cluster) -> Result<()> {
     scenarios!(cluster; lists_have_pages_and_updates_have_masks, subscriptions_outlive_their_topic,
         kafka_topics_are_in_the_default_project, acknowledged_messages_leave_the_log, bad_input_is_refused,
-        subscriptions_and_snapshots_cross_projects)
+        subscriptions_and_snapshots_cross_projects, policies_are_stored_with_an_etag)
+}
+
+async fn policies_are_stored_with_an_etag(cluster: &Cluster) -> Result<()> {
+    let client = connect(cluster, 1, "iam")?.create(json!({})).await?;
+    let other = connect(cluster, 2, "iam")?;
+    let bindings = json!([{"role": "roles/pubsub.viewer", "members": ["user:ann@example.com"]}]);
+    for resource in ["topics/top", "subscriptions/sub"] {
+        let (get, set) = (
+            format!("GET {resource}:getIamPolicy"),
+            format!("POST {resource}:setIamPolicy"),
+        );
+        let request =
+            json!({"policy": {"bindings": bindings, "etag": client.bare(&get).await?["etag"]}});
+        let stored = client.call(&set, request.clone()).await?;
+        same(&stored["bindings"], &bindings)?;
+        fails(client.call(&set, request).await, "ABORTED")?;
+        client
+            .bare(&format!("PATCH {resource}?updateMask=labels"))
+            .await?;
+        same(other.bare(&get).await?, stored)?;
+    }
+    Ok(())
 }
 
 async fn lists_have_pages_and_updates_have_masks(cluster: &Cluster) -> Result<()> {
@@ -205,13 +227,21 @@ async fn bad_input_is_refused(cluster: &Cluster) -> Result<()> {
         (
             "PUT topics/new",
             r#"{"schemaSettings":{"schema":"s"}}"#,
+            INVALID,
+        ),
+        ("POST topics/top:setIamPolicy", "", INVALID),
+        (
+            "POST topics/top:setIamPolicy",
+            r#"{"policy":{"auditConfigs":[{}]}}"#,
             "UNIMPLEMENTED",
         ),
-        ("GET schemas", "", "UNIMPLEMENTED"),
-        ("POST topics/top:setIamPolicy", "", "UNIMPLEMENTED"),
         ("DELETE topics/pubsub.sub", "", "NOT_FOUND"),
         ("DELETE subscriptions/none", "", "NOT_FOUND"),
-        ("PATCH subscriptions/sub?updateMask=filter", "", INVALID),
+        (
+            "PATCH subscriptions/sub?updateMask=filter",
+            r#"{"subscription":{"filter":"attributes:a"}}"#,
+            INVALID,
+        ),
         ("POST subscriptions/sub:pull", "", INVALID),
         ("POST subscriptions/sub:seek", "", INVALID),
         (
@@ -240,10 +270,13 @@ async fn bad_input_is_refused(cluster: &Cluster) -> Result<()> {
             "NOT_FOUND",
         ),
         (json!({"bigqueryConfig": {"table": "t"}}), "UNIMPLEMENTED"),
-        (json!({"pushConfig": {"oidcToken": {}}}), "UNIMPLEMENTED"),
+        (json!({"pushConfig": {"oidcToken": {}}}), INVALID),
     ] {
         fails(client.subscribe("new", "top", settings).await, status)?;
     }
+    client
+        .bare("PATCH subscriptions/sub?updateMask=filter")
+        .await?;
     let valid = message("a", "", json!({}));
     for other in [
         json!({}),

@@ -1,5 +1,8 @@
 //! What every method works with: the broker, the settings and the caller.
 
+use crate::oidc::Issuer;
+use crate::schema::Cache;
+use crate::status::{Result, needs_version_8};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::budget::Account;
@@ -12,6 +15,8 @@ pub struct Config {
     pub default_project: String,
     /// A connection without a call is closed after this time.
     pub idle_timeout: Duration,
+    /// The issuer of the tokens for push, as a URL without a final slash.
+    pub oidc_issuer: Option<String>,
 }
 
 /// What all connections share.
@@ -20,6 +25,8 @@ pub struct Context {
     pub config: Config,
     pub sender: tidelog_push::Sender,
     pub throttles: Throttles,
+    pub issuer: Arc<Issuer>,
+    pub schemas: Cache,
 }
 
 /// One authenticated call.
@@ -35,6 +42,14 @@ pub struct Call {
 impl Call {
     pub fn core(&self) -> &dyn Messaging {
         &*self.context.core
+    }
+
+    /// Fails while brokers of an earlier release may run, because they would ignore the feature.
+    pub fn require_version_8(&self, feature: &str) -> Result<()> {
+        match self.core().cluster().metadata_version >= 8 {
+            true => Ok(()),
+            false => Err(needs_version_8(feature)),
+        }
     }
 
     pub fn client(&self, project: &str) -> Client {

@@ -21,6 +21,15 @@ fn holds(attribute: &str, collection: Collection) -> bool {
     attribute.strip_prefix(ATTRIBUTE_PREFIX) == Some(collection.as_str())
 }
 
+/// Whether the entry is a resource of this collection.
+pub fn has(entry: &Queue, collection: Collection) -> bool {
+    entry
+        .definition
+        .attributes
+        .iter()
+        .any(|(name, _)| holds(name, collection))
+}
+
 pub fn stored<M: Message + Default>(entry: &Queue, collection: Collection) -> Option<M> {
     match entry
         .definition

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | [`status`], [`wire`] | errors; the messages, their gRPC framing and their JSON mapping |
 //! | [`name`], [`filter`], `message`, `settings` | validate, and translate to the core's model |
-//! | `login`, `body`, `call`, `entries` | what the methods share |
+//! | `schema`, `oidc` | the revisions of schemas; the tokens for push, and their keys |
+//! | `login`, `body`, `call`, `entries`, `validation` | what the methods share |
 //! | `methods`, `push` | the methods, and the forwarder of push subscriptions |
 //! | `grpc`, `rest`, `server` | read and answer requests |
 
@@ -19,11 +20,14 @@ mod login;
 mod message;
 mod methods;
 pub mod name;
+mod oidc;
 mod push;
 mod rest;
+mod schema;
 mod server;
 mod settings;
 pub mod status;
+mod validation;
 pub mod wire;
 
 pub use call::Config;

@@ -10,13 +10,15 @@ pub enum Collection {
     Topics,
     Subscriptions,
     Snapshots,
+    Schemas,
 }
 
 impl Collection {
-    pub const ALL: [Collection; 3] = [
+    pub const ALL: [Collection; 4] = [
         Collection::Topics,
         Collection::Subscriptions,
         Collection::Snapshots,
+        Collection::Schemas,
     ];
 
     pub fn as_str(self) -> &'static str {
@@ -24,6 +26,7 @@ impl Collection {
             Collection::Topics => "topics",
             Collection::Subscriptions => "subscriptions",
             Collection::Snapshots => "snapshots",
+            Collection::Schemas => "schemas",
         }
     }
 
@@ -92,6 +95,7 @@ impl Name<'_> {
             Collection::Topics => "",
             Collection::Subscriptions => "pubsub.",
             Collection::Snapshots => "pubsub-snapshot.",
+            Collection::Schemas => "pubsub-schema.",
         };
         let entry = format!("{prefix}{}", self.id);
         match entry.len() <= NAME_BYTES_MAX {

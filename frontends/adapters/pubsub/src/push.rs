@@ -3,6 +3,9 @@
 use crate::entries::{full_name, store, stored};
 use crate::message;
 use crate::name::{Collection::Subscriptions, project_of};
+use crate::oidc::{self, Issuer};
+use crate::settings::split_parameters;
+use crate::status::{Result, invalid};
 use crate::wire::{PubsubMessage, Subscription};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::future::BoxFuture;
@@ -12,7 +15,9 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::{Forwarding, Queue, QueueSettings};
-use tidelog_messaging::{Delivery, FORWARD_TIMEOUT, Forwarder, Table, Vault, Verdict, masked_url};
+use tidelog_messaging::{
+    Delivery, FORWARD_TIMEOUT, Forwarder, Messaging, Table, Vault, Verdict, masked_url,
+};
 use tidelog_push::{Request, Sender};
 use tidelog_values::date_time::rfc3339;
 
@@ -39,6 +44,30 @@ pub struct Pusher {
     pub sender: Sender,
     pub vault: Arc<dyn Vault>,
     pub default_project: String,
+    pub core: Arc<dyn Messaging>,
+    pub issuer: Arc<Issuer>,
+}
+
+impl Pusher {
+    /// The subscription's token, as long as its owner may act as the service account.
+    async fn token(
+        &self,
+        entry: &Queue,
+        subscription: &Subscription,
+        url: &str,
+    ) -> Result<Option<String>> {
+        let Some(token) = subscription.oidc_token() else {
+            return Ok(None);
+        };
+        let owner = entry
+            .settings
+            .forwarding
+            .as_ref()
+            .and_then(|forwarding| forwarding.owner.as_ref());
+        let owner = owner.ok_or_else(|| invalid("the subscription has no owner"))?;
+        oidc::authorize(&*self.core, owner, token)?;
+        self.issuer.token(token, url).await.map(Some)
+    }
 }
 
 impl Forwarder for Pusher {
@@ -53,8 +82,20 @@ impl Forwarder for Pusher {
                 .backoff(delivery.id.count, BACKOFF_MS)
                 .max(Duration::from_millis(BACKOFF_MS.0));
             let deadline = Duration::from_secs(subscription.ack_deadline_seconds as u64);
-            let request = request(project, (&subscription, &url), delivery)
+            let mut request = request(project, (&subscription, &url), delivery)
                 .timeout(deadline.min(FORWARD_TIMEOUT));
+            match self.token(&entry, &subscription, &url).await {
+                Ok(Some(token)) => {
+                    request = request.header("authorization", format!("Bearer {token}"))
+                }
+                Ok(None) => {}
+                Err(status) => {
+                    return Verdict::Retry {
+                        after,
+                        reason: status.message,
+                    };
+                }
+            }
             let reason = match self.sender.send(request.until_processing()).await {
                 Ok(response) if matches!(response.status, 102 | 200 | 201 | 202 | 204) => {
                     return Verdict::Done;
@@ -67,12 +108,14 @@ impl Forwarder for Pusher {
     }
 
     fn target(&self, forwarding: &Forwarding, _: &Table) -> Option<String> {
-        Some(masked_url(&forwarding.parameters))
+        let (url, account) = split_parameters(&forwarding.parameters);
+        Some(masked_url(url) + account)
     }
 
     fn is_readable(&self, entry: &Queue) -> bool {
         let forwarding = entry.settings.forwarding.as_ref();
-        forwarding.is_none_or(|forwarding| self.vault.open_url(&forwarding.parameters).is_some())
+        let url = forwarding.map(|forwarding| split_parameters(&forwarding.parameters).0);
+        url.is_none_or(|url| self.vault.open_url(url).is_some())
     }
 
     fn sealed(&self, entry: &Queue) -> Option<(QueueSettings, Table)> {
@@ -85,7 +128,8 @@ impl Forwarder for Pusher {
             entry.definition.settings.clone(),
             entry.definition.attributes.clone(),
         );
-        settings.forwarding.as_mut()?.parameters.clone_from(&url);
+        let parameters = &mut settings.forwarding.as_mut()?.parameters;
+        *parameters = [&url, split_parameters(parameters).1].concat();
         subscription.map_push_endpoint(|_| url);
         store(&mut attributes, Subscriptions, subscription.encode_to_vec());
         Some((settings, attributes))

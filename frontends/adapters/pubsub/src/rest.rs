@@ -3,7 +3,7 @@
 use crate::body::{Frames, RequestBody, header};
 use crate::call::Call;
 use crate::methods::{METHODS, Method};
-use crate::status::{Code, Result, Status, refuse};
+use crate::status::{Code, Result, Status};
 use crate::wire::framing::{gunzip, too_large};
 use crate::wire::json;
 use futures_util::{StreamExt as _, stream};
@@ -23,10 +23,6 @@ fn route(verb: &str, path: &str) -> Result<(&'static Method, Vec<u8>)> {
         .and_then(|rest| rest.split_once('/'))
         .ok_or_else(unknown)?;
     let (rest, action) = rest.split_at(rest.find(':').unwrap_or(rest.len()));
-    refuse(&[
-        (rest.starts_with("schemas"), "schemas"),
-        (action == ":setIamPolicy", "SetIamPolicy; use ACLs"),
-    ])?;
     let (shape, resource) = match rest.splitn(3, '/').collect::<Vec<_>>()[..] {
         [collection, id, list] => (
             format!("{collection}/*/{list}"),
@@ -110,7 +106,7 @@ pub fn failure(status: Status) -> Response<Frames> {
     respond(code, json!({ "error": error }).to_string().into())
 }
 
-fn respond(status: u16, body: Vec<u8>) -> Response<Frames> {
+pub fn respond(status: u16, body: Vec<u8>) -> Response<Frames> {
     Response::builder()
         .status(status)
         .header("content-type", "application/json; charset=UTF-8")

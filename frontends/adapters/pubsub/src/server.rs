@@ -3,19 +3,23 @@
 use crate::body::{Frames, RequestBody, ResponseBody, header};
 use crate::call::{Call, Config, Context};
 use crate::login::{Connection, Login, WINDOW_BYTES};
+use crate::oidc::{DISCOVERY_PATH, Issuer, KEYS_PATH};
 use crate::push::Pusher;
+use crate::schema::Cache;
 use crate::settings::PUSH_HANDLER;
+use crate::status::Result;
 use crate::{grpc, rest};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
 use hyper::body::{Frame, Incoming};
+use hyper::http::request::Parts;
 use hyper::service::service_fn;
-use hyper::{Request, Response, Version};
+use hyper::{Method, Request, Response, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_messaging::{Accepted, HttpConnection, Messaging, Throttles};
+use tidelog_messaging::{Accepted, Documents, HttpConnection, Messaging, Session, Throttles};
 use tidelog_net::{Activity, ConnectionLimiter};
 
 const HEADER_BYTES_MAX: u32 = 64 << 10;
@@ -30,8 +34,20 @@ pub struct Server(Arc<Context>);
 
 impl Server {
     /// Registers the forwarder of push subscriptions, which every broker needs.
-    pub fn start(core: Arc<dyn Messaging>, config: Config, sender: tidelog_push::Sender) -> Server {
+    pub fn start(
+        core: Arc<dyn Messaging>,
+        documents: Arc<dyn Documents>,
+        config: Config,
+        sender: tidelog_push::Sender,
+    ) -> Server {
+        let issuer = Arc::new(Issuer::new(
+            core.clone(),
+            documents,
+            config.oidc_issuer.clone(),
+        ));
         let pusher = Pusher {
+            core: core.clone(),
+            issuer: issuer.clone(),
             sender: sender.clone(),
             vault: core.vault(),
             default_project: config.default_project.clone(),
@@ -42,6 +58,8 @@ impl Server {
             config,
             sender,
             throttles: Throttles::default(),
+            issuer,
+            schemas: Cache::default(),
         }))
     }
 
@@ -86,6 +104,29 @@ impl Server {
         })
     }
 
+    /// The receivers of pushes have no credentials, and these documents are public.
+    async fn describe_issuer(
+        &self,
+        head: &Parts,
+        session: &dyn Session,
+    ) -> Result<Response<Frames>> {
+        let document = if head.uri.path() == KEYS_PATH {
+            self.0.issuer.key_set().await?
+        } else {
+            let scheme = if session.is_encrypted() {
+                "https"
+            } else {
+                "http"
+            };
+            let host = head
+                .uri
+                .authority()
+                .map_or(header(head, "host"), |host| host.as_str());
+            self.0.issuer.discovery(&format!("{scheme}://{host}"))
+        };
+        Ok(rest::respond(200, document.to_string().into()))
+    }
+
     async fn handle(
         self,
         connection: Arc<Connection>,
@@ -102,6 +143,10 @@ impl Server {
             let headers = head.headers.iter();
             let header_bytes = headers.map(|(name, value)| name.as_str().len() + value.len() + 64);
             memory.try_resize_response(CALL_BYTES + header_bytes.sum::<usize>())?;
+            if head.method == Method::GET && [DISCOVERY_PATH, KEYS_PATH].contains(&head.uri.path())
+            {
+                return Box::pin(self.describe_issuer(&head, connection.http.session())).await;
+            }
             let login = Login {
                 connection: connection.clone(),
                 header: header(&head, "authorization").to_owned(),

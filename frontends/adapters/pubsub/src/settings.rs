@@ -2,7 +2,7 @@
 
 use crate::name::Name;
 use crate::status::{Result, invalid, refuse, require};
-use crate::wire::{Duration, RetryPolicy, State, Subscription, Topic, duration_ms};
+use crate::wire::{Duration, OidcToken, RetryPolicy, State, Subscription, Topic, duration_ms};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use tidelog_messaging::catalog::{DeadLetterTopic, Forwarding, QueueSettings};
@@ -49,9 +49,25 @@ pub fn check_labels(labels: &BTreeMap<String, String>) -> Result<()> {
     )
 }
 
+fn check_token(token: &OidcToken) -> Result<()> {
+    let email = &token.service_account_email;
+    require(
+        (1..=254).contains(&email.len()) && email.bytes().all(|byte| byte.is_ascii_graphic()),
+        "service_account_email must have 1 to 254 ASCII characters, and no space",
+    )?;
+    require(
+        token.audience.len() <= 2048,
+        "the audience may have at most 2048 bytes",
+    )
+}
+
+/// The URL in the parameters of a push subscription's forwarding, and the text after it.
+pub fn split_parameters(parameters: &str) -> (&str, &str) {
+    parameters.split_at(parameters.find(' ').unwrap_or(parameters.len()))
+}
+
 pub fn of_topic(topic: &Topic) -> Result<QueueSettings> {
     refuse(&[
-        (topic.schema_settings.is_some(), "schemas"),
         (!topic.kms_key_name.is_empty(), "KMS keys"),
         (
             topic.message_storage_policy.is_some(),
@@ -75,6 +91,10 @@ impl Subscription {
         Some(&*self.push_config.as_ref()?.push_endpoint).filter(|url| !url.is_empty())
     }
 
+    pub(crate) fn oidc_token(&self) -> Option<&OidcToken> {
+        self.push_config.as_ref()?.oidc_token.as_ref()
+    }
+
     /// Replaces the URL of a push subscription.
     pub(crate) fn map_push_endpoint(&mut self, change: impl FnOnce(&str) -> String) {
         if let Some(push) = &mut self.push_config {
@@ -94,7 +114,6 @@ impl Subscription {
             ),
             (!self.message_transforms.is_empty(), "message transforms"),
             (!self.tags.is_empty(), "tags"),
-            (push.oidc_token.is_some(), "OIDC tokens for push"),
             (
                 push.attributes.values().any(|version| version == "v1beta1"),
                 "the push format v1beta1",
@@ -104,6 +123,7 @@ impl Subscription {
             !self.enable_exactly_once_delivery || push.push_endpoint.is_empty(),
             "a push subscription cannot have exactly-once delivery",
         )?;
+        push.oidc_token.as_ref().map_or(Ok(()), check_token)?;
         check_labels(&self.labels)?;
         self.set_state(State::Active);
         if self.ack_deadline_seconds == 0 {
@@ -181,7 +201,11 @@ impl Subscription {
             .filter(|_| !self.detached)
             .map(|url| Forwarding {
                 handler: PUSH_HANDLER.to_owned(),
-                parameters: url.to_owned(),
+                // The user who changes the parameters becomes the owner, whose permissions apply.
+                parameters: match self.oidc_token() {
+                    Some(token) => format!("{url} as {}", token.service_account_email),
+                    None => url.to_owned(),
+                },
                 parallelism: PUSH_PARALLELISM,
                 ..Forwarding::default()
             });

@@ -17,6 +17,7 @@ pub enum Code {
     PermissionDenied = 7,
     ResourceExhausted = 8,
     FailedPrecondition = 9,
+    Aborted = 10,
     Unimplemented = 12,
     /// The only code that all clients retry in every method.
     Unavailable = 14,
@@ -42,6 +43,7 @@ impl Code {
             Code::PermissionDenied => (403, "PERMISSION_DENIED"),
             Code::ResourceExhausted => (429, "RESOURCE_EXHAUSTED"),
             Code::FailedPrecondition => (400, "FAILED_PRECONDITION"),
+            Code::Aborted => (409, "ABORTED"),
             Code::Unimplemented => (501, "UNIMPLEMENTED"),
             Code::Unavailable => (503, "UNAVAILABLE"),
             Code::Unauthenticated => (401, "UNAUTHENTICATED"),
@@ -80,6 +82,10 @@ pub fn unsupported(feature: &str) -> Status {
 pub fn refuse(features: &[(bool, &str)]) -> Result<()> {
     let requested = features.iter().find(|(is_requested, _)| *is_requested);
     requested.map_or(Ok(()), |(_, feature)| Err(unsupported(feature)))
+}
+
+pub fn needs_version_8(feature: &str) -> Status {
+    Code::FailedPrecondition.because(format!("{feature} need metadata.version 8"))
 }
 
 /// Turns NOT_FOUND into `None`.

@@ -73,7 +73,15 @@ pub const MANAGEMENT: Listener = Listener {
             "{{\"queues\":{}}}",
             objects([31 << 20, 1 << 20][visit.number % 2])
         );
-        call(visit, "POST /api/definitions", (JSON, &body))
+        // These cost a key derivation or a compilation, unless the user is refused first.
+        let costly = json!({
+            "password": "secret", "tags": "", "configure": "(a{99}){99}", "write": "", "read": "",
+        });
+        let changes = ["PUT /api/users/other", "PUT /api/permissions/%2F/other"];
+        let changes = changes.map(|line| call(visit, line, (JSON, &costly.to_string())));
+        let listing = get(visit, "/api/permissions");
+        let import = call(visit, "POST /api/definitions", (JSON, &body));
+        [changes.concat(), listing, import].concat()
     },
     consumers: |visit| management_get(visit, 1).repeat(100),
     one_read: Some(|visit| management_get(visit, 1)),
@@ -111,7 +119,13 @@ pub const PUBSUB: Listener = Listener {
     log_in: |visit| pubsub(visit, "GET topics", ""),
     welcome: WELCOME,
     without_login: |visit| {
-        without_end(request(visit, "GET /", &[("long", "x".repeat(60_000))], ""))
+        let long = [("long", "x".repeat(60_000))];
+        let keys = request(visit, "GET /.well-known/jwks.json", &long, "");
+        [
+            keys.repeat(visit.number % 2),
+            without_end(request(visit, "GET /", &long, "")),
+        ]
+        .concat()
     },
     stalled_upload: |visit| {
         without_end(pubsub(
@@ -122,6 +136,15 @@ pub const PUBSUB: Listener = Listener {
     },
     large_reads: |visit| pull(visit, 1000).repeat(8),
     expensive: |visit| {
+        if visit.number % 2 == 1 {
+            let fields = (1..15_000)
+                .map(|n| format!("int32 f{n}={n};"))
+                .collect::<Vec<_>>()
+                .concat();
+            let definition = format!("syntax=\"proto3\";message M{{{fields}}}");
+            let body = json!({"schema": {"type": "PROTOCOL_BUFFER", "definition": definition}});
+            return pubsub(visit, "POST schemas:validate", &body.to_string()).repeat(2);
+        }
         let body = format!(
             "{{\"messages\":{}{}}}",
             objects(400_000),

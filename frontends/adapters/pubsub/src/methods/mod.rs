@@ -4,6 +4,7 @@ mod acknowledge;
 mod iam;
 mod publish;
 mod pull;
+mod schemas;
 mod snapshots;
 pub mod streaming;
 mod subscriptions;
@@ -113,8 +114,30 @@ pub static METHODS: &[Method] = &methods! {
         snapshots::list, ListRequest -> SnapshotPage;
     "pubsub.v1.Subscriber/Seek", "POST subscriptions/*:seek",
         snapshots::seek, SeekRequest -> Empty;
+    "pubsub.v1.SchemaService/CreateSchema", "POST schemas",
+        schemas::create, CreateSchemaRequest -> Schema;
+    "pubsub.v1.SchemaService/GetSchema", "GET schemas/*",
+        schemas::get, SchemaViewRequest -> Schema;
+    "pubsub.v1.SchemaService/ListSchemas", "GET schemas",
+        schemas::list, SchemaViewRequest -> SchemaPage;
+    "pubsub.v1.SchemaService/ListSchemaRevisions", "GET schemas/*:listRevisions",
+        schemas::list_revisions, SchemaViewRequest -> SchemaPage;
+    "pubsub.v1.SchemaService/CommitSchema", "POST schemas/*:commit",
+        schemas::commit, SchemaRequest -> Schema;
+    "pubsub.v1.SchemaService/RollbackSchema", "POST schemas/*:rollback",
+        schemas::roll_back, RevisionRequest -> Schema;
+    "pubsub.v1.SchemaService/DeleteSchemaRevision", "DELETE schemas/*:deleteRevision",
+        schemas::delete_revision, RevisionRequest -> Schema;
+    "pubsub.v1.SchemaService/DeleteSchema", "DELETE schemas/*",
+        schemas::delete, NameRequest -> Empty;
+    "pubsub.v1.SchemaService/ValidateSchema", "POST schemas:validate",
+        schemas::validate, SchemaRequest -> Empty;
+    "pubsub.v1.SchemaService/ValidateMessage", "POST schemas:validateMessage",
+        schemas::validate_message, ValidateMessageRequest -> Empty;
+    "iam.v1.IAMPolicy/SetIamPolicy", "POST *:setIamPolicy",
+        iam::set_policy, SetPolicyRequest -> Policy;
     "iam.v1.IAMPolicy/GetIamPolicy", "GET *:getIamPolicy",
-        iam::get_policy, NameRequest -> Empty;
+        iam::get_policy, NameRequest -> Policy;
     "iam.v1.IAMPolicy/TestIamPermissions", "POST *:testIamPermissions",
         iam::test_permissions, PermissionsRequest -> PermissionsResponse;
 };

@@ -37,9 +37,12 @@ pub async fn publish(call: &Call, request: Bytes) -> Result<Vec<u8>> {
     let mut memory = account.upload();
     memory.resize(outline.decoded_bytes).await?;
     let work_bytes = encoded.len() + outline.decoded_bytes / 8;
-    let messages = account
+    let mut messages = account
         .work_on(work_bytes, || decode(request.clone()))
         .await?;
+    if let Some(settings) = topic.stored().and_then(|topic| topic.schema_settings) {
+        Box::pin(call.validate(&settings, &mut messages)).await?;
+    }
     let count = messages.len();
     let sent = match topic {
         Found::Entry(_) => call.core().append(&client, name.id, None, messages).await,

@@ -10,7 +10,7 @@ use crate::wire::{
     Empty, ListRequest, ModifyPushConfigRequest, NameRequest, Subscription, SubscriptionNamePage,
     SubscriptionPage, UpdateSubscriptionRequest,
 };
-use crate::{filter, settings};
+use crate::{filter, oidc, settings};
 use prost::Message as _;
 use std::sync::Arc;
 use tidelog_messaging::catalog::{self, Queue, QueueDefinition, QueueSettings};
@@ -51,6 +51,13 @@ async fn prepare(
     earlier: &Subscription,
 ) -> Result<QueueSettings> {
     subscription.normalize()?;
+    let is_same_target = (subscription.push_endpoint(), subscription.oidc_token())
+        == (earlier.push_endpoint(), earlier.oidc_token());
+    // A user who chooses the endpoint or the audience gets the tokens.
+    if let Some(token) = subscription.oidc_token().filter(|_| !is_same_target) {
+        call.require_version_8("OIDC tokens")?;
+        oidc::authorize(call.core(), &call.user, token)?;
+    }
     if let Some(url) = subscription
         .push_endpoint()
         .filter(|url| Some(*url) != earlier.push_endpoint())
@@ -182,6 +189,10 @@ async fn change(
 }
 
 fn copy_field(to: &mut Subscription, from: Subscription, path: &str) -> Result<()> {
+    // Celery names the filter in every update, although it cannot change.
+    if path == "filter" && to.filter == from.filter {
+        return Ok(());
+    }
     macro_rules! copy {
         ($($field:ident $(($($part:ident),*))?),*) => {
             match path {

@@ -2,10 +2,16 @@
 
 use crate::call::Call;
 use crate::entries::{self, UPDATE_ATTEMPTS_MAX, full_name, stored};
-use crate::name::{self, Collection::Topics, Name};
+use crate::name::{
+    self,
+    Collection::{Schemas, Topics},
+    Name,
+};
 use crate::settings::{self, RETENTION_SECONDS};
-use crate::status::{Code, Result, optional};
-use crate::wire::{Empty, ListRequest, NameRequest, State, Topic, TopicPage, UpdateTopicRequest};
+use crate::status::{Code, Result, Status, optional};
+use crate::wire::{
+    Empty, ListRequest, NameRequest, SchemaSettings, State, Topic, TopicPage, UpdateTopicRequest,
+};
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +42,10 @@ impl Found {
 
 fn is_topic(entry: &Queue) -> bool {
     let definition = &entry.definition;
-    definition.subscription.is_none() && !definition.is_temporary && definition.owner.is_none()
+    definition.subscription.is_none()
+        && !definition.is_temporary
+        && definition.owner.is_none()
+        && !entries::has(entry, Schemas)
 }
 
 pub async fn find(call: &Call, name: Name<'_>) -> Result<Found> {
@@ -54,17 +63,25 @@ async fn find_own(call: &Call, name: Name<'_>) -> Result<(Arc<Queue>, Topic)> {
     let found = find(call, name).await?;
     match (found.stored(), found) {
         (Some(topic), Found::Entry(entry)) => Ok((entry, topic)),
-        _ => Err(Code::FailedPrecondition.because(format!(
-            "{name} was created through another protocol; change or delete it there"
-        ))),
+        _ => Err(foreign(name)),
     }
 }
 
-fn shown(name: String, stored: Option<Topic>) -> Topic {
+pub fn foreign(name: Name) -> Status {
+    Code::FailedPrecondition.because(format!(
+        "{name} was created through another protocol; change or delete it there"
+    ))
+}
+
+fn shown(call: &Call, name: String, stored: Option<Topic>) -> Topic {
+    let stored = stored.unwrap_or_default();
     Topic {
         name,
         state: State::Active.into(),
-        ..stored.unwrap_or_default()
+        schema_settings: stored
+            .schema_settings
+            .map(|settings| call.shown_schema_settings(settings)),
+        ..stored
     }
 }
 
@@ -84,6 +101,9 @@ pub async fn create(call: &Call, mut topic: Topic) -> Result<Topic> {
     let name = Topics.parse(&text)?;
     topic.name = name.id.to_owned();
     let settings = settings::of_topic(&topic)?;
+    if let Some(settings) = &mut topic.schema_settings {
+        call.attach_schema(settings).await?;
+    }
     call.ensure_project(name.project).await?;
     if optional(find(call, name).await)?.is_some() {
         return Err(name.already_exists());
@@ -98,12 +118,39 @@ pub async fn create(call: &Call, mut topic: Topic) -> Result<Topic> {
         topic.encode_to_vec(),
     )
     .await?;
-    Ok(shown(text, Some(topic)))
+    Ok(shown(call, text, Some(topic)))
 }
 
 pub async fn get(call: &Call, request: NameRequest) -> Result<Topic> {
     let found = find(call, Topics.parse(&request.name)?).await?;
-    Ok(shown(request.name, found.stored()))
+    Ok(shown(call, request.name, found.stored()))
+}
+
+fn is_of_schema(path: &str) -> bool {
+    path.starts_with("schema_settings")
+}
+
+/// Empty settings detach the schema.
+fn updated_schema_settings(
+    current: Option<SchemaSettings>,
+    new: &Topic,
+    paths: &[String],
+) -> Result<Option<SchemaSettings>> {
+    let mut settings = current.unwrap_or_default();
+    for path in paths.iter().filter(|path| is_of_schema(path)) {
+        let new = new.schema_settings.clone().unwrap_or_default();
+        match &**path {
+            "schema_settings" => settings = new,
+            "schema_settings.schema" => settings.schema = new.schema,
+            "schema_settings.encoding" => settings.encoding = new.encoding,
+            "schema_settings.first_revision_id" => {
+                settings.first_revision_id = new.first_revision_id
+            }
+            "schema_settings.last_revision_id" => settings.last_revision_id = new.last_revision_id,
+            path => return Err(entries::immutable(path)),
+        }
+    }
+    Ok(Some(settings).filter(|settings| *settings != SchemaSettings::default()))
 }
 
 pub async fn update(call: &Call, request: UpdateTopicRequest) -> Result<Topic> {
@@ -114,7 +161,16 @@ pub async fn update(call: &Call, request: UpdateTopicRequest) -> Result<Topic> {
     let name = Topics.parse(&new.name)?;
     for _ in 0..UPDATE_ATTEMPTS_MAX {
         let (entry, mut topic) = find_own(call, name).await?;
-        for path in &paths {
+        if paths.iter().any(|path| is_of_schema(path)) {
+            let current = topic
+                .schema_settings
+                .map(|stored| call.shown_schema_settings(stored));
+            topic.schema_settings = updated_schema_settings(current, &new, &paths)?;
+            if let Some(settings) = &mut topic.schema_settings {
+                call.attach_schema(settings).await?;
+            }
+        }
+        for path in paths.iter().filter(|path| !is_of_schema(path)) {
             let new = new.clone();
             match &**path {
                 "labels" => topic.labels = new.labels,
@@ -122,7 +178,6 @@ pub async fn update(call: &Call, request: UpdateTopicRequest) -> Result<Topic> {
                     topic.message_retention_duration = new.message_retention_duration
                 }
                 "kms_key_name" => topic.kms_key_name = new.kms_key_name,
-                "schema_settings" => topic.schema_settings = new.schema_settings,
                 "message_storage_policy" => {
                     topic.message_storage_policy = new.message_storage_policy
                 }
@@ -142,7 +197,7 @@ pub async fn update(call: &Call, request: UpdateTopicRequest) -> Result<Topic> {
             )
             .await?
         {
-            return Ok(shown(new.name, Some(topic)));
+            return Ok(shown(call, new.name, Some(topic)));
         }
     }
     Err(entries::contended())
@@ -178,6 +233,7 @@ pub async fn list(call: &Call, request: ListRequest) -> Result<TopicPage> {
             (
                 id,
                 shown(
+                    call,
                     full_name(project, Topics, id),
                     entry.and_then(|entry| stored(entry, Topics)),
                 ),

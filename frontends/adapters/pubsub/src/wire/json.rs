@@ -3,7 +3,7 @@
 use crate::status::{Result, invalid, require};
 use percent_encoding::percent_decode_str;
 use prost::Message as _;
-use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
+use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor};
 use protox::Compiler;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use serde_json::{Map, Value as Json};
@@ -69,11 +69,20 @@ pub fn to_protobuf(message: &str, body: &[u8], query: &str) -> Result<Vec<u8>> {
         [] => Map::new(),
         body => serde_json::from_slice(body).map_err(malformed)?,
     };
+    if message == "CreateSchemaRequest" {
+        // Of this request, the body has only one field.
+        fields = Map::from_iter([("schema".to_owned(), fields.into())]);
+    }
     let descriptor = descriptor(message);
     for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
         let name = camel_case(name);
-        if descriptor.get_field_by_json_name(&name).is_some() {
-            fields.insert(name, percent_decode_str(value).decode_utf8_lossy().into());
+        if let Some(field) = descriptor.get_field_by_json_name(&name) {
+            let text = percent_decode_str(value).decode_utf8_lossy();
+            let value = match (field.kind(), text.parse::<i32>()) {
+                (Kind::Enum(_), Ok(number)) => number.into(),
+                _ => text.into(),
+            };
+            fields.insert(name, value);
         }
     }
     for name in ["updateMask", "update_mask"] {

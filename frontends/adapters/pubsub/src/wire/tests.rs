@@ -76,3 +76,20 @@ fn json_has_both_spellings_and_numeric_enums() {
         Ok(br#"{"kmsKeyName":"k","satisfiesPzs":true,"state":"ACTIVE"}"#.into())
     );
 }
+
+#[test]
+fn the_query_has_enums_and_the_id_of_a_new_schema() {
+    for query in ["view=FULL", "view=2"] {
+        let encoded = json::to_protobuf("SchemaViewRequest", b"", query).expect("valid");
+        let request = SchemaViewRequest::decode(&*encoded).expect("valid");
+        assert!(request.view() == SchemaView::Full);
+    }
+    let encoded = json::to_protobuf(
+        "CreateSchemaRequest",
+        br#"{"definition":"d"}"#,
+        "schemaId=123",
+    );
+    let request = CreateSchemaRequest::decode(&*encoded.expect("valid")).expect("valid");
+    assert_eq!(request.schema_id, "123");
+    assert_eq!(request.schema.expect("set").definition, "d");
+}
