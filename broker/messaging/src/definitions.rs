@@ -42,6 +42,16 @@ pub trait Definitions: Send + Sync + 'static {
     fn namespaces(&self, user: &User) -> Vec<String>;
     /// Creates `client.namespace`. Returns whether it is new.
     fn create_namespace<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Result<bool>>;
+    /// Like [`Definitions::create_namespace`], and sets the attributes that adapters store with it.
+    /// Changing those of an existing namespace needs Alter on the cluster, and storing any needs
+    /// `metadata.version` 8.
+    fn declare_namespace<'a>(
+        &'a self,
+        client: &'a Client,
+        attributes: Table,
+    ) -> BoxFuture<'a, Result<bool>>;
+    /// Empty for a namespace that does not exist.
+    fn namespace_attributes(&self, name: &str) -> Table;
     /// Deletes `client.namespace` with all that is in it.
     fn delete_namespace<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Result<()>>;
 
@@ -70,6 +80,9 @@ pub trait Definitions: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<Arc<Queue>>>;
     /// The queue's entry with the changes since, or the same one if it has been deleted.
     fn refreshed(&self, queue: &Arc<Queue>) -> Arc<Queue>;
+    /// Looks an entry up for the adapter's own use, without authorization, in metadata that may be
+    /// stale. A call such as [`Definitions::queue`] before it waits for fresh metadata.
+    fn find_queue(&self, namespace: &str, name: &str) -> Option<Arc<Queue>>;
     /// Whether the user may change the queue with this derived name. Not audited.
     fn may_alter(&self, user: &User, resource: &str) -> bool;
     /// The topic that a new queue of this name would adopt. Call [`Definitions::queue`] first, which
@@ -134,11 +147,21 @@ pub trait Definitions: Send + Sync + 'static {
     fn unbind<'a>(&'a self, client: &'a Client, binding: Binding) -> BoxFuture<'a, Result<()>>;
 
     fn set_policy<'a>(&'a self, client: &'a Client, policy: Policy) -> BoxFuture<'a, Result<()>>;
-    fn delete_policy<'a>(&'a self, client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<()>>;
+    fn delete_policy<'a>(
+        &'a self,
+        client: &'a Client,
+        name: &'a str,
+        is_operator: bool,
+    ) -> BoxFuture<'a, Result<()>>;
+    /// The name of the operator policy that applies to the queue.
+    fn operator_policy_of(&self, queue: &Queue) -> Option<String>;
 
     /// The entries of `client.namespace` that the user may describe, sorted by name.
     fn queues(&self, client: &Client) -> Vec<Arc<Queue>>;
+    /// Like [`Definitions::queues`], but only those whose names match, which is much cheaper.
+    fn queues_named(&self, client: &Client, matches: &dyn Fn(&str) -> bool) -> Vec<Arc<Queue>>;
     fn exchanges(&self, client: &Client) -> Vec<Arc<Exchange>>;
     fn bindings(&self, client: &Client) -> Vec<Binding>;
+    /// The operator policies follow the others.
     fn policies(&self, client: &Client) -> Vec<Policy>;
 }

@@ -5,7 +5,7 @@
 //! carried out, so a failure may repeat a message but never loses it.
 
 use crate::catalog::{Forwarding, Queue, QueueSettings};
-use crate::{Delivery, Message, Result, Table, Vault};
+use crate::{Client, Delivery, Message, Publication, Result, Table, Vault};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,6 +78,14 @@ pub trait Forwarders: Send + Sync + 'static {
     fn register_forwarder(&self, handler: &'static str, forwarder: Arc<dyn Forwarder>);
 
     fn vault(&self) -> Arc<dyn Vault>;
+
+    /// Like [`Queues::publish`](crate::Queues::publish), and also queues a changed copy for each
+    /// matching [rule with an action](crate::routing::ACTION_ARGUMENT) of the message's exchange.
+    fn publish_with_actions<'a>(
+        &'a self,
+        client: &'a Client,
+        message: Message,
+    ) -> BoxFuture<'a, Result<Publication>>;
 
     /// The latest failure under the current leaders, of a queue from
     /// [`Definitions`](crate::Definitions), which has authorized the user.

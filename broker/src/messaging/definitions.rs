@@ -11,6 +11,7 @@ mod rules;
 pub(super) mod tests;
 
 use super::Core;
+use super::access::Subject;
 use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::blocking::blocking;
 use crate::controller::catalog::freshness::Freshness;
@@ -51,10 +52,6 @@ fn contended(name: &str) -> Error {
 }
 
 impl Core {
-    fn may_describe(&self, user: &User, resource: &str) -> bool {
-        self.is_allowed(user, Operation::Describe, (ResourceType::Topic, resource))
-    }
-
     /// Ends a request that `image` satisfies already. The request that made the change may still
     /// be waiting for the other brokers.
     async fn confirm_unchanged(&self, image: &MetadataImage) {
@@ -94,7 +91,29 @@ impl Definitions for Core {
     }
 
     fn create_namespace<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Result<bool>> {
-        namespaces::create(self, client).boxed()
+        namespaces::declare(self, client, None).boxed()
+    }
+
+    fn declare_namespace<'a>(
+        &'a self,
+        client: &'a Client,
+        attributes: Table,
+    ) -> BoxFuture<'a, Result<bool>> {
+        namespaces::declare(self, client, Some(attributes)).boxed()
+    }
+
+    fn namespace_attributes(&self, name: &str) -> Table {
+        let encoded = self
+            .broker
+            .cluster
+            .metadata
+            .load()
+            .catalog
+            .namespace_attributes(name);
+        match encoded.is_empty() {
+            true => Table::new(),
+            false => tidelog_messaging::record::decode_table(encoded),
+        }
     }
 
     fn delete_namespace<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Result<()>> {
@@ -143,7 +162,16 @@ impl Definitions for Core {
         image.catalog.queue_by_id(queue.id).unwrap_or(queue).clone()
     }
 
+    fn find_queue(&self, namespace: &str, name: &str) -> Option<Arc<Queue>> {
+        let image = self.broker.cluster.metadata.load();
+        image.catalog.queue(namespace, name).cloned()
+    }
+
     fn may_alter(&self, user: &User, resource: &str) -> bool {
+        let image = self.broker.cluster.metadata.load();
+        if let Some(queue) = image.catalog.queue_of_group(resource) {
+            return self.may(user, Operation::AlterConfigs, &Subject::of(queue));
+        }
         self.is_allowed(
             user,
             Operation::AlterConfigs,
@@ -247,14 +275,29 @@ impl Definitions for Core {
         namespaces::set_policy(self, client, policy).boxed()
     }
 
-    fn delete_policy<'a>(&'a self, client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<()>> {
-        namespaces::delete_policy(self, client, name).boxed()
+    fn delete_policy<'a>(
+        &'a self,
+        client: &'a Client,
+        name: &'a str,
+        is_operator: bool,
+    ) -> BoxFuture<'a, Result<()>> {
+        namespaces::delete_policy(self, client, name, is_operator).boxed()
+    }
+
+    fn operator_policy_of(&self, queue: &Queue) -> Option<String> {
+        let image = self.broker.cluster.metadata.load();
+        Some(image.catalog.operator_policy_of(queue)?.name.clone())
     }
 
     fn queues(&self, client: &Client) -> Vec<Arc<Queue>> {
+        self.queues_named(client, &|_| true)
+    }
+
+    fn queues_named(&self, client: &Client, matches: &dyn Fn(&str) -> bool) -> Vec<Arc<Queue>> {
         let image = self.broker.cluster.metadata.load();
         let all = image.catalog.queues_in(&client.namespace);
-        let visible = all.filter(|queue| self.may_describe(&client.user, &queue.resource));
+        let named = all.filter(|queue| matches(&queue.definition.name));
+        let visible = named.filter(|queue| self.may_describe(&client.user, &queue.resource));
         blocking(|| visible.cloned().collect())
     }
 

@@ -1,6 +1,7 @@
 //! Implements [`Forwarders`]: runs one [`task`] for each partition that this broker leads of each
 //! queue with forwarding.
 
+mod actions;
 mod pacer;
 mod task;
 mod vault;
@@ -16,7 +17,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::{Queue, QueueId, QueueSettings};
-use tidelog_messaging::{Forwarder, Forwarders, ForwardingFailure, Result, Table, Vault};
+use tidelog_messaging::{
+    Client, Forwarder, Forwarders, ForwardingFailure, Message, Publication, Result, Table, Vault,
+};
 use tokio::time::sleep;
 
 /// How often the broker looks for the partitions that it has come to lead.
@@ -50,6 +53,14 @@ impl Core {
 impl Forwarders for Core {
     fn vault(&self) -> Arc<dyn Vault> {
         Arc::new(vault::ClusterVault(self.broker.cluster.clone()))
+    }
+
+    fn publish_with_actions<'a>(
+        &'a self,
+        client: &'a Client,
+        message: Message,
+    ) -> BoxFuture<'a, Result<Publication>> {
+        Box::pin(actions::publish(self, client, message))
     }
 
     fn register_forwarder(&self, handler: &'static str, forwarder: Arc<dyn Forwarder>) {

@@ -22,10 +22,21 @@ pub async fn route(
     routed: (&[&str], &Message),
     account: &Account,
 ) -> Result<Vec<Arc<Queue>>> {
-    if let Some(targets) = catalog.route(from, routed, INLINE_STEPS_MAX) {
+    within_steps(account, |steps| catalog.route(from, routed, steps)).await
+}
+
+/// Calls `select` with a budget of steps. It returns `None` if they do not suffice.
+///
+/// # Errors
+/// `Invalid` if the largest budget does not suffice.
+pub async fn within_steps<T: Send>(
+    account: &Account,
+    select: impl Fn(usize) -> Option<T> + Send + Sync,
+) -> Result<T> {
+    if let Some(targets) = select(INLINE_STEPS_MAX) {
         return Ok(targets);
     }
-    let targets = Box::pin(account.work(|| catalog.route(from, routed, STEPS_MAX))).await;
+    let targets = Box::pin(account.work(|| select(STEPS_MAX))).await;
     targets.ok_or_else(|| {
         Error::Invalid(format!(
             "routing the message takes more than {STEPS_MAX} steps: use fewer or shorter routing \

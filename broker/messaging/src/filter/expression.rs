@@ -81,7 +81,7 @@ impl Expression {
         self.evaluate(message).truth()
     }
 
-    fn evaluate<'a>(&'a self, message: &'a Message) -> Operand<'a> {
+    pub(super) fn evaluate<'a>(&'a self, message: &'a Message) -> Operand<'a> {
         let truths = |list: &'a [Expression]| list.iter().map(|each| each.truth(message));
         let truth = match self {
             Expression::Literal(value) => return Operand::of(value),

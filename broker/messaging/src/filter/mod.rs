@@ -3,6 +3,7 @@
 //!
 //! Evaluation does not allocate, and reads the message's properties once per name in the selector.
 
+mod action;
 mod expression;
 mod operand;
 mod parser;
@@ -11,6 +12,7 @@ mod pattern;
 mod tests;
 mod tokens;
 
+pub use action::Action;
 pub use expression::{Comparison, Expression, Field, Operator};
 pub use pattern::{Pattern, PatternPart};
 
@@ -45,6 +47,12 @@ impl SyntaxError {
         let reason = reason.into();
         SyntaxError { offset, reason }
     }
+
+    /// `kind` says what the text `sql` was meant to be.
+    fn describe(self, kind: &str, sql: &str) -> Error {
+        let (position, reason) = (sql[..self.offset].chars().count() + 1, self.reason);
+        Error::Invalid(format!("invalid {kind} at position {position}: {reason}"))
+    }
 }
 
 impl Filter {
@@ -56,10 +64,7 @@ impl Filter {
                 sql.len()
             )));
         }
-        let expression = parser::parse(sql).map_err(|SyntaxError { offset, reason }| {
-            let position = sql[..offset].chars().count() + 1;
-            Error::Invalid(format!("invalid filter at position {position}: {reason}"))
-        })?;
+        let expression = parser::parse(sql).map_err(|error| error.describe("filter", sql))?;
         Ok(Filter {
             text: sql.into(),
             expression: Arc::new(expression),

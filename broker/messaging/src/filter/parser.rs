@@ -21,7 +21,7 @@ const COMPARISONS: [(&str, Comparison); 7] = [
     (">", Comparison::Greater),
     (">=", Comparison::GreaterOrEqual),
 ];
-const ADDITIVE: [(&str, Operator); 2] = [("+", Operator::Add), ("-", Operator::Subtract)];
+pub const ADDITIVE: [(&str, Operator); 2] = [("+", Operator::Add), ("-", Operator::Subtract)];
 const MULTIPLICATIVE: [(&str, Operator); 3] = [
     ("*", Operator::Multiply),
     ("/", Operator::Divide),
@@ -64,20 +64,15 @@ const SYSTEM_FIELDS: [(&str, Field); 19] = [
 ];
 
 pub fn parse(sql: &str) -> Result<Expression> {
-    let mut parser = Parser {
-        tokens: tokens::split(sql)?,
-        next: 0,
-        depth: 0,
-        names: 0,
-    };
+    let mut parser = Parser::new(sql)?;
     let expression = parser.disjunction()?;
-    if *parser.peek() != Token::End {
+    if !parser.is_at_end() {
         return Err(parser.error("expected an operator or the end"));
     }
     condition(0, expression)
 }
 
-struct Parser<'a> {
+pub struct Parser<'a> {
     tokens: Vec<(usize, Token<'a>)>,
     /// Never moves past [`Token::End`].
     next: usize,
@@ -88,20 +83,41 @@ struct Parser<'a> {
 type Rule<'a> = fn(&mut Parser<'a>) -> Result<Expression>;
 
 impl<'a> Parser<'a> {
+    pub fn new(sql: &'a str) -> Result<Parser<'a>> {
+        Ok(Parser {
+            tokens: tokens::split(sql)?,
+            next: 0,
+            depth: 0,
+            names: 0,
+        })
+    }
+
+    pub fn is_at_end(&self) -> bool {
+        *self.peek() == Token::End
+    }
+
+    /// Whether a parenthesis follows the next token.
+    pub fn is_at_call(&self) -> bool {
+        matches!(
+            self.tokens.get(self.next + 1),
+            Some((_, Token::Symbol("(")))
+        )
+    }
+
     fn peek(&self) -> &Token<'a> {
         &self.tokens[self.next].1
     }
 
-    fn offset(&self) -> usize {
+    pub fn offset(&self) -> usize {
         self.tokens[self.next].0
     }
 
-    fn error(&self, reason: impl Into<String>) -> SyntaxError {
+    pub fn error(&self, reason: impl Into<String>) -> SyntaxError {
         SyntaxError::new(self.offset(), reason)
     }
 
     /// Skips the next token if it is this keyword or symbol.
-    fn accept(&mut self, expected: &str) -> bool {
+    pub fn accept(&mut self, expected: &str) -> bool {
         let is_next = match self.peek() {
             Token::Word(text) | Token::Symbol(text) => text.eq_ignore_ascii_case(expected),
             _ => false,
@@ -110,12 +126,12 @@ impl<'a> Parser<'a> {
         is_next
     }
 
-    fn accept_any<T: Copy>(&mut self, choices: &[(&str, T)]) -> Option<T> {
+    pub fn accept_any<T: Copy>(&mut self, choices: &[(&str, T)]) -> Option<T> {
         let found = choices.iter().find(|(text, _)| self.accept(text));
         found.map(|(_, choice)| *choice)
     }
 
-    fn expect(&mut self, expected: &str) -> Result<()> {
+    pub fn expect(&mut self, expected: &str) -> Result<()> {
         match self.accept(expected) {
             true => Ok(()),
             false => Err(self.error(format!("expected '{expected}'"))),
@@ -235,7 +251,7 @@ impl<'a> Parser<'a> {
         self.arithmetic(&ADDITIVE, Self::product)
     }
 
-    fn product(&mut self) -> Result<Expression> {
+    pub fn product(&mut self) -> Result<Expression> {
         self.arithmetic(&MULTIPLICATIVE, Self::signed)
     }
 
@@ -273,11 +289,7 @@ impl<'a> Parser<'a> {
             return self.expect(")").map(|()| inner);
         }
         // In JMS, `exists` can be the name of a property.
-        let is_call = matches!(
-            self.tokens.get(self.next + 1),
-            Some((_, Token::Symbol("(")))
-        );
-        if is_call && self.accept("EXISTS") {
+        if self.is_at_call() && self.accept("EXISTS") {
             return self.exists();
         }
         let literal = match self.peek() {
@@ -301,7 +313,7 @@ impl<'a> Parser<'a> {
         self.expect(")").map(|()| exists)
     }
 
-    fn name(&mut self) -> Result<Expression> {
+    pub fn name(&mut self) -> Result<Expression> {
         if self.peek() == &Token::Word("user.") {
             self.next += 1;
         }

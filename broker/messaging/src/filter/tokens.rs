@@ -4,8 +4,8 @@ use super::SyntaxError;
 use crate::Value;
 
 /// A symbol precedes those that it begins with.
-const SYMBOLS: [&str; 15] = [
-    "<>", "!=", "<=", ">=", "<", ">", "=", "+", "-", "*", "/", "%", "(", ")", ",",
+const SYMBOLS: [&str; 16] = [
+    "<>", "!=", "<=", ">=", "<", ">", "=", "+", "-", "*", "/", "%", "(", ")", ",", ";",
 ];
 
 #[derive(Debug, Clone, PartialEq)]

@@ -13,10 +13,12 @@ mod tests;
 mod topic;
 
 pub use delay::{delay_ms, end_delay};
+pub use hash::HashedValue;
 pub use steps::Steps;
 pub use targets::Target;
 
-use crate::catalog::{ExchangeKind, QueueId};
+use crate::catalog::{Exchange, ExchangeKind, QueueId};
+use crate::filter::Action;
 use crate::persistent::PersistentMap;
 use crate::record::encode_table;
 use crate::{Filter, Message, Table};
@@ -33,6 +35,20 @@ pub const BINDING_KEY_BYTES_MAX: usize = 255;
 /// The argument of a binding that holds an SQL selector, which a message must match as well.
 pub const FILTER_ARGUMENT: &str = "x-filter";
 
+/// The argument of a binding with a selector that holds an SQL action. Such a binding is a rule of
+/// Service Bus: it routes nothing, and [`Router::matching_actions`] finds it instead.
+pub const ACTION_ARGUMENT: &str = "x-service-bus-action";
+
+/// A rule that selects a copy of a message for its queue, and changes that copy.
+#[derive(Debug, PartialEq)]
+pub struct ActionRule {
+    pub name: String,
+    pub action: Action,
+    /// The bytes of the action's text, as a measure of its work.
+    action_bytes: usize,
+    filter: Filter,
+}
+
 /// A binding's target, key and encoded arguments.
 type BindingKey = (Target, Arc<str>, Bytes);
 
@@ -43,6 +59,7 @@ pub struct Router {
     index: Index,
     /// The bindings with a selector, each in an index of its own.
     filtered: PersistentMap<BindingKey, Arc<(Index, Filter)>>,
+    actions: PersistentMap<BindingKey, Arc<ActionRule>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -51,7 +68,7 @@ enum Index {
     Fanout(Counted<Target>),
     Topic(Trie),
     Headers(PersistentMap<BindingKey, Arc<HeaderPattern>>),
-    Hash(hash::Weighted),
+    Hash(HashedValue, hash::Weighted),
 }
 
 impl Router {
@@ -60,7 +77,17 @@ impl Router {
             kind,
             index: Index::new(kind),
             filtered: PersistentMap::default(),
+            actions: PersistentMap::default(),
         }
+    }
+
+    /// Like [`Router::new`], with the exchange's arguments.
+    pub fn of(exchange: &Exchange) -> Router {
+        let mut router = Router::new(exchange.kind);
+        if let Index::Hash(hashed, _) = &mut router.index {
+            *hashed = HashedValue::of(exchange);
+        }
+        router
     }
 
     /// Adds a binding that the router does not have.
@@ -97,18 +124,54 @@ impl Router {
         let mut index = Index::new(self.kind);
         index.bind((target.clone(), None), key, arguments)?;
         let binding = (target, key.into(), encode_table(arguments));
-        self.filtered.insert(binding, Arc::new((index, filter)));
+        // Older releases accept any value in this argument, so an invalid action is no error here.
+        let sql = arguments.iter().find(|(name, _)| name == ACTION_ARGUMENT);
+        let sql = sql.and_then(|(_, sql)| sql.as_str());
+        if let Some(sql) = sql
+            && let Ok(action) = Action::parse(sql)
+        {
+            let rule = ActionRule {
+                name: key.to_owned(),
+                action,
+                action_bytes: sql.len(),
+                filter,
+            };
+            self.actions.insert(binding, Arc::new(rule));
+        } else {
+            self.filtered.insert(binding, Arc::new((index, filter)));
+        }
         Ok(())
     }
 
     /// Removes a binding that the router has.
     pub fn unbind(&mut self, target: &Target, key: &str, arguments: &Table) {
         if arguments.iter().any(|(name, _)| name == FILTER_ARGUMENT) {
-            self.filtered
-                .remove(&(target.clone(), key.into(), encode_table(arguments)));
+            let binding = (target.clone(), key.into(), encode_table(arguments));
+            self.filtered.remove(&binding);
+            self.actions.remove(&binding);
         } else {
             self.index.unbind(target, key, arguments);
         }
+    }
+
+    /// The rules with an action whose selectors match the message, with their queues. `None` if the
+    /// steps do not suffice.
+    pub fn matching_actions(
+        &self,
+        message: &Message,
+        mut steps: Steps,
+    ) -> Option<Vec<(QueueId, Arc<ActionRule>)>> {
+        let mut found = Vec::new();
+        for ((target, ..), rule) in self.actions.iter() {
+            steps.take_for_filter(&rule.filter, message)?;
+            if let Target::Queue(queue) = target
+                && rule.filter.matches(message)
+            {
+                steps.take_for_sql(rule.action_bytes, message)?;
+                found.push((*queue, rule.clone()));
+            }
+        }
+        Some(found)
     }
 
     /// Appends the targets of the bindings that match. A target may be repeated. `None` if the steps
@@ -119,11 +182,10 @@ impl Router {
         found: &mut Vec<&'a Target>,
         steps: &mut Steps,
     ) -> Option<()> {
-        self.index
-            .select((keys, &message.properties), found, steps)?;
+        self.index.select((keys, message), found, steps)?;
         for (index, filter) in self.filtered.values().map(|binding| &**binding) {
             let before = found.len();
-            index.select((keys, &message.properties), found, steps)?;
+            index.select((keys, message), found, steps)?;
             if found.len() > before {
                 steps.take_for_filter(filter, message)?;
                 if !filter.matches(message) {
@@ -142,7 +204,7 @@ impl Index {
             ExchangeKind::Fanout => Index::Fanout(Counted::default()),
             ExchangeKind::Topic => Index::Topic(Trie::default()),
             ExchangeKind::Headers => Index::Headers(PersistentMap::default()),
-            ExchangeKind::Hash => Index::Hash(hash::Weighted::default()),
+            ExchangeKind::Hash => Index::Hash(HashedValue::default(), hash::Weighted::default()),
         }
     }
 
@@ -160,7 +222,7 @@ impl Index {
                 let pattern = Arc::new(HeaderPattern::new(arguments)?);
                 patterns.insert((target, key.into(), encode_table(arguments)), pattern);
             }
-            Index::Hash(weighted) => weighted.add(target, key, identity)?,
+            Index::Hash(_, weighted) => weighted.add(target, key, identity)?,
         }
         Ok(())
     }
@@ -180,13 +242,13 @@ impl Index {
             Index::Headers(patterns) => {
                 patterns.remove(&(target.clone(), key.into(), encode_table(arguments)));
             }
-            Index::Hash(weighted) => weighted.remove(target, key),
+            Index::Hash(_, weighted) => weighted.remove(target, key),
         }
     }
 
     fn select<'a>(
         &'a self,
-        (keys, properties): (&[&str], &Table),
+        (keys, message): (&[&str], &Message),
         found: &mut Vec<&'a Target>,
         steps: &mut Steps,
     ) -> Option<()> {
@@ -200,17 +262,17 @@ impl Index {
             Index::Fanout(targets) => found.extend(targets.iter()),
             Index::Topic(trie) => trie.select(keys, found, steps)?,
             Index::Headers(patterns) => {
-                steps.take(4 * properties.len())?;
-                let properties = headers::sorted(properties);
+                steps.take(4 * message.properties.len())?;
+                let properties = headers::sorted(&message.properties);
                 for ((target, _, arguments), pattern) in patterns.iter() {
                     steps.take(1 + arguments.len() / 8)?;
                     found.extend(pattern.matches(&properties).then_some(target));
                 }
             }
-            Index::Hash(weighted) => {
-                let key = keys.first().copied().unwrap_or_default();
+            Index::Hash(hashed, weighted) => {
+                let key = hashed.bytes(keys.first().copied().unwrap_or_default(), message);
                 steps.take(weighted.len().saturating_mul(1 + key.len() / 32))?;
-                found.extend(weighted.choose(key));
+                found.extend(weighted.choose(&key));
             }
         }
         steps.take(found.len() - before)

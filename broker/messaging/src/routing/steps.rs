@@ -27,18 +27,18 @@ impl Steps {
 
     #[must_use]
     pub(super) fn take_for_filter(&mut self, filter: &Filter, message: &Message) -> Option<()> {
+        self.take_for_sql(filter.text().len(), message)
+    }
+
+    /// For a selector or an action whose text has this length.
+    #[must_use]
+    pub(super) fn take_for_sql(&mut self, bytes: usize, message: &Message) -> Option<()> {
         let of_properties = *self.of_properties.get_or_insert_with(|| {
             let texts = [&message.id, &message.correlation_id, &message.subject];
             let text_bytes: usize = texts.into_iter().flatten().map(String::len).sum();
             1 + (crate::table_bytes(&message.properties) + text_bytes) / 32
         });
         // No name with its operator is shorter.
-        self.take(
-            filter
-                .text()
-                .len()
-                .div_ceil(4)
-                .saturating_mul(of_properties),
-        )
+        self.take(bytes.div_ceil(4).saturating_mul(of_properties))
     }
 }

@@ -18,6 +18,7 @@ mod policy;
 mod queue_types;
 pub mod records;
 mod snapshot;
+mod stream_retention;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ pub use policy::check_pattern;
 pub use snapshot::CatalogRecord;
 pub use usage::Usage;
 
+use commands::NamespaceRecord;
 use namespace::Namespace;
 use records::BindingRecord;
 use std::sync::Arc;
@@ -99,6 +101,24 @@ impl Catalog {
 
     pub fn namespaces(&self) -> impl Iterator<Item = &str> {
         self.namespaces.keys().map(|name| &**name)
+    }
+
+    /// An encoded table, or empty.
+    pub fn namespace_attributes(&self, name: &str) -> bytes::Bytes {
+        let namespace = self.namespaces.get(name);
+        namespace
+            .map(|it| it.attributes.clone())
+            .unwrap_or_default()
+    }
+
+    /// The namespaces that have attributes.
+    fn namespace_records(&self) -> impl Iterator<Item = NamespaceRecord> {
+        let all = self.namespaces.iter();
+        let described = all.filter(|(_, namespace)| !namespace.attributes.is_empty());
+        described.map(|(name, namespace)| NamespaceRecord {
+            name: name.to_string(),
+            attributes: namespace.attributes.clone(),
+        })
     }
 
     /// The namespace, other than the default one, whose prefix a derived name has.
@@ -217,6 +237,11 @@ impl Catalog {
         namespace.flat_map(|namespace| namespace.policies.iter())
     }
 
+    pub fn operator_policy_of(&self, queue: &Queue) -> Option<&Policy> {
+        let namespace = self.namespaces.get(&*queue.definition.namespace)?;
+        namespace.policies.of_queue(queue, true, self.has_version_8)
+    }
+
     /// The queues that a message goes to from an exchange, each once. A logged exchange yields its
     /// forwarder. `None` if the steps do not suffice.
     pub fn route(
@@ -233,6 +258,12 @@ impl Catalog {
         // The default exchange reaches every name, but a subscription's topic is not its own.
         let writable = queues.filter(|queue| queue.definition.subscription.is_none());
         Some(writable.cloned().collect())
+    }
+
+    /// The bindings of an exchange.
+    pub fn router(&self, namespace: &str, exchange: &str) -> Option<&routing::Router> {
+        let hop = routing::Topology::hop(self.namespaces.get(namespace)?, exchange)?;
+        Some(hop.router)
     }
 
     /// The broker's run. Just after a restart, it may still be that of the earlier process.
