@@ -216,7 +216,12 @@ impl RunningBroker {
             }
         }
         let tls = named.iter().filter_map(|l| l.tls.clone());
-        let tls: Vec<Arc<Tls>> = tls.chain(ports_tls).collect();
+        let mut tls: Vec<Arc<Tls>> = tls.chain(ports_tls).collect();
+        for optional in adapters.iter().flat_map(|(_, bound)| &bound.optional_tls) {
+            if !tls.iter().any(|other| Arc::ptr_eq(other, optional)) {
+                tls.push(optional.clone());
+            }
+        }
         let sasl_listeners = named.iter().filter_map(|l| l.listener.sasl.clone());
         let collector = config.collector();
         let collector = collector.map_err(|(_, reason)| StartError::InvalidConfig(reason))?;

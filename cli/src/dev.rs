@@ -1,5 +1,6 @@
 //! `tidelog dev`: a cluster on this machine, with one process per broker.
 
+mod certificates;
 mod member;
 mod ports;
 mod remote;
@@ -9,6 +10,7 @@ pub mod temporary;
 
 use crate::frontends::Optional;
 use anyhow::{Context, Result, bail};
+use certificates::Certificates;
 use clap::Args;
 use member::{Member, OnParentExit};
 use ports::{AdapterPorts, FreePorts, Ports};
@@ -188,6 +190,9 @@ impl Dev {
         if let Some(dir) = &prepared.remote_dir {
             remote::create(dir)?;
         }
+        if let Some(certificates) = &prepared.certificates {
+            certificates.create()?;
+        }
         let run = async {
             for (member, file) in members.iter_mut().zip(&prepared.files) {
                 member.start(file, &self.set, on_parent_exit)?;
@@ -249,9 +254,9 @@ impl Dev {
             let login = secure.map_or("", |_| " --user admin");
             format!("REST: curl{login} {url}/topics\n\n")
         });
-        let adapters = members
-            .first()
-            .map(|first| adapter_hints(&first.adapters, secure.is_some()));
+        let adapters = members.first().map(|first| {
+            adapter_hints(&first.adapters, secure.is_some()) + &service_bus_hint(first, prepared)
+        });
         let adapters = adapters.unwrap_or_default();
         let first = members.first().map(Member::address).unwrap_or_default();
         let hints = secure.map_or_else(
@@ -320,6 +325,22 @@ fn adapter_hints(adapters: &AdapterPorts, is_secure: bool) -> String {
     text.replace("{s}", s).replace("{login}", login)
 }
 
+/// The paragraph for Azure's SDKs, if the cluster can stand in for their emulator.
+fn service_bus_hint(first: &Member, prepared: &Prepared) -> String {
+    let amqp = first
+        .adapters
+        .iter()
+        .find(|(endpoint, _)| endpoint.name == "amqp");
+    let (Some((_, port)), Some(certificates)) = (amqp, &prepared.certificates) else {
+        return String::new();
+    };
+    format!(
+        "Service Bus: Endpoint=sb://127.0.0.1:{port};SharedAccessKeyName=any;SharedAccessKey=any;\
+         UseDevelopmentEmulator=true\n  administration clients must trust {}\n\n",
+        certificates.authority().display()
+    )
+}
+
 fn members(ports: &[Ports], adapters: &[AdapterPorts], root: &Path) -> Vec<Member> {
     let member = |(id, ports): (u16, &Ports)| Member::new(id, *ports, root.join(id.to_string()));
     let mut members: Vec<Member> = (1..).zip(ports).map(member).collect();
@@ -356,12 +377,16 @@ fn addresses(members: &[Member], prepared: &Prepared) -> Value {
             "log": m.log().display().to_string(),
         })
     };
-    json!({
+    let mut all = json!({
         "bootstrap": bootstrap(members),
         "console": prepared.console,
         "pid": std::process::id(),
         "brokers": members.iter().map(broker).collect::<Vec<_>>(),
-    })
+    });
+    if let Some(authority) = prepared.certificates.as_ref().map(Certificates::authority) {
+        all["ca"] = authority.display().to_string().into();
+    }
+    all
 }
 
 /// Waits until a broker exits and returns its index.

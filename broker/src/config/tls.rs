@@ -309,6 +309,14 @@ pub fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
     let listeners = config.all_listeners();
     let mut encrypted = listeners.iter().filter(|l| l.protocol.has_tls);
     encrypted.try_for_each(|listener| config.tls_of(&listener.name).map(drop))?;
+    if config.fixed.amqp_tls_detection_enable {
+        for listener in config
+            .listeners_of(super::Service::Amqp)
+            .unwrap_or_default()
+        {
+            config.tls_of(&listener.name)?;
+        }
+    }
     ports::check(config)
 }
 

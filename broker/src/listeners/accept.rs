@@ -3,6 +3,7 @@
 use super::admission::Limits;
 use super::listener::Bound;
 use super::session::Session;
+use super::tls::Tls;
 use crate::acl::Principal;
 use crate::budget::{TLS_BYTES, owner_of};
 use crate::cluster::Cluster;
@@ -14,7 +15,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_budget::{Account, Budget, Owner, Terms};
+use tidelog_budget::{Account, Budget, Charge, Owner, Terms};
 use tidelog_net::Stream;
 use tidelog_replication::tasks;
 use tokio::sync::watch;
@@ -25,6 +26,11 @@ const START_WAIT: Duration = Duration::from_secs(5);
 
 /// The accepted connections of a listener that may wait for room to authenticate.
 const WAITING_MAX: usize = 8192;
+
+/// How long a listener with optional TLS waits for a client's first byte.
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The content type with which a TLS handshake begins (RFC 8446, section 5.1).
+const TLS_HANDSHAKE: u8 = 22;
 
 /// The limits that a new connection must pass.
 pub struct Admitter {
@@ -62,10 +68,27 @@ pub async fn serve<S, C>(
     join_all(listeners.into_iter().map(accept)).await;
 }
 
+/// Performs a TLS handshake if the client begins one, and charges its memory. A certificate of the
+/// client is ignored, because the listener serves the same clients without one.
+async fn detect_tls(
+    tls: &Tls,
+    (mut stream, peer): (Stream, SocketAddr),
+    account: &Account,
+) -> Option<(Stream, Option<Box<Charge>>)> {
+    let first = tokio::time::timeout(FIRST_BYTE_TIMEOUT, stream.peek()).await;
+    if first.ok()?.ok()?? != TLS_HANDSHAKE {
+        return Some((stream, None));
+    }
+    let memory = Box::new(account.reserve(TLS_BYTES).ok()?);
+    let (stream, _) = tls.open(stream, peer, &[]).await?;
+    Some((stream, Some(memory)))
+}
+
 async fn accept<S, C>(
     Bound {
         listener,
         tls,
+        optional_tls,
         protocols,
         socket,
     }: Bound,
@@ -88,12 +111,23 @@ async fn accept<S, C>(
     };
     let (has_handshake, stopped) = (tls.is_some() || listener.sasl.is_some(), stop.clone());
     let start = |(stream, peer, admitted): (_, SocketAddr, _), account: Account| {
-        let (tls, listener) = (tls.clone(), listener.clone());
+        let (tls, optional_tls, listener) = (tls.clone(), optional_tls.clone(), listener.clone());
         let (serve, mut stop) = (serve.clone(), stopped.clone());
         tasks::spawn(async move {
-            let opened = match tls {
-                None => Some((stream, Principal::anonymous())),
-                Some(tls) => tokio::select! {
+            let mut _tls_memory = None;
+            let opened = match (tls, optional_tls) {
+                (None, None) => Some((stream, Principal::anonymous())),
+                (None, Some(tls)) => tokio::select! {
+                    opened = Box::pin(detect_tls(&tls, (stream, peer), &account)) => {
+                        opened.map(|(stream, memory)| {
+                            _tls_memory = memory;
+                            (stream, Principal::anonymous())
+                        })
+                    }
+                    _ = account.closed() => None,
+                    _ = stop.wait_for(|s| *s) => None,
+                },
+                (Some(tls), _) => tokio::select! {
                     // Boxed, so that the task does not keep the handshake's memory.
                     opened = Box::pin(tls.open(stream, peer, protocols)) => opened,
                     _ = account.closed() => None,

@@ -27,6 +27,8 @@ pub struct Bound {
     pub listener: Arc<Listener>,
     /// Set if the listener requires TLS.
     pub tls: Option<Arc<Tls>>,
+    /// Set if the listener does not require TLS, but accepts it from a client that begins a handshake.
+    pub optional_tls: Option<Arc<Tls>>,
     /// The application protocols that TLS negotiates.
     pub protocols: &'static [&'static str],
     pub socket: tidelog_net::Listener,
@@ -95,6 +97,19 @@ pub async fn bind_adapters(
             if service == Service::PubSub {
                 one.protocols = &["h2", "http/1.1"];
             }
+            if service == Service::Amqp
+                && config.fixed.amqp_tls_detection_enable
+                && one.tls.is_none()
+            {
+                one.optional_tls =
+                    Some(match earlier.and_then(|other| other.optional_tls.clone()) {
+                        Some(shared) => shared,
+                        None => Arc::new(
+                            Tls::of(config, &listener.name)
+                                .map_err(|error| StartError::InvalidConfig(error.to_string()))?,
+                        ),
+                    });
+            }
             bound.push((service, one));
         }
     }
@@ -144,6 +159,7 @@ async fn bind_one(
     Ok(Bound {
         listener: shared,
         tls,
+        optional_tls: None,
         protocols: &[],
         socket,
     })

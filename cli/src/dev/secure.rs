@@ -3,7 +3,7 @@
 
 mod client_files;
 
-use crate::cert::{self, CA_DAYS, CERTIFICATE, CertificateAuthority, SECRET};
+use super::certificates::Certificates;
 use anyhow::{Context, Result, bail};
 use client_files::ClientFiles;
 use std::fs;
@@ -19,7 +19,6 @@ use uuid::Uuid;
 const ADMIN: &str = "admin";
 const USER: &str = "user";
 
-const KEYSTORE: &str = "broker.pem";
 /// The bootstrap user is created with the cluster, which may be shortly after the brokers report
 /// ready.
 const AUTH_TIMEOUT: Duration = Duration::from_secs(20);
@@ -27,8 +26,7 @@ const AUTH_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The files of a secure cluster other than the brokers' directories.
 pub struct SecureSetup {
-    /// The directory of the CA and the certificates that it signed.
-    certificates: PathBuf,
+    certificates: Certificates,
     /// The directory of the client configuration files.
     clients: PathBuf,
     admin_password: String,
@@ -37,7 +35,7 @@ pub struct SecureSetup {
 impl SecureSetup {
     /// Whether the data directory has been used with `--secure`.
     pub fn exists_in(data: &Path) -> bool {
-        certificates(data).join(CERTIFICATE).exists()
+        Certificates::of_secure_cluster(data).authority().exists()
     }
 
     /// Checks that the administrator password of an existing cluster is still available.
@@ -73,7 +71,7 @@ impl SecureSetup {
             false => new_password(),
         };
         Ok(SecureSetup {
-            certificates: certificates(data),
+            certificates: Certificates::of_secure_cluster(data),
             clients,
             admin_password,
         })
@@ -81,13 +79,15 @@ impl SecureSetup {
 
     /// The security settings of every broker.
     pub fn settings(&self) -> Vec<(&'static str, String)> {
-        let certificate = |name| self.certificates.join(name).display().to_string();
-        let pem = || "PEM".to_owned();
+        let [keystore_type, keystore] = self.certificates.keystore_settings();
         vec![
-            ("ssl.keystore.type", pem()),
-            ("ssl.keystore.location", certificate(KEYSTORE)),
-            ("ssl.truststore.type", pem()),
-            ("ssl.truststore.location", certificate(CERTIFICATE)),
+            keystore_type,
+            keystore,
+            ("ssl.truststore.type", "PEM".to_owned()),
+            (
+                "ssl.truststore.location",
+                self.certificates.authority().display().to_string(),
+            ),
             ("peer.tls", "require".to_owned()),
             (
                 "authorizer.class.name",
@@ -105,16 +105,7 @@ impl SecureSetup {
     /// # Errors
     /// Fails if a file cannot be written.
     pub fn create_files(&self, bootstrap: &str, registry: Option<&str>) -> Result<()> {
-        let dir = &self.certificates;
-        if !dir.join(CERTIFICATE).exists() {
-            CertificateAuthority::create(dir, "tidelog dev", CA_DAYS)?;
-        }
-        let keystore = dir.join(KEYSTORE);
-        if !keystore.exists() {
-            let local_hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-            let broker = CertificateAuthority::read(dir)?.certify_broker(&local_hosts, CA_DAYS)?;
-            cert::create_all(&[(&keystore, &broker, SECRET)])?;
-        }
+        self.certificates.create()?;
         self.access(bootstrap, registry)
             .write(ADMIN, &self.admin_password)
     }
@@ -131,7 +122,7 @@ impl SecureSetup {
             let password = password.with_context(|| format!("read {}", file.display()))?;
             return access.write(USER, password.trim_end());
         }
-        let authorities = fs::read(self.certificates.join(CERTIFICATE))?;
+        let authorities = fs::read(self.certificates.authority())?;
         let sasl = Sasl::scram(ScramHash::Sha512, ADMIN, self.admin_password.clone());
         let client = ClientConfig::new(bootstrap)
             .with_tls(TlsConfig::trusting(&authorities)?)
@@ -159,7 +150,7 @@ impl SecureSetup {
             dir: &self.clients,
             bootstrap,
             registry,
-            authorities: self.certificates.join(CERTIFICATE),
+            authorities: self.certificates.authority(),
         }
     }
 
@@ -188,10 +179,6 @@ impl SecureSetup {
             profiles = quoted(&self.clients.join(client_files::PROFILES)),
         )
     }
-}
-
-fn certificates(data: &Path) -> PathBuf {
-    data.join("certificates")
 }
 
 fn clients(data: &Path) -> PathBuf {

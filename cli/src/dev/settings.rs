@@ -1,12 +1,13 @@
 //! The settings of the brokers of a local cluster.
 
+use super::certificates::Certificates;
 use super::member::Member;
 use super::ports::Ports;
 use super::remote;
 use super::secure::SecureSetup;
 use anyhow::{Result, bail};
 use std::path::PathBuf;
-use tidelog_broker::config::{BrokerConfig, cluster};
+use tidelog_broker::config::{BrokerConfig, Service, cluster};
 use tidelog_remote::config::{StoreConfig, URL};
 
 /// The journal file size of a temporary cluster. A new file is written in full when it is created,
@@ -37,6 +38,8 @@ pub struct Prepared {
     pub rest: Option<String>,
     /// The directory to create for remote storage, if the brokers use the default one.
     pub remote_dir: Option<PathBuf>,
+    /// The certificates to create, if the AMQP listeners of an unsecured cluster also accept TLS.
+    pub certificates: Option<Certificates>,
 }
 
 /// Builds each member's configuration file. `overrides` are the user's `NAME=VALUE` settings for
@@ -49,9 +52,19 @@ pub fn prepare(members: &[Member], overrides: &[String], kind: Kind<'_>) -> Resu
     let (mut files, mut checked) = (Vec::new(), Vec::new());
     let remote_dir = default_remote_dir(members, overrides);
     let remote_url = remote_dir.as_deref().map(|dir| (URL, remote::url(dir)));
+    let certificates = certificates_for_service_bus(members, overrides, kind);
+    let optional_tls = Vec::from_iter(certificates.iter().flat_map(|certificates| {
+        let detection = ("amqp.tls.detection.enable", "true".to_owned());
+        certificates
+            .keystore_settings()
+            .into_iter()
+            .chain([detection])
+    }));
     for member in members {
         let defaults = defaults(member, members, kind).into_iter();
-        let defaults = defaults.chain(remote_url.clone());
+        let defaults = defaults
+            .chain(remote_url.clone())
+            .chain(optional_tls.clone());
         let defaults = defaults.map(|(name, value)| format!("{name}={value}"));
         let all: Vec<String> = defaults.chain(overrides.iter().cloned()).collect();
         let config = BrokerConfig::load(None, std::iter::empty(), &all)?;
@@ -67,11 +80,27 @@ pub fn prepare(members: &[Member], overrides: &[String], kind: Kind<'_>) -> Resu
     let store = first.and_then(|config| config.remote_store().ok()?);
     Ok(Prepared {
         files,
+        certificates,
         console: first.and_then(crate::frontends::console_address),
         registry: first.and_then(crate::frontends::registry_address),
         rest: first.and_then(crate::frontends::rest_address),
         remote_dir: remote_dir.filter(|dir| store == Some(StoreConfig::Directory(dir.clone()))),
     })
+}
+
+fn certificates_for_service_bus(
+    members: &[Member],
+    overrides: &[String],
+    kind: Kind<'_>,
+) -> Option<Certificates> {
+    let first = members
+        .first()
+        .filter(|_| !matches!(kind, Kind::Secure(_)))?;
+    first
+        .adapters
+        .iter()
+        .find(|(endpoint, _)| endpoint.service == Service::Amqp)?;
+    Certificates::for_service_bus(first.dir.parent()?, overrides)
 }
 
 /// The store that the brokers use by default, if `overrides` mention tiered storage.

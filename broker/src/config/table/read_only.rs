@@ -27,6 +27,11 @@ settings! {
     /// like `amqp.listeners`, for RabbitMQ's management HTTP API
     amqp_management_listeners: String = "", Kind::Text, "amqp.management.listeners";
 
+    /// lets the AMQP listeners without TLS also accept clients that begin a TLS handshake, with the
+    /// `ssl.keystore.…` settings. [Azure's administration clients](service-bus.md#listeners) use TLS
+    /// on the same port on which the other clients of an emulator use none
+    amqp_tls_detection_enable: bool = false, Kind::Bool, "amqp.tls.detection.enable";
+
     /// also records allowed operations in the audit log
     audit_log_allowed: bool = false, Kind::Bool, "audit.log.allowed";
 
@@ -419,6 +424,9 @@ settings! {
     /// like `amqp.listeners`, for [MQTT](../guides/mqtt.md)
     mqtt_listeners: String = "", Kind::Text, "mqtt.listeners";
 
+    /// maximum size of a packet from an MQTT client
+    mqtt_packet_max_bytes: usize = 16777216, Kind::Int(1 << 10, 16 << 20), "mqtt.packet.max.bytes";
+
     /// maps MQTT topics to Kafka topics, as `FILTER=TOPIC[:LEVELS],…`; the first match applies. All
     /// brokers need the same [routes](mqtt.md#routes)
     mqtt_routes: String = "#=mqtt", Kind::Text, "mqtt.routes";
@@ -431,6 +439,9 @@ settings! {
     /// and subscriptions are refused
     mqtt_session_max_bytes_per_user: usize = 402653184, Kind::Int(1 << 12, 1 << 42),
         "mqtt.session.max.bytes.per.user";
+
+    /// maximum number of subscriptions of one MQTT session
+    mqtt_subscriptions_max: usize = 10000, Kind::Int(1, 30_000), "mqtt.subscriptions.max";
 
     /// like `amqp.listeners`, for MQTT over WebSocket
     mqtt_websocket_listeners: String = "", Kind::Text, "mqtt.websocket.listeners";
@@ -490,6 +501,10 @@ settings! {
 
     /// like `amqp.listeners`, for [Google Pub/Sub](../guides/pubsub.md) over gRPC and REST
     pubsub_listeners: String = "", Kind::Text, "pubsub.listeners";
+
+    /// the issuer of the [OIDC tokens of push subscriptions](pubsub.md#oidc-tokens-for-push): the URL
+    /// at which receivers reach a Pub/Sub listener. Empty: `urn:tidelog:` and the cluster id
+    pubsub_oidc_issuer: String = "", Kind::Text, "pubsub.oidc.issuer";
 
     /// maximum total size of the Kafka requests held in memory; at most a quarter of
     /// `client.memory.max.bytes` applies
@@ -678,6 +693,10 @@ settings! {
 
     /// the region in those ARNs; signatures may name any region
     sqs_region: String = "us-east-1", Kind::Text, "sqs.region";
+
+    /// stores [policies that demand TLS](sqs.md#policies-that-demand-tls) without enforcing them, for
+    /// development or behind a proxy that terminates TLS
+    sqs_tls_policies_ignore: bool = false, Kind::Bool, "sqs.tls.policies.ignore";
 
     /// what queue URLs begin with. Empty: the scheme and host of the request
     sqs_url: String = "", Kind::Text, "sqs.url";
