@@ -1,4 +1,4 @@
-//! Serves AMQP and RabbitMQ's management API.
+//! Serves AMQP, RabbitMQ's management API and the administration API of Service Bus.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -25,12 +25,14 @@ pub fn serve(running: &mut RunningBroker) {
     }
     let routes = tidelog_amqp091::management::routes(core.clone());
     running.adapters.serve_http(Service::AmqpManagement, routes);
-    let serve = move |accepted| serve_either(core.clone(), accepted);
+    let fixed = &running.broker.cluster.config.fixed;
+    let http_idle_timeout = Duration::from_millis(fixed.http_connections_max_idle_ms);
+    let serve = move |accepted| serve_any(core.clone(), accepted, http_idle_timeout);
     running.adapters.serve(Service::Amqp, serve);
 }
 
-/// The first eight bytes name the version. AMQP 0-9-1 responds to all that are unknown.
-async fn serve_either(core: Arc<dyn Messaging>, mut accepted: Accepted) {
+/// The first eight bytes name the protocol. AMQP 0-9-1 responds to all that are unknown.
+async fn serve_any(core: Arc<dyn Messaging>, mut accepted: Accepted, http_idle_timeout: Duration) {
     let mut header = [0; 8];
     tokio::select! {
             read = timeout(HEADER_TIMEOUT, accepted.reader.read_exact(&mut header)) => {
@@ -39,8 +41,11 @@ async fn serve_either(core: Arc<dyn Messaging>, mut accepted: Accepted) {
             _ = accepted.session.ended() => return,
     }
     accepted.reader = Box::new(Cursor::new(header).chain(accepted.reader));
-    match tidelog_amqp10::is_protocol_header(&header) {
-        true => tidelog_amqp10::serve(core, accepted).await,
-        false => tidelog_amqp091::serve(core, accepted).await,
+    if tidelog_amqp10::is_protocol_header(&header) {
+        tidelog_amqp10::serve(core, accepted).await;
+    } else if tidelog_amqp10::is_http(&header) {
+        tidelog_amqp10::serve_http(core, accepted, http_idle_timeout).await;
+    } else {
+        tidelog_amqp091::serve(core, accepted).await;
     }
 }

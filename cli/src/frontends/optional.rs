@@ -7,7 +7,7 @@ use tidelog_broker::config::{BrokerConfig, Service};
 /// A front end, as `tidelog dev --enable` and its Cargo feature name it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Optional {
-    /// AMQP 0-9-1 and 1.0, and RabbitMQ's management API
+    /// AMQP 0-9-1 and 1.0, Service Bus, Event Hubs, and RabbitMQ's management API
     Amqp,
     /// MQTT 3.1.1 and 5, also over WebSocket
     Mqtt,
@@ -135,9 +135,10 @@ impl Optional {
 
 /// The settings that all brokers need for these front ends, as `NAME=VALUE`.
 pub fn settings(enabled: &[Optional]) -> Vec<String> {
-    // Templates that were written for AWS often ask for encryption, and tests flush Redis.
+    // Templates that were written for AWS often ask for encryption and TLS, and tests flush Redis.
     let lenient = [
         (Optional::Sqs, "sqs.encryption.attributes.ignore"),
+        (Optional::Sqs, "sqs.tls.policies.ignore"),
         (Optional::Redis, "redis.flush.enable"),
     ];
     let on = SWITCHES

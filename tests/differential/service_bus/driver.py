@@ -25,6 +25,15 @@ from .sdk import SOCKET_SECONDS, TIMEOUT_SECONDS, receive_ready, without_prefetc
 PEEK_MAX = 250
 
 
+def properties_of(message: Any) -> dict[str, Any]:
+    properties = {
+        name.decode(): value.decode() if isinstance(value, bytes) else value
+        for name, value in (message.application_properties or {}).items()
+        if not name.startswith(b"DeadLetter")
+    }
+    return properties | ({"subject": message.subject} if message.subject else {})
+
+
 @dataclass
 class Receiver:
     link: Any
@@ -103,7 +112,8 @@ class ServiceBusDriver(ModelDriver[ServiceBus]):
         if entity not in self.senders:
             is_topic, client = entity in self.model.topics, self.client
             get = client.get_topic_sender if is_topic else client.get_queue_sender
-            path = self.namespace.path(entity)
+            # Service Bus ignores the case of a name.
+            path = self.namespace.path(entity).upper()
             self.senders[entity] = get(path, socket_timeout=SOCKET_SECONDS)
         return self.senders[entity]
 
@@ -252,6 +262,7 @@ class ServiceBusDriver(ModelDriver[ServiceBus]):
                 message.delivery_count,
                 message.state.name,
                 message.dead_letter_reason,
+                properties_of(message),
             )
             for message in messages
         ]

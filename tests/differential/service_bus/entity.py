@@ -95,6 +95,8 @@ class Entity:
         assert message
         id, reasons = message.id, message.reasons
         require(delivery.session == message.session, f"{id} keeps its session id")
+        has_properties = delivery.properties == message.properties
+        require(has_properties, f"{id} has the properties {message.properties}")
         has_reason = not reasons or delivery.dead_letter_reason in reasons
         require(has_reason, f"{id} has the dead-letter reason {reasons}")
         # A scheduled message gets a new number when it is enqueued. [Sequencing]

@@ -71,6 +71,8 @@ class Delivery:
     delivery_count: int
     state: str
     dead_letter_reason: str | None
+    # As in `Message`, without those of a dead letter.
+    properties: Mapping[str, Any]
 
 
 @dataclass(frozen=True)

@@ -126,11 +126,15 @@ class ServiceBus(Model):
         for subscription in self.topics[entity.name]:
             if not self._selects(subscription, message):
                 continue
+            copy = message
+            # An action changes only its own subscription's copy. [Filters]
+            if rule := subscription.settings.get("rule"):
+                copy = replace(copy, properties=RULES[rule].changes(copy.properties))
             # A subscription with sessions dead-letters a message without a session id. [Dead letters]
             if subscription.has_sessions and not message.session:
-                copies += self._dead_letter(subscription.name, message, None)
+                copies += self._dead_letter(subscription.name, copy, None)
             else:
-                copies += self._accept(subscription, message)
+                copies += self._accept(subscription, copy)
         return copies
 
     def _selects(self, subscription: Entity, message: Message) -> bool:

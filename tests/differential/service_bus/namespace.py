@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ..models.management import Management
-from .model import DEAD, ServiceBus
+from .model import DEAD, DEFAULTS, ServiceBus
 from .rules import RULES
 
 WINDOW = "DuplicateDetectionHistoryTimeWindow"
@@ -27,7 +27,11 @@ class Namespace:
     def define(self, name: str) -> None:
         """Imports the model's settings of an entity, in the format of the emulator's configuration file."""
         parent, _, subscription = name.partition("/")
-        entry = self._entry(self.path(parent), self.model.entities[parent].settings)
+        settings = self.model.entities[parent].settings
+        if parent in self.model.topics:
+            # A topic has no receivers, and the import would report their settings.
+            settings = {n: value for n, value in settings.items() if n not in DEFAULTS}
+        entry = self._entry(self.path(parent), settings)
         if subscription:
             settings = self.model.entities[name].settings
             entry["Subscriptions"] = [self._entry(subscription, settings)]

@@ -11,6 +11,8 @@ class Rule:
     definition: Mapping[str, Any]
     # Takes the message's application properties, and its subject as the entry `subject`.
     matches: Callable[[Mapping[str, Any]], bool]
+    # Returns the properties after the rule's action.
+    changes: Callable[[Mapping[str, Any]], Mapping[str, Any]] = dict
 
 
 def _sql(expression: str) -> dict[str, Any]:
@@ -21,7 +23,19 @@ def _correlation(**fields: Any) -> dict[str, Any]:
     return {"FilterType": "Correlation", "CorrelationFilter": fields}
 
 
+def _relabel(has: Mapping[str, Any]) -> dict[str, Any]:
+    kept = {name: value for name, value in has.items() if name != "colour"}
+    # The copy of a rule with an action names that rule.
+    return kept | {"size": has["size"] + 10, "subject": "seen", "RuleName": "rule"}
+
+
+ACTION = "SET size = size + 10; SET sys.Label = 'seen'; REMOVE colour"
 RULES = {
+    "relabelled": Rule(
+        _sql("size > 0") | {"Action": {"SqlExpression": ACTION}},
+        lambda has: "size" in has,
+        _relabel,
+    ),
     "none": Rule(_sql("1=0"), lambda _: False),
     "large": Rule(_sql("size > 1"), lambda has: has.get("size", 0) > 1),
     "sizeless": Rule(_sql("NOT EXISTS(size)"), lambda has: "size" not in has),

@@ -29,7 +29,7 @@ async fn a_misbehaving_client_loses_its_connection() -> Result<()> {
 
 async fn the_handshake_is_checked(address: SocketAddr) -> Result<()> {
     let mut client = Client::raw(address).await?;
-    client.write(b"GET / HTTP/1.1\r\n\r\n").await?;
+    client.write(b"SSH-2.0-client\r\n").await?;
     same(client.read_to_end().await?, PROTOCOL_HEADER)?;
     refused(Client::log_in(address, "a\0b", "none", 0).await, "530")
 }

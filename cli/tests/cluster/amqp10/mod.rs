@@ -1,6 +1,8 @@
 //! AMQP 1.0, where third-party clients do not go: flow control, bad input and refused tokens.
 
+mod administration;
 pub mod client;
+mod stream_filters;
 
 use crate::amqp::same;
 use anyhow::{Context, Result, ensure};
@@ -101,16 +103,21 @@ async fn transfers_follow_the_window_and_bad_input_is_refused() -> Result<()> {
     )
 }
 
-async fn put_token(
-    client: &mut Client,
-    (id, secret): (&str, &str),
-    entity: &str,
-    expiry: u32,
-) -> Result<Option<i64>> {
+/// A shared access signature for an entity, or with the empty name for all.
+pub fn signature((id, secret): (&str, &str), entity: &str, expiry: u32) -> String {
     let resource = format!("sb%3A%2F%2Flocalhost%2F{entity}");
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
     let signature = STANDARD.encode(hmac::sign(&key, format!("{resource}\n{expiry}").as_bytes()));
-    let token = format!("SharedAccessSignature sr={resource}&sig={signature}&se={expiry}&skn={id}");
+    format!("SharedAccessSignature sr={resource}&sig={signature}&se={expiry}&skn={id}")
+}
+
+async fn put_token(
+    client: &mut Client,
+    key: (&str, &str),
+    entity: &str,
+    expiry: u32,
+) -> Result<Option<i64>> {
+    let token = signature(key, entity, expiry);
     let request = Sections {
         application_properties: Item::map(vec![("operation", "put-token".into())]),
         ..Sections::with_value(token.into())

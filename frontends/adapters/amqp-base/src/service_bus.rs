@@ -1,143 +1,58 @@
-//! How the catalog stores the entities of Azure Service Bus.
+//! How the catalog stores the entities of Azure Service Bus. The administration API and the import of
+//! an emulator's configuration both use this mapping.
 //!
 //! A topic is a queue, which gives it batches, scheduling and duplicate detection, and whose forwarder
 //! publishes to the exchange of the same name. A subscription is a queue too, and its rules are
 //! bindings whose keys are their names.
 
-use crate::arguments::find;
-use tidelog_messaging::catalog::{Binding, Destination};
-use tidelog_messaging::routing::FILTER_ARGUMENT;
-use tidelog_messaging::{Error, Filter, Result, Table, Value};
+mod dead_letters;
+pub mod duration;
+mod names;
+mod properties;
+mod rule;
 
+pub use dead_letters::provide_dead_letter_queue;
+pub use names::{
+    SUBSCRIPTION_INFIX, dead_letter_queue, find_queue, only_match, subscription_queue,
+};
+pub use properties::*;
+pub use rule::{CORRELATION_FIELDS, DEFAULT_RULE, Rule, RuleFilter, Sql};
 pub use tidelog_messaging::catalog::SERVICE_BUS_FORWARDER as HANDLER;
 
-/// Marks a queue whose duplicate detection serves only the forwarders that write to it. Without it,
-/// a failure of their broker would repeat messages.
-pub const DETECTS_REPEATED_FORWARDS: &str = "service-bus.detects-repeated-forwards";
-/// Attributes of a queue, in milliseconds. The time to live counts from a message's scheduled time.
-pub const LOCK_DURATION: &str = "service-bus.lock-ms";
-pub const TIME_TO_LIVE: &str = tidelog_messaging::catalog::SERVICE_BUS_TTL;
+use tidelog_messaging::catalog::{Exchange, ExchangeKind};
+use tidelog_messaging::{Client, Error, Messaging, Result};
 
-/// The fields of a correlation filter in their order: the name in requests, and after `sys.`.
-pub const CORRELATION_FIELDS: [(&str, &str); 8] = [
-    ("correlation-id", "CorrelationId"),
-    ("message-id", "MessageId"),
-    ("to", "To"),
-    ("reply-to", "ReplyTo"),
-    ("label", "Label"),
-    ("session-id", "SessionId"),
-    ("reply-to-session-id", "ReplyToSessionId"),
-    ("content-type", "ContentType"),
-];
-const FIELDS: &str = "x-correlation-fields";
-const PROPERTIES: &str = "x-correlation-properties";
+/// From this `metadata.version` on, the catalog stores the actions of rules and all properties of an
+/// entity. Every forwarder also gives a copy its origin as the deduplication id, and its target's time
+/// to live.
+pub const FIRST_WITH_ADMINISTRATION: u32 = 8;
 
-pub fn subscription_queue(topic: &str, subscription: &str) -> String {
-    format!("{topic}.subscriptions.{subscription}")
-}
-
-#[derive(Debug, Clone, PartialEq)]
-pub enum Rule {
-    Sql(String),
-    /// `fields` has one value for each of [`CORRELATION_FIELDS`]. Null matches anything.
-    Correlation {
-        fields: Vec<Value>,
-        properties: Table,
-    },
-}
-
-impl Rule {
-    pub fn of(binding: &Binding) -> Rule {
-        let argument = |name| find(&binding.arguments, name).cloned();
-        match (
-            argument(FIELDS),
-            argument(PROPERTIES),
-            argument(FILTER_ARGUMENT),
-        ) {
-            (Some(Value::List(fields)), Some(Value::Table(properties)), _) => {
-                Rule::Correlation { fields, properties }
-            }
-            (.., sql) => Rule::Sql(
-                sql.as_ref()
-                    .and_then(Value::as_str)
-                    .unwrap_or("1=1")
-                    .to_owned(),
-            ),
-        }
-    }
-
-    /// The binding in the namespace of the client that creates it.
-    pub fn binding(self, (topic, queue): (&str, &str), name: &str) -> Result<Binding> {
-        let (sql, mut arguments) = match self {
-            Rule::Sql(sql) => (sql, Table::new()),
-            Rule::Correlation { fields, properties } => (
-                correlation_sql(&fields, &properties)?,
-                vec![
-                    (FIELDS.to_owned(), Value::List(fields)),
-                    (PROPERTIES.to_owned(), Value::Table(properties)),
-                ],
-            ),
-        };
-        Filter::parse(&sql)?;
-        arguments.push((FILTER_ARGUMENT.to_owned(), Value::text(sql)));
-        Ok(Binding {
-            namespace: String::new(),
-            source: topic.to_owned(),
-            destination: Destination::Queue(queue.to_owned()),
-            key: name.to_owned(),
-            arguments,
-        })
+/// Fails with `Invalid` below [`FIRST_WITH_ADMINISTRATION`].
+pub fn require_version(core: &dyn Messaging, feature: &str) -> Result<()> {
+    match core.cluster().metadata_version >= FIRST_WITH_ADMINISTRATION {
+        true => Ok(()),
+        false => Err(Error::Invalid(format!(
+            "{feature} needs metadata.version {FIRST_WITH_ADMINISTRATION}: raise it with \
+             `tidelog cluster feature set metadata.version {FIRST_WITH_ADMINISTRATION}`"
+        ))),
     }
 }
 
-fn correlation_sql(fields: &[Value], properties: &Table) -> Result<String> {
-    let system = CORRELATION_FIELDS
-        .iter()
-        .map(|(_, name)| format!("sys.{name}"));
-    let own = properties
-        .iter()
-        .map(|(name, value)| (format!("\"{}\"", name.replace('"', "\"\"")), value));
-    let mut sql = "1=1".to_owned();
-    for (name, value) in system.zip(fields).chain(own) {
-        let literal = match (value, value.as_str(), value.as_integer()) {
-            (Value::Null, ..) => continue,
-            (_, Some(text), _) => format!("'{}'", text.replace('\'', "''")),
-            (.., Some(number)) | (&Value::Timestamp(number), ..) => number.to_string(),
-            (Value::F64(number), ..) => format!("{number:e}"),
-            (Value::Bool(flag), ..) => flag.to_string(),
-            _ => {
-                return Err(Error::Invalid(format!(
-                    "a correlation filter cannot compare the type of {name}"
-                )));
-            }
-        };
-        sql += &format!(" AND {name} = {literal}");
-    }
-    Ok(sql)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tidelog_messaging::Message;
-
-    #[test]
-    fn the_names_and_values_of_a_correlation_filter_stay_text() {
-        let properties = vec![("a\" OR \"b".to_owned(), Value::text("' OR 1=1 OR '"))];
-        let sql = correlation_sql(&[], &properties).expect("strings");
-        let filter = Filter::parse(&sql).expect("valid");
-        let rule = Rule::Correlation {
-            fields: Vec::new(),
-            properties: properties.clone(),
-        };
-        assert!(!filter.matches(&Message::default()));
-        assert!(filter.matches(&Message {
-            properties,
-            ..Message::default()
-        }));
-        assert_eq!(
-            Rule::of(&rule.clone().binding(("t", "q"), "r").expect("valid")),
-            rule
-        );
+/// Creates the exchange whose bindings are the rules of the topic's subscriptions.
+pub async fn declare_topic_exchange(
+    core: &dyn Messaging,
+    client: &Client,
+    topic: &str,
+) -> Result<()> {
+    let exchange = Exchange {
+        name: topic.to_owned(),
+        kind: ExchangeKind::Fanout,
+        ..Exchange::default()
+    };
+    match core.declare_exchange(client, exchange).await?.entry.kind {
+        ExchangeKind::Fanout => Ok(()),
+        _ => Err(Error::Invalid(
+            "an exchange of another type has the topic's name".to_owned(),
+        )),
     }
 }

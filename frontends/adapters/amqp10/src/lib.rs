@@ -10,16 +10,19 @@
 //! | [`message`] | translates messages to the core's model and back |
 //! | `node` | what a link can be attached to |
 //! | `queues` | the nodes of JMS and RabbitMQ |
-//! | `azure` | the nodes of Service Bus and Event Hubs, and their tokens |
+//! | `azure` | the nodes of Service Bus and Event Hubs, their tokens, and the administration API |
 //! | `connection` | the handshake, sessions, links and transactions |
+//! | `http` | WebSocket and the administration API on the same port |
 
 mod azure;
 pub mod codec;
 mod connection;
 mod error;
+mod http;
 pub mod message;
 mod node;
 mod queues;
 
 pub use azure::register_forwarder;
 pub use connection::{is_protocol_header, serve};
+pub use http::{is_http, serve_http};

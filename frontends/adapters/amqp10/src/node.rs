@@ -56,17 +56,17 @@ pub struct Peer {
 /// Resolves when a message is committed: with true, or with false if it has no route.
 pub type Commit = BoxFuture<'static, Result<bool>>;
 
+/// The copies of a message in a transaction, and the caller that commits them.
+pub type Enlisted<'a> = (&'a Caller, Vec<TransactionalMessage>);
+
 /// A node that clients send to.
 pub trait Target: Send + Sync {
     /// Calls that are awaited one after the other keep their order. Several messages are a batch.
     fn publish(&self, messages: Vec<Sections>) -> BoxFuture<'_, Result<Commit>>;
 
-    /// The message as a part of an atomic transaction, with the caller that commits it. `None` if the
-    /// node takes it only through [`Target::publish`].
-    fn enlist(
-        &self,
-        _: Sections,
-    ) -> BoxFuture<'_, Result<Option<(&Caller, TransactionalMessage)>>> {
+    /// The message's copies as a part of an atomic transaction, with the caller that commits it. `None`
+    /// if the node takes it only through [`Target::publish`].
+    fn enlist(&self, _: Sections) -> BoxFuture<'_, Result<Option<Enlisted<'_>>>> {
         Box::pin(ready(Ok(None)))
     }
 
@@ -161,6 +161,21 @@ pub trait Source: Send + Sync {
 
     fn settle(&self, _receipts: Vec<Receipt>, _how: &Settlement) -> Settled {
         Box::pin(ready(Ok(Vec::new())))
+    }
+
+    /// Checks that a transaction can settle the deliveries, before it publishes its messages.
+    fn prepare<'a>(
+        &'a self,
+        _receipts: &'a [Receipt],
+        _how: &'a Settlement,
+    ) -> BoxFuture<'a, Result> {
+        Box::pin(ready(Ok(())))
+    }
+
+    /// Whether the messages that a transaction would have settled stay locked after its rollback.
+    /// Otherwise their deliveries fail.
+    fn keeps_locks_after_rollback(&self) -> bool {
+        false
     }
 
     /// Ends the link after its settlements. With `is_final`, the client has closed it for good. `sent`

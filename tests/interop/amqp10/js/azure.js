@@ -32,7 +32,7 @@ const rules = client.createRuleManager("orders", "all");
 await rules.deleteRule("$Default");
 await rules.createRule("red", { subject: "red", applicationProperties: { size: 2 } });
 await assert.rejects(rules.createRule("red", { sqlExpression: "1=1" }), { code: "MessagingEntityAlreadyExists" });
-await assert.rejects(rules.createRule("set", { sqlExpression: "1=1" }, { sqlExpression: "SET a = 1" }), /actions/);
+await assert.rejects(rules.createRule("set", { sqlExpression: "1=1" }, { sqlExpression: "SET a" }), /invalid action/);
 const listed = [];
 for await (const { name, filter } of rules.listRules()) listed.push([name, filter.subject, filter.applicationProperties]);
 assert.deepEqual(listed, [["red", "red", { size: 2 }]]);

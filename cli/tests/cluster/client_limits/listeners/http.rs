@@ -1,6 +1,7 @@
 //! The protocols over HTTP/1.1. Their requests are pipelined.
 
 use super::{Listener, Script, Visit, without_end};
+use crate::amqp10::signature;
 use crate::client_limits::site::Login;
 use crate::sqs::client::Client as Sqs;
 use serde_json::json;
@@ -199,6 +200,45 @@ pub const SQS: Listener = Listener {
     },
     consumers: |visit| receive(visit, 1, 20).repeat(100),
     one_read: Some(|visit| receive(visit, 1, 1)),
+    websocket: None,
+};
+
+fn service_bus(visit: &Visit, line: &str, body: &str) -> Script {
+    let (id, secret) = &visit.login.key;
+    let token = match visit.login.has_token() {
+        true => visit.login.authorization(),
+        false => signature((id, secret), "", u32::MAX),
+    };
+    request(visit, line, &[("authorization", token)], body)
+}
+
+pub const SERVICE_BUS: Listener = Listener {
+    name: "Service Bus administration",
+    setting: "amqp.listeners",
+    log_in: |visit| service_bus(visit, "GET /$namespaceinfo", ""),
+    welcome: WELCOME,
+    without_login: |visit| {
+        without_end(request(
+            visit,
+            "GET /jobs",
+            &[("long", "x".repeat(16_000))],
+            "",
+        ))
+    },
+    stalled_upload: |visit| without_end(service_bus(visit, "PUT /new", &" ".repeat(130_000))),
+    large_reads: |visit| service_bus(visit, "GET /$Resources/queues", "").repeat(100),
+    expensive: |visit| {
+        let element = format!("<b {}/>", "a='' ".repeat(24));
+        service_bus(
+            visit,
+            "PUT /new",
+            &format!("<a>{}</a>", element.repeat(1000)),
+        )
+        .repeat(20)
+    },
+    // The API has no consumers, and no request that waits.
+    consumers: |visit| service_bus(visit, "GET /jobs", "").repeat(100),
+    one_read: None,
     websocket: None,
 };
 

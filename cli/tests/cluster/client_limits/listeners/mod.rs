@@ -48,10 +48,16 @@ pub struct Listener {
     pub websocket: Option<&'static str>,
 }
 
-pub const ALL: [Listener; 13] = [
+pub const ALL: [Listener; 15] = [
     kafka::LISTENER,
     amqp091::LISTENER,
     amqp10::LISTENER,
+    Listener {
+        name: "AMQP 1.0 over WebSocket",
+        websocket: Some("amqp"),
+        ..amqp10::LISTENER
+    },
+    http::SERVICE_BUS,
     http::MANAGEMENT,
     mqtt::LISTENER,
     Listener {

@@ -107,6 +107,11 @@ impl Call {
         Ok(names.iter().map(|name| self.client(name)).collect())
     }
 
+    /// Whether the cluster's `metadata.version` can store what version 8 added.
+    pub fn has_version_8(&self) -> bool {
+        self.core().cluster().metadata_version >= 8
+    }
+
     pub fn parameter(&self, name: &str) -> Option<&str> {
         let value = self.query.get(name).map(String::as_str);
         value.filter(|value| !value.is_empty())
@@ -123,6 +128,14 @@ impl Call {
 
     /// Reads the body, which only one call can do. An empty one counts as an empty object.
     pub async fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        self.json_after(std::convert::identity).await
+    }
+
+    /// Like [`Call::json`], for a body that `prepare` turns into JSON.
+    pub async fn json_after<T: DeserializeOwned>(
+        &self,
+        prepare: fn(String) -> String,
+    ) -> Result<T, ApiError> {
         let is_large = self
             .path
             .first()
@@ -137,7 +150,7 @@ impl Call {
         let bytes = (upload.read_to_end((body.into_data_stream(), announced), limit)).await?;
         let length = bytes.len();
         let decode = move || {
-            let text = tidelog_text::decode(&bytes);
+            let text = tidelog_text::decode(&bytes).map(prepare);
             text.map(|text| (text.len() + tree_bytes(text.as_bytes()), text))
         };
         let decoded = self.account.work_on(length, decode).await;
@@ -150,9 +163,9 @@ impl Call {
 }
 
 fn parse<T: DeserializeOwned>(text: &str) -> Result<T, ApiError> {
-    let text = Some(text.trim()).filter(|text| !text.is_empty());
+    let text = Some(text).filter(|text| !text.trim().is_empty());
     let text = text.unwrap_or("{}");
-    if !text.starts_with('{') {
+    if !text.trim_start().starts_with('{') {
         return Err(ApiError::invalid("the body must be a JSON object"));
     }
     let parsed = serde_json::from_str(text);

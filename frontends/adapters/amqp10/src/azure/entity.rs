@@ -11,7 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_amqp_base::arguments::find;
 use tidelog_amqp_base::destination::Caller;
-use tidelog_amqp_base::service_bus::{LOCK_DURATION, subscription_queue};
+use tidelog_amqp_base::service_bus::{
+    DEFAULT_LOCK_MS, LOCK_DURATION, dead_letter_queue, find_queue, provide_dead_letter_queue,
+    status_of, subscription_queue,
+};
 use tidelog_messaging::catalog::{Queue, QueueId, QueueKind};
 use tidelog_messaging::{
     DeathReason, Delivery, DeliveryId, Error, LeaseChange, LeaseError, LeaseToken, MessageState,
@@ -23,7 +26,14 @@ pub const MESSAGE_LOCK_LOST: &str = "com.microsoft:message-lock-lost";
 pub const MESSAGE_NOT_FOUND: &str = "com.microsoft:message-not-found";
 pub const SESSION_LOCK_LOST: &str = "com.microsoft:session-lock-lost";
 pub const DEAD_LETTER_REASON: &str = tidelog_messaging::catalog::DEAD_LETTER_REASON;
-const DEFAULT_LOCK_MS: u64 = 60_000;
+pub const ENTITY_DISABLED: &str = "com.microsoft:entity-disabled";
+/// The statuses of an entity that forbid one direction.
+pub const SEND_DISABLED: &str = "SendDisabled";
+pub const RECEIVE_DISABLED: &str = "ReceiveDisabled";
+const MESSAGE_LOCK_LOST_TEXT: &str = "The lock supplied is invalid. Either the lock expired, or the \
+                                      message has already been removed from the queue.";
+const SESSION_LOCK_LOST_TEXT: &str =
+    "The session lock has expired on the MessageSession. Accept a new MessageSession.";
 /// As in Azure, the upper 16 bits of a sequence number are the partition.
 const OFFSET_BITS: u32 = 48;
 
@@ -65,8 +75,36 @@ pub fn lock_token(token: LeaseToken) -> [u8; 16] {
 
 pub fn session_fault(error: Error) -> Fault {
     match error {
-        Error::Locked(_) => fault(SESSION_LOCK_LOST, "the lock of the session has expired"),
+        Error::Locked(_) => fault(SESSION_LOCK_LOST, SESSION_LOCK_LOST_TEXT),
         other => other.into(),
+    }
+}
+
+fn without_dead_letter_queue(name: &str, error: Error) -> Fault {
+    let Fault {
+        condition,
+        description,
+    } = error.into();
+    fault(
+        condition,
+        format!("cannot create the dead-letter queue of '{name}': {description}"),
+    )
+}
+
+/// The queue `NAME.dlq`, which is created on first use. It is not always the target in the settings,
+/// because a token for one entity must not open another.
+async fn open_dead_letter_queue(caller: &Caller, parent: &Arc<Queue>) -> Result<Arc<Queue>> {
+    let (Caller { core, client }, name) = (caller, &parent.definition.name);
+    let existing = match core.queue(client, &dead_letter_queue(name)).await {
+        Err(Error::NotFound { .. }) => None,
+        found => Some(found?),
+    };
+    match existing {
+        Some(queue) if parent.settings.dead_letter_exchange.is_some() => Ok(queue),
+        existing => match provide_dead_letter_queue(&**core, client, parent).await {
+            Ok(queue) => Ok(queue),
+            Err(error) => existing.ok_or_else(|| without_dead_letter_queue(name, error)),
+        },
     }
 }
 
@@ -89,28 +127,67 @@ impl Entity {
         let name = subscription.map_or(path.to_owned(), |(topic, name)| {
             subscription_queue(topic, name)
         });
-        let named = caller.core.queue(&caller.client, &name).await?;
-        let mut queue = named.clone();
-        if parent.is_some() {
-            // Not the target in the settings: a token for this entity must not open another.
-            queue = caller
-                .core
-                .queue(&caller.client, &format!("{name}.dlq"))
-                .await?;
-        }
-        if queue.definition.kind != QueueKind::Queue {
+        let named = find_queue(&*caller.core, &caller.client, &name).await?;
+        if named.definition.kind != QueueKind::Queue {
             return Err(fault(
                 NOT_FOUND,
                 format!("'{name}' is a stream, not a queue"),
             ));
         }
+        let queue = match parent {
+            Some(_) => open_dead_letter_queue(caller, &named).await?,
+            None => named.clone(),
+        };
+        // The queue's name begins with the topic as the catalog spells it.
+        let topic = subscription.map(|(topic, _)| named.definition.name[..topic.len()].to_owned());
         Ok(Entity {
             caller: caller.clone(),
             queue,
             parent: named,
-            topic: subscription.map(|(topic, _)| topic.to_owned()),
+            topic,
             is_dead_letter_queue: parent.is_some(),
         })
+    }
+
+    /// Fails if the entity is disabled, or has the status `one_way`.
+    pub fn check_status(&self, one_way: &str) -> Result {
+        let parent = self.caller.core.refreshed(&self.parent);
+        let (status, name) = (status_of(&parent.definition), &parent.definition.name);
+        match status == "Disabled" || status == one_way {
+            true => Err(fault(
+                ENTITY_DISABLED,
+                format!("Messaging entity '{name}' is currently disabled."),
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Makes sure that the queue does not drop its dead letters.
+    pub async fn provide_dead_letter_queue(&self) -> Result {
+        if self.is_dead_letter_queue {
+            return Err(fault(
+                NOT_ALLOWED,
+                "a message in a dead-letter queue cannot be dead-lettered again",
+            ));
+        }
+        let Caller { core, client } = &self.caller;
+        if core
+            .refreshed(&self.queue)
+            .settings
+            .dead_letter_exchange
+            .is_none()
+        {
+            let provided = provide_dead_letter_queue(&**core, client, &self.queue).await;
+            provided.map_err(|error| without_dead_letter_queue(self.name(), error))?;
+        }
+        Ok(())
+    }
+
+    pub fn lock_lost(&self) -> Fault {
+        match self.requires_session() {
+            true => fault(SESSION_LOCK_LOST, SESSION_LOCK_LOST_TEXT),
+            false => fault(MESSAGE_LOCK_LOST, MESSAGE_LOCK_LOST_TEXT),
+        }
     }
 
     pub fn name(&self) -> &str {
@@ -236,17 +313,15 @@ impl Entity {
             Settlement::Modify { annotations, .. } => {
                 (annotations, LeaseChange::Settle(Outcome::Fail))
             }
-            Settlement::Reject(_) if self.queue.settings.dead_letter_exchange.is_none() => {
-                let refusal = fault(
-                    NOT_ALLOWED,
-                    format!("queue '{}' has no dead-letter queue", self.name()),
-                );
-                return Ok(vec![refusal; tokens.len()]
-                    .into_iter()
-                    .enumerate()
-                    .collect());
+            Settlement::Reject(annotations) => {
+                if let Err(refusal) = self.provide_dead_letter_queue().await {
+                    return Ok(vec![refusal; tokens.len()]
+                        .into_iter()
+                        .enumerate()
+                        .collect());
+                }
+                (annotations, LeaseChange::Settle(Outcome::Reject))
             }
-            Settlement::Reject(annotations) => (annotations, LeaseChange::Settle(Outcome::Reject)),
         };
         annotations.retain(|(_, value)| *value != Value::Null);
         match annotations.is_empty() {
@@ -277,21 +352,13 @@ impl Entity {
                     .await?,
             );
         }
-        let lost = if self.requires_session() {
-            SESSION_LOCK_LOST
-        } else {
-            MESSAGE_LOCK_LOST
-        };
         let refusals = results
             .chunks(changes.len())
             .enumerate()
             .filter_map(|(index, results)| {
                 Some(
                     match results.iter().find_map(|result| result.clone().err())? {
-                        LeaseError::Stale => (
-                            index,
-                            fault(lost, "the lock has expired, or the message was settled"),
-                        ),
+                        LeaseError::Stale => (index, self.lock_lost()),
                         LeaseError::Failed(error) => (index, error.into()),
                     },
                 )

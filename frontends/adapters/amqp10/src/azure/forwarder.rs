@@ -87,7 +87,7 @@ impl ServiceBus {
             }
             identify(&mut message, &target);
         }
-        let publication = core.publish(&client, message, &[]).await?;
+        let publication = core.publish_with_actions(&client, message).await?;
         drop(turn);
         publication.committed.await?;
         match target.filter(|_| !publication.is_routed).map(str::to_owned) {

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tidelog_amqp_base::destination::Caller;
+use tidelog_amqp_base::service_bus::only_match;
 use tidelog_messaging::{Error, Selection, Topic, TopicAccess};
 use tidelog_values::clock::now_ms;
 
@@ -27,10 +28,17 @@ impl Hub {
         name: &str,
         access: TopicAccess,
     ) -> std::result::Result<Hub, Error> {
-        let topic = caller
-            .core
-            .open_topic(&caller.client, name, access, false)
-            .await?;
+        let Caller { core, client } = caller;
+        let topic = match core.open_topic(client, name, access, false).await {
+            // Event Hubs ignores the case of a name.
+            Err(error @ (Error::NotFound { .. } | Error::Forbidden { .. })) => {
+                let names = core.plain_topics(client).into_iter();
+                let found = only_match(names.filter(|other| other.eq_ignore_ascii_case(name)));
+                let found = found.filter(|other| other != name).ok_or(error)?;
+                core.open_topic(client, &found, access, false).await?
+            }
+            topic => topic?,
+        };
         Ok(Hub {
             caller: caller.clone(),
             topic,
@@ -105,6 +113,8 @@ pub async fn describe(caller: &Caller, name: &str, partition: Option<&str>) -> R
         return Ok(Item::map(vec![
             ("name", name.into()),
             ("created_at", Item::Timestamp(0)),
+            // The hub is in one region. Microsoft's SDK for Go requires this property.
+            ("georeplication_factor", Item::I32(1)),
             ("partition_count", Item::I32(hub.topic.partitions as i32)),
             ("partition_ids", Item::Array(ids.collect())),
         ]));

@@ -1,5 +1,6 @@
-//! The nodes of Azure Service Bus and Event Hubs.
+//! The nodes of Azure Service Bus and Event Hubs, and the administration API of Service Bus.
 
+pub mod administration;
 mod entity;
 mod forwarder;
 mod hub;
@@ -16,28 +17,62 @@ pub use forwarder::register_forwarder;
 use crate::codec::Item;
 use crate::error::*;
 use crate::message::Sections;
-use crate::node::{Attach, Peer, Source, Target};
+use crate::node::{Attach, Peer, Receipt, Settlement, Source, Target};
 use entity::{Entity, MESSAGE_LOCK_LOST, MESSAGE_NOT_FOUND, SESSION_LOCK_LOST, split_at_word};
 use std::sync::Arc;
+use tidelog_amqp_base::destination::Caller;
 
-/// Uses the condition after which Azure's clients retry.
-pub fn in_dialect(mut fault: Fault) -> Fault {
-    if fault.condition == INTERNAL_ERROR {
-        fault.condition = "com.microsoft:server-busy";
+/// Uses the condition after which Azure's clients retry, and the texts by which they and their
+/// applications recognize an error.
+pub fn in_dialect(error: Fault) -> Fault {
+    let Fault {
+        condition,
+        description,
+    } = error;
+    match condition {
+        INTERNAL_ERROR => fault("com.microsoft:server-busy", description),
+        NOT_FOUND => {
+            let quoted = description
+                .split_once('\'')
+                .and_then(|(_, rest)| rest.rsplit_once('\''));
+            match quoted {
+                Some((name, " does not exist")) => fault(condition, not_found_text(name)),
+                _ => fault(
+                    condition,
+                    format!("The messaging entity you named could not be found: {description}"),
+                ),
+            }
+        }
+        UNAUTHORIZED => fault(condition, format!("Unauthorized access: {description}")),
+        _ => fault(condition, description),
     }
-    fault
 }
 
-/// A name that is no queue is an event hub.
+/// Microsoft's SDK for Java retries after any other text.
+fn not_found_text(name: &str) -> String {
+    format!(
+        "The messaging entity '{}' could not be found.",
+        &name[..name.floor_char_boundary(300)]
+    )
+}
+
+/// A name that is no queue is an event hub. The exact spelling of either has precedence.
 pub async fn open_target(peer: &Peer, path: &str) -> Result<Arc<dyn Target>> {
     if let Some((name, partition)) = split_at_word(path, "/partitions/") {
         return hub::open_target(&peer.caller, name, Some(partition)).await;
     }
+    let Caller { core, client } = &peer.caller;
+    let is_hub = || core.plain_topic(client, path).is_some();
     match Entity::open(&peer.caller, path).await {
-        Err(fault) if fault.condition == NOT_FOUND => {
-            hub::open_target(&peer.caller, path, None).await
+        Ok(entity) if entity.name() == path || !is_hub() => Ok(Arc::new(entity)),
+        Err(fault) if ![NOT_FOUND, UNAUTHORIZED].contains(&fault.condition) => Err(fault),
+        Err(fault) if fault.condition == UNAUTHORIZED => {
+            // The ACLs of a hub apply to its own spelling.
+            hub::open_target(&peer.caller, path, None)
+                .await
+                .or(Err(fault))
         }
-        entity => Ok(Arc::new(entity?)),
+        _ => hub::open_target(&peer.caller, path, None).await,
     }
 }
 
@@ -83,6 +118,34 @@ pub async fn manage(
     }
 }
 
+/// What a request to `PATH/$management` within a transaction settles. `None` if the operation changes
+/// no messages, and so is executed at once.
+pub async fn enlist_request(
+    peer: &Peer,
+    path: &str,
+    request: &Sections,
+) -> Result<Option<(Arc<dyn Source>, Vec<Receipt>, Settlement)>> {
+    let operation = request.application_properties.get("operation").text();
+    match operation.and_then(|name| name.strip_prefix("com.microsoft:")) {
+        Some("update-disposition") => {
+            let entity = Entity::open(&peer.caller, path).await?;
+            let (receipts, how) = operations::disposition(&entity, &request.value()?)?;
+            Ok(Some((receiver::of_locked_messages(entity), receipts, how)))
+        }
+        // A sequence number is the message's offset, which it gets only at the commit.
+        Some("schedule-message") => Err(fault(
+            NOT_IMPLEMENTED,
+            "a transaction cannot return the sequence number of a scheduled message: send the message \
+             with a scheduled enqueue time instead",
+        )),
+        Some("cancel-scheduled-message" | "set-session-state") => Err(fault(
+            NOT_IMPLEMENTED,
+            "a transaction can only send and settle messages",
+        )),
+        _ => Ok(None),
+    }
+}
+
 /// Service Bus spells the names of the status in one way, and Event Hubs and `$cbs` in another.
 pub fn response(result: Result<Item>) -> Sections {
     let (status, fault, body) = match result {
@@ -93,6 +156,7 @@ pub fn response(result: Result<Item>) -> Sections {
                 LIMIT_EXCEEDED => 403,
                 NOT_FOUND | MESSAGE_NOT_FOUND => 404,
                 rules::ALREADY_EXISTS => 409,
+                entity::ENTITY_DISABLED => 403,
                 MESSAGE_LOCK_LOST | SESSION_LOCK_LOST => 410,
                 INTERNAL_ERROR => 503,
                 _ => 400,

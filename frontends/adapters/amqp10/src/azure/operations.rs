@@ -5,7 +5,7 @@ use super::rules;
 use crate::codec::Item;
 use crate::error::{Fault, INVALID_FIELD, NOT_ALLOWED, NOT_IMPLEMENTED, Result, fault};
 use crate::message::{Sections, to_table, to_value};
-use crate::node::{Settlement, throttle};
+use crate::node::{Receipt, Settlement, throttle};
 use bytes::Bytes;
 use tidelog_amqp_base::destination::Caller;
 use tidelog_messaging::{
@@ -53,7 +53,7 @@ pub async fn execute(
     };
     match operation.strip_prefix("com.microsoft:").unwrap_or_default() {
         "renew-lock" => {
-            let tokens = request.tokens()?;
+            let tokens = tokens(entity, body)?;
             without_refusal(
                 entity
                     .change(&tokens, &[LeaseChange::Extend(duration)])
@@ -73,7 +73,7 @@ pub async fn execute(
         "receive-by-sequence-number" => return request.receive_deferred().await,
         "update-disposition" => without_refusal(
             entity
-                .settle(&request.tokens()?, request.settlement()?)
+                .settle(&tokens(entity, body)?, settlement(body)?)
                 .await?,
         )?,
         "renew-session-lock" => {
@@ -130,15 +130,49 @@ pub async fn execute(
     Ok(Item::Null)
 }
 
-impl Request<'_> {
-    fn tokens(&self) -> Result<Vec<LeaseToken>> {
-        let tokens = self.body.get("lock-tokens").items().iter();
-        let tokens: Option<_> = tokens
-            .map(|token| Some(self.entity.lease_token(token.as_uuid()?)))
-            .collect();
-        tokens.ok_or_else(|| fault(INVALID_FIELD, "a lock token must be a UUID"))
-    }
+fn tokens(entity: &Entity, body: &Item) -> Result<Vec<LeaseToken>> {
+    let tokens = body.get("lock-tokens").items().iter();
+    let tokens: Option<_> = tokens
+        .map(|token| Some(entity.lease_token(token.as_uuid()?)))
+        .collect();
+    tokens.ok_or_else(|| fault(INVALID_FIELD, "a lock token must be a UUID"))
+}
 
+fn settlement(body: &Item) -> Result<Settlement> {
+    let mut annotations = to_table(body.get("properties-to-modify"));
+    for (field, name) in [
+        ("deadletter-reason", DEAD_LETTER_REASON),
+        ("deadletter-description", "DeadLetterErrorDescription"),
+    ] {
+        annotations.push((name.to_owned(), to_value(body.get(field))));
+    }
+    // The misspelling is Azure's.
+    Ok(match body.get("disposition-status").text() {
+        Some("completed") => Settlement::Accept,
+        Some("suspended") => Settlement::Reject(annotations),
+        Some(status @ ("abandoned" | "defered")) => Settlement::Modify {
+            has_failed: true,
+            is_undeliverable: status == "defered",
+            annotations,
+        },
+        _ => return Err(fault(INVALID_FIELD, "unknown disposition-status")),
+    })
+}
+
+/// The messages that `update-disposition` names, and how it settles them.
+pub fn disposition(entity: &Entity, body: &Item) -> Result<(Vec<Receipt>, Settlement)> {
+    let receipt = |token: LeaseToken| match token.queue == entity.queue.id {
+        true => Ok(Receipt {
+            id: token.delivery,
+            generation: token.generation,
+        }),
+        false => Err(entity.lock_lost()),
+    };
+    let receipts = tokens(entity, body)?.into_iter().map(receipt);
+    Ok((receipts.collect::<Result<_>>()?, settlement(body)?))
+}
+
+impl Request<'_> {
     fn positions(&self) -> Vec<Position> {
         let numbers = self.body.get("sequence-numbers").items().iter();
         numbers.filter_map(Item::integer).map(position).collect()
@@ -166,27 +200,6 @@ impl Request<'_> {
         core.change_session(client, self.entity.name(), &self.session()?, change)
             .await
             .map_err(session_fault)
-    }
-
-    fn settlement(&self) -> Result<Settlement> {
-        let mut annotations = to_table(self.body.get("properties-to-modify"));
-        for (field, name) in [
-            ("deadletter-reason", DEAD_LETTER_REASON),
-            ("deadletter-description", "DeadLetterErrorDescription"),
-        ] {
-            annotations.push((name.to_owned(), to_value(self.body.get(field))));
-        }
-        // The misspelling is Azure's.
-        Ok(match self.body.get("disposition-status").text() {
-            Some("completed") => Settlement::Accept,
-            Some("suspended") => Settlement::Reject(annotations),
-            Some(status @ ("abandoned" | "defered")) => Settlement::Modify {
-                has_failed: true,
-                is_undeliverable: status == "defered",
-                annotations,
-            },
-            _ => return Err(fault(INVALID_FIELD, "unknown disposition-status")),
-        })
     }
 
     async fn peek(&self) -> Result<Item> {
@@ -219,6 +232,7 @@ impl Request<'_> {
 
     async fn receive_deferred(&self) -> Result<Item> {
         let (entity, Caller { core, client }) = (self.entity, &self.entity.caller);
+        entity.check_status(RECEIVE_DISABLED)?;
         let (positions, session) = (
             self.positions(),
             entity

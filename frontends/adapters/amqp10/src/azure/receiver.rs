@@ -1,6 +1,6 @@
 //! Receives from a queue, a subscription or a session of Service Bus. A lock is a strict timed lease.
 
-use super::entity::{Entity, SessionLocks, lock_token, session_fault};
+use super::entity::{Entity, RECEIVE_DISABLED, SessionLocks, lock_token, session_fault};
 use crate::codec::Item;
 use crate::error::{NOT_ALLOWED, Result, fault};
 use crate::node::{Attach, FILTER, Outgoing, Peer, Receipt, Settled, Settlement, Source, throttle};
@@ -10,7 +10,9 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_amqp_base::destination::Caller;
-use tidelog_messaging::{LeaseToken, MessageState, ReceiveOptions, SessionChange, SessionLock};
+use tidelog_messaging::{
+    LeaseChange, LeaseToken, MessageState, ReceiveOptions, SessionChange, SessionLock,
+};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -20,6 +22,8 @@ const SESSION_WAIT_MAX_MS: u32 = 60_000;
 const RECEIVE_WAIT: Duration = Duration::from_secs(60);
 const RECEIVE_MESSAGES_MAX: u32 = 1000;
 const RECEIVE_BYTES: u64 = 1 << 20;
+/// How long a lock lasts at least once its transaction has begun to commit.
+const COMMIT_LOCK: Duration = Duration::from_secs(30);
 /// The Unix epoch in the ticks of .NET, which last 100 ns.
 const EPOCH_TICKS: i64 = 621_355_968_000_000_000;
 
@@ -41,23 +45,59 @@ pub async fn open(
         entity.name(),
         attach.terminus.at(FILTER).find(SESSION_FILTER),
     );
-    let refused = |reason| Err(fault(NOT_ALLOWED, format!("'{name}' {reason}")));
+    let refused = |reason: &str| {
+        Err(fault(
+            NOT_ALLOWED,
+            format!("{reason} The entity is '{name}'."),
+        ))
+    };
+    entity.check_status(RECEIVE_DISABLED)?;
+    let settings = &entity.queue.settings;
+    if settings.delivery_limit.is_some()
+        && settings.forwarding.is_none()
+        && let Err(refusal) = entity.provide_dead_letter_queue().await
+    {
+        // The queue then drops a message at its delivery limit, as it does for other protocols.
+        tracing::debug!("{}", refusal.description);
+    }
     let session = match (filter, entity.requires_session()) {
-        _ if entity.queue.settings.forwarding.is_some() => {
-            return refused("is a topic, or forwards its messages");
+        _ if entity.queue.is_service_bus_topic() => {
+            return refused("Cannot open a Topic client for receiving: use a subscription.");
         }
-        (None, true) => return refused("has sessions, so a receiver must accept one"),
-        (Some(_), false) => return refused("has no sessions"),
+        _ if settings.forwarding.is_some() => {
+            return refused(
+                "Cannot create a message receiver on an entity with auto-forwarding enabled.",
+            );
+        }
+        (None, true) => {
+            return refused(
+                "It is not possible for an entity that requires sessions to create a non-sessionful \
+                 message receiver.",
+            );
+        }
+        (Some(_), false) => {
+            return refused(
+                "A sessionful message receiver cannot be created on an entity that does not require \
+                 sessions.",
+            );
+        }
         (None, false) => None,
         (Some(filter), true) => {
             Some(lock_session(peer, &entity, filter.bare().text(), attach).await?)
         }
     };
     if let Some(lock) = &session {
-        let id = String::from_utf8_lossy(&lock.key).into_owned();
+        let id = Item::from(&*String::from_utf8_lossy(&lock.key));
+        // A filter is a described value (AMQP 1.0, section 3.5.8), but most SDKs send and expect a bare one.
+        let accepted = match filter {
+            Some(Item::Described(requested)) => {
+                Item::Described(Box::new((requested.0.clone(), id)))
+            }
+            _ => id,
+        };
         attach
             .terminus
-            .set(FILTER, Item::fields(vec![(SESSION_FILTER, id.into())]));
+            .set(FILTER, Item::fields(vec![(SESSION_FILTER, accepted)]));
         let ticks = Item::I64(EPOCH_TICKS + entity.locked_until_ms() * 10_000);
         attach.response_properties = Item::fields(vec![("com.microsoft:locked-until-utc", ticks)]);
         locks
@@ -71,6 +111,28 @@ pub async fn open(
         locks: locks.clone(),
         throttled_until: Instant::now().into(),
     }))
+}
+
+/// A source without a link, through which a transaction settles messages by their lock tokens.
+pub fn of_locked_messages(entity: Entity) -> Arc<dyn Source> {
+    Arc::new(Receiver {
+        entity,
+        is_locking: true,
+        session: None,
+        locks: SessionLocks::default(),
+        throttled_until: Instant::now().into(),
+    })
+}
+
+impl Receiver {
+    fn tokens(&self, receipts: &[Receipt]) -> Vec<LeaseToken> {
+        let token = |receipt: &Receipt| LeaseToken {
+            queue: self.entity.queue.id,
+            generation: receipt.generation,
+            delivery: receipt.id,
+        };
+        receipts.iter().map(token).collect()
+    }
 }
 
 async fn lock_session(
@@ -97,7 +159,9 @@ async fn lock_session(
             (None, Some(id)) => {
                 return Err(fault(
                     "com.microsoft:session-cannot-be-locked",
-                    format!("another receiver holds session '{id}'"),
+                    format!(
+                        "The requested session '{id}' cannot be accepted. It may be locked by another receiver."
+                    ),
                 ));
             }
             (None, None) if Instant::now() + SESSION_POLL > deadline => break,
@@ -116,6 +180,7 @@ impl Source for Receiver {
             let pause = *self.throttled_until.lock() - Instant::now();
             throttle(pause).await;
             let (entity, Caller { core, client }) = (&self.entity, &self.entity.caller);
+            entity.check_status(RECEIVE_DISABLED)?;
             let options = ReceiveOptions {
                 messages: messages.min(RECEIVE_MESSAGES_MAX),
                 bytes: RECEIVE_BYTES,
@@ -155,14 +220,30 @@ impl Source for Receiver {
     }
 
     fn settle(&self, receipts: Vec<Receipt>, how: &Settlement) -> Settled {
-        let (entity, how) = (self.entity.clone(), how.clone());
-        let token = |receipt: Receipt| LeaseToken {
-            queue: entity.queue.id,
-            generation: receipt.generation,
-            delivery: receipt.id,
-        };
-        let tokens: Vec<_> = receipts.into_iter().map(token).collect();
+        let (entity, tokens, how) = (self.entity.clone(), self.tokens(&receipts), how.clone());
         Box::pin(async move { entity.settle(&tokens, how).await })
+    }
+
+    /// Renews the locks, which proves that the client still holds them.
+    fn prepare<'a>(
+        &'a self,
+        receipts: &'a [Receipt],
+        how: &'a Settlement,
+    ) -> BoxFuture<'a, Result> {
+        Box::pin(async move {
+            if matches!(how, Settlement::Reject(_)) {
+                self.entity.provide_dead_letter_queue().await?;
+            }
+            let renewal = [LeaseChange::Extend(
+                self.entity.lock_duration().max(COMMIT_LOCK),
+            )];
+            let mut refusals = self.entity.change(&self.tokens(receipts), &renewal).await?;
+            refusals.pop().map_or(Ok(()), |(_, fault)| Err(fault))
+        })
+    }
+
+    fn keeps_locks_after_rollback(&self) -> bool {
+        true
     }
 
     /// The locks of messages outlive the link, unless they belong to its session.

@@ -2,14 +2,17 @@
 
 use super::entity::Entity;
 use crate::codec::Item;
-use crate::error::{INVALID_FIELD, NOT_ALLOWED, NOT_FOUND, NOT_IMPLEMENTED, Result, fault};
+use crate::error::{INVALID_FIELD, NOT_ALLOWED, NOT_FOUND, Result, fault};
 use crate::message::{from_table, from_value, to_table, to_value};
-use tidelog_amqp_base::service_bus::{CORRELATION_FIELDS, Rule};
+use std::collections::BTreeSet;
+use tidelog_amqp_base::destination::Caller;
+use tidelog_amqp_base::service_bus::{CORRELATION_FIELDS, Rule, RuleFilter, Sql, only_match};
 use tidelog_messaging::catalog::{Binding, Destination};
 
 pub const ALREADY_EXISTS: &str = "com.microsoft:entity-already-exists";
 const DESCRIPTION: u64 = 0x137_0000_0004;
 const EMPTY_ACTION: u64 = 0x137_0000_0005;
+const SQL_ACTION: u64 = 0x137_0000_0006;
 const SQL_FILTER: u64 = 0x13_7000_0006;
 const CORRELATION_FILTER: u64 = 0x13_7000_0009;
 
@@ -20,10 +23,26 @@ fn bindings(entity: &Entity) -> Result<(&str, Vec<Binding>)> {
         .as_deref()
         .filter(|_| !entity.is_dead_letter_queue);
     let topic = topic.ok_or_else(|| fault(NOT_ALLOWED, "only a subscription has rules"))?;
-    let destination = Destination::Queue(entity.name().to_owned());
-    let mut all = entity.caller.core.bindings(&entity.caller.client);
+    Ok((topic, of_subscription(&entity.caller, topic, entity.name())))
+}
+
+/// The rules of the subscription with this queue, sorted by name.
+pub fn of_subscription(caller: &Caller, topic: &str, queue: &str) -> Vec<Binding> {
+    let destination = Destination::Queue(queue.to_owned());
+    let mut all = caller.core.bindings(&caller.client);
     all.retain(|binding| binding.source == topic && binding.destination == destination);
-    Ok((topic, all))
+    all.sort_by(|a, b| a.key.cmp(&b.key));
+    all
+}
+
+/// The bindings of the rule with this name, in any case. An update that was interrupted leaves two.
+pub fn named(mut rules: Vec<Binding>, name: &str) -> Vec<Binding> {
+    rules.retain(|binding| binding.key.eq_ignore_ascii_case(name));
+    let spellings = BTreeSet::from_iter(rules.iter().map(|binding| &binding.key));
+    if only_match(spellings).is_none() {
+        rules.retain(|binding| binding.key == name);
+    }
+    rules
 }
 
 fn name_in(body: &Item) -> Result<&str> {
@@ -34,10 +53,10 @@ fn name_in(body: &Item) -> Result<&str> {
 
 pub async fn add(entity: &Entity, body: &Item) -> Result {
     let ((topic, existing), name) = (bindings(entity)?, name_in(body)?);
-    if existing.iter().any(|binding| binding.key == name) {
+    if !named(existing, name).is_empty() {
         return Err(fault(
             ALREADY_EXISTS,
-            format!("rule '{name}' exists already"),
+            format!("The messaging entity '{name}' already exists."),
         ));
     }
     let description = body.get("rule-description");
@@ -48,18 +67,12 @@ pub async fn add(entity: &Entity, body: &Item) -> Result {
             .text()
             .filter(|sql| !sql.is_empty())
     };
-    if expression("sql-rule-action").is_some() {
-        return Err(fault(
-            NOT_IMPLEMENTED,
-            "the actions of rules are not supported",
-        ));
-    }
-    let rule = match (
+    let filter = match (
         expression("sql-filter"),
         description.find("correlation-filter"),
     ) {
-        (Some(sql), _) => Rule::Sql(sql.to_owned()),
-        (None, Some(filter)) => Rule::Correlation {
+        (Some(sql), _) => RuleFilter::Sql(Sql::new(sql)),
+        (None, Some(filter)) => RuleFilter::Correlation {
             fields: CORRELATION_FIELDS
                 .map(|(name, _)| to_value(filter.get(name)))
                 .into(),
@@ -67,6 +80,11 @@ pub async fn add(entity: &Entity, body: &Item) -> Result {
         },
         (None, None) => return Err(fault(INVALID_FIELD, "the rule has no filter")),
     };
+    let rule = Rule {
+        filter,
+        action: expression("sql-rule-action").map(Sql::new),
+    };
+    rule.check_version(&*entity.caller.core)?;
     let binding = rule.binding((topic, entity.name()), name)?;
     Ok(entity
         .caller
@@ -77,24 +95,23 @@ pub async fn add(entity: &Entity, body: &Item) -> Result {
 
 pub async fn remove(entity: &Entity, body: &Item) -> Result {
     let name = name_in(body)?;
-    let binding = bindings(entity)?
-        .1
-        .into_iter()
-        .find(|binding| binding.key == name);
-    let binding =
-        binding.ok_or_else(|| fault(NOT_FOUND, format!("rule '{name}' does not exist")))?;
-    Ok(entity
-        .caller
-        .core
-        .unbind(&entity.caller.client, binding)
-        .await?)
+    let found = named(bindings(entity)?.1, name);
+    if found.is_empty() {
+        return Err(fault(NOT_FOUND, format!("rule '{name}' does not exist")));
+    }
+    let Caller { core, client } = &entity.caller;
+    for binding in found {
+        core.unbind(client, binding).await?;
+    }
+    Ok(())
 }
 
 pub fn describe(entity: &Entity) -> Result<Vec<Item>> {
     let all = bindings(entity)?.1.into_iter().map(|binding| {
-        let filter = match Rule::of(&binding) {
-            Rule::Sql(sql) => Item::composite(SQL_FILTER, vec![sql.into()]),
-            Rule::Correlation { fields, properties } => Item::composite(
+        let rule = Rule::of(&binding);
+        let filter = match rule.filter {
+            RuleFilter::Sql(sql) => Item::composite(SQL_FILTER, vec![sql.text.into()]),
+            RuleFilter::Correlation { fields, properties } => Item::composite(
                 CORRELATION_FILTER,
                 fields
                     .iter()
@@ -103,11 +120,11 @@ pub fn describe(entity: &Entity) -> Result<Vec<Item>> {
                     .collect(),
             ),
         };
-        let fields = vec![
-            filter,
-            Item::composite(EMPTY_ACTION, Vec::new()),
-            binding.key.into(),
-        ];
+        let action = match rule.action {
+            Some(sql) => Item::composite(SQL_ACTION, vec![sql.text.into()]),
+            None => Item::composite(EMPTY_ACTION, Vec::new()),
+        };
+        let fields = vec![filter, action, binding.key.into()];
         Item::map(vec![(
             "rule-description",
             Item::composite(DESCRIPTION, fields),

@@ -1,13 +1,13 @@
 //! Sends to a queue or a topic of Service Bus.
 
-use super::entity::Entity;
+use super::entity::{Entity, SEND_DISABLED};
 use crate::error::{NOT_ALLOWED, Result, fault};
 use crate::message::{GROUP_ID, Sections, to_message};
 use crate::node::{Commit, Target, throttle};
 use futures_util::future::{BoxFuture, ready};
 use tidelog_amqp_base::destination::Caller;
 use tidelog_amqp_base::service_bus::{DETECTS_REPEATED_FORWARDS, TIME_TO_LIVE};
-use tidelog_messaging::{Message, Position};
+use tidelog_messaging::{Message, Position, TransactionalMessage};
 use tidelog_values::clock::now_ms;
 
 impl Entity {
@@ -15,10 +15,15 @@ impl Entity {
         if self.topic.is_some() || self.is_dead_letter_queue {
             return Err(fault(NOT_ALLOWED, "only queues and topics accept messages"));
         }
+        self.check_status(SEND_DISABLED)?;
         if self.requires_session() && sections.properties.at(GROUP_ID).is_null() {
             return Err(fault(
                 NOT_ALLOWED,
-                format!("the messages of queue '{}' need a session id", self.name()),
+                format!(
+                    "The SessionId was not set on a message, and it cannot be \
+                     sent to the entity '{}', which requires sessions.",
+                    self.name()
+                ),
             ));
         }
         let now_ms = now_ms();
@@ -100,5 +105,20 @@ impl Target for Entity {
                     .map(|()| publication.is_routed)?)
             }))
         })
+    }
+
+    fn enlist(
+        &self,
+        sections: Sections,
+    ) -> BoxFuture<'_, Result<Option<(&Caller, Vec<TransactionalMessage>)>>> {
+        let enlisted = |message| TransactionalMessage {
+            message,
+            targets: None,
+            needs_route: true,
+        };
+        Box::pin(ready(
+            self.message(sections)
+                .map(|message| Some((&self.caller, vec![enlisted(message)]))),
+        ))
     }
 }

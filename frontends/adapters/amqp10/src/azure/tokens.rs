@@ -21,7 +21,7 @@ pub struct Grants {
     /// The access key of all its signatures, so that revoking the key ends the connection. It is
     /// empty for JSON Web Tokens.
     key_id: Option<String>,
-    /// By path, in milliseconds since the Unix epoch.
+    /// By the path in lower case, in milliseconds since the Unix epoch.
     expiries: BTreeMap<String, i64>,
 }
 
@@ -39,13 +39,16 @@ impl Signature {
         let raw = |name| fields.split('&').find_map(|field| field.strip_prefix(name));
         let decoded = |name| percent_decode_str(raw(name)?).decode_utf8().ok();
         let resource = decoded("sr=")?;
+        // The administration clients sign the whole URL of a request.
+        let resource = resource.split('?').next().unwrap_or_default();
+        let resource = percent_decode_str(resource).decode_utf8_lossy();
         // A resource may leave out its scheme, but not its host.
         let after_scheme = resource
             .split_once("://")
             .map_or(&*resource, |(_, rest)| rest);
         Some(Signature {
             key_id: decoded("skn=")?.into_owned(),
-            path: path_of(&format!("sb://{after_scheme}")).to_owned(),
+            path: path_of(&format!("sb://{after_scheme}")).to_ascii_lowercase(),
             expiry_ms: raw("se=")?.parse::<i64>().ok()?.saturating_mul(1000),
             signed: format!("{}\n{}", raw("sr=")?, raw("se=")?),
             digest: STANDARD.decode(&*decoded("sig=")?).ok()?,
@@ -104,13 +107,14 @@ impl Grants {
     }
 
     pub fn check(&self, path: &str, now_ms: i64) -> Result {
+        let folded = path.to_ascii_lowercase();
         let mut ends = path
             .match_indices('/')
             .map(|(at, _)| at)
             .chain([0, path.len()]);
         match ends.any(|end| {
             self.expiries
-                .get(&path[..end])
+                .get(&folded[..end])
                 .is_some_and(|ms| *ms > now_ms)
         }) {
             true => Ok(()),
@@ -139,7 +143,7 @@ mod tests {
         };
         for (path, now_ms, expected) in [
             ("orders", 0, true),
-            ("orders/$management", 0, true),
+            ("Orders/$management", 0, true),
             ("orders2", 0, false),
             ("", 0, false),
             ("orders", 2000, false),

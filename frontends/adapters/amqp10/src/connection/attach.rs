@@ -186,13 +186,7 @@ impl Connection {
         let is_coordinator = attach.terminus.code() == Some(COORDINATOR);
         let sink = match (service, is_coordinator, self.is_azure) {
             (Some(service), ..) => Sink::Service(service),
-            (None, true, true) => {
-                return Err(fault(
-                    NOT_IMPLEMENTED,
-                    "Service Bus transactions are not supported",
-                ));
-            }
-            (None, true, false) => {
+            (None, true, _) => {
                 attach.terminus.set(
                     0,
                     Item::symbols(&[

@@ -229,17 +229,25 @@ impl Connection {
         let state = match sink {
             Sink::Coordinator => self.transactions.control(serial, &payload).boxed().await,
             Sink::Service(service) => {
+                let transaction = (delivery.state.code() == Some(TRANSACTIONAL_STATE))
+                    .then(|| delivery.state.at(0));
                 // Clients expect the confirmation before the response.
                 self.confirm(Confirmation {
                     channel,
                     id,
                     state: Ok(accepted()),
                 })?;
-                return self.on_request(channel, service, &payload).boxed().await;
+                return self
+                    .on_request(channel, service, (&payload, transaction))
+                    .boxed()
+                    .await;
             }
             Sink::Target(target) if delivery.state.code() == Some(TRANSACTIONAL_STATE) => {
                 let transaction = delivery.state.at(0).clone();
-                let buffered = self.transactions.publish(&transaction, target, &payload);
+                let buffered = self
+                    .buffer(&transaction, target, (delivery.format, &payload))
+                    .boxed()
+                    .await;
                 buffered
                     .map(|()| Item::composite(TRANSACTIONAL_STATE, vec![transaction, accepted()]))
             }
@@ -270,6 +278,25 @@ impl Connection {
         self.commits
             .push_back(ready(Confirmation { channel, id, state }).boxed());
         Ok(())
+    }
+
+    /// Adds a message, or each message of a batch, to a transaction.
+    async fn buffer(
+        &mut self,
+        transaction: &Item,
+        target: Arc<dyn Target>,
+        (format, payload): (u32, &Bytes),
+    ) -> Result {
+        if format == 0 {
+            return self.transactions.publish(transaction, target, payload);
+        }
+        let decoded = charged_messages(self.login.account(), format, payload).await;
+        let (all, _charge) =
+            decoded.inspect_err(|fault| self.transactions.refuse(transaction, fault))?;
+        all.iter().try_for_each(|sections| {
+            self.transactions
+                .publish(transaction, target.clone(), &sections.encode())
+        })
     }
 
     pub(super) fn rejected(&self, fault: Fault) -> Item {

@@ -327,8 +327,12 @@ impl Connection {
         }
         let last = disposition.at(2).uint().unwrap_or(first);
         // Clients take an error in the response for a failure of the settlement.
-        let echo = match state.code() {
-            Some(REJECTED) => Item::composite(REJECTED, vec![Item::Null]),
+        let rejected = || Item::composite(REJECTED, vec![Item::Null]);
+        let echo = match (transaction, &how) {
+            (None, Settlement::Reject(_)) => rejected(),
+            (Some(id), Settlement::Reject(_)) => {
+                Item::composite(TRANSACTIONAL_STATE, vec![id.clone(), rejected()])
+            }
             _ => state.clone(),
         };
         for (serial, (mut ids, receipts)) in session.take_unsettled(first, last) {

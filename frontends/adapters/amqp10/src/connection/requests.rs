@@ -99,7 +99,7 @@ impl Connection {
         &mut self,
         channel: u16,
         service: Service,
-        payload: &Bytes,
+        (payload, transaction): (&Bytes, Option<&Item>),
     ) -> Result {
         while self.requests.running >= RUNNING_MAX
             && let Some(Ok((serial, event))) = self.tasks.join_next().await
@@ -112,7 +112,12 @@ impl Connection {
         let serial = self.reply_link(channel, &service, &request)?;
         self.requests.running += 1;
         let properties = &request.application_properties;
+        let enlisted = match (&service, transaction) {
+            (Service::Azure(path), Some(id)) => self.enlist_request(id, path, &request).await,
+            _ => Ok(false),
+        };
         let response = match service {
+            _ if enlisted != Ok(false) => azure::response(enlisted.map(|_| Item::Null)),
             Service::RabbitMq => {
                 management::respond(&self.peer_for("")?.caller, &*self.login, &request).await?
             }
@@ -151,6 +156,23 @@ impl Connection {
         charge_outgoing(self.login.account(), std::slice::from_mut(&mut response));
         self.respond(serial, response);
         Ok(())
+    }
+
+    /// Returns whether the request has become a part of the transaction.
+    async fn enlist_request(
+        &mut self,
+        transaction: &Item,
+        path: &str,
+        request: &Sections,
+    ) -> Result<bool> {
+        let peer = self.peer_for(&format!("{path}/$management"))?;
+        let Some((source, receipts, how)) = azure::enlist_request(&peer, path, request).await?
+        else {
+            return Ok(false);
+        };
+        self.transactions
+            .settle(transaction, source, (receipts, how))?;
+        Ok(true)
     }
 
     /// The outer error ends the connection, and the inner one refuses the token.

@@ -1,5 +1,5 @@
-//! Local transactions (part 4). They are buffered. A commit publishes all messages or none, and settles
-//! afterwards, so a failure may redeliver a message but loses none.
+//! Local transactions (part 4). They are buffered. A commit checks the locks of Service Bus, publishes
+//! all messages or none, and settles afterwards, so a failure may redeliver a message but loses none.
 
 use super::incoming::accepted;
 use crate::codec::Item;
@@ -8,10 +8,11 @@ use crate::error::{Fault, LIMIT_EXCEEDED, NOT_FOUND, NOT_IMPLEMENTED, Result, fa
 use crate::message::Sections;
 use crate::node::{Receipt, Settlement, Source, Target, throttle};
 use bytes::Bytes;
+use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidelog_messaging::MESSAGE_BYTES_MAX;
 use tidelog_messaging::budget::{Account, Charge};
+use tidelog_messaging::{MESSAGE_BYTES_MAX, table_bytes};
 
 /// For all open transactions of a connection.
 const BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
@@ -61,12 +62,15 @@ impl Transaction {
         if let Some(refusal) = &self.refusal {
             return Err(refusal.clone());
         }
+        for (source, receipts, how) in &self.settlements {
+            source.prepare(receipts, how).await?;
+        }
         let (mut caller, mut together, mut others) = (None, Vec::new(), Vec::new());
         for (target, payload) in &self.messages {
             match target.enlist(Sections::decode(payload)?).await? {
                 Some((by, message)) => {
                     caller = Some(by);
-                    together.push(message);
+                    together.extend(message);
                 }
                 None => others.push((target, payload)),
             }
@@ -78,7 +82,7 @@ impl Transaction {
                 .await?;
             throttle(committed.throttle).await;
         }
-        // The addresses of Azure have no transactions.
+        // An event hub has no transactions.
         let mut commits = Vec::new();
         for (target, payload) in others {
             commits.push(target.publish(vec![Sections::decode(payload)?]).await?);
@@ -97,10 +101,17 @@ impl Transaction {
     async fn settle(self, is_committed: bool) -> Result {
         let mut all = Vec::new();
         for (source, receipts, how) in self.settlements {
-            all.push(source.settle(receipts, &if is_committed { how } else { Settlement::FAIL }));
+            if is_committed {
+                all.push(source.settle(receipts, &how));
+            } else if !source.keeps_locks_after_rollback() {
+                all.push(source.settle(receipts, &Settlement::FAIL));
+            }
         }
-        for settled in all {
-            settled.await?;
+        // Some sources begin to settle only when they are polled, so no failure may skip the others.
+        for refusals in join_all(all).await {
+            if let Some((_, refusal)) = refusals?.pop() {
+                return Err(refusal);
+            }
         }
         Ok(())
     }
@@ -132,17 +143,26 @@ impl Transactions {
         Ok(())
     }
 
+    /// Lets the transaction fail, because one of its operations was refused.
+    pub fn refuse(&mut self, id: &Item, refusal: &Fault) {
+        if let Some(transaction) = number(id).and_then(|id| self.open.get_mut(&id)) {
+            transaction.refusal = Some(refusal.clone());
+        }
+    }
+
     pub fn settle(
         &mut self,
         id: &Item,
         source: Arc<dyn Source>,
-        (receipts, mut how): (Vec<Receipt>, Settlement),
+        (receipts, how): (Vec<Receipt>, Settlement),
     ) -> Result {
-        // Only Service Bus uses them, and it has no transactions.
-        if let Settlement::Reject(annotations) | Settlement::Modify { annotations, .. } = &mut how {
-            *annotations = Vec::new();
-        }
-        self.reserve(id, ENTRY_BYTES * receipts.len())?
+        let annotation_bytes = match &how {
+            Settlement::Reject(annotations) | Settlement::Modify { annotations, .. } => {
+                table_bytes(annotations)
+            }
+            _ => 0,
+        };
+        self.reserve(id, ENTRY_BYTES * receipts.len() + annotation_bytes)?
             .settlements
             .push((source, receipts, how));
         Ok(())

@@ -214,6 +214,8 @@ fn properties(message: Message, mut rest: Item) -> Item {
             .map(|(field, own)| match rest.set(field, Item::Null) {
                 Item::Null => own,
                 Item::Bool(_) => Item::Null,
+                // The action of a rule has replaced an id of another type.
+                kept if own.text().is_some() && to_text(&kept).as_deref() != own.text() => own,
                 kept => kept,
             });
     Item::List(merged.collect())

@@ -1,6 +1,7 @@
-//! RabbitMQ's definitions file. This module exports it, and `import` applies it. `permissions`
-//! turns permissions into ACLs, after `expression` has read their regular expressions.
-//! `access` does the reverse. `service_bus` imports the file of Azure's emulator instead.
+//! RabbitMQ's definitions file. This module exports it, and `import` applies it. `users` imports
+//! users and their permissions in full. Unless that is requested, `permissions` turns permissions into
+//! ordinary ACLs, after `expression` has read their regular expressions. `access` exports
+//! both. `service_bus` imports the file of Azure's emulator instead.
 
 mod access;
 mod expression;
@@ -8,15 +9,24 @@ mod import;
 mod permissions;
 mod report;
 mod service_bus;
+mod users;
 
+pub use access::permissions_of_acls;
+
+use super::json::of_table;
 use super::request::Call;
 use super::response::{ApiError, Reply, ok};
+use super::users::Directory;
 use super::{bindings, exchanges, policies, queues, vhosts};
 use crate::RABBITMQ_VERSION;
+use crate::arguments::{QueueDeclaration, QueueType};
 use serde_json::{Value, json};
 use std::collections::HashSet;
 use tidelog_messaging::Client;
-use tidelog_messaging::catalog::{Destination, is_built_in_exchange};
+use tidelog_messaging::catalog::{Destination, Policy, Queue, is_built_in_exchange};
+
+/// The component of the runtime parameters that are operator policies.
+const OPERATOR_POLICY: &str = "operator_policy";
 
 pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
     let vhost = path.first().copied();
@@ -26,16 +36,18 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
             let mut file = export(call, &clients);
             // As in RabbitMQ, the file of one virtual host can be imported into any other.
             if vhost.is_none() {
-                file["users"] = access::users(call).into();
-                file["permissions"] = access::permissions(call, &clients).into();
+                let directory = Directory::load(call);
+                file["users"] = access::users(call, &directory).into();
+                file["permissions"] = access::permissions(call, &directory).into();
             }
             ok(file)
         }
         ("POST", [] | [_]) => {
-            let file: serde_json::Map<String, Value> = call.json().await?;
-            match file.get("UserConfig") {
-                Some(config) => ok(service_bus::import(call, config, vhost).await?),
-                None => ok(import::import(call, file, vhost).await?),
+            let file: serde_json::Map<String, Value> =
+                call.json_after(service_bus::to_plain_json).await?;
+            match service_bus::is_config(&file) {
+                true => ok(service_bus::import(call, &file, vhost).await?),
+                false => ok(import::import(call, file, vhost).await?),
             }
         }
         _ => Err(ApiError::unsupported(method)),
@@ -51,16 +63,23 @@ fn export(call: &Call, clients: &[Client]) -> Value {
         "users": [], "permissions": [],
     });
     let mut sections: [Vec<Value>; 5] = Default::default();
+    let mut parameters = Vec::new();
     for client in clients {
         let [of_vhosts, of_policies, of_exchanges, of_queues, of_bindings] = &mut sections;
-        of_vhosts.push(vhosts::describe(&client.namespace));
-        of_policies.extend(core.policies(client).iter().map(policies::describe));
+        of_vhosts.push(vhosts::describe(call, &client.namespace));
+        for policy in core.policies(client) {
+            match policy.is_operator {
+                true => parameters.push(describe_parameter(&policy)),
+                false => of_policies.push(policies::describe(&policy)),
+            }
+        }
         let mut declared = core.exchanges(client);
         declared.retain(|exchange| !is_built_in_exchange(&exchange.name));
         of_exchanges.extend(declared.iter().map(|e| exchanges::describe(e)));
         let mut lasting = queues::visible(call, std::slice::from_ref(client));
         lasting.retain(|queue| !queue.definition.is_temporary);
-        of_queues.extend(lasting.iter().map(|q| queues::describe_definition(q)));
+        let default_type = QueueType::default_in(core, client);
+        of_queues.extend(lasting.iter().map(|q| describe_queue(q, default_type)));
         let names: HashSet<&String> = lasting.iter().map(|q| &q.definition.name).collect();
         let mut bound = core.bindings(client);
         bound.retain(|binding| match &binding.destination {
@@ -73,5 +92,28 @@ fn export(call: &Call, clients: &[Client]) -> Value {
     for (name, entries) in names.into_iter().zip(sections) {
         file[name] = entries.into();
     }
+    if !parameters.is_empty() {
+        file["parameters"] = parameters.into();
+    }
     file
+}
+
+/// RabbitMQ exports an operator policy as a runtime parameter.
+fn describe_parameter(policy: &Policy) -> Value {
+    let mut value = policies::describe(policy);
+    if let Value::Object(fields) = &mut value {
+        fields.retain(|name, _| name != "vhost" && name != "name");
+    }
+    json!({"vhost": policy.namespace, "component": OPERATOR_POLICY, "name": policy.name, "value": value})
+}
+
+/// A classic queue names its type if an import would otherwise give it the default of its virtual host.
+fn describe_queue(queue: &Queue, default_type: QueueType) -> Value {
+    let mut described = queues::describe_definition(queue);
+    if default_type != QueueType::Classic {
+        let typed =
+            QueueDeclaration::of(&queue.definition).with_type(QueueType::of(&queue.definition));
+        described["arguments"] = of_table(&typed.arguments);
+    }
+    described
 }

@@ -1,0 +1,56 @@
+//! Gives a dead-letter queue to a queue that was not created as an entity of Service Bus.
+
+use super::dead_letter_queue;
+use std::sync::Arc;
+use tidelog_messaging::catalog::{Kind, Queue, QueueDefinition, QueueSettings};
+use tidelog_messaging::{Client, Error, Messaging, Result};
+
+/// How often the change is tried while other clients change the queue.
+const ATTEMPTS_MAX: usize = 5;
+
+/// Creates the queue's dead-letter queue with the client's permissions, and returns it. It becomes the
+/// queue's target, unless the queue has one already.
+pub async fn provide_dead_letter_queue(
+    core: &dyn Messaging,
+    client: &Client,
+    queue: &Arc<Queue>,
+) -> Result<Arc<Queue>> {
+    let name = &queue.definition.name;
+    if queue.is_service_bus_topic() || queue.definition.is_temporary {
+        return Err(Error::Invalid(format!(
+            "'{name}' is a topic or a temporary queue, and so has no dead-letter queue"
+        )));
+    }
+    let definition = QueueDefinition {
+        name: dead_letter_queue(name),
+        ..QueueDefinition::default()
+    };
+    let has_target = |queue: &Queue| queue.settings.dead_letter_exchange.is_some();
+    // A client that may not change the queue must not leave an unused queue behind.
+    if !has_target(&core.refreshed(queue)) && !core.may_alter(&client.user, &queue.resource) {
+        let (access, kind, name) = ("configure", Kind::Queue, name.clone());
+        return Err(Error::Forbidden { access, kind, name });
+    }
+    let target = core.declare_queue(client, definition).await?.entry;
+    for _ in 0..ATTEMPTS_MAX {
+        let current = core.refreshed(queue);
+        let settings = QueueSettings {
+            dead_letter_exchange: Some(String::new()),
+            dead_letter_routing_key: Some(target.definition.name.clone()),
+            // The queue has dropped expired messages so far, as Service Bus does by default.
+            discards_expired: true,
+            ..current.definition.settings.clone()
+        };
+        let attributes = current.definition.attributes.clone();
+        if has_target(&current)
+            || core
+                .update_queue(client, &current, settings, attributes)
+                .await?
+        {
+            return Ok(target);
+        }
+    }
+    Err(Error::Unavailable(format!(
+        "other clients keep changing queue '{name}'"
+    )))
+}

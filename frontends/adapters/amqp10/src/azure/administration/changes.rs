@@ -1,0 +1,330 @@
+//! Creates, updates and deletes queues, topics and subscriptions.
+//!
+//! An entity has several entries in the catalog. They are created in an order that lets a client complete
+//! an interrupted creation by repeating it.
+
+use super::Call;
+use super::entities::{Stored, has_own_target, optional};
+use super::error::{ApiError, Result};
+use super::rules;
+use super::xml::Element;
+use crate::azure::path_of;
+use crate::azure::rules::of_subscription;
+use hyper::StatusCode;
+use percent_encoding::percent_decode_str;
+use std::sync::Arc;
+use tidelog_amqp_base::service_bus::{
+    CREATED_AT, DEFAULT_RULE, EntityKind, Properties, Rule, SUBSCRIPTION_INFIX, UPDATED_AT,
+    dead_letter_queue, declare_topic_exchange, detect_repeated_forwards, set_attribute,
+    subscription_queue,
+};
+use tidelog_messaging::catalog::{NAME_BYTES_MAX, Queue, QueueDefinition};
+use tidelog_messaging::{DeleteConditions, Error, Right, Value};
+use tidelog_values::clock::now_ms;
+
+/// How often an update is tried while other clients change the entity.
+const ATTEMPTS_MAX: usize = 5;
+/// The properties that only a creation can choose.
+const FIXED: [&str; 3] = [
+    "RequiresSession",
+    "RequiresDuplicateDetection",
+    "EnablePartitioning",
+];
+
+/// Refuses a name that no address could reach, or whose queues would be those of another entity.
+fn check_name(name: &str, queue: &str) -> Result<()> {
+    let bytes_max = NAME_BYTES_MAX - dead_letter_queue("").len();
+    let is_reserved = |c: char| c.is_control() || "@?#*$\\".contains(c);
+    let reason = if name.is_empty() || name.contains(is_reserved) || name.contains("//") {
+        "it must not be empty, or contain control characters, '//' or any of @ ? # * $ \\"
+            .to_owned()
+    } else if queue.len() > bytes_max {
+        format!("the name of its queue may have at most {bytes_max} bytes")
+    } else if name.to_ascii_lowercase().contains(SUBSCRIPTION_INFIX) {
+        format!("'{SUBSCRIPTION_INFIX}' is reserved for the queues of subscriptions")
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::invalid(format!(
+        "The name '{name:.300}' is invalid: {reason}."
+    )))
+}
+
+fn new_queue(kind: EntityKind, name: &str, properties: &Properties) -> QueueDefinition {
+    let (mut queue, now) = (
+        properties.definition(kind, name),
+        Value::Timestamp(now_ms()),
+    );
+    for attribute in [CREATED_AT, UPDATED_AT] {
+        set_attribute(&mut queue, attribute, now.clone().into());
+    }
+    queue
+}
+
+impl Call {
+    /// Reads a description, and ignores what a client only returns from an earlier response.
+    async fn properties(
+        &self,
+        kind: EntityKind,
+        description: &Element,
+        queue: &str,
+    ) -> Result<Properties> {
+        let mut properties = Properties::default();
+        for name in kind.property_names() {
+            if let Some(text) = description.text_of(name) {
+                properties.set(name, text).map_err(ApiError::invalid)?;
+            }
+        }
+        if description
+            .child("AuthorizationRules")
+            .is_some_and(|rules| !rules.children.is_empty())
+        {
+            return Err(ApiError::invalid(
+                "An entity cannot have authorization rules: use access keys and ACLs instead.",
+            ));
+        }
+        if properties.requires_session && properties.forward_to.is_some() {
+            return Err(ApiError::invalid(
+                "An entity that requires sessions cannot forward its messages.",
+            ));
+        }
+        let targets = [
+            &mut properties.forward_to,
+            &mut properties.forward_dead_letters_to,
+        ];
+        for target in targets.into_iter().flatten() {
+            *target = self.target(target, queue).await?;
+        }
+        Ok(properties)
+    }
+
+    /// The name of the queue or topic at a URL.
+    async fn target(&self, url: &str, source: &str) -> Result<String> {
+        let path = percent_decode_str(path_of(url)).decode_utf8_lossy();
+        self.access.check(&path)?;
+        match optional(self.find_entity(&path).await)? {
+            Some(target) if target.queue_name() != source => Ok(target.queue_name().to_owned()),
+            Some(_) => Err(ApiError::invalid(
+                "An entity cannot forward messages to itself.",
+            )),
+            None => Err(ApiError::invalid(format!(
+                "Messages cannot be forwarded to '{path:.300}', because it does not exist."
+            ))),
+        }
+    }
+
+    /// Applies `change` to the queue's current definition.
+    async fn modify(
+        &self,
+        queue: &Arc<Queue>,
+        change: impl Fn(&mut QueueDefinition),
+    ) -> Result<Arc<Queue>> {
+        for _ in 0..ATTEMPTS_MAX {
+            let current = self.core().refreshed(queue);
+            let mut wanted = current.definition.clone();
+            change(&mut wanted);
+            if wanted == current.definition
+                || self
+                    .core()
+                    .update_queue(self.client(), &current, wanted.settings, wanted.attributes)
+                    .await?
+            {
+                return Ok(self.core().refreshed(queue));
+            }
+        }
+        Err(ApiError::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "Other clients keep changing the entity.",
+        ))
+    }
+
+    async fn prepare_forward_target(&self, properties: &Properties) -> Result<()> {
+        if let Some(name) = &properties.forward_to {
+            let target = self.core().queue(self.client(), name).await?;
+            self.modify(&target, detect_repeated_forwards).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if another entity has the name that the dead-letter queue of `queue` needs.
+    async fn check_dead_letter_name(&self, queue: &str) -> Result<()> {
+        match self
+            .core()
+            .queue(self.client(), &dead_letter_queue(queue))
+            .await
+        {
+            Ok(other) if has_own_target(&other) => Err(ApiError::invalid(format!(
+                "The entity '{}' has the name that this entity's dead-letter queue needs.",
+                other.definition.name
+            ))),
+            Ok(_) | Err(Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn declare_dead_letter_queue(&self, queue: &str) -> Result<()> {
+        let definition = QueueDefinition {
+            name: dead_letter_queue(queue),
+            ..QueueDefinition::default()
+        };
+        self.core().declare_queue(self.client(), definition).await?;
+        Ok(())
+    }
+
+    pub(super) async fn create(
+        &self,
+        kind: EntityKind,
+        name: &str,
+        description: &Element,
+    ) -> Result<Stored> {
+        check_name(name, name)?;
+        let similar = || {
+            self.core()
+                .queues_named(self.client(), &|other| other.eq_ignore_ascii_case(name))
+        };
+        if optional(self.find_entity(name).await)?.is_some() || !similar().is_empty() {
+            return Err(ApiError::exists(name));
+        }
+        let properties = self.properties(kind, description, name).await?;
+        self.prepare_forward_target(&properties).await?;
+        if kind == EntityKind::Topic {
+            declare_topic_exchange(self.core(), self.client(), name).await?;
+        } else {
+            self.check_dead_letter_name(name).await?;
+            self.declare_dead_letter_queue(name).await?;
+        }
+        let declared = self
+            .core()
+            .declare_queue(self.client(), new_queue(kind, name, &properties))
+            .await?;
+        match declared.is_new {
+            true => Ok(Stored::queue_or_topic(declared.entry)),
+            false => Err(ApiError::exists(name)),
+        }
+    }
+
+    pub(super) async fn create_subscription(
+        &self,
+        topic: &str,
+        name: &str,
+        description: &Element,
+    ) -> Result<Stored> {
+        const KIND: EntityKind = EntityKind::Subscription;
+        let topic = self.find_topic(topic).await?;
+        let topic = topic.queue_name();
+        check_name(name, &subscription_queue(topic, name))?;
+        if let Some(existing) = optional(self.find_subscription(topic, name).await)? {
+            return Err(ApiError::exists(&existing.path()));
+        }
+        let interrupted = optional(self.find_any_subscription(topic, name).await)?;
+        let queue = interrupted.map_or(subscription_queue(topic, name), |found| {
+            found.queue_name().to_owned()
+        });
+        let properties = self.properties(KIND, description, &queue).await?;
+        let (key, rule) = match description.child("DefaultRuleDescription") {
+            Some(rule) => (
+                rule.text_of("Name").unwrap_or(DEFAULT_RULE),
+                rules::read(rule)?,
+            ),
+            None => (DEFAULT_RULE, Rule::default()),
+        };
+        rules::check_name(key)?;
+        let binding = rule.binding((topic, &queue), key)?;
+        self.check_dead_letter_name(&queue).await?;
+        self.prepare_forward_target(&properties).await?;
+        let mut definition = new_queue(KIND, &queue, &properties);
+        detect_repeated_forwards(&mut definition);
+        let declared = self.core().declare_queue(self.client(), definition).await?;
+        if of_subscription(&self.caller, topic, &queue).is_empty() {
+            self.core().bind(self.client(), binding).await?;
+        }
+        self.declare_dead_letter_queue(&queue).await?;
+        Ok(Stored::subscription(topic, declared.entry))
+    }
+
+    /// Replaces all properties, so those that the description omits return to their defaults.
+    pub(super) async fn update(&self, entity: Stored, description: &Element) -> Result<Stored> {
+        let (kind, name) = (entity.kind, entity.queue_name());
+        let (earlier, mut properties) = (
+            Properties::of(&entity.queue.definition),
+            self.properties(kind, description, name).await?,
+        );
+        if kind == EntityKind::Subscription {
+            // Only an import can enable this, and the description of a subscription lacks it.
+            properties.detects_duplicates = earlier.detects_duplicates;
+        }
+        if let Some(fixed) = FIXED
+            .iter()
+            .find(|name| earlier.get(name) != properties.get(name))
+        {
+            return Err(ApiError::invalid(format!(
+                "The property {fixed} of an existing entity cannot be changed."
+            )));
+        }
+        self.prepare_forward_target(&properties).await?;
+        if kind != EntityKind::Topic
+            && self
+                .core()
+                .may_alter(&self.client().user, &entity.queue.resource)
+        {
+            self.declare_dead_letter_queue(name).await?;
+        }
+        let change = |queue: &mut QueueDefinition| {
+            properties.update(kind, queue);
+            set_attribute(queue, UPDATED_AT, Some(Value::Timestamp(now_ms())));
+        };
+        let queue = self.modify(&entity.queue, change).await?;
+        Ok(Stored { queue, ..entity })
+    }
+
+    /// Deletes a topic with its subscriptions, and any other entity with its dead-letter queue.
+    pub(super) async fn delete(&self, entity: &Stored) -> Result<()> {
+        if entity.kind != EntityKind::Topic {
+            return self.delete_with_dead_letters(entity).await;
+        }
+        // A client that may not delete all of them must not break the topic for the others.
+        let subscriptions = self.subscriptions_of(entity);
+        let may_delete = |part: &&Stored| {
+            self.core()
+                .has_right(&self.client().user, Right::Configure, &part.queue.resource)
+        };
+        if let Some(part) = [entity]
+            .into_iter()
+            .chain(&subscriptions)
+            .find(|part| !may_delete(part))
+        {
+            return Err(ApiError::unauthorized(&format!(
+                "configure access to '{}' is refused",
+                part.path()
+            )));
+        }
+        for subscription in &subscriptions {
+            self.delete_with_dead_letters(subscription).await?;
+        }
+        self.core()
+            .delete_exchange(self.client(), entity.queue_name(), false)
+            .await?;
+        self.delete_queue(entity.queue_name()).await
+    }
+
+    async fn delete_with_dead_letters(&self, entity: &Stored) -> Result<()> {
+        self.delete_queue(entity.queue_name()).await?;
+        // A queue without a target has never used the queue of that name.
+        let name = dead_letter_queue(entity.queue_name());
+        let found = self
+            .core()
+            .queues_named(self.client(), &|other| other == name)
+            .pop();
+        match found.is_some_and(|queue| !has_own_target(&queue)) && has_own_target(&entity.queue) {
+            true => self.delete_queue(&name).await,
+            false => Ok(()),
+        }
+    }
+
+    async fn delete_queue(&self, name: &str) -> Result<()> {
+        self.core()
+            .delete_queue(self.client(), name, DeleteConditions::default())
+            .await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,268 @@
+//! Finds and describes queues, topics and subscriptions.
+
+use super::Call;
+use super::atom::{self, Entry, Page};
+use super::error::{ApiError, Result};
+use super::xml::leaf;
+use futures_util::future::try_join;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use hyper::StatusCode;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tidelog_amqp_base::service_bus::{
+    CREATED_AT, EntityKind, Properties, SUBSCRIPTION_INFIX, UPDATED_AT, dead_letter_queue,
+    find_queue, subscription_queue,
+};
+use tidelog_messaging::catalog::{Queue, QueueKind};
+use tidelog_messaging::{Error, QueueCounts};
+
+/// How many entities of a list have their messages counted at a time.
+const COUNTED_AT_ONCE: usize = 16;
+const COUNTS_NAMESPACE: &str = "http://schemas.microsoft.com/netservices/2011/06/servicebus";
+
+/// An entity that exists.
+#[derive(Clone)]
+pub struct Stored {
+    pub kind: EntityKind,
+    pub queue: Arc<Queue>,
+    /// The topic of a subscription, as the catalog spells it.
+    pub topic: String,
+}
+
+/// Turns a missing entity into `None`.
+pub fn optional<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.status == StatusCode::NOT_FOUND => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+pub fn element_of(kind: EntityKind) -> &'static str {
+    match kind {
+        EntityKind::Queue => "QueueDescription",
+        EntityKind::Topic => "TopicDescription",
+        EntityKind::Subscription => "SubscriptionDescription",
+    }
+}
+
+/// Streams and the temporary queues of connections are no entities.
+fn is_entity(queue: &Queue) -> bool {
+    let definition = &queue.definition;
+    definition.kind == QueueKind::Queue && !definition.is_temporary && definition.owner.is_none()
+}
+
+impl Stored {
+    pub fn queue_or_topic(queue: Arc<Queue>) -> Stored {
+        let kind = match queue.is_service_bus_topic() {
+            true => EntityKind::Topic,
+            false => EntityKind::Queue,
+        };
+        Stored {
+            kind,
+            queue,
+            topic: String::new(),
+        }
+    }
+
+    pub fn subscription(topic: &str, queue: Arc<Queue>) -> Stored {
+        Stored {
+            kind: EntityKind::Subscription,
+            queue,
+            topic: topic.to_owned(),
+        }
+    }
+
+    pub fn queue_name(&self) -> &str {
+        &self.queue.definition.name
+    }
+
+    fn name(&self) -> &str {
+        match self.kind {
+            EntityKind::Subscription => {
+                &self.queue_name()[self.topic.len() + SUBSCRIPTION_INFIX.len()..]
+            }
+            _ => self.queue_name(),
+        }
+    }
+
+    pub fn path(&self) -> String {
+        match self.kind {
+            EntityKind::Subscription => format!("{}/Subscriptions/{}", self.topic, self.name()),
+            _ => self.name().to_owned(),
+        }
+    }
+
+    /// 0 for an entity that the API has neither created nor changed.
+    pub fn time_ms(&self, attribute: &str) -> i64 {
+        let value = self.queue.definition.attribute(attribute);
+        value.and_then(|value| value.as_integer()).unwrap_or(0)
+    }
+}
+
+impl Call {
+    pub(super) async fn find_entity(&self, name: &str) -> Result<Stored> {
+        let queue = find_queue(self.core(), self.client(), name).await?;
+        match is_entity(&queue) {
+            true => Ok(Stored::queue_or_topic(queue)),
+            false => Err(ApiError::not_found(name)),
+        }
+    }
+
+    pub(super) async fn find_topic(&self, name: &str) -> Result<Stored> {
+        let found =
+            Some(self.find_entity(name).await?).filter(|found| found.kind == EntityKind::Topic);
+        found.ok_or_else(|| ApiError::not_found(name))
+    }
+
+    /// Also finds a subscription whose creation was interrupted.
+    pub(super) async fn find_any_subscription(&self, topic: &str, name: &str) -> Result<Stored> {
+        let queue =
+            match find_queue(self.core(), self.client(), &subscription_queue(topic, name)).await {
+                Err(Error::NotFound { .. }) => None,
+                found => Some(found?).filter(|queue| is_entity(queue)),
+            };
+        let queue =
+            queue.ok_or_else(|| ApiError::not_found(&format!("{topic}/Subscriptions/{name}")))?;
+        Ok(Stored::subscription(
+            &queue.definition.name[..topic.len()],
+            queue.clone(),
+        ))
+    }
+
+    /// A subscription gets its dead-letter queue last. Until then it does not count, so that a client
+    /// repeats a creation that may have stopped before the first rule.
+    pub(super) async fn find_subscription(&self, topic: &str, name: &str) -> Result<Stored> {
+        let found = self.find_any_subscription(topic, name).await?;
+        match self
+            .core()
+            .queue(self.client(), &dead_letter_queue(found.queue_name()))
+            .await
+        {
+            Err(Error::NotFound { .. }) if found.time_ms(CREATED_AT) > 0 => {
+                Err(ApiError::not_found(&found.path()))
+            }
+            _ => Ok(found),
+        }
+    }
+
+    /// The entities whose queues have matching names. Their dead-letter queues are left out.
+    fn entities(&self, matches: &dyn Fn(&str) -> bool) -> Vec<Arc<Queue>> {
+        let mut all = self.core().queues_named(self.client(), matches);
+        all.retain(|queue| is_entity(queue));
+        let parts = BTreeSet::from_iter(
+            all.iter()
+                .map(|queue| dead_letter_queue(&queue.definition.name)),
+        );
+        all.retain(|queue| !parts.contains(&queue.definition.name) || has_own_target(queue));
+        all
+    }
+
+    pub(super) fn subscriptions_of(&self, topic: &Stored) -> Vec<Stored> {
+        let prefix = subscription_queue(topic.queue_name(), "");
+        let queues = self.entities(&|name| name.starts_with(&prefix)).into_iter();
+        queues
+            .map(|queue| Stored::subscription(topic.queue_name(), queue))
+            .collect()
+    }
+
+    pub(super) async fn all_of_kind(&self, kind: EntityKind) -> Result<Vec<Stored>> {
+        // This waits for current metadata.
+        self.core().has_namespace(&self.client().namespace).await?;
+        let queues = self
+            .entities(&|name| !name.contains(SUBSCRIPTION_INFIX))
+            .into_iter();
+        Ok(queues
+            .map(Stored::queue_or_topic)
+            .filter(|entity| entity.kind == kind)
+            .collect())
+    }
+
+    pub(super) async fn list(
+        &self,
+        all: Vec<Stored>,
+        page: Page,
+    ) -> Result<(Vec<Entry>, Option<Page>)> {
+        let (entities, next) = page.of(all);
+        // An entity may be deleted while its messages are counted.
+        let described = entities
+            .into_iter()
+            .map(|entity| async move { optional(self.describe(&entity).await) });
+        let entries: Vec<_> = stream::iter(described)
+            .buffered(COUNTED_AT_ONCE)
+            .try_collect()
+            .await?;
+        Ok((entries.into_iter().flatten().collect(), next))
+    }
+
+    /// The entity's properties, and the numbers of its messages.
+    pub(super) async fn describe(&self, entity: &Stored) -> Result<Entry> {
+        let (properties, mut content) = (Properties::of(&entity.queue.definition), String::new());
+        for name in entity.kind.property_names() {
+            let text = properties
+                .get(name)
+                .map(|text| match name.starts_with("Forward") {
+                    true => atom::url(&self.origin, &text),
+                    false => text,
+                });
+            content.extend(text.map(|text| leaf(name, text)));
+        }
+        let updated_ms = entity.time_ms(UPDATED_AT);
+        content += &atom::time("CreatedAt", entity.time_ms(CREATED_AT));
+        // The broker does not record the last access, but the SDKs require a time.
+        content.extend(["UpdatedAt", "AccessedAt"].map(|name| atom::time(name, updated_ms)));
+        content += &self.counts(entity).await?;
+        content += &leaf("EntityAvailabilityStatus", "Available");
+        Ok(Entry {
+            path: entity.path(),
+            title: entity.name().to_owned(),
+            updated_ms,
+            element: element_of(entity.kind),
+            content,
+        })
+    }
+
+    async fn counts(&self, entity: &Stored) -> Result<String> {
+        let of_dead_letters = async {
+            let name = dead_letter_queue(entity.queue_name());
+            match self.core().queue(self.client(), &name).await {
+                Ok(queue) if entity.kind != EntityKind::Topic && is_entity(&queue) => {
+                    self.core().count(&queue, false).await
+                }
+                Err(error @ Error::Unavailable(_)) => Err(error),
+                _ => Ok(QueueCounts::default()),
+            }
+        };
+        let (own, dead) =
+            try_join(self.core().count(&entity.queue, false), of_dead_letters).await?;
+        let dead_letters = dead.ready + dead.leased + dead.delayed + own.waiting_dead_letters;
+        let (active, in_transfer) = match entity.queue.is_relay() {
+            true => (0, own.ready + own.leased),
+            false => (own.ready + own.leased, 0),
+        };
+        let total = match entity.kind {
+            EntityKind::Topic => leaf("SubscriptionCount", self.subscriptions_of(entity).len()),
+            _ => leaf(
+                "MessageCount",
+                active + in_transfer + own.delayed + dead_letters,
+            ),
+        };
+        let details = [
+            ("Active", active),
+            ("DeadLetter", dead_letters),
+            ("Scheduled", own.delayed),
+            ("Transfer", in_transfer),
+            // What a forwarder cannot pass on goes to the ordinary dead-letter queue.
+            ("TransferDeadLetter", 0),
+        ];
+        let details = details.map(|(name, count)| leaf(&format!("d2p1:{name}MessageCount"), count));
+        Ok(format!(
+            r#"{total}<CountDetails xmlns:d2p1="{COUNTS_NAMESPACE}">{}</CountDetails>"#,
+            details.concat()
+        ))
+    }
+}
+
+/// Whether a queue whose name ends like that of a dead-letter queue is an entity of its own.
+pub fn has_own_target(queue: &Queue) -> bool {
+    queue.settings.dead_letter_exchange.is_some() || queue.is_service_bus_topic()
+}
