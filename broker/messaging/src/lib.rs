@@ -31,10 +31,12 @@ pub mod routing;
 mod sessions;
 pub mod socket;
 pub mod status;
+mod stream_filter;
 mod streams;
 mod throttle;
 mod topics;
 mod transactions;
+mod users;
 mod value;
 mod vault;
 
@@ -54,12 +56,14 @@ pub use mqtt_losses::*;
 pub use named::*;
 pub use queues::*;
 pub use sessions::*;
+pub use stream_filter::StreamFilter;
 pub use streams::*;
 pub use throttle::*;
 pub use tidelog_broker_api::User;
 pub use tidelog_budget as budget;
 pub use topics::*;
 pub use transactions::*;
+pub use users::*;
 pub use value::{Table, Value, abridged, table_bytes};
 pub use vault::*;
 
@@ -75,6 +79,7 @@ pub trait Messaging:
     + Forwarders
     + Connections
     + Administration
+    + Users
 {
 }
 
@@ -88,7 +93,8 @@ impl<
         + Sessions
         + Forwarders
         + Connections
-        + Administration,
+        + Administration
+        + Users,
 > Messaging for T
 {
 }

@@ -5,6 +5,7 @@ mod binding;
 mod filter;
 mod index;
 mod operation;
+pub mod permissions;
 mod principal;
 mod shared_map;
 mod shared_set;

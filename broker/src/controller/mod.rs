@@ -18,3 +18,4 @@ mod removal;
 mod replication_factor;
 pub mod schema_validation;
 pub mod tiering;
+pub mod users;

@@ -1,6 +1,7 @@
 //! What a client may see and do. ACLs apply to derived names, and an exchange is judged as a topic.
 //!
-//! A name that does not exist is authorized like one that does, so that a refusal reveals nothing.
+//! What no ACL allows or denies may still be allowed by one of RabbitMQ's permissions, which apply to
+//! the declared names. A name that does not exist is authorized like one that does, so that a refusal reveals nothing.
 
 use super::Core;
 use super::route::route;
@@ -12,9 +13,11 @@ use crate::listeners::session::Session;
 use crate::metadata::MetadataImage;
 use crate::metadata::catalog::Catalog;
 use crate::metadata::version::{self, FIRST_WITH_MESSAGING};
+use crate::security::Decision;
+use crate::topic_name::is_internal;
 use std::borrow::Cow;
 use std::sync::Arc;
-use tidelog_messaging::catalog::{Kind, Queue, RunId, resource_name};
+use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Kind, Queue, RunId, Storage, resource_name};
 use tidelog_messaging::routing::Origin;
 use tidelog_messaging::{Client, Error, Message, Result, User};
 
@@ -29,6 +32,10 @@ pub(super) struct Subject<'a> {
     pub resource: Cow<'a, str>,
     /// The topic of a subscription, which needs Read instead of `resource`.
     pub subscribed: Option<&'a str>,
+    /// `None` for a plain topic, to which no permission applies.
+    pub namespace: Option<&'a str>,
+    /// The name that permissions apply to.
+    pub permission_name: &'a str,
 }
 
 impl<'a> Subject<'a> {
@@ -38,10 +45,12 @@ impl<'a> Subject<'a> {
             name: &queue.definition.name,
             resource: Cow::Borrowed(&queue.resource),
             subscribed: queue.definition.subscription.as_ref().map(|s| &*s.topic),
+            namespace: Some(&queue.definition.namespace),
+            permission_name: &queue.definition.name,
         }
     }
 
-    pub fn queue(catalog: &'a Catalog, namespace: &str, name: &'a str) -> Subject<'a> {
+    pub fn queue(catalog: &'a Catalog, namespace: &'a str, name: &'a str) -> Subject<'a> {
         match catalog.queue(namespace, name) {
             Some(queue) => Subject::of(queue),
             None => Subject {
@@ -49,11 +58,13 @@ impl<'a> Subject<'a> {
                 name,
                 resource: resource_name(namespace, name).into(),
                 subscribed: None,
+                namespace: Some(namespace),
+                permission_name: name,
             },
         }
     }
 
-    pub fn exchange(catalog: &'a Catalog, namespace: &str, name: &'a str) -> Subject<'a> {
+    pub fn exchange(catalog: &'a Catalog, namespace: &'a str, name: &'a str) -> Subject<'a> {
         let resource = match catalog.exchange_with_resource(namespace, name) {
             _ if name.is_empty() => resource_name(namespace, DEFAULT_EXCHANGE).into(),
             Some((_, resource)) => resource.into(),
@@ -64,8 +75,58 @@ impl<'a> Subject<'a> {
             name,
             resource,
             subscribed: None,
+            namespace: Some(namespace),
+            permission_name: if name.is_empty() {
+                DEFAULT_EXCHANGE
+            } else {
+                name
+            },
         }
     }
+
+    /// A queue that is reached through the default exchange. An ACL must allow writing to the queue,
+    /// but a permission must allow writing to that exchange, as in RabbitMQ.
+    pub fn routed_queue(catalog: &'a Catalog, namespace: &'a str, name: &'a str) -> Subject<'a> {
+        Subject {
+            permission_name: DEFAULT_EXCHANGE,
+            ..Subject::queue(catalog, namespace, name)
+        }
+    }
+
+    /// The namespace and the name that a permission must match. `None` if the subject stands for a
+    /// topic that belongs to Kafka's applications or to another entry.
+    fn permission_entry(&self, image: &MetadataImage) -> Option<(&'a str, &'a str)> {
+        let namespace = self.namespace?;
+        let is_own = match image.catalog.queue_of_group(&self.resource) {
+            _ if self.kind == Kind::Exchange => true,
+            Some(queue) => {
+                let definition = &queue.definition;
+                (&*definition.namespace, &*definition.name) == (namespace, self.name)
+                    && !is_kafka_topic(image, &self.resource)
+            }
+            None => !is_kafka_topic(image, &self.resource),
+        };
+        let reads_kafka_topic = self
+            .subscribed
+            .is_some_and(|topic| is_kafka_topic(image, topic));
+        (is_own && !reads_kafka_topic).then_some((namespace, self.permission_name))
+    }
+}
+
+/// Whether this is an internal topic, or one of the default namespace that no queue has created.
+pub(super) fn is_kafka_topic(image: &MetadataImage, name: &str) -> bool {
+    let (catalog, queue) = (&image.catalog, image.catalog.queue_of_group(name));
+    is_internal(name)
+        || (image.topic(name).is_some()
+            && catalog.namespace_of_prefix(name).is_none()
+            && queue.is_none_or(|queue| queue.storage != Storage::Own))
+}
+
+/// The namespace and the name of the queue that a permission must cover to cover this derived name.
+fn owner_of(image: &MetadataImage, resource: &str) -> Option<(String, String)> {
+    let queue = image.catalog.queue_of_group(resource)?;
+    let (namespace, name) = Subject::of(queue).permission_entry(image)?;
+    Some((namespace.to_owned(), name.to_owned()))
 }
 
 pub(super) fn not_found(kind: Kind, name: &str) -> Error {
@@ -138,7 +199,7 @@ impl Core {
         if self.broker.access.is_enabled() || self.broker.audit.is_enabled() {
             if name.is_empty() {
                 for key in keys.iter() {
-                    let queue = Subject::queue(catalog, namespace, key);
+                    let queue = Subject::routed_queue(catalog, namespace, key);
                     self.authorize(client, API, Operation::Write, &queue)?;
                 }
             } else {
@@ -189,7 +250,7 @@ impl Core {
     pub(super) fn authorize_read(&self, client: &Client, api: &str, queue: &Subject) -> Result<()> {
         self.authorize(client, api, Operation::Read, queue)?;
         let group = (ResourceType::Group, &*queue.resource);
-        match self.decide(client, api, Operation::Read, group) {
+        match self.decide_on(client, api, Operation::Read, group, Some(queue)) {
             true => Ok(()),
             false => Err(forbidden(Operation::Read, queue.kind, queue.name)),
         }
@@ -209,7 +270,7 @@ impl Core {
         let topic = (ResourceType::Topic, subscribed.unwrap_or(&subject.resource));
         let is_allowed = (operation == Operation::Create
             && self.is_allowed(&client.user, operation, cluster))
-            || self.decide(client, api, operation, topic);
+            || self.decide_on(client, api, operation, topic, Some(subject));
         match is_allowed {
             true => Ok(()),
             false => Err(forbidden(operation, subject.kind, subject.name)),
@@ -247,6 +308,30 @@ impl Core {
         }
     }
 
+    /// Consults the ACLs, and then the user's permissions if the resource belongs to a subject.
+    fn decision(
+        &self,
+        (principal, user): (&Principal, &User),
+        operation: Operation,
+        resource: (ResourceType, &str),
+        subject: Option<&Subject>,
+    ) -> Decision {
+        let (access, metadata) = (&self.broker.access, &self.broker.cluster.metadata);
+        let decision = access.authorize((principal, user.address.ip()), operation, resource);
+        let request = (principal, operation);
+        match subject {
+            None => decision,
+            Some(subject) if subject.resource == resource.1 => {
+                access.with_permissions(decision, request, || {
+                    subject.permission_entry(&metadata.load())
+                })
+            }
+            // The resource is the topic of a subscription.
+            Some(_) => access
+                .with_permissions(decision, request, || owner_of(&metadata.load(), resource.1)),
+        }
+    }
+
     /// Decides without an entry in the audit log, as for filtering a list.
     pub(super) fn is_allowed(
         &self,
@@ -254,12 +339,46 @@ impl Core {
         operation: Operation,
         resource: (ResourceType, &str),
     ) -> bool {
-        let access = &self.broker.access;
-        if !access.is_enabled() {
+        self.is_allowed_on(user, operation, resource, None)
+    }
+
+    /// Like [`Core::is_allowed`], for the topic of a subject.
+    pub(super) fn may(&self, user: &User, operation: Operation, subject: &Subject) -> bool {
+        let topic = (ResourceType::Topic, &*subject.resource);
+        self.is_allowed_on(user, operation, topic, Some(subject))
+    }
+
+    /// Whether the user may see the queue, exchange or topic with this derived name. Not audited.
+    pub(super) fn may_describe(&self, user: &User, resource: &str) -> bool {
+        let image = self.broker.cluster.metadata.load();
+        let namespace = image
+            .catalog
+            .namespace_of_prefix(resource)
+            .unwrap_or(DEFAULT_NAMESPACE);
+        // A permission shows all entries of its namespace, so their kinds and names do not matter.
+        let subject = Subject {
+            kind: Kind::Exchange,
+            name: resource,
+            resource: resource.into(),
+            subscribed: None,
+            namespace: (!is_kafka_topic(&image, resource)).then_some(namespace),
+            permission_name: resource,
+        };
+        self.may(user, Operation::Describe, &subject)
+    }
+
+    fn is_allowed_on(
+        &self,
+        user: &User,
+        operation: Operation,
+        resource: (ResourceType, &str),
+        subject: Option<&Subject>,
+    ) -> bool {
+        if !self.broker.access.is_enabled() {
             return true;
         }
         let principal = Principal::named(&user.name);
-        let decision = access.authorize((&principal, user.address.ip()), operation, resource);
+        let decision = self.decision((&principal, user), operation, resource, subject);
         decision.is_allowed && self.broker.can_authorize(&principal)
     }
 
@@ -268,15 +387,26 @@ impl Core {
         client: &Client,
         api: &str,
         operation: Operation,
+        resource: (ResourceType, &str),
+    ) -> bool {
+        self.decide_on(client, api, operation, resource, None)
+    }
+
+    fn decide_on(
+        &self,
+        client: &Client,
+        api: &str,
+        operation: Operation,
         (resource, name): (ResourceType, &str),
+        subject: Option<&Subject>,
     ) -> bool {
         let (access, audit) = (&self.broker.access, &self.broker.audit);
         if !access.is_enabled() && !audit.is_enabled() {
             return true;
         }
         let principal = Principal::named(&client.user.name);
-        let caller = (&principal, client.user.address.ip());
-        let decision = access.authorize(caller, operation, (resource, name));
+        let caller = (&principal, &client.user);
+        let decision = self.decision(caller, operation, (resource, name), subject);
         if audit.records(&decision) {
             let permission = Permission {
                 operation,

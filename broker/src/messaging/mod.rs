@@ -32,6 +32,7 @@ mod tests;
 mod topics;
 mod traces;
 pub mod transactions;
+mod users;
 
 use crate::broker::Broker;
 use crate::metadata::version::FIRST_WITH_QUEUE_OUTCOMES;

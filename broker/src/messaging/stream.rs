@@ -14,10 +14,13 @@ use std::sync::Arc;
 use tidelog_messaging::catalog::Queue;
 use tidelog_messaging::{
     Client, Consumer, ConsumerEvent, ConsumerEvents, ConsumerOptions, Credit, Delivery, DeliveryId,
-    EndReason, Error, Outcome, Result, StreamStart,
+    EndReason, Error, Outcome, Result, StreamFilter, StreamStart,
 };
 use tokio::sync::mpsc;
 use uuid::Uuid;
+
+/// A reader with a filter may skip most messages, so it reads this many even with a small prefetch.
+const FILTERED_READ_MESSAGES: u64 = 1024;
 
 /// A partition, the forced recovery under which its offset was reached, and that offset.
 type Position = (i32, u64, i64);
@@ -59,6 +62,10 @@ pub async fn start(
 ) -> Result<Box<dyn Consumer>> {
     let partitions = partitions_of(&core.broker.cluster.metadata.load(), &queue);
     let memory = reserve(client, &options, partitions.len())?;
+    let filter = options.stream_filter.clone();
+    let filter_memory = client
+        .account
+        .reserve(filter.as_ref().map_or(0, |it| it.memory_bytes()))?;
     let offsets =
         try_join_all(partitions.map(|partition| resolve(core, &queue, partition, start))).await?;
     let (grants, requests) = mpsc::unbounded_channel();
@@ -66,13 +73,13 @@ pub async fn start(
     let (own, client) = (core.clone(), client.clone());
     core.spawn(async move {
         let emit = |event| drop(events.send((options.token, event)));
-        let reason = match read(&own, (&client, &queue), offsets, requests, &emit).await {
+        let reason = match read(&own, (&client, &queue), (offsets, filter), requests, &emit).await {
             Ok(()) => EndReason::Cancelled,
             Err(Error::NotFound { .. }) => EndReason::QueueDeleted,
             Err(error) => EndReason::Failed(error),
         };
         emit(ConsumerEvent::Ended(reason));
-        drop(memory);
+        drop((memory, filter_memory));
     });
     Ok(Box::new(Reader(grants)))
 }
@@ -125,7 +132,7 @@ async fn fetch(
 async fn read(
     core: &Core,
     (client, queue): (&Client, &Queue),
-    offsets: Vec<(i32, i64)>,
+    (offsets, filter): (Vec<(i32, i64)>, Option<Arc<StreamFilter>>),
     mut requests: mpsc::UnboundedReceiver<Option<Credit>>,
     emit: &(impl Fn(ConsumerEvent) + Sync),
 ) -> Result<()> {
@@ -147,6 +154,7 @@ async fn read(
     let mut next_partition = offsets.last().map_or(0, |(partition, _)| partition + 1);
     let begin = |(partition, offset)| surviving(partition, u64::MAX, offset);
     let mut parked: Vec<Position> = offsets.into_iter().map(begin).collect();
+    let messages_min = filter.as_ref().map_or(0, |_| FILTERED_READ_MESSAGES);
     let mut reads = FuturesUnordered::new();
     let (mut credit, mut buffered) = (Allowance::default(), VecDeque::<Delivery>::new());
     let (mut admission, mut is_admitted) = (Box::pin(core.admit_delivery(client)), false);
@@ -159,7 +167,8 @@ async fn read(
             },
             Some((partition, recovery, fetched)) = reads.next() => {
                 let (deliveries, next_offset): (Vec<Delivery>, i64) = fetched?;
-                buffered.extend(deliveries);
+                let passes = |it: &Delivery| filter.as_ref().is_none_or(|f| f.matches(&it.message));
+                buffered.extend(deliveries.into_iter().filter(passes));
                 parked.push(surviving(partition, recovery, next_offset));
             }
         }
@@ -178,7 +187,7 @@ async fn read(
         if let Some(left) = credit.left().filter(|_| is_admitted && !parked.is_empty()) {
             buffered = VecDeque::new();
             let part = Credit {
-                messages: left.messages / parked.len() as u64,
+                messages: left.messages.max(messages_min) / parked.len() as u64,
                 bytes: left.bytes / parked.len() as u64,
             };
             for (partition, recovery, offset) in parked.drain(..) {

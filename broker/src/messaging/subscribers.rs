@@ -3,7 +3,7 @@
 
 use super::Core;
 use super::access::Subject;
-use crate::acl::{Operation, ResourceType};
+use crate::acl::Operation;
 use crate::blocking::blocking;
 use crate::controller::catalog::change;
 use crate::metadata::MetadataImage;
@@ -68,7 +68,6 @@ fn is_denied(core: &Core, image: &MetadataImage, binding: &BindingRecord) -> boo
         let address = SocketAddr::new(ip, 0);
         let name = binding.creator.clone();
         let source = Subject::exchange(&image.catalog, &binding.namespace, &binding.source);
-        let resource = (ResourceType::Topic, &*source.resource);
-        !core.is_allowed(&User { name, address }, Operation::Read, resource)
+        !core.may(&User { name, address }, Operation::Read, &source)
     })
 }

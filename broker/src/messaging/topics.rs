@@ -27,9 +27,9 @@ use uuid::Uuid;
 
 const LEADER_WAIT: Duration = Duration::from_secs(3);
 const CATCH_UP_WAIT: Duration = Duration::from_secs(5);
-/// For a topic that the broker creates. A message of 1 MiB fits with its headers.
+/// For a topic that the broker creates. A message of 16 MiB fits with its headers.
 const SETTINGS: [(&str, &str); 2] = [
-    ("max.message.bytes", "2097152"),
+    ("max.message.bytes", "18874368"),
     ("message.timestamp.type", "LogAppendTime"),
 ];
 
@@ -153,6 +153,8 @@ impl Topics for Core {
             name,
             resource: name.into(),
             subscribed: None,
+            namespace: None,
+            permission_name: name,
         };
         self.authorize(client, api, operation, &subject)
     }

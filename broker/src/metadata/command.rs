@@ -202,7 +202,7 @@ pub struct AlterCatalog {
     pub topic: Option<TopicRecord>,
     #[prost(
         oneof = "CatalogChange",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 18"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 18, 19"
     )]
     pub change: Option<CatalogChange>,
     /// From `metadata.version` 8 on, for a client's change that may add to the catalog.

@@ -9,7 +9,7 @@
 //! | 5 | broker addresses per listener; users, ACLs, quotas and delegation tokens |
 //! | 6 | share group state in partition logs |
 //! | 7 | tiered storage: remote ranges in partition logs; tiered, recovered and unpurged topics. The schema registry: RPCs for state topics; schema id validation. Messaging: the catalog, broker runs, the state and RPCs of its queues; `cleanup.policy=consumed`; access keys. Cluster links, and the modes and mirrored batches of partition logs |
-//! | 8 | transactional batches whose producer continues its sequence after a marker; the admission of a new data directory under a used broker id; the documents of adapters, and the members of shared subscriptions; forced recovery; read-only recovered topics, and the cut transactions of recovered ones; the discards, consumers and waiting dead letters of queues; the types of queues in policies; atomic transactions of adapters; topics that are restored into a namespace; links of whole clusters, and the coverage and stored lag of links |
+//! | 8 | transactional batches whose producer continues its sequence after a marker; the admission of a new data directory under a used broker id; the documents of adapters, and the members of shared subscriptions; forced recovery; read-only recovered topics, and the cut transactions of recovered ones; the discards, consumers and waiting dead letters of queues; the types of queues in policies; RabbitMQ's password hashes, permissions, operator policies, policies for streams, settings of virtual hosts and hashed headers; atomic transactions of adapters; topics that are restored into a namespace; the deleted entries of streams; links of whole clusters, and the coverage and stored lag of links |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -81,8 +81,13 @@ pub const FIRST_WITH_QUEUE_OUTCOMES: u32 = 8;
 pub const FIRST_WITH_DOCUMENTS: u32 = 8;
 /// The first version in which a restore creates topics within an existing namespace.
 pub const FIRST_WITH_RESTORED_TOPICS: u32 = 8;
+/// The first version in which partition logs record singly deleted entries.
+pub const FIRST_WITH_DELETED_ENTRIES: u32 = 8;
 /// The first version with links of whole clusters, and in which links store what they do not copy.
 pub const FIRST_WITH_STANDBYS: u32 = 8;
+/// The first version with RabbitMQ's password hashes, permissions, operator policies, policies for
+/// streams, settings of virtual hosts, and exchanges that hash a header or a property.
+pub const FIRST_WITH_RABBITMQ_OPTIONS: u32 = 8;
 
 impl MetadataImage {
     /// The `metadata.version` in use.
@@ -114,6 +119,12 @@ impl Command {
             {
                 FIRST_WITH_RESTORED_TOPICS
             }
+            Command::AlterCatalog(alter)
+                if (alter.change.as_ref()).is_some_and(CatalogChange::has_rabbitmq_options) =>
+            {
+                FIRST_WITH_RABBITMQ_OPTIONS
+            }
+            Command::AlterUsers(alter) if alter.has_imported() => FIRST_WITH_RABBITMQ_OPTIONS,
             Command::AlterCatalog(alter) if alter.author.is_some() => FIRST_WITH_OWNERS,
             Command::AlterUsers(alter) if alter.now_ms.is_some() => FIRST_WITH_OWNERS,
             Command::AlterCatalog(_) | Command::AlterAccessKeys(_) => FIRST_WITH_MESSAGING,

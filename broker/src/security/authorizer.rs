@@ -2,6 +2,7 @@
 //! `StandardAuthorizer`.
 
 use crate::acl::Principal;
+use crate::acl::permissions::UserRules;
 use crate::acl::{AclBinding, Pattern};
 use crate::acl::{AclIndex, Acls, Verdict};
 use crate::acl::{Operation, ResourceType};
@@ -54,6 +55,8 @@ struct AclSnapshot {
     index: OnceLock<AclIndex>,
     /// The last ACL set that was indexed, from whose index this one is derived.
     last_indexed: Option<(Arc<Acls>, AclIndex)>,
+    /// Built on first use too.
+    user_rules: OnceLock<UserRules>,
 }
 
 impl AclSnapshot {
@@ -99,6 +102,7 @@ impl Authorizer {
                 is_loaded,
                 acls: image.access.acls.clone(),
                 index: OnceLock::new(),
+                user_rules: OnceLock::new(),
                 last_indexed: indexed.or_else(|| snapshot.last_indexed.clone()),
             }));
         }
@@ -134,6 +138,29 @@ impl Authorizer {
             Verdict::NotAllowed => Decision::denied(Reason::NotAllowed),
             Verdict::NoAcls => self.default_decision(),
         }
+    }
+
+    /// Allows what `decision` has refused only for the lack of an ACL, if one of the user's
+    /// [permissions](crate::acl::permissions) covers it. `entry` yields the namespace and the name of
+    /// the queue or exchange, or `None` if permissions do not apply to the resource.
+    pub fn with_permissions<N: AsRef<str>>(
+        &self,
+        decision: Decision,
+        (principal, operation): (&Principal, Operation),
+        entry: impl FnOnce() -> Option<(N, N)>,
+    ) -> Decision {
+        if decision.is_allowed || !matches!(decision.reason, Reason::NoAcls | Reason::NotAllowed) {
+            return decision;
+        }
+        let Some((namespace, name)) = entry() else {
+            return decision;
+        };
+        let snapshot = self.snapshot.load();
+        let rules = snapshot
+            .user_rules
+            .get_or_init(|| UserRules::of(&snapshot.acls));
+        let found = rules.allowing(principal, operation, (namespace.as_ref(), name.as_ref()));
+        found.map_or(decision, |acl| Decision::allowed(Reason::Acl(acl.clone())))
     }
 
     /// Decides whether `principal` may perform `operation` on any resource of this type. An

@@ -1,7 +1,7 @@
 //! The attributes that adapters store with the entries, as far as the broker's rules depend on them.
 //! All releases store them alike, so these rules also cover the entries that older releases made.
 
-use super::{Policy, Queue, QueueDefinition, QueueKind};
+use super::{Exchange, Policy, Queue, QueueDefinition, QueueKind};
 use crate::value::{Table, Value};
 
 /// Of a queue or exchange that an AMQP or STOMP client has declared: its arguments.
@@ -45,6 +45,29 @@ fn find_within<'a>(attributes: &'a Table, table: &str, name: &str) -> Option<&'a
     match find(attributes, table)? {
         Value::Table(table) => find(table, name).filter(|value| **value != Value::Null),
         _ => None,
+    }
+}
+
+/// Parses a time in RabbitMQ's notation, such as `7D`.
+pub fn age_ms(text: &str) -> Option<u64> {
+    const DAY: u64 = 86_400;
+    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let seconds = match unit {
+        "Y" => 365 * DAY,
+        "M" => 30 * DAY,
+        "D" => DAY,
+        "h" => 3600,
+        "m" => 60,
+        "s" => 1,
+        _ => return None,
+    };
+    let ms = number.parse::<u64>().ok()?.checked_mul(seconds * 1000)?;
+    i64::try_from(ms).is_ok().then_some(ms)
+}
+
+impl Exchange {
+    pub fn amqp_argument(&self, name: &str) -> Option<&Value> {
+        find_within(&self.attributes, AMQP_ARGUMENTS, name)
     }
 }
 

@@ -171,7 +171,8 @@ pub enum ExchangeKind {
     Fanout,
     Topic,
     Headers,
-    /// One binding, chosen by a hash of the routing key. A binding's key is its weight.
+    /// One binding, chosen by a hash of the [`HashedValue`](crate::routing::HashedValue). A binding's
+    /// key is its weight.
     Hash,
 }
 
@@ -221,6 +222,12 @@ pub struct Policy {
     pub priority: i32,
     pub applies_to_queues: bool,
     pub applies_to_exchanges: bool,
+    /// The policy sets the retention of the streams that AMQP clients have declared. This field and
+    /// the next need `metadata.version` 8.
+    pub applies_to_streams: bool,
+    /// Operator policies have their own names and priorities. The one that applies to a queue caps
+    /// the limits of its other policy.
+    pub is_operator: bool,
     pub settings: QueueSettings,
     pub alternate_exchange: Option<String>,
     /// Stored for adapters. The broker reads only those that this module has constants for.

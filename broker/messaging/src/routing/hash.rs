@@ -4,9 +4,65 @@
 //! versions must choose alike.
 
 use super::Target;
-use crate::catalog::stable_hash;
+use crate::catalog::{Exchange, ExchangeKind, stable_hash};
 use crate::persistent::PersistentMap;
+use crate::record::encode_table;
+use crate::{Message, Value};
+use std::borrow::Cow;
 use std::sync::Arc;
+
+/// The part of a message that a hash exchange places it by. All messages without that part go to the
+/// same target. Anything but the routing key needs `metadata.version` 8.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum HashedValue {
+    #[default]
+    RoutingKey,
+    Header(Arc<str>),
+    MessageId,
+    CorrelationId,
+    /// In whole seconds, as AMQP 0-9-1 sends it.
+    Timestamp,
+}
+
+impl HashedValue {
+    /// Reads the exchange's arguments `hash-header` and `hash-property`.
+    pub fn of(exchange: &Exchange) -> HashedValue {
+        let argument = |name| exchange.amqp_argument(name).and_then(Value::as_str);
+        match (argument("hash-header"), argument("hash-property")) {
+            _ if exchange.kind != ExchangeKind::Hash => HashedValue::RoutingKey,
+            (Some(header), _) => HashedValue::Header(header.into()),
+            (_, Some("message_id")) => HashedValue::MessageId,
+            (_, Some("correlation_id")) => HashedValue::CorrelationId,
+            (_, Some("timestamp")) => HashedValue::Timestamp,
+            _ => HashedValue::RoutingKey,
+        }
+    }
+
+    /// Integers of all widths have the same bytes, because client libraries choose different ones.
+    pub(super) fn bytes<'a>(&self, routing_key: &'a str, message: &'a Message) -> Cow<'a, [u8]> {
+        let number = |number: i64| Cow::Owned(number.to_string().into_bytes());
+        let text = |text: &'a Option<String>| text.as_ref().map(|text| text.as_bytes().into());
+        let of_value = |value: &'a Value| match (value, value.as_integer()) {
+            (Value::Text(bytes) | Value::Binary(bytes), _) => Cow::Borrowed(&bytes[..]),
+            (_, Some(integer)) => number(integer),
+            _ => Cow::Owned(encode_table(&vec![(String::new(), value.clone())]).into()),
+        };
+        let bytes = match self {
+            HashedValue::RoutingKey => Some(routing_key.as_bytes().into()),
+            HashedValue::Header(header) => {
+                let found = message
+                    .properties
+                    .iter()
+                    .find(|(name, _)| **name == **header);
+                found.map(|(_, value)| of_value(value))
+            }
+            HashedValue::MessageId => text(&message.id),
+            HashedValue::CorrelationId => text(&message.correlation_id),
+            HashedValue::Timestamp => message.sent_ms.map(|ms| number(ms / 1000)),
+        };
+        bytes.unwrap_or_default()
+    }
+}
 
 /// The targets of an exchange with their weights.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -58,8 +114,8 @@ impl Weighted {
         self.0.len()
     }
 
-    pub fn choose(&self, key: &str) -> Option<&Target> {
-        let key = stable_hash(0, key.as_bytes());
+    pub fn choose(&self, key: &[u8]) -> Option<&Target> {
+        let key = stable_hash(0, key);
         let scores = self.0.iter().map(|((target, weight), member)| {
             let hash = match target {
                 Target::Queue(_) => stable_hash(key, &member.identity),

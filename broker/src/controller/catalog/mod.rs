@@ -156,7 +156,8 @@ pub async fn delete_queue(cluster: &Cluster, id: QueueId) -> Result<()> {
     deleted.map(drop)
 }
 
-fn error_of(error: ApiError) -> Error {
+/// A failure that a new metadata leader may cure becomes `Unavailable`.
+pub fn error_of(error: ApiError) -> Error {
     match error.error {
         ResponseError::NotController | ResponseError::RequestTimedOut => {
             Error::Unavailable(error.message)

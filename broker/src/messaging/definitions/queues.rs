@@ -246,7 +246,7 @@ fn authorize_dead_letters(
     let namespace = topic.map_or(&client.namespace, |topic| &topic.namespace);
     let target = match (settings.dead_letter_exchange.as_deref(), key) {
         (None, _) => return Ok(()),
-        (Some(""), Some(key)) => Subject::queue(catalog, namespace, key),
+        (Some(""), Some(key)) => Subject::routed_queue(catalog, namespace, key),
         (Some(name), _) => Subject::exchange(catalog, namespace, name),
     };
     core.authorize(client, api, Operation::Read, queue)?;

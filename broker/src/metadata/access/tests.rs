@@ -194,3 +194,24 @@ fn access_keys_are_limited_and_removed_with_their_user() {
     alter_users(&mut image, &[credential("ann", None)], false);
     assert_eq!(image.access.keys.keys().collect::<Vec<_>>(), ["100"]);
 }
+
+#[test]
+fn an_imported_credential_needs_version_8_and_never_stands_beside_another() {
+    let (mut image, mut imported) = (image(), credential("ann", Some(1)));
+    let salt = &mut imported.credential.as_mut().expect("it has one").salt;
+    salt.splice(..0, users::IMPORTED_SALT_PREFIX.iter().copied());
+    let reply = alter_users(&mut image, &[imported.clone()], false);
+    assert_eq!(reply.refusal(), Rejection::UnsupportedVersion);
+    image.features.insert(METADATA_VERSION.to_owned(), 8);
+    let password = CredentialRecord {
+        hash: ScramHash::Sha512 as i32,
+        ..credential("ann", Some(2))
+    };
+    for record in [&password, &imported, &password] {
+        alter_users(&mut image, std::slice::from_ref(record), false);
+        assert_eq!(
+            users::records(&image.access.users),
+            std::slice::from_ref(record)
+        );
+    }
+}

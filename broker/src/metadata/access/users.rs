@@ -1,5 +1,5 @@
 //! Users with SCRAM credentials. A credential can verify a password but does not reveal it (RFC
-//! 5802).
+//! 5802). A user may instead have one credential that was imported from a password hash of RabbitMQ.
 
 use super::{Access, keys};
 use crate::metadata::command::{Outcome, Rejection, Reply};
@@ -32,6 +32,18 @@ pub struct Credential {
     pub server_key: Vec<u8>,
     #[prost(uint32, tag = "4")]
     pub iterations: u32,
+}
+
+/// What the salt of an imported credential begins with. The kind is part of the salt so that backups
+/// and standbys, which copy credentials as they are, preserve it.
+pub const IMPORTED_SALT_PREFIX: &[u8] = b"\0imported password hash\0";
+
+impl Credential {
+    /// Whether the credential was made from a hash of the password, so that SCRAM cannot use it.
+    /// Storing one requires `metadata.version` 8.
+    pub fn is_imported(&self) -> bool {
+        self.salt.starts_with(IMPORTED_SALT_PREFIX)
+    }
 }
 
 /// Omits the keys, which would allow impersonating the broker.
@@ -68,13 +80,20 @@ pub struct AlterUsers {
     pub now_ms: Option<i64>,
 }
 
+impl AlterUsers {
+    pub fn has_imported(&self) -> bool {
+        let mut credentials = self.changes.iter().filter_map(|it| it.credential.as_ref());
+        credentials.any(Credential::is_imported)
+    }
+}
+
+/// An imported credential replaces all of the user's others, and any other replaces it.
 pub(in crate::metadata) fn put(users: &mut BTreeMap<String, User>, record: CredentialRecord) {
     let hash = record.hash();
     if let Some(credential) = record.credential {
-        users
-            .entry(record.user)
-            .or_default()
-            .insert(hash, credential);
+        let own = users.entry(record.user).or_default();
+        own.retain(|_, other| !other.is_imported() && !credential.is_imported());
+        own.insert(hash, credential);
     }
 }
 

@@ -7,6 +7,7 @@ use super::commands::{
 use super::policy::check_settings;
 use super::records::{ExchangeRecord, SettingsRecord};
 use super::usage::creator;
+use super::{Catalog, stream_retention};
 use crate::metadata::command::{AlterCatalog, DeleteTopic, Rejection, Reply, TopicRecord};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::state_machine::{create_topic, delete_topic};
@@ -124,6 +125,11 @@ pub fn after_user_removal(image: &mut MetadataImage, removed: &BTreeSet<String>)
 fn apply(image: &mut MetadataImage, change: CatalogChange, topic: Option<&TopicRecord>) -> Applied {
     match change {
         CatalogChange::CreateNamespace(name) => create_namespace(image, &name),
+        CatalogChange::DeclareNamespace(record) => {
+            let is_new = create_namespace(image, &record.name)?;
+            image.catalog.set_namespace_attributes(&record);
+            Ok(is_new)
+        }
         CatalogChange::DeleteNamespace(name) => delete_namespace(image, &name),
         CatalogChange::CreateQueue(record) => create_queue(image, record.queue(), topic),
         CatalogChange::AlterQueue(alter) => alter_queue(image, *alter),
@@ -145,17 +151,30 @@ fn apply(image: &mut MetadataImage, change: CatalogChange, topic: Option<&TopicR
             remove(image, doomed);
             Ok(is_changed)
         }
-        CatalogChange::SetPolicy(record) => {
-            image.catalog.set_policy(record.policy(), record.now_ms)
-        }
-        CatalogChange::DeletePolicy(c) => {
-            image.catalog.delete_policy(&c.namespace, &c.name, c.now_ms)
+        CatalogChange::SetPolicy(record) => change_policies(image, &record.namespace, |catalog| {
+            catalog.set_policy(record.policy(), record.now_ms)
+        }),
+        CatalogChange::DeletePolicy(deletion) => {
+            change_policies(image, &deletion.namespace, |catalog| {
+                catalog.delete_policy(&deletion)
+            })
         }
         CatalogChange::StartRun(command) => start_run(image, &command),
         CatalogChange::Restore(part) => super::backup::restore(image, &part, topic),
         CatalogChange::SetDocument(document) => image.catalog.set_document(document),
         CatalogChange::EndRun(run) => Ok(end_run(image, RunId(run))),
     }
+}
+
+pub(super) fn change_policies(
+    image: &mut MetadataImage,
+    namespace: &str,
+    change: impl FnOnce(&mut Catalog) -> Applied,
+) -> Applied {
+    let before = image.catalog.clone();
+    let is_changed = change(&mut image.catalog)?;
+    stream_retention::after_policy_change(image, &before, namespace);
+    Ok(is_changed)
 }
 
 fn stale(reason: &str) -> (Refusal, String) {
@@ -280,6 +299,7 @@ fn create_queue(
     check_settings(&queue).map_err(|reason| (Refusal::Invalid, reason))?;
     provide_storage(image, &queue, topic)?;
     queue.id = QueueId(image.catalog.next_id());
+    stream_retention::after_creation(image, &queue);
     image.catalog.put_queue(queue);
     Ok(true)
 }

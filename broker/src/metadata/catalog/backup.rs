@@ -1,7 +1,9 @@
 //! The catalog in a backup: its entries without temporary queues, in parts that each fit into one
 //! command. A restore adds what is missing, and links queues to the topics that were restored before.
 
-use super::apply::{EXCHANGES_MAX, NAMESPACES_MAX, QUEUES_MAX, check_count, check_prefix};
+use super::apply::{
+    EXCHANGES_MAX, NAMESPACES_MAX, QUEUES_MAX, change_policies, check_count, check_prefix,
+};
 use super::commands::{Applied, Refusal};
 use super::policy::check_settings;
 use super::records::{PolicyRecord, QueueRecord};
@@ -40,6 +42,9 @@ pub fn export(catalog: &Catalog) -> Vec<Vec<u8>> {
     };
     for name in catalog.prefixes.values() {
         add(&|record| record.namespaces.push(name.to_string()));
+    }
+    for namespace in catalog.namespace_records() {
+        add(&|record| record.namespace_attributes.push(namespace.clone()));
     }
     for (name, namespace) in catalog.namespaces.iter() {
         for policy in namespace.policies.iter() {
@@ -86,10 +91,24 @@ pub(super) fn restore(
             catalog.add_namespace(name);
         }
     }
+    for namespace in &part.namespace_attributes {
+        if image
+            .catalog
+            .namespace_attributes(&namespace.name)
+            .is_empty()
+        {
+            image.catalog.set_namespace_attributes(namespace);
+        }
+    }
     for policy in &part.policies {
         let policies = &image.catalog.namespace(&policy.namespace)?.policies;
-        if !policies.0.contains_key(&*policy.name) {
-            image.catalog.set_policy(policy.policy(), 0)?;
+        if !policies
+            .of_kind(policy.is_operator)
+            .contains_key(&*policy.name)
+        {
+            change_policies(image, &policy.namespace, |catalog| {
+                catalog.set_policy(policy.policy(), 0)
+            })?;
         }
     }
     for record in &part.exchanges {

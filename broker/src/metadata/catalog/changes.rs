@@ -1,7 +1,7 @@
 //! Changes the catalog's entries and keeps its indexes consistent. `apply` decides what is allowed.
 
 use super::Catalog;
-use super::commands::{Applied, Refusal};
+use super::commands::{Applied, DeletePolicy, NamespaceRecord, Refusal};
 use super::namespace::Namespace;
 use super::policy::CompiledPolicy;
 use super::records::{BindingRecord, ExchangeRecord};
@@ -50,6 +50,17 @@ impl Catalog {
         self.namespaces.insert(name.into(), Namespace::new(name));
         let prefix = namespace_prefix(name);
         self.prefixes.insert(prefix.into(), name.into());
+    }
+
+    /// Returns whether the namespace exists and had other attributes.
+    pub(super) fn set_namespace_attributes(&mut self, record: &NamespaceRecord) -> bool {
+        let namespace = self.namespaces.get_mut(&*record.name);
+        let changed = namespace.filter(|namespace| namespace.attributes != record.attributes);
+        // The copy does not keep the memory of the whole command or snapshot.
+        let attributes = bytes::Bytes::copy_from_slice(&record.attributes);
+        changed
+            .map(|namespace| namespace.attributes = attributes)
+            .is_some()
     }
 
     pub(super) fn add_exchange(&mut self, record: &ExchangeRecord) {
@@ -239,7 +250,7 @@ impl Catalog {
 
     pub(super) fn set_policy(&mut self, policy: Policy, now_ms: i64) -> Applied {
         let (namespace, name) = (policy.namespace.clone(), Arc::from(&*policy.name));
-        let policies = &mut self.namespace_mut(&namespace)?.policies.0;
+        let policies = (self.namespace_mut(&namespace)?.policies).of_kind_mut(policy.is_operator);
         if policies.len() >= POLICIES_MAX && !policies.contains_key::<Arc<str>>(&name) {
             let reason = format!("the namespace has its maximum of {POLICIES_MAX} policies");
             return Err((Refusal::Invalid, reason));
@@ -252,8 +263,13 @@ impl Catalog {
         })
     }
 
-    pub(super) fn delete_policy(&mut self, namespace: &str, name: &str, now_ms: i64) -> Applied {
-        match self.namespace_mut(namespace)?.policies.0.remove(name) {
+    pub(super) fn delete_policy(&mut self, deletion: &DeletePolicy) -> Applied {
+        let (namespace, now_ms) = (&*deletion.namespace, deletion.now_ms);
+        let policies = &mut self.namespace_mut(namespace)?.policies;
+        match policies
+            .of_kind_mut(deletion.is_operator)
+            .remove(&*deletion.name)
+        {
             Some(removed) => self.reapply_policies(namespace, now_ms, |name| removed.matches(name)),
             None => Ok(false),
         }

@@ -10,6 +10,7 @@ use prost::{Message, Oneof};
 use tidelog_messaging::Table;
 use tidelog_messaging::catalog::{Queue, QueueSettings};
 use tidelog_messaging::record::encode_table;
+use tidelog_messaging::routing::HashedValue;
 
 #[derive(Clone, PartialEq, Oneof)]
 pub enum CatalogChange {
@@ -48,6 +49,20 @@ pub enum CatalogChange {
     /// Is stale unless its version follows the stored one.
     #[prost(message, tag = "18")]
     SetDocument(DocumentRecord),
+    /// Creates the namespace unless it exists, and replaces its attributes. Only the creation counts
+    /// as a change.
+    #[prost(message, tag = "19")]
+    DeclareNamespace(NamespaceRecord),
+}
+
+/// Without attributes, the encoding equals that of the name alone.
+#[derive(Clone, PartialEq, Message)]
+pub struct NamespaceRecord {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// An encoded table, or empty.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub attributes: Bytes,
 }
 
 /// The user who makes a change, and the limits of the broker that proposes it. They are part of the
@@ -80,6 +95,26 @@ pub struct AlterQueue {
 }
 
 impl CatalogChange {
+    /// Whether the change has an operator policy, a policy for streams, the attributes of a namespace,
+    /// or an exchange that hashes something other than the routing key.
+    pub fn has_rabbitmq_options(&self) -> bool {
+        let of_policy = |policy: &PolicyRecord| policy.is_operator || policy.applies_to_streams;
+        let of_exchange =
+            |it: &ExchangeRecord| HashedValue::of(&it.exchange()) != HashedValue::RoutingKey;
+        match self {
+            CatalogChange::DeclareNamespace(_) => true,
+            CatalogChange::SetPolicy(policy) => of_policy(policy),
+            CatalogChange::DeletePolicy(deletion) => deletion.is_operator,
+            CatalogChange::CreateExchange(exchange) => of_exchange(exchange),
+            CatalogChange::Restore(part) => {
+                !part.namespace_attributes.is_empty()
+                    || part.policies.iter().any(of_policy)
+                    || part.exchanges.iter().any(of_exchange)
+            }
+            _ => false,
+        }
+    }
+
     /// The change is stale unless the queue is still as in `current`.
     pub fn update(current: &Queue, settings: &QueueSettings, attributes: &Table) -> CatalogChange {
         CatalogChange::AlterQueue(Box::new(AlterQueue {
@@ -121,6 +156,8 @@ pub struct DeletePolicy {
     /// The time of the change, or 0 from an older release.
     #[prost(int64, tag = "3")]
     pub now_ms: i64,
+    #[prost(bool, tag = "4")]
+    pub is_operator: bool,
 }
 
 /// Ends the broker's run, if it has one, and starts another.

@@ -6,7 +6,7 @@
 use super::Catalog;
 use super::apply::{EXCHANGES_MAX, NAMESPACES_MAX, QUEUES_MAX, check_count, delete_namespace};
 use super::backup::is_exported;
-use super::commands::{DocumentRecord, Refusal};
+use super::commands::{DeletePolicy, DocumentRecord, NamespaceRecord, Refusal};
 use super::policy::check_settings;
 use super::records::{BindingRecord, ExchangeRecord, PolicyRecord, QueueRecord};
 use crate::metadata::image::MetadataImage;
@@ -40,12 +40,21 @@ pub fn export(catalog: &Catalog) -> Vec<Definition> {
     let mut all = Vec::new();
     let mut add = |kind, name, value: Vec<u8>| all.push(Definition::new(kind, name, value));
     for (name, namespace) in catalog.namespaces.iter() {
-        if &**name != DEFAULT_NAMESPACE {
-            let value = name.to_string().encode_to_vec();
+        if &**name != DEFAULT_NAMESPACE || !namespace.attributes.is_empty() {
+            let record = NamespaceRecord {
+                name: name.to_string(),
+                attributes: namespace.attributes.clone(),
+            };
+            let value = record.encode_to_vec();
             add(DefinitionKind::Namespace, format!("{name:?}"), value);
         }
         for policy in namespace.policies.iter() {
-            let label = within(name, format!("{:?}", policy.name));
+            let owner = if policy.is_operator {
+                " of the operator"
+            } else {
+                ""
+            };
+            let label = within(name, format!("{:?}{owner}", policy.name));
             let value = PolicyRecord::of(policy).encode_to_vec();
             add(DefinitionKind::Policy, label, value);
         }
@@ -134,11 +143,16 @@ fn explain((refusal, detail): (Refusal, String)) -> String {
 pub fn apply(image: &mut MetadataImage, change: &Definition) -> Applied {
     let (catalog, is_removed) = (&mut image.catalog, change.is_removed);
     match change.kind() {
-        DefinitionKind::Namespace => copy_namespace(image, &decode::<String>(change)?, is_removed),
+        DefinitionKind::Namespace => copy_namespace(image, decode(change)?, is_removed),
         DefinitionKind::Policy => {
             let record: PolicyRecord = decode(change)?;
             let applied = match is_removed {
-                true => catalog.delete_policy(&record.namespace, &record.name, 0),
+                true => catalog.delete_policy(&DeletePolicy {
+                    namespace: record.namespace,
+                    name: record.name,
+                    now_ms: 0,
+                    is_operator: record.is_operator,
+                }),
                 false => catalog.set_policy(record.policy(), 0),
             };
             applied.map(drop).map_err(explain)
@@ -165,9 +179,15 @@ pub fn apply(image: &mut MetadataImage, change: &Definition) -> Applied {
     }
 }
 
-fn copy_namespace(image: &mut MetadataImage, name: &str, is_removed: bool) -> Applied {
-    let catalog = &mut image.catalog;
-    if is_removed {
+fn copy_namespace(
+    image: &mut MetadataImage,
+    mut record: NamespaceRecord,
+    is_removed: bool,
+) -> Applied {
+    let (catalog, name) = (&mut image.catalog, &*record.name);
+    if is_removed && name == DEFAULT_NAMESPACE {
+        record.attributes.clear();
+    } else if is_removed {
         // The namespace stays if this cluster has queues of its own in it, or on its topics.
         let is_inside = |queue: &Arc<Queue>| {
             queue.definition.namespace == name
@@ -183,6 +203,7 @@ fn copy_namespace(image: &mut MetadataImage, name: &str, is_removed: bool) -> Ap
         check_count(catalog.namespaces.len(), NAMESPACES_MAX, "namespaces").map_err(explain)?;
         catalog.add_namespace(name);
     }
+    image.catalog.set_namespace_attributes(&record);
     Ok(())
 }
 

@@ -20,6 +20,8 @@ pub struct Namespace {
     pub bindings: PersistentMap<Arc<BindingKey>, BindingEntry>,
     by_target: PersistentMap<(Target, Arc<BindingKey>), ()>,
     pub policies: Policies,
+    /// Stored for adapters, in the encoding of a table. Empty if there are none.
+    pub attributes: Bytes,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -90,7 +92,7 @@ impl Namespace {
         let name = exchange.name.as_str().into();
         let entry = ExchangeEntry {
             resource: resource_name(&exchange.namespace, &exchange.name).into(),
-            router: Router::new(exchange.kind),
+            router: Router::of(&exchange),
             alternate: self.policies.alternate_of(&exchange),
             forwarder: None,
             cost,

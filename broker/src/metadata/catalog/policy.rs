@@ -3,7 +3,9 @@
 use super::queue_types;
 use fancy_regex::{Regex, RegexBuilder};
 use std::sync::Arc;
-use tidelog_messaging::catalog::{Exchange, Overflow, Policy, Queue, QueueKind, QueueSettings};
+use tidelog_messaging::catalog::{
+    Exchange, Overflow, Policy, Queue, QueueKind, QueueSettings, Storage,
+};
 use tidelog_messaging::persistent::PersistentMap;
 
 const PATTERN_BYTES_MAX: usize = 1024;
@@ -53,18 +55,45 @@ impl CompiledPolicy {
     }
 }
 
-/// The policies of a namespace, by name.
+type ByName = PersistentMap<Arc<str>, Arc<CompiledPolicy>>;
+
+/// The policies of a namespace.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Policies(pub PersistentMap<Arc<str>, Arc<CompiledPolicy>>);
+pub struct Policies {
+    ordinary: ByName,
+    operator: ByName,
+}
 
 impl Policies {
     pub fn iter(&self) -> impl Iterator<Item = &Policy> {
-        self.0.values().map(|compiled| &compiled.policy)
+        let all = self.ordinary.values().chain(self.operator.values());
+        all.map(|compiled| &compiled.policy)
+    }
+
+    pub fn of_kind(&self, is_operator: bool) -> &ByName {
+        if is_operator {
+            &self.operator
+        } else {
+            &self.ordinary
+        }
+    }
+
+    pub fn of_kind_mut(&mut self, is_operator: bool) -> &mut ByName {
+        if is_operator {
+            &mut self.operator
+        } else {
+            &mut self.ordinary
+        }
     }
 
     /// The matching policy of the highest priority. Of equal ones, the last by name.
-    fn best(&self, name: &str, applies: impl Fn(&Policy) -> bool) -> Option<&Policy> {
-        let all = self.0.values();
+    fn best(
+        &self,
+        is_operator: bool,
+        name: &str,
+        applies: impl Fn(&Policy) -> bool,
+    ) -> Option<&Policy> {
+        let all = self.of_kind(is_operator).values();
         let matching = all.filter(|compiled| applies(&compiled.policy) && compiled.matches(name));
         let matching = matching.map(|compiled| &compiled.policy);
         matching.max_by_key(|policy| policy.priority)
@@ -72,29 +101,54 @@ impl Policies {
 
     pub fn alternate_of(&self, exchange: &Exchange) -> Option<Arc<str>> {
         let alternate = exchange.alternate.as_deref().or_else(|| {
-            let policy = self.best(&exchange.name, |policy| policy.applies_to_exchanges)?;
+            let policy = self.best(false, &exchange.name, |policy| policy.applies_to_exchanges)?;
             policy.alternate_exchange.as_deref()
         });
         alternate.map(Arc::from)
     }
 
-    /// Sets the queue's policy and effective settings. RabbitMQ's types of queues differ only if
+    /// The queue's policy or operator policy. RabbitMQ's types of queues differ only if
     /// `has_queue_types` is set.
-    pub fn apply_to(&self, queue: &mut Queue, has_queue_types: bool) {
+    pub fn of_queue(
+        &self,
+        queue: &Queue,
+        is_operator: bool,
+        has_queue_types: bool,
+    ) -> Option<&Policy> {
         let definition = &queue.definition;
-        let applies = |policy: &Policy| {
-            policy.applies_to_queues
-                && definition.kind == QueueKind::Queue
-                && (!has_queue_types || queue_types::is_applicable(policy, definition))
-        };
-        let policy = self.best(&definition.name, applies);
-        queue.policy = policy.map(|policy| policy.name.clone());
+        self.best(is_operator, &definition.name, |policy| {
+            let covers_kind = match definition.kind {
+                QueueKind::Queue => policy.applies_to_queues,
+                // A policy must not trim the topic of a Kafka application or of another protocol.
+                QueueKind::Stream { .. } => {
+                    policy.applies_to_streams
+                        && definition.is_amqp()
+                        && queue.storage == Storage::Own
+                }
+                QueueKind::Forwarder { .. } | QueueKind::Retired => false,
+            };
+            covers_kind && (!has_queue_types || queue_types::is_applicable(policy, definition))
+        })
+    }
+
+    /// Sets the queue's policy and effective settings.
+    pub fn apply_to(&self, queue: &mut Queue, has_queue_types: bool) {
+        let mut policies =
+            [false, true].map(|is_operator| self.of_queue(queue, is_operator, has_queue_types));
+        queue.policy = policies[0].map(|policy| policy.name.clone());
+        let definition = &queue.definition;
+        if definition.kind != QueueKind::Queue {
+            // The limits of a stream are settings of its topic.
+            policies = [None, None];
+        }
         let mut own = definition.settings.clone();
-        let mut offered = policy.map_or_else(QueueSettings::default, |p| p.settings.clone());
-        own.retains_dead_letters = queue_types::is_at_least_once(definition, policy);
+        let [ordinary, operator] = policies.map(|policy| policy.map(|it| it.settings.clone()));
+        // The operator's `overflow` wins, and so does the smaller of two limits.
+        let mut offered = combined(operator.unwrap_or_default(), ordinary.unwrap_or_default());
+        own.retains_dead_letters = queue_types::is_at_least_once(definition, policies[0]);
         own.has_two_priorities = false;
         if has_queue_types {
-            queue_types::adjust((definition, &mut own), (policy, &mut offered));
+            queue_types::adjust((definition, &mut own), (policies, &mut offered));
         }
         if queue.storage.is_shared() {
             // Kafka producers write to the topic, so the queue can refuse nothing. It does not drop

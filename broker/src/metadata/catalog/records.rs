@@ -545,6 +545,11 @@ pub struct PolicyRecord {
     /// In a command, the time of the change. Otherwise 0.
     #[prost(int64, tag = "10")]
     pub now_ms: i64,
+    /// This field and the next require `metadata.version` 8.
+    #[prost(bool, tag = "11")]
+    pub is_operator: bool,
+    #[prost(bool, tag = "12")]
+    pub applies_to_streams: bool,
 }
 
 impl PolicyRecord {
@@ -557,6 +562,8 @@ impl PolicyRecord {
             priority: policy.priority,
             applies_to_queues: policy.applies_to_queues,
             applies_to_exchanges: policy.applies_to_exchanges,
+            applies_to_streams: policy.applies_to_streams,
+            is_operator: policy.is_operator,
             settings: Some(SettingsRecord::of(&policy.settings)),
             attributes: encode_table(&policy.attributes),
             now_ms: 0,
@@ -572,6 +579,8 @@ impl PolicyRecord {
             priority: self.priority,
             applies_to_queues: self.applies_to_queues,
             applies_to_exchanges: self.applies_to_exchanges,
+            applies_to_streams: self.applies_to_streams,
+            is_operator: self.is_operator,
             settings: SettingsRecord::settings(self.settings.as_ref()),
             attributes: decode_table(self.attributes.clone()),
         }

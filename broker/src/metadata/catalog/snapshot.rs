@@ -28,6 +28,9 @@ pub struct CatalogRecord {
     pub runs: BTreeMap<i32, u64>,
     #[prost(message, repeated, tag = "8")]
     pub documents: Vec<super::commands::DocumentRecord>,
+    /// Of the namespaces that have any, including the default one.
+    #[prost(message, repeated, tag = "9")]
+    pub namespace_attributes: Vec<super::commands::NamespaceRecord>,
 }
 
 impl CatalogRecord {
@@ -48,6 +51,7 @@ impl CatalogRecord {
             exchanges: exchanges.collect(),
             queues: catalog.queues().map(|q| QueueRecord::of(q)).collect(),
             bindings: bindings.collect(),
+            namespace_attributes: catalog.namespace_records().collect(),
             last_id: catalog.last_id,
             documents: catalog.documents.to_vec(),
             runs: catalog
@@ -67,6 +71,9 @@ impl CatalogRecord {
         };
         for name in &record.namespaces {
             catalog.add_namespace(name);
+        }
+        for namespace in &record.namespace_attributes {
+            catalog.set_namespace_attributes(namespace);
         }
         let policies = record
             .policies

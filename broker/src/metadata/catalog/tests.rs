@@ -1,3 +1,5 @@
+mod rabbitmq;
+
 use super::commands::{AlterQueue, CatalogChange, DeleteExchange, DeletePolicy, Refusal, StartRun};
 use super::records::{ExchangeRecord, OwnerRecord, PolicyRecord, QueueRecord, SettingsRecord};
 use super::*;
@@ -141,7 +143,7 @@ fn delete_policy(namespace: &str, name: &str) -> CatalogChange {
     CatalogChange::DeletePolicy(DeletePolicy {
         namespace,
         name,
-        now_ms: 0,
+        ..DeletePolicy::default()
     })
 }
 

@@ -71,6 +71,9 @@ pub fn from_password(password: &str, hash: ScramHash) -> Credential {
 
 /// Whether `password` matches the credential. Takes milliseconds of CPU time.
 pub fn matches_password(credential: &Credential, password: &[u8], hash: ScramHash) -> bool {
+    if credential.is_imported() {
+        return super::imported::matches_password(credential, password);
+    }
     let salted = salted(password, &credential.salt, credential.iterations, hash);
     let client_key = sign(hash, &salted, b"Client Key");
     constant_time_eq(&stored_key(hash, &client_key), &credential.stored_key)

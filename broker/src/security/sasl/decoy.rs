@@ -43,7 +43,8 @@ impl Decoys {
     /// `fallback_key` is used if there are no users.
     pub fn new(users: Arc<BTreeMap<String, User>>, fallback_key: &[u8]) -> Decoys {
         let credentials = || users.values().flatten();
-        let styles = credentials().map(|(hash, credential)| (*hash, Style::of(credential)));
+        let challenged = credentials().filter(|(_, credential)| !credential.is_imported());
+        let styles = challenged.map(|(hash, credential)| (*hash, Style::of(credential)));
         // A server key is secret, known to all brokers, and survives restarts.
         let key = credentials().next().map(|(_, first)| &first.server_key[..]);
         Decoys {

@@ -148,7 +148,7 @@ impl Exchange {
             by_token(context, &first.user, hash).await
         } else {
             let own = users.get(&first.user).and_then(|own| own.get(&hash));
-            own.map(|credential| {
+            own.filter(|own| !own.is_imported()).map(|credential| {
                 let owner = CredentialOwner {
                     user: first.user.clone(),
                     expires_at_ms: None,

@@ -10,6 +10,7 @@
 pub mod credential;
 mod decoy;
 mod exchange;
+pub mod imported;
 mod oauth;
 mod passwords;
 mod plain;

@@ -10,14 +10,21 @@ use ring::pbkdf2;
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::{Arc, LazyLock};
+use tidelog_messaging::{HashAlgorithm, PasswordHash};
 use tokio::runtime::{Builder, Runtime};
 
-/// Ann's password is "pencil", for both hashes.
+/// Ann's password is "pencil", for both hashes. So is Dan's, who has an imported hash of it.
 static IMAGE: LazyLock<Arc<MetadataImage>> = LazyLock::new(|| {
     let hashes = [ScramHash::Sha256, ScramHash::Sha512];
     let own = hashes.map(|hash| (hash, credential::from_password("pencil", hash)));
     let mut image = MetadataImage::default();
-    let users = BTreeMap::from([("ann".to_owned(), User::from(own))]);
+    let digest = ring::digest::digest(&ring::digest::SHA256, b"saltpencil");
+    let hash = PasswordHash::parse(HashAlgorithm::Sha256, &[b"salt", digest.as_ref()].concat());
+    let hashed = [(imported::HASH, imported::from_hash(&hash.expect("a hash")))];
+    let users = BTreeMap::from([
+        ("ann".to_owned(), User::from(own)),
+        ("dan".to_owned(), User::from(hashed)),
+    ]);
     image.access.users = Arc::new(users);
     Arc::new(image)
 });
@@ -201,6 +208,22 @@ fn the_same_users_authenticate_with_every_mechanism() {
             let (again, _) = scram(mechanism, "bob", "pencil").await;
             assert_eq!(salt(other), salt(again), "an unknown user's salt is stable");
         }
+    });
+}
+
+#[test]
+fn an_imported_hash_works_with_plain_and_looks_like_no_user_to_scram() {
+    runtime().block_on(async {
+        let passwords = Passwords::default();
+        assert_eq!(
+            plain(&passwords, "\0dan\0pencil").await.as_deref(),
+            Ok("dan")
+        );
+        assert!(plain(&passwords, "\0dan\0pen").await.is_err());
+        let (challenge, last) = scram(Mechanism::ScramSha256, "dan", "pencil").await;
+        let (of_unknown, _) = scram(Mechanism::ScramSha256, "bob", "pencil").await;
+        assert!(matches!(last, Step::Failed(_)));
+        assert_eq!(challenge.len(), of_unknown.len(), "{challenge}");
     });
 }
 

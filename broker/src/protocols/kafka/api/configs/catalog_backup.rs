@@ -75,6 +75,8 @@ fn prepare(part: &mut CatalogRecord, cluster: &Cluster) {
     // The ACLs are restored later, so a subscriber's binding would seem to be forbidden.
     (part.bindings.iter_mut()).for_each(|binding| binding.subscriber_address = None);
     if version::require(&cluster.metadata.load(), FIRST_WITH_OWNERS).is_err() {
+        // Streams keep the retention with which their topics are restored.
+        (part.policies.iter_mut()).for_each(|policy| policy.applies_to_streams = false);
         (part.queues.iter_mut()).for_each(|queue| queue.creator.clear());
         (part.exchanges.iter_mut()).for_each(|exchange| exchange.creator.clear());
         (part.bindings.iter_mut()).for_each(|binding| binding.creator.clear());

@@ -6,11 +6,9 @@
 use super::access_keys;
 use crate::acl::Operation;
 use crate::api_error::ApiError;
-use crate::cluster::Cluster;
-use crate::controller::changes::propose;
-use crate::metadata::access::tokens::AlterTokens;
+use crate::controller::users::alter;
 use crate::metadata::access::users::{AlterUsers, Credential, CredentialRecord, ScramHash};
-use crate::metadata::command::{Command, Rejection, Reply};
+use crate::metadata::command::Rejection;
 use crate::metadata::version::{self, FIRST_WITH_OWNERS};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::repeated::take_repeated;
@@ -28,7 +26,6 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
 };
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use tidelog_proto_kafka::access_keys::TAG as ACCESS_KEYS;
 use tidelog_proto_kafka::scram_keys::{self, ScramKeys};
 use tidelog_replication::tasks;
@@ -211,38 +208,6 @@ async fn apply(
     let each = changes.iter().zip(outcomes);
     each.map(|(change, rejection)| result(&change.user, rejection.as_ref()))
         .collect()
-}
-
-/// Commits the changes, then removes the delegation tokens of the users that they removed. A token
-/// would let a removed user connect again.
-async fn alter(cluster: Arc<Cluster>, command: AlterUsers) -> Result<Reply, ApiError> {
-    let names: Vec<String> = command.changes.iter().map(|c| c.user.clone()).collect();
-    let reply = propose(&cluster, Command::AlterUsers(command)).await?;
-    let image = cluster.metadata.load_full();
-    let each = names.iter().zip(&reply.outcomes);
-    let changed = each.filter(|(_, outcome)| outcome.refusal() == Rejection::None);
-    let changed = changed.map(|(name, _)| name);
-    let removed: BTreeSet<&String> = changed
-        .filter(|name| !image.access.users.contains_key(*name))
-        .collect();
-    let tokens = image.access.tokens.values();
-    let tokens = tokens.filter(|token| removed.contains(&token.owner));
-    let command = AlterTokens {
-        remove: tokens.map(|token| token.id.clone()).collect(),
-        ..AlterTokens::default()
-    };
-    if !command.remove.is_empty()
-        && let Err(rejection) = propose(&cluster, Command::AlterTokens(command)).await
-    {
-        // Not a retriable error: a retry would find no user, and leave the tokens.
-        let message = format!(
-            "The credentials were changed, but the delegation tokens of removed users may still be \
-             valid; expire them. {}",
-            rejection.message
-        );
-        return Err(ApiError::new(ResponseError::UnknownServerError, message));
-    }
-    Ok(reply)
 }
 
 fn users(changes: &[Change]) -> impl Iterator<Item = &str> {

@@ -28,6 +28,15 @@ pub struct Part {
     pub queues: Vec<Bytes>,
     #[prost(bytes = "bytes", repeated, tag = "5")]
     pub bindings: Vec<Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "9")]
+    pub namespace_attributes: Vec<Bytes>,
+}
+
+/// The settings of a virtual host, such as its default type of queue.
+#[derive(Clone, PartialEq, Message)]
+pub struct NamespaceAttributes {
+    #[prost(string, tag = "1")]
+    pub namespace: String,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -40,6 +49,8 @@ pub struct Policy {
     pub settings: Option<Settings>,
     #[prost(string, optional, tag = "8")]
     pub alternate_exchange: Option<String>,
+    #[prost(bool, tag = "11")]
+    pub is_operator: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -206,6 +217,7 @@ impl Entry<Queue> {
 pub struct Entries {
     /// Without the default namespace.
     pub namespaces: Vec<String>,
+    pub namespace_attributes: Vec<Entry<NamespaceAttributes>>,
     pub policies: Vec<Entry<Policy>>,
     /// Without the built-in exchanges.
     pub exchanges: Vec<Entry<Exchange>>,
@@ -224,6 +236,7 @@ impl Entries {
         }
         Ok(Entries {
             namespaces: all.namespaces,
+            namespace_attributes: each(all.namespace_attributes)?,
             policies: each(all.policies)?,
             exchanges: each(all.exchanges)?,
             queues: each(all.queues)?,
@@ -244,6 +257,11 @@ impl Entries {
         };
         for name in &self.namespaces {
             steps[0].push(single(&|part| part.namespaces.push(name.clone())));
+        }
+        for entry in &self.namespace_attributes {
+            steps[0].push(single(&|part| {
+                part.namespace_attributes.push(entry.encoded.clone())
+            }));
         }
         for policy in &self.policies {
             steps[0].push(single(&|part| part.policies.push(policy.encoded.clone())));

@@ -16,6 +16,9 @@ pub fn for_backup(mut catalog: Entries, topics: &HashSet<&str>) -> Entries {
     let used: HashSet<&str> = catalog.queues.iter().map(|q| &*q.namespace).collect();
     catalog.namespaces.retain(|name| used.contains(&**name));
     catalog
+        .namespace_attributes
+        .retain(|entry| used.contains(&*entry.namespace));
+    catalog
         .policies
         .retain(|entry| used.contains(&*entry.namespace));
     catalog
@@ -105,12 +108,18 @@ fn add_namespaces(selection: &mut Selection, backup: &Entries, cluster: &Entries
         .iter()
         .map(|exchange| &*exchange.namespace);
     let in_use: HashSet<&str> = of_queues.chain(of_exchanges).collect();
-    let present: HashSet<Key<'_>> = (cluster.policies.iter())
-        .map(|policy| (&*policy.namespace, &*policy.name))
+    let is_new = |name: &str| needed.contains(name) && !in_use.contains(name);
+    let attributes = backup.namespace_attributes.iter();
+    entries.namespace_attributes = attributes
+        .filter(|it| is_new(&it.namespace))
+        .cloned()
+        .collect();
+    let present: HashSet<(Key<'_>, bool)> = (cluster.policies.iter())
+        .map(|policy| ((&*policy.namespace, &*policy.name), policy.is_operator))
         .collect();
     for policy in &backup.policies {
         let key = (&*policy.namespace, &*policy.name);
-        if !needed.contains(key.0) || present.contains(&key) {
+        if !needed.contains(key.0) || present.contains(&(key, policy.is_operator)) {
             continue;
         }
         match in_use.contains(key.0) {

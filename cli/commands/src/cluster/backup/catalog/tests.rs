@@ -32,7 +32,7 @@ fn catalog(lines: &[&str]) -> Entries {
                     namespace,
                     name,
                     settings,
-                    alternate_exchange: None,
+                    ..Policy::default()
                 };
                 part.policies.push(policy.encode_to_vec().into());
             }

@@ -1,0 +1,256 @@
+//! RabbitMQ's permissions and tags, which are stored as ACLs on names that no topic can have.
+//!
+//! | Name of the topic | Operation | Meaning |
+//! |---|---|---|
+//! | `permission:NAMESPACE:EXPRESSION` | Create, Write or Read | the right to configure, write or read the queues and exchanges whose names match |
+//! | `tags:TAG,TAG` | Describe | the user's tags |
+//!
+//! Ordinary ACLs cannot express a permission: they have no regular expressions, and the default
+//! namespace has no prefix that separates it from Kafka's topics. As ACLs, permissions are listed,
+//! audited, backed up and copied to a standby like all others. Only the messaging core evaluates them.
+
+use super::{ANY, AclBinding, Acls, Operation, Pattern, Principal, ResourceType};
+use fancy_regex::{Regex, RegexBuilder};
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+use tidelog_messaging::{ADMINISTRATOR_TAG, MONITORING_TAG, Right};
+
+const PERMISSION_PREFIX: &str = "permission:";
+const TAGS_PREFIX: &str = "tags:";
+/// In the order of [`Right`].
+const OPERATIONS: [(Right, Operation); 3] = [
+    (Right::Configure, Operation::Create),
+    (Right::Write, Operation::Write),
+    (Right::Read, Operation::Read),
+];
+const EXPRESSION_BYTES_MAX: usize = 4096;
+const COMPILED_BYTES_MAX: usize = 1 << 20;
+/// A name that takes more steps does not match.
+const BACKTRACKS_MAX: usize = 10_000;
+
+/// The meaning of such an ACL.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum UserRule {
+    Permission {
+        namespace: String,
+        right: Right,
+        expression: String,
+    },
+    Tags(Vec<String>),
+}
+
+/// An ACL that allows `user` an operation from any host.
+pub fn allowing(
+    user: &str,
+    operation: Operation,
+    (resource, name): (ResourceType, String),
+) -> AclBinding {
+    AclBinding {
+        resource,
+        pattern: Pattern::Literal(name),
+        principal: format!("User:{user}"),
+        host: ANY.to_owned(),
+        operation,
+        denies: false,
+    }
+}
+
+impl UserRule {
+    /// The user and the rule, or `None` for an ordinary ACL.
+    pub fn of(acl: &AclBinding) -> Option<(&str, UserRule)> {
+        let Pattern::Literal(name) = &acl.pattern else {
+            return None;
+        };
+        if acl.resource != ResourceType::Topic || acl.denies || acl.host != ANY {
+            return None;
+        }
+        let user = acl.principal.strip_prefix("User:")?;
+        if let Some(tags) = name.strip_prefix(TAGS_PREFIX) {
+            let tags = tags.split_terminator(',').map(str::to_owned);
+            return Some((user, UserRule::Tags(tags.collect())));
+        }
+        let (namespace, expression) = name.strip_prefix(PERMISSION_PREFIX)?.split_once(':')?;
+        let rule = UserRule::Permission {
+            namespace: namespace.replace("%3A", ":").replace("%25", "%"),
+            right: OPERATIONS.iter().find(|(_, it)| *it == acl.operation)?.0,
+            expression: expression.to_owned(),
+        };
+        Some((user, rule))
+    }
+
+    /// A tag must not be empty or contain a comma.
+    pub fn acl(&self, user: &str) -> AclBinding {
+        let (operation, name) = match self {
+            UserRule::Tags(tags) => (
+                Operation::Describe,
+                format!("{TAGS_PREFIX}{}", tags.join(",")),
+            ),
+            UserRule::Permission {
+                namespace,
+                right,
+                expression,
+            } => {
+                let namespace = namespace.replace('%', "%25").replace(':', "%3A");
+                let name = format!("{PERMISSION_PREFIX}{namespace}:{expression}");
+                (OPERATIONS[*right as usize].1, name)
+            }
+        };
+        allowing(user, operation, (ResourceType::Topic, name))
+    }
+
+    pub fn is_permission_in(&self, name: &str) -> bool {
+        matches!(self, UserRule::Permission { namespace, .. } if namespace == name)
+    }
+}
+
+/// # Errors
+/// Explains why a permission cannot have this expression.
+pub fn compile(expression: &str) -> Result<Regex, String> {
+    if expression.len() > EXPRESSION_BYTES_MAX {
+        return Err(format!(
+            "the expression of a permission may have at most {EXPRESSION_BYTES_MAX} bytes"
+        ));
+    }
+    let mut builder = RegexBuilder::new(expression);
+    builder.backtrack_limit(BACKTRACKS_MAX);
+    let built = builder.delegate_size_limit(COMPILED_BYTES_MAX).build();
+    built.map_err(|error| format!("the expression {expression:?} is invalid: {error}"))
+}
+
+struct Entry {
+    acl: Arc<AclBinding>,
+    rule: UserRule,
+    /// Compiled on first use, because most users are idle when the ACLs change.
+    pattern: OnceLock<Option<Regex>>,
+}
+
+impl Entry {
+    fn matches(&self, expression: &str, name: &str) -> bool {
+        match expression {
+            "" => false,
+            ".*" => true,
+            _ => {
+                let pattern = self.pattern.get_or_init(|| compile(expression).ok());
+                pattern
+                    .as_ref()
+                    .is_some_and(|it| it.is_match(name).unwrap_or(false))
+            }
+        }
+    }
+}
+
+/// The rules of each user.
+pub struct UserRules(HashMap<String, Vec<Entry>>);
+
+impl UserRules {
+    pub fn of(acls: &Acls) -> UserRules {
+        let mut by_user = HashMap::<String, Vec<Entry>>::new();
+        for acl in acls.iter() {
+            if let Some((user, rule)) = UserRule::of(acl) {
+                let (acl, pattern) = (acl.clone(), OnceLock::new());
+                let entry = Entry { acl, rule, pattern };
+                by_user.entry(user.to_owned()).or_default().push(entry);
+            }
+        }
+        UserRules(by_user)
+    }
+
+    /// The ACL that allows the operation on a queue or exchange. As in RabbitMQ, any permission in a
+    /// namespace lets the user see all its entries, and so do two tags.
+    pub fn allowing(
+        &self,
+        principal: &Principal,
+        operation: Operation,
+        (in_namespace, name): (&str, &str),
+    ) -> Option<&Arc<AclBinding>> {
+        let needed = match operation {
+            Operation::Describe | Operation::DescribeConfigs => None,
+            Operation::Create | Operation::Delete | Operation::AlterConfigs => {
+                Some(Right::Configure)
+            }
+            Operation::Write => Some(Right::Write),
+            Operation::Read => Some(Right::Read),
+            _ => return None,
+        };
+        let allows = |entry: &&Entry| match &entry.rule {
+            UserRule::Tags(tags) => {
+                let sees_all = |tag: &String| tag == ADMINISTRATOR_TAG || tag == MONITORING_TAG;
+                needed.is_none() && tags.iter().any(sees_all)
+            }
+            UserRule::Permission {
+                namespace,
+                right,
+                expression,
+            } => {
+                namespace == in_namespace
+                    && needed.is_none_or(|it| it == *right && entry.matches(expression, name))
+            }
+        };
+        let found = self.0.get(principal.name())?.iter().find(allows);
+        found.map(|entry| &entry.acl)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn permission(namespace: &str, right: Right, expression: &str) -> UserRule {
+        UserRule::Permission {
+            namespace: namespace.to_owned(),
+            right,
+            expression: expression.to_owned(),
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_rule_is_read_as_it_was_stored(
+            namespace in "(/|:|%|3A|25|a){1,5}",
+            expression in "[:%a.*]{0,4}",
+            right in 0..3_usize,
+            tags in prop::collection::vec("[a:]{1,2}", 0..3),
+        ) {
+            for rule in [permission(&namespace, OPERATIONS[right].0, &expression), UserRule::Tags(tags)] {
+                let acl = rule.acl("a:b");
+                prop_assert_eq!(UserRule::of(&acl), Some(("a:b", rule)));
+            }
+        }
+    }
+
+    #[test]
+    fn a_permission_allows_only_its_right_on_matching_names() {
+        use Operation::{Alter, Create, Delete, Describe, Read, Write};
+        let acls = [
+            permission("/", Right::Configure, r"^(?!amq\.)").acl("ann"),
+            permission("/", Right::Write, "job").acl("ann"),
+            permission("/", Right::Read, "").acl("ann"),
+            permission("shop", Right::Read, "(").acl("ann"),
+            UserRule::Tags(vec![MONITORING_TAG.to_owned()]).acl("bob"),
+        ];
+        let rules = UserRules::of(&acls.into_iter().map(Arc::new).collect());
+        for (user, operation, entry, is_allowed) in [
+            ("ann", Delete, ("/", "celery@host"), true),
+            ("ann", Create, ("/", "amq.gen-1"), false),
+            ("ann", Write, ("/", "my-jobs"), true),
+            ("ann", Write, ("/", "mail"), false),
+            ("ann", Write, ("shop", "jobs"), false),
+            ("ann", Read, ("/", "jobs"), false),
+            ("ann", Read, ("shop", "("), false),
+            ("ann", Alter, ("/", "jobs"), false),
+            ("ann", Describe, ("shop", "jobs"), true),
+            ("ann", Describe, ("bank", "jobs"), false),
+            ("bob", Describe, ("bank", "jobs"), true),
+            ("bob", Read, ("bank", "jobs"), false),
+            ("eve", Describe, ("/", "jobs"), false),
+        ] {
+            let found = rules.allowing(&Principal::named(user), operation, entry);
+            assert_eq!(
+                found.is_some(),
+                is_allowed,
+                "{user} {operation:?} {entry:?}"
+            );
+        }
+    }
+}
