@@ -43,15 +43,19 @@ enum Command {
     Export,
     /// Import a definitions file; a dry run unless --execute is given
     ///
-    /// Nothing is deleted. Permissions become ACLs, and are never widened. The report lists all
-    /// that was skipped, and the users who need a password.
+    /// Nothing is deleted. Without --with-access, no user is created, and permissions become ordinary
+    /// ACLs as far as those can express them. The report lists all that was skipped.
     #[command(
         after_help = "Examples:\n  tidelog definitions import rabbitmq.json\n  \
-                            tidelog definitions import rabbitmq.json --url http://kafka-1:15672 --execute"
+                            tidelog definitions import rabbitmq.json --url http://kafka-1:15672 --with-access --execute"
     )]
     Import {
         /// File from `rabbitmqctl export_definitions`, or from `tidelog definitions export`
         file: PathBuf,
+        /// Give users the access that they had: import their password hashes and tags, and grant
+        /// their permissions in full
+        #[arg(long)]
+        with_access: bool,
         /// Apply the changes
         #[arg(long)]
         execute: bool,
@@ -68,14 +72,23 @@ impl Definitions {
                     let file = self.call(Method::Get, "", String::new()).await?;
                     Ok(writeln!(std::io::stdout().lock(), "{file:#}")?)
                 }
-                Command::Import { file, execute } => {
+                Command::Import {
+                    file,
+                    with_access,
+                    execute,
+                } => {
                     let context = || format!("read {}", file.display());
                     if std::fs::metadata(file).with_context(context)?.len() > FILE_BYTES_MAX {
                         bail!("{}: the limit is {FILE_BYTES_MAX} bytes", context());
                     }
                     let text = tidelog_text::read(file).with_context(context)?;
-                    let query = format!("?dry_run={}", !execute);
+                    let query = format!("?dry_run={}&with_access={with_access}", !execute);
                     let report = self.call(Method::Post, &query, text).await?;
+                    if *with_access && report["changed"].is_object() && report["notes"].is_null() {
+                        eprintln!(
+                            "tidelog: warning: this broker is too old for --with-access, and has ignored it"
+                        );
+                    }
                     let mut out = std::io::stdout().lock();
                     match self.target.json() {
                         true => Ok(writeln!(out, "{report}")?),
@@ -130,6 +143,14 @@ fn print_report(report: &Value, out: &mut impl Write) -> Result<()> {
         let rest = if grant["prefix"] == true { "*" } else { "" };
         writeln!(out, "grant: {user} may {right} {name}{rest}")?;
     }
+    for permission in list("permissions") {
+        let fields = ["user", "vhost", "configure", "write", "read"];
+        let [user, vhost, configure, write, read] = fields.map(|field| text(&permission[field]));
+        writeln!(
+            out,
+            "permission: {user} in {vhost} may configure '{configure}', write '{write}', read '{read}'"
+        )?;
+    }
     for skipped in list("skipped") {
         let fields = ["section", "name", "vhost", "reason"];
         let [section, name, vhost, reason] = fields.map(|field| text(&skipped[field]));
@@ -138,6 +159,12 @@ fn print_report(report: &Value, out: &mut impl Write) -> Result<()> {
     for user in list("users_needing_password") {
         let user = text(&user);
         writeln!(out, "needs a password from `tidelog user add`: {user}")?;
+    }
+    for user in list("users_keeping_password") {
+        writeln!(out, "exists and keeps its password: {}", text(&user))?;
+    }
+    for note in list("notes") {
+        writeln!(out, "{}", text(&note))?;
     }
     if report["dry_run"] == true {
         writeln!(out, "This was a dry run; --execute applies the changes.")?;

@@ -22,7 +22,7 @@ pub struct Api {
 }
 
 impl Api {
-    fn new(address: SocketAddr, login: &str) -> Api {
+    pub fn new(address: SocketAddr, login: &str) -> Api {
         let headers = format!("Authorization: Basic {}\r\n", STANDARD.encode(login));
         Api { address, headers }
     }
@@ -51,7 +51,7 @@ impl Api {
         Ok(serde_json::from_str(body).unwrap_or_default())
     }
 
-    async fn status(&self, status: u16, request: &str) -> Result<()> {
+    pub async fn status(&self, status: u16, request: &str) -> Result<()> {
         self.expect(status, request, Value::Null).await.map(drop)
     }
 
@@ -254,6 +254,7 @@ async fn definitions_are_imported_once_and_grant_no_more_than_they_say() -> Resu
         "add`: eve",
         "read shop.*",
         "dry run",
+        "With --with-access",
     ] {
         ensure!(dry.contains(part), "{part} is not in {dry}");
     }
@@ -296,5 +297,5 @@ async fn definitions_are_imported_once_and_grant_no_more_than_they_say() -> Resu
     let all = json!({"permissions": [{"user": "bob", "vhost": "bank", "read": ".*"}]});
     let report = bob.expect(200, "POST definitions", all).await?;
     same(&report["grants"], &json!([]))?;
-    ann.status(405, "PUT users/eve").await
+    ann.status(404, "GET users/eve").await
 }

@@ -16,6 +16,7 @@ mod policies;
 mod routing;
 mod space;
 mod transactions;
+mod users;
 
 use anyhow::{Result, ensure};
 use client::Client;

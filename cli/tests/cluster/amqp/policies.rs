@@ -1,6 +1,6 @@
 //! Policies respect the types of queues, and their changes disturb no consumer.
 
-use super::client::{Client, refused};
+use super::client::{Client, headers, refused};
 use super::management::Api;
 use super::{cluster, connect, same, scenarios};
 use anyhow::{Context, Result, ensure};
@@ -62,6 +62,10 @@ async fn queues_follow_their_types_and_keep_their_consumers() -> Result<()> {
         the_active_consumer_keeps_its_role,
         an_auto_delete_queue_ends_with_its_consumer,
         a_hash_exchange_places_queues_by_name,
+        a_hash_exchange_can_hash_a_header,
+        a_policy_sets_the_retention_of_a_stream,
+        a_stream_filter_skips_other_messages,
+        a_virtual_host_has_a_default_type,
         partitions_are_not_added_beneath_ordered_queues,
     )
 }
@@ -248,6 +252,140 @@ async fn a_hash_exchange_places_queues_by_name(cluster: &Cluster) -> Result<()> 
         same(&*first.get_or_insert(keys.clone()), &keys)?;
     }
     Ok(())
+}
+
+async fn a_hash_exchange_can_hash_a_header(cluster: &Cluster) -> Result<()> {
+    let (mut client, queues) = (connect(cluster, 1).await?, ["tenants1", "tenants2"]);
+    let both = [("hash-header", "tenant"), ("hash-property", "message_id")];
+    refused(
+        client.exchange("tenants", "x-consistent-hash", &both).await,
+        "406",
+    )?;
+    client
+        .exchange("tenants", "x-consistent-hash", &both[..1])
+        .await?;
+    for queue in queues {
+        client.declare(queue, &[]).await?;
+        client.bind(queue, "tenants", "1", &[]).await?;
+    }
+    for number in 0..40 {
+        let (key, tenant) = (number.to_string(), (number % 10).to_string());
+        client
+            .publish_to("tenants", &key, &headers(&[("tenant", &tenant)]), &tenant)
+            .await?;
+    }
+    let (one, other) = (
+        client.drain(queues[0]).await?,
+        client.drain(queues[1]).await?,
+    );
+    same(one.len() + other.len(), 40)?;
+    ensure!(!one.is_empty() && !other.is_empty() && !one.iter().any(|it| other.contains(it)));
+    Ok(())
+}
+
+async fn a_policy_sets_the_retention_of_a_stream(cluster: &Cluster) -> Result<()> {
+    let (api, mut client) = (Api::of(cluster)?, connect(cluster, 1).await?);
+    let retention = |topic: &str| -> Result<[String; 2]> {
+        let described = cluster.command(&["topic", "describe", topic, "--json"])?;
+        let described: Json = serde_json::from_str(&described)?;
+        let configs = described["configs"].as_array().context("the settings")?;
+        Ok(["retention.ms", "retention.bytes"].map(|name| {
+            let config = configs.iter().find(|config| config["name"] == name);
+            config
+                .and_then(|config| config["value"].as_str())
+                .unwrap_or("not set")
+                .to_owned()
+        }))
+    };
+    let stream = [("x-queue-type", "stream"), ("x-max-age", "1h")];
+    cluster.command(&[
+        "topic",
+        "create",
+        "history3",
+        "--config",
+        "retention.ms=5000",
+    ])?;
+    client.declare("history1", &stream).await?;
+    let definition = json!({"max-age": "1D", "max-length-bytes": 9000});
+    set_policy(cluster, (201, "history"), "streams", definition).await?;
+    for name in ["history2", "history3"] {
+        client.declare(name, &stream).await?;
+    }
+    same(retention("history1")?, ["86400000", "9000"])?;
+    same(retention("history2")?, ["86400000", "9000"])?;
+    same(&retention("history3")?[0], "5000")?;
+    let cap = json!({"pattern": "^history", "definition": {"max-length-bytes": 700}});
+    api.expect(201, "PUT operator-policies/%2F/history", cap)
+        .await?;
+    same(retention("history1")?, ["86400000", "700"])?;
+    api.status(204, "DELETE policies/%2F/history").await?;
+    same(retention("history1")?, ["3600000", "700"])?;
+    api.status(204, "DELETE operator-policies/%2F/history")
+        .await?;
+    same(retention("history2")?, ["3600000", "-1"])
+}
+
+async fn a_stream_filter_skips_other_messages(cluster: &Cluster) -> Result<()> {
+    let mut client = connect(cluster, 1).await?;
+    client
+        .declare("regions", &[("x-queue-type", "stream")])
+        .await?;
+    client.publish("regions", &["none"]).await?;
+    for (number, value) in ["us", "eu", "us", "us", "eu"].into_iter().enumerate() {
+        let properties = headers(&[("x-stream-filter-value", value)]);
+        client
+            .publish_to("", "regions", &properties, &number.to_string())
+            .await?;
+    }
+    for (unfiltered, expected) in [("false", &["1", "4"][..]), ("true", &["none", "1", "4"])] {
+        let mut reader = connect(cluster, 1).await?;
+        let arguments = [
+            ("x-stream-offset", "first"),
+            ("x-stream-filter", "eu"),
+            ("x-stream-match-unfiltered", unfiltered),
+        ];
+        reader.consume("regions", &arguments).await?;
+        same(reader.bodies(expected.len()).await?, expected)?;
+    }
+    refused(
+        client.consume("regions", &[("x-stream-filter", "7")]).await,
+        "406",
+    )
+}
+
+async fn a_virtual_host_has_a_default_type(cluster: &Cluster) -> Result<()> {
+    let api = Api::of(cluster)?;
+    api.status(201, "PUT vhosts/typed").await?;
+    api.status(201, "PUT queues/typed/older").await?;
+    api.expect(
+        400,
+        "PUT vhosts/typed",
+        json!({"default_queue_type": "heap"}),
+    )
+    .await?;
+    api.expect(
+        204,
+        "PUT vhosts/typed",
+        json!({"default_queue_type": "stream"}),
+    )
+    .await?;
+    api.status(204, "PUT vhosts/typed").await?;
+    api.status(204, "PUT queues/typed/older").await?;
+    api.status(201, "PUT queues/typed/newer").await?;
+    api.status(204, "PUT queues/typed/newer").await?;
+    api.expect(
+        201,
+        "PUT queues/typed/passing",
+        json!({"auto_delete": true}),
+    )
+    .await?;
+    let types = json!([{"type": "stream"}, {"type": "classic"}, {"type": "classic"}]);
+    same(api.get("queues/typed?columns=type").await?, types)?;
+    let exported = api.get("definitions/typed").await?;
+    same(
+        &exported["queues"][1]["arguments"],
+        &json!({"x-queue-type": "classic"}),
+    )
 }
 
 async fn partitions_are_not_added_beneath_ordered_queues(cluster: &Cluster) -> Result<()> {

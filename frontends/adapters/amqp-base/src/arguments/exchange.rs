@@ -15,6 +15,9 @@ const KINDS: [(&str, ExchangeKind); 5] = [
 const DELAYED: &str = "x-delayed-message";
 const DELAYED_TYPE: &str = "x-delayed-type";
 const ALTERNATE: &str = "alternate-exchange";
+const HASH_HEADER: &str = "hash-header";
+const HASH_PROPERTY: &str = "hash-property";
+const HASHED_PROPERTIES: [&str; 3] = ["correlation_id", "message_id", "timestamp"];
 
 /// An exchange as AMQP describes it.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -66,9 +69,12 @@ impl ExchangeDeclaration {
             let unknown = || precondition(format!("unknown exchange type '{}'", self.kind));
             found.ok_or_else(unknown)?.1
         };
-        for name in ["hash-header", "hash-property"] {
-            if kind == ExchangeKind::Hash && arguments.get(name).is_some() {
-                return Err(arguments.invalid(name, "only the routing key can be hashed"));
+        if kind == ExchangeKind::Hash {
+            let property =
+                arguments.word(HASH_PROPERTY, &HASHED_PROPERTIES.map(|name| (name, ())))?;
+            if arguments.text(HASH_HEADER)?.is_some() && property.is_some() {
+                let reason = "hash-header and hash-property are mutually exclusive";
+                return Err(arguments.invalid(HASH_PROPERTY, reason));
             }
         }
         Ok(Exchange {

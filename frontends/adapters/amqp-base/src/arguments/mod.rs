@@ -10,8 +10,8 @@ mod stream;
 mod tests;
 
 pub use exchange::ExchangeDeclaration;
-pub use queue::{QueueDeclaration, QueueType, generated_name, queue_settings};
-pub use stream::{STREAM_OFFSET, stream_start};
+pub use queue::{DEFAULT_QUEUE_TYPE, QueueDeclaration, QueueType, generated_name, queue_settings};
+pub use stream::{STREAM_OFFSET, stream_filter, stream_start};
 
 use crate::error::{Exception, precondition};
 use tidelog_messaging::catalog::AMQP_ARGUMENTS as ARGUMENTS;

@@ -5,12 +5,16 @@ use crate::error::{Exception, locked, precondition, resource};
 use crate::ineffective;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use std::borrow::Cow;
 use tidelog_messaging::catalog::{
     Kind, Overflow, QUORUM_DELIVERY_LIMIT, QUORUM_PRIORITY_MAX, QueueDefinition, QueueKind,
-    QueueSettings,
+    QueueSettings, age_ms,
 };
-use tidelog_messaging::{Client, Table, Value};
+use tidelog_messaging::{Client, Messaging, Table, Value};
 use uuid::Uuid;
+
+/// The attribute of a namespace that names the type of the queues which are declared without one.
+pub const DEFAULT_QUEUE_TYPE: &str = "default_queue_type";
 
 const TYPE: &str = "x-queue-type";
 const MESSAGE_TTL: &str = "x-message-ttl";
@@ -86,6 +90,23 @@ impl QueueType {
         }
     }
 
+    pub fn named(name: &str) -> Option<QueueType> {
+        let found = TYPES.iter().find(|(other, _)| *other == name);
+        found.map(|(_, queue_type)| *queue_type)
+    }
+
+    /// The default type of a namespace with these attributes.
+    pub fn default_of(attributes: &Table) -> QueueType {
+        let name = find(attributes, DEFAULT_QUEUE_TYPE).and_then(Value::as_str);
+        name.and_then(QueueType::named)
+            .unwrap_or(QueueType::Classic)
+    }
+
+    /// The default type of the client's namespace.
+    pub fn default_in(core: &dyn Messaging, client: &Client) -> QueueType {
+        QueueType::default_of(&core.namespace_attributes(&client.namespace))
+    }
+
     pub fn name(self) -> &'static str {
         TYPES[self as usize].0
     }
@@ -117,6 +138,39 @@ impl QueueDeclaration {
             exclusive: definition.owner.is_some(),
             auto_delete: definition.auto_delete,
             arguments: declared.map_or_else(|| derived_arguments(definition), |(_, a)| a.clone()),
+        }
+    }
+
+    /// The declaration with this type, unless it names another.
+    pub fn with_type(&self, queue_type: QueueType) -> QueueDeclaration {
+        let mut typed = self.clone();
+        if find(&self.arguments, TYPE).is_none() {
+            typed
+                .arguments
+                .push((TYPE.to_owned(), Value::text(queue_type.name())));
+        }
+        typed
+    }
+
+    /// As in RabbitMQ, a namespace's default type applies only to the queues that it can represent.
+    pub fn with_default(&self, default: QueueType) -> Cow<'_, QueueDeclaration> {
+        let is_lasting = self.durable && !self.exclusive && !self.auto_delete;
+        match is_lasting && default != QueueType::Classic {
+            true => Cow::Owned(self.with_type(default)),
+            false => Cow::Borrowed(self),
+        }
+    }
+
+    /// Like [`QueueDeclaration::check_equivalent`], in a namespace with this default type. A queue that
+    /// is older than the default can still be declared without a type.
+    pub fn check_redeclaration(
+        &self,
+        existing: &QueueDefinition,
+        default: QueueType,
+    ) -> Result<(), Exception> {
+        match QueueType::of(existing) == default {
+            true => self.with_default(default).check_equivalent(existing),
+            false => self.check_equivalent(existing),
         }
     }
 
@@ -241,23 +295,6 @@ pub fn queue_settings(table: &Table, resource: &str) -> Result<QueueSettings, Ex
         single_active_consumer: arguments.flag(SINGLE_ACTIVE)?,
         ..QueueSettings::default()
     })
-}
-
-/// Parses a time such as `7D`.
-pub(crate) fn age_ms(text: &str) -> Option<u64> {
-    const DAY: u64 = 86_400;
-    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let seconds = match unit {
-        "Y" => 365 * DAY,
-        "M" => 30 * DAY,
-        "D" => DAY,
-        "h" => 3600,
-        "m" => 60,
-        "s" => 1,
-        _ => return None,
-    };
-    let ms = number.parse::<u64>().ok()?.checked_mul(seconds * 1000)?;
-    i64::try_from(ms).is_ok().then_some(ms)
 }
 
 /// The arguments that would declare the queue.

@@ -1,7 +1,7 @@
 //! The methods that declare, bind and delete queues and exchanges.
 
 use super::{Channel, Result};
-use crate::arguments::{ExchangeDeclaration, QueueDeclaration};
+use crate::arguments::{ExchangeDeclaration, QueueDeclaration, QueueType};
 use crate::codec::method::{
     ExchangeBind, ExchangeBindOk, ExchangeDeclare, ExchangeDeclareOk, ExchangeDelete,
     ExchangeDeleteOk, ExchangeUnbind, ExchangeUnbindOk, QueueBind, QueueBindOk, QueueDeclare,
@@ -217,12 +217,16 @@ async fn create_queue(context: &Context, method: QueueDeclare) -> Result<(Arc<Qu
         auto_delete: method.auto_delete,
         arguments: method.arguments,
     };
+    let default_type = QueueType::default_in(&**core, client);
     let existing = if declaration.name.starts_with(RESERVED_PREFIX) {
         let found = core.queue(client, &declaration.name).await;
         found.map_err(|error| not_found(context, error, false))?
     } else {
         let declared = core
-            .declare_queue(client, declaration.definition(client)?)
+            .declare_queue(
+                client,
+                declaration.with_default(default_type).definition(client)?,
+            )
             .await;
         let declared = declared.map_err(|error| context.exception(error))?;
         if declared.is_new {
@@ -231,7 +235,7 @@ async fn create_queue(context: &Context, method: QueueDeclare) -> Result<(Arc<Qu
         }
         declared.entry
     };
-    declaration.check_equivalent(&existing.definition)?;
+    declaration.check_redeclaration(&existing.definition, default_type)?;
     Ok((existing, false))
 }
 

@@ -109,6 +109,21 @@ pub fn integer<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Err
     integer.map(Some).ok_or_else(invalid)
 }
 
+/// Reads tags, which RabbitMQ accepts as a list or as one string with commas.
+pub fn tags<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
+    let listed: Vec<String> = match Json::deserialize(from)? {
+        Json::Null => return Ok(None),
+        Json::String(text) => text.split(',').map(str::to_owned).collect(),
+        other => serde_json::from_value(other)
+            .map_err(|_| serde::de::Error::custom("expected a list of tags"))?,
+    };
+    let trimmed = listed
+        .iter()
+        .map(|tag| tag.trim())
+        .filter(|tag| !tag.is_empty());
+    Ok(Some(trimmed.map(str::to_owned).collect()))
+}
+
 /// Adds the fields of `more` to `object`.
 pub fn extend(object: &mut Json, more: Json) {
     if let (Json::Object(object), Json::Object(more)) = (object, more) {

@@ -11,6 +11,7 @@ mod exchanges;
 mod json;
 mod listing;
 mod messages;
+mod permissions;
 mod policies;
 mod queues;
 mod rates;
@@ -48,12 +49,16 @@ async fn respond(api: Arc<Api>, request: Request) -> Reply {
         ["exchanges", rest @ ..] => Box::pin(exchanges::route(call, method, rest)).await,
         ["queues", rest @ ..] => Box::pin(queues::route(call, method, rest)).await,
         ["bindings", rest @ ..] => Box::pin(bindings::route(call, method, rest)).await,
-        ["policies", rest @ ..] => Box::pin(policies::route(call, method, rest)).await,
+        ["policies", rest @ ..] => Box::pin(policies::route(call, method, rest, false)).await,
+        ["operator-policies", rest @ ..] => {
+            Box::pin(policies::route(call, method, rest, true)).await
+        }
         ["definitions", rest @ ..] => Box::pin(definitions::route(call, method, rest)).await,
         ["connections" | "channels" | "consumers", ..] => {
             Box::pin(connections::route(call, method, &path)).await
         }
-        ["whoami" | "users" | "permissions", ..] => users::route(call, method, &path),
+        ["whoami" | "users", ..] => Box::pin(users::route(call, method, &path)).await,
+        ["permissions", rest @ ..] => Box::pin(permissions::route(call, method, rest)).await,
         _ if method == "GET" => Box::pin(cluster::route(call, &path)).await,
         _ => Err(ApiError::unsupported(method)),
     }

@@ -1,4 +1,4 @@
-//! Policies. Their attributes keep the definition and `apply-to` as the client sent them.
+//! Policies and operator policies. Their attributes keep the definition and `apply-to` as the client sent them.
 
 use super::json::{self, check_short, of_table, to_table};
 use super::listing::list;
@@ -11,10 +11,12 @@ use serde_json::{Value as Json, json};
 use tidelog_amqp_base::ineffective;
 use tidelog_messaging::catalog::{
     AMQP_APPLY_TO as APPLY_TO, AMQP_CHECKS_KEYS, AMQP_DEFINITION as DEFINITION, Kind, Policy,
+    age_ms,
 };
-use tidelog_messaging::{Table, Value};
+use tidelog_messaging::{Client, Table, Value};
 
 const ALTERNATE: &str = "alternate-exchange";
+const MAX_AGE: &str = "max-age";
 
 /// The keys that stand for the queue argument of the same name after `x-`.
 const QUEUE_KEYS: [&str; 13] = [
@@ -33,7 +35,11 @@ const QUEUE_KEYS: [&str; 13] = [
     "delayed-retry-max",
 ];
 /// These keys, and those that begin with `ha-`, choose how RabbitMQ stores or replicates a queue.
-const KEYS_WITHOUT_EFFECT: [&str; 6] = [
+const KEYS_WITHOUT_EFFECT: [&str; 10] = [
+    "max-in-memory-length",
+    "max-in-memory-bytes",
+    "stream-filter-size-bytes",
+    "stream-max-segment-size-bytes",
     "queue-mode",
     "queue-version",
     "queue-leader-locator",
@@ -42,27 +48,46 @@ const KEYS_WITHOUT_EFFECT: [&str; 6] = [
     "target-group-size",
 ];
 
-pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
+/// The only keys of an operator policy, as in RabbitMQ.
+const OPERATOR_KEYS: [&str; 10] = [
+    "message-ttl",
+    "expires",
+    "max-length",
+    "max-length-bytes",
+    "overflow",
+    "delivery-limit",
+    "max-in-memory-length",
+    "max-in-memory-bytes",
+    "queue-version",
+    "target-group-size",
+];
+
+pub async fn route(call: &Call, method: &str, path: &[&str], is_operator: bool) -> Reply {
     let core = call.core();
+    let of_kind = |client: &Client| {
+        let all = core.policies(client).into_iter();
+        all.filter(|policy| policy.is_operator == is_operator)
+    };
     let [vhost, name] = path else {
         if method != "GET" || path.len() > 1 {
             return Err(ApiError::unsupported(method));
         }
         let clients = call.enter_each(path.first().copied()).await?;
-        let all: Vec<Policy> = clients.iter().flat_map(|c| core.policies(c)).collect();
+        let all: Vec<Policy> = clients.iter().flat_map(of_kind).collect();
         return list(call, all, |policy| &policy.name, describe);
     };
     let client = &call.enter(vhost).await?;
-    let existing = core.policies(client).into_iter().find(|p| p.name == *name);
+    let existing = of_kind(client).find(|policy| policy.name == *name);
     match (method, existing) {
         ("PUT", existing) => {
-            let policy = call.json::<PolicyBody>().await?.policy(vhost, name)?;
+            let body: PolicyBody = call.json().await?;
+            let policy = body.policy(call, (vhost, name), is_operator)?;
             checked(client, core.set_policy(client, policy).await)?;
             declared(existing.is_none())
         }
         ("GET", Some(policy)) => ok(describe(&policy)),
         ("DELETE", Some(_)) => {
-            checked(client, core.delete_policy(client, name).await)?;
+            checked(client, core.delete_policy(client, name, is_operator).await)?;
             no_content()
         }
         ("GET" | "DELETE", None) => Err(ApiError::not_found(format!("no policy '{name}'"))),
@@ -80,8 +105,11 @@ pub struct PolicyBody {
     apply_to: Option<String>,
 }
 
-fn is_supported(key: &str) -> bool {
-    key == ALTERNATE
+fn is_supported(key: &str, is_operator: bool) -> bool {
+    if is_operator {
+        return OPERATOR_KEYS.contains(&key);
+    }
+    [ALTERNATE, MAX_AGE].contains(&key)
         || QUEUE_KEYS.contains(&key)
         || KEYS_WITHOUT_EFFECT.contains(&key)
         || key.starts_with("ha-")
@@ -89,32 +117,60 @@ fn is_supported(key: &str) -> bool {
 
 impl PolicyBody {
     /// Removes the keys that [`PolicyBody::policy`] would refuse, and returns them.
-    pub fn take_unsupported(&mut self) -> Vec<String> {
+    pub fn take_unsupported(&mut self, is_operator: bool) -> Vec<String> {
         let Json::Object(definition) = &mut self.definition else {
             return Vec::new();
         };
-        let keys = definition.keys().filter(|key| !is_supported(key));
+        let keys = definition
+            .keys()
+            .filter(|key| !is_supported(key, is_operator));
         let keys = keys.cloned().collect();
-        definition.retain(|key, _| is_supported(key));
+        definition.retain(|key, _| is_supported(key, is_operator));
         keys
     }
 
-    pub fn policy(self, vhost: &str, name: &str) -> Result<Policy, ApiError> {
+    pub fn policy(
+        self,
+        call: &Call,
+        (vhost, name): (&str, &str),
+        is_operator: bool,
+    ) -> Result<Policy, ApiError> {
         check_short("a name", name)?;
         let definition = to_table(&self.definition)?;
-        if let Some((key, _)) = definition.iter().find(|(key, _)| !is_supported(key)) {
+        if let Some((key, _)) = definition
+            .iter()
+            .find(|(key, _)| !is_supported(key, is_operator))
+        {
             let reason = format!("the policy key '{key}' is not supported");
             return Err(ApiError::invalid(reason));
         }
         let apply_to = self.apply_to.as_deref().unwrap_or("all");
-        let (applies_to_queues, applies_to_exchanges) = match apply_to {
-            "all" => (true, true),
-            "queues" | "classic_queues" | "quorum_queues" => (true, false),
-            "exchanges" => (false, true),
+        let (applies_to_queues, applies_to_streams, applies_to_exchanges) = match apply_to {
+            "all" => (true, true, !is_operator),
+            "queues" => (true, true, false),
+            "classic_queues" | "quorum_queues" => (true, false, false),
+            "streams" => (false, true, false),
+            "exchanges" => (false, false, !is_operator),
             other => {
-                let reason = format!("'apply-to' must be all, queues or exchanges, not '{other}'");
-                return Err(ApiError::invalid(reason));
+                return Err(ApiError::invalid(format!(
+                    "'apply-to' must be all, queues, classic_queues, quorum_queues, streams or \
+                     exchanges, not '{other}'"
+                )));
             }
+        };
+        let max_age = find(&definition, MAX_AGE);
+        if max_age.is_some_and(|age| age.as_str().and_then(age_ms).is_none()) {
+            return Err(ApiError::invalid(
+                "'max-age' must be a number and Y, M, D, h, m or s",
+            ));
+        }
+        // Below version 8, the core refuses a policy that is meant for streams, and the others keep the
+        // effect that they always had.
+        let is_meant_for_streams = apply_to == "streams" || max_age.is_some();
+        let applies_to_streams = if call.has_version_8() {
+            applies_to_streams
+        } else {
+            is_meant_for_streams
         };
         let arguments = definition.iter();
         let arguments = arguments.map(|(key, value)| (format!("x-{key}"), value.clone()));
@@ -131,6 +187,8 @@ impl PolicyBody {
             priority: priority.map_err(|_| ApiError::invalid("'priority' must have 32 bits"))?,
             applies_to_queues,
             applies_to_exchanges,
+            applies_to_streams,
+            is_operator,
             settings: queue_settings(&arguments, &resource(Kind::Policy, name, vhost))?,
             alternate_exchange: alternate.transpose()?,
             attributes: vec![

@@ -148,10 +148,11 @@ pub async fn declare(
     client: &Client,
     declaration: &QueueDeclaration,
 ) -> Result<bool, ApiError> {
-    let definition = declaration.definition(client)?;
+    let default_type = QueueType::default_in(call.core(), client);
+    let definition = declaration.with_default(default_type).definition(client)?;
     let declared = checked(client, call.core().declare_queue(client, definition).await)?;
     if !declared.is_new {
-        declaration.check_equivalent(&declared.entry.definition)?;
+        declaration.check_redeclaration(&declared.entry.definition, default_type)?;
     }
     Ok(declared.is_new)
 }
@@ -180,6 +181,7 @@ fn describe(call: &Call, queue: &Queue, measured: Option<Measured>) -> Value {
     let is_running = measured.is_some() || leader.is_some();
     let state = json!({
         "exclusive": queue.definition.owner.is_some(), "policy": queue.policy,
+        "operator_policy": call.core().operator_policy_of(queue),
         "node": leader.map(node_name), "state": if is_running { "running" } else { "down" },
     });
     extend(&mut described, state);

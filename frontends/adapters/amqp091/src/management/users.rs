@@ -1,74 +1,241 @@
-//! Users and permissions, which this API only shows.
+//! Users and their tags. No response has a password or its hash.
 
+use super::json;
 use super::listing::list;
-use super::request::Call;
-use super::response::{ApiError, Reply, ok};
-use crate::arguments::generated_name;
+use super::permissions;
+use super::request::{Call, checked};
+use super::response::{ApiError, Reply, declared, no_content, ok};
 use axum::http::StatusCode;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize;
 use serde_json::{Value, json};
-use tidelog_messaging::catalog::namespace_prefix;
-use tidelog_messaging::{Right, User};
+use std::collections::{BTreeMap, BTreeSet};
+use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
+use tidelog_messaging::{
+    ADMINISTRATOR_TAG, Client, Error, HashAlgorithm, PasswordChange, PasswordHash, User, UserRecord,
+};
 
-pub fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
-    if method != "GET" {
-        let reason = "Tidelog does not change users and permissions through this API: use \
-                      `tidelog user` and `tidelog acl`";
-        return Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, reason));
-    }
-    let users = call.core().users(&call.user);
-    let vhosts = call.core().namespaces(&call.user);
-    let find = |all: &[String], name: &str| match all.iter().any(|other| other == name) {
-        true => Ok([name.to_owned()]),
-        false => Err(ApiError::not_found(format!("no user or vhost '{name}'"))),
-    };
-    match path {
-        ["whoami"] => ok(describe(call, &call.user.name)),
-        ["users"] => list(call, users, |name| name, |name| describe(call, name)),
-        ["users", name] => ok(describe(call, &find(&users, name)?[0])),
-        ["users", name, "permissions"] => ok(permissions(call, &find(&users, name)?, &vhosts)),
-        ["permissions"] => ok(permissions(call, &users, &vhosts)),
-        ["permissions", vhost, name] => {
-            let mut found = permissions(call, &find(&users, name)?, &find(&vhosts, vhost)?);
-            let missing = || ApiError::not_found("the user has no right on the whole vhost");
-            ok(found.pop().ok_or_else(missing)?)
+const BULK_USERS_MAX: usize = 10_000;
+
+pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
+    match (method, path) {
+        ("GET", _) => show(call, path),
+        ("PUT", ["users", name]) => {
+            let client = &administrator(call).await?;
+            let body: UserBody = call.json().await?;
+            let missing = || ApiError::invalid("the body has no 'tags'");
+            let (tags, password) = (body.tags.as_ref().ok_or_else(missing)?, body.password()?);
+            let is_new = !Directory::load(call).exists(name);
+            checked(
+                client,
+                call.core().put_user(client, name, password, tags).await,
+            )?;
+            declared(is_new)
         }
+        ("DELETE", ["users", name]) => {
+            let client = &administrator(call).await?;
+            if !Directory::load(call).records.contains_key(*name) {
+                return Err(no_user(name));
+            }
+            checked(client, call.core().delete_user(client, name).await)?;
+            no_content()
+        }
+        ("POST", ["users", "bulk-delete"]) => delete_all(call).await,
         _ => Err(ApiError::unsupported(method)),
     }
 }
 
+fn show(call: &Call, path: &[&str]) -> Reply {
+    let (directory, vhosts) = (Directory::load(call), call.core().namespaces(&call.user));
+    let describe = |name: &String| directory.describe(call, name);
+    match path {
+        ["whoami"] => ok(describe(&call.user.name)),
+        ["users"] => list(call, directory.names(), |name| name, describe),
+        ["users", "without-permissions"] => {
+            let mut names = directory.names();
+            let granted = permissions::listed(call, &directory, &names, &vhosts);
+            let holders = BTreeSet::from_iter(granted.iter().filter_map(|it| it["user"].as_str()));
+            names.retain(|name| !holders.contains(&**name));
+            list(call, names, |name| name, describe)
+        }
+        ["users", name, ..] if !directory.exists(name) => Err(no_user(name)),
+        ["users", name] => ok(directory.describe(call, name)),
+        ["users", name, "permissions"] => ok(permissions::listed(
+            call,
+            &directory,
+            &[(*name).to_owned()],
+            &vhosts,
+        )),
+        ["users", _, "topic-permissions"] => ok(json!([])),
+        _ => Err(ApiError::unsupported("GET")),
+    }
+}
+
+/// Unknown names are skipped. The caller is deleted last, because it loses its rights then.
+async fn delete_all(call: &Call) -> Reply {
+    #[derive(Deserialize)]
+    struct Body {
+        users: BTreeSet<String>,
+    }
+    let client = &administrator(call).await?;
+    let mut names = Vec::from_iter(call.json::<Body>().await?.users);
+    if names.len() > BULK_USERS_MAX {
+        return Err(ApiError::invalid(format!(
+            "one request deletes at most {BULK_USERS_MAX} users"
+        )));
+    }
+    let directory = Directory::load(call);
+    names.retain(|name| directory.records.contains_key(name));
+    names.sort_by_key(|name| *name == call.user.name);
+    for name in &names {
+        checked(client, call.core().delete_user(client, name).await)?;
+    }
+    no_content()
+}
+
+fn no_user(name: &str) -> ApiError {
+    ApiError::not_found(format!("no user '{name}'"))
+}
+
+/// The caller, if it may change users and permissions. Handlers ask before they read a body or look a
+/// name up, so that a refusal reveals nothing.
+pub async fn administrator(call: &Call) -> Result<Client, ApiError> {
+    let client = call.client(DEFAULT_NAMESPACE);
+    match call.core().authorize_user_changes(&client).await {
+        Err(Error::Forbidden { .. }) => Err(ApiError::new(
+            StatusCode::UNAUTHORIZED,
+            "Not administrator user: changing users and permissions needs Alter on the cluster",
+        )),
+        result => checked(&client, result).map(|()| client),
+    }
+}
+
+/// The users that the caller may see.
+pub struct Directory {
+    pub records: BTreeMap<String, UserRecord>,
+    /// May have no record, because a token or a certificate has authenticated it.
+    caller: String,
+}
+
+impl Directory {
+    pub fn load(call: &Call) -> Directory {
+        Directory {
+            records: call.core().user_records(&call.user),
+            caller: call.user.name.clone(),
+        }
+    }
+
+    pub fn exists(&self, name: &str) -> bool {
+        name == self.caller || self.records.get(name).is_some_and(UserRecord::exists)
+    }
+
+    /// The names that may have permissions, sorted.
+    pub fn holders(&self) -> Vec<String> {
+        let all = BTreeSet::from_iter(self.records.keys().chain([&self.caller]));
+        all.into_iter().cloned().collect()
+    }
+
+    pub fn names(&self) -> Vec<String> {
+        let mut names = self.holders();
+        names.retain(|name| self.exists(name));
+        names
+    }
+
+    /// The stored tags. `None` if the user has none stored and is no administrator.
+    pub fn tags(&self, call: &Call, name: &str) -> Option<Vec<String>> {
+        let is_administrator = call.core().is_administrator(&at_caller(call, name));
+        match self
+            .records
+            .get(name)
+            .and_then(|record| record.tags.clone())
+        {
+            Some(mut tags) => {
+                // `tidelog acl` may have taken the right away.
+                tags.retain(|tag| is_administrator || tag != ADMINISTRATOR_TAG);
+                Some(tags)
+            }
+            None => is_administrator.then(|| vec![ADMINISTRATOR_TAG.to_owned()]),
+        }
+    }
+
+    /// Like [`Directory::tags`], without the tag that every user has while authorization is disabled.
+    pub fn granted_tags(&self, call: &Call, name: &str) -> Vec<String> {
+        let tags = match call.core().is_authorization_enabled() {
+            true => self.tags(call, name),
+            false => self
+                .records
+                .get(name)
+                .and_then(|record| record.tags.clone()),
+        };
+        tags.unwrap_or_default()
+    }
+
+    fn describe(&self, call: &Call, name: &str) -> Value {
+        let tags = self
+            .tags(call, name)
+            .unwrap_or_else(|| vec!["management".to_owned()]);
+        json!({"name": name, "tags": tags, "password_hash": "", "limits": {}})
+    }
+}
+
 /// The user `name`, at the caller's address.
-fn user(call: &Call, name: &str) -> User {
+pub fn at_caller(call: &Call, name: &str) -> User {
     User {
         name: name.to_owned(),
         address: call.user.address,
     }
 }
 
-fn describe(call: &Call, name: &str) -> Value {
-    let tag = match call.core().is_administrator(&user(call, name)) {
-        true => "administrator",
-        false => "management",
-    };
-    json!({"name": name, "tags": [tag], "password_hash": "", "limits": {}})
+/// The secrets are read as any value, so that no error message repeats them.
+#[derive(Deserialize)]
+pub struct UserBody {
+    #[serde(default)]
+    password: Value,
+    #[serde(default)]
+    password_hash: Value,
+    hashing_algorithm: Option<String>,
+    #[serde(default, deserialize_with = "json::tags")]
+    pub tags: Option<Vec<String>>,
 }
 
-/// The rights that apply to whole virtual hosts. No expression is derived from other ACLs.
-pub fn permissions(call: &Call, users: &[String], vhosts: &[String]) -> Vec<Value> {
-    let mut found = Vec::new();
-    for vhost in vhosts {
-        let any_name = generated_name(&namespace_prefix(vhost));
-        for name in users {
-            let user = user(call, name);
-            let rights = [Right::Configure, Right::Write, Right::Read];
-            let rights = rights.map(|right| call.core().has_right(&user, right, &any_name));
-            if rights.contains(&true) {
-                let [configure, write, read] = rights.map(|has| if has { ".*" } else { "" });
-                found.push(json!({
-                    "user": name, "vhost": vhost, "configure": configure, "write": write,
-                    "read": read,
-                }));
+impl UserBody {
+    /// As in RabbitMQ, a user with neither a password nor a hash cannot authenticate with a password.
+    pub fn password(&self) -> Result<PasswordChange, ApiError> {
+        let text = |value: &Value, field: &str| match value {
+            Value::Null => Ok(String::new()),
+            Value::String(text) => Ok(text.clone()),
+            _ => Err(ApiError::invalid(format!("'{field}' must be a string"))),
+        };
+        let (password, hash) = (
+            text(&self.password, "password")?,
+            text(&self.password_hash, "password_hash")?,
+        );
+        match (password.is_empty(), hash.is_empty()) {
+            (true, true) => Ok(PasswordChange::Remove),
+            (false, true) => Ok(PasswordChange::Text(password)),
+            (true, false) => {
+                let bytes = STANDARD.decode(hash);
+                let bytes =
+                    bytes.map_err(|_| ApiError::invalid("'password_hash' must be in Base64"))?;
+                let hash = PasswordHash::parse(self.algorithm()?, &bytes);
+                hash.map(PasswordChange::Hash)
+                    .map_err(|error| ApiError::invalid(error.to_string()))
             }
+            (false, false) => Err(ApiError::invalid(
+                "a user has either 'password' or 'password_hash', not both",
+            )),
         }
     }
-    found
+
+    fn algorithm(&self) -> Result<HashAlgorithm, ApiError> {
+        match self.hashing_algorithm.as_deref() {
+            None | Some("" | "rabbit_password_hashing_sha256") => Ok(HashAlgorithm::Sha256),
+            Some("rabbit_password_hashing_sha512") => Ok(HashAlgorithm::Sha512),
+            Some("rabbit_password_hashing_md5") => Ok(HashAlgorithm::Md5),
+            Some(other) => Err(ApiError::invalid(format!(
+                "the hashing algorithm '{other}' is not supported"
+            ))),
+        }
+    }
 }

@@ -1,22 +1,43 @@
 //! Virtual hosts, which are the core's namespaces.
 
+use super::json::{self, of_table};
 use super::listing::list;
 use super::request::{Call, checked};
 use super::response::{ApiError, Reply, declared, no_content, ok};
-use super::{connections, users};
+use super::users::Directory;
+use super::{connections, permissions};
+use crate::arguments::{DEFAULT_QUEUE_TYPE, QueueType};
+use serde::Deserialize;
 use serde_json::{Value, json};
+use tidelog_messaging::{ADMINISTRATOR_TAG, Client, OtherAcls, Table};
+
+const DESCRIPTION: &str = "description";
+const TAGS: &str = "tags";
 
 pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
     let core = call.core();
     match (method, path) {
         ("GET", []) => {
             let clients = call.enter_each(None).await?;
-            list(call, clients, |c| &c.namespace, |c| describe(&c.namespace))
+            list(
+                call,
+                clients,
+                |c| &c.namespace,
+                |c| describe(call, &c.namespace),
+            )
         }
-        ("GET", [name]) => ok(describe(&call.enter(name).await?.namespace)),
+        ("GET", [name]) => ok(describe(call, &call.enter(name).await?.namespace)),
         ("PUT", [name]) => {
             let client = call.client(name);
-            declared(checked(&client, core.create_namespace(&client).await)?)
+            let body: VhostBody = call.json().await?;
+            // This waits for current metadata, which the next line reads.
+            checked(&client, core.has_namespace(name).await)?;
+            let attributes = body.attributes(call, &core.namespace_attributes(name))?;
+            let is_new = checked(&client, core.declare_namespace(&client, attributes).await)?;
+            if is_new {
+                grant_to_creator(call, &client).await?;
+            }
+            declared(is_new)
         }
         ("DELETE", [name]) => {
             let client = call.enter(name).await?;
@@ -26,13 +47,41 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
         }
         ("GET", [name, "permissions"]) => {
             let vhosts = [call.enter(name).await?.namespace];
-            ok(users::permissions(call, &core.users(&call.user), &vhosts))
+            let directory = Directory::load(call);
+            ok(permissions::listed(
+                call,
+                &directory,
+                &directory.holders(),
+                &vhosts,
+            ))
         }
         ("GET", [name, kind @ ("connections" | "channels")]) => {
             connections::list_in(call, kind, Some(name)).await
         }
         _ => Err(ApiError::unsupported(method)),
     }
+}
+
+/// Provisioning tools rely on RabbitMQ giving an administrator all rights in its new virtual host.
+async fn grant_to_creator(call: &Call, client: &Client) -> Result<(), ApiError> {
+    let (directory, name) = (Directory::load(call), &call.user.name);
+    let has_tags = directory
+        .records
+        .get(name)
+        .is_some_and(|record| record.tags.is_some());
+    if has_tags
+        && directory
+            .granted_tags(call, name)
+            .iter()
+            .any(|tag| tag == ADMINISTRATOR_TAG)
+    {
+        let everything = [".*"; 3].map(str::to_owned);
+        let granted = call
+            .core()
+            .set_permission(client, name, Some(&everything), OtherAcls::Keep);
+        checked(client, granted.await)?;
+    }
+    Ok(())
 }
 
 /// The connections of an unreachable broker stay open, and their methods fail with 404.
@@ -47,9 +96,66 @@ async fn close_connections(call: &Call, vhost: &str) {
     }
 }
 
-pub fn describe(name: &str) -> Value {
-    json!({
-        "name": name, "description": "", "tags": [], "default_queue_type": "classic",
-        "tracing": false,
-    })
+#[derive(Deserialize)]
+pub struct VhostBody {
+    description: Option<String>,
+    #[serde(default, deserialize_with = "json::tags")]
+    tags: Option<Vec<String>>,
+    default_queue_type: Option<String>,
+    /// The name that RabbitMQ 3.11 used.
+    defaultqueuetype: Option<String>,
+}
+
+impl VhostBody {
+    /// The attributes `current`, with the changes that the body asks for. Default values are left out.
+    pub fn attributes(self, call: &Call, current: &Table) -> Result<Table, ApiError> {
+        let mut attributes = of_table(current);
+        // Below version 8 these are accepted and dropped, as they were by earlier releases.
+        if call.has_version_8() {
+            if let Some(description) = self.description {
+                attributes[DESCRIPTION] = description.into();
+            }
+            if let Some(tags) = self.tags {
+                attributes[TAGS] = tags.into();
+            }
+        }
+        match self.default_queue_type.or(self.defaultqueuetype).as_deref() {
+            None | Some("" | "undefined") => {}
+            Some(name) => {
+                // Some versions of RabbitMQ export the name of the type's module.
+                let short = name
+                    .strip_prefix("rabbit_")
+                    .and_then(|it| it.strip_suffix("_queue"));
+                let reason = format!(
+                    "'{DEFAULT_QUEUE_TYPE}' must be classic, quorum or stream, not '{name}'"
+                );
+                let queue_type = QueueType::named(short.unwrap_or(name));
+                attributes[DEFAULT_QUEUE_TYPE] = queue_type
+                    .ok_or_else(|| ApiError::invalid(reason))?
+                    .name()
+                    .into();
+            }
+        }
+        let (mut table, defaults) = (json::to_table(&attributes)?, metadata(&Table::new()));
+        table.retain(|(name, _)| attributes[name] != defaults[name]);
+        table.sort_by(|a, b| a.0.cmp(&b.0));
+        Ok(table)
+    }
+}
+
+fn metadata(attributes: &Table) -> Value {
+    let mut metadata = json!({DESCRIPTION: "", TAGS: [], DEFAULT_QUEUE_TYPE: "classic"});
+    json::extend(&mut metadata, of_table(attributes));
+    metadata
+}
+
+/// RabbitMQ shows the settings twice, and its import reads the default type only from `metadata`.
+pub fn describe(call: &Call, name: &str) -> Value {
+    let attributes = call.core().namespace_attributes(name);
+    let mut described = json!({"name": name, "tracing": false});
+    json::extend(&mut described, metadata(&attributes));
+    if !attributes.is_empty() {
+        described["metadata"] = metadata(&attributes);
+    }
+    described
 }

@@ -124,12 +124,15 @@ async fn declare_queue(caller: &Caller, name: String, body: &Item) -> Response {
         auto_delete: body.get("auto_delete").is_true(),
         arguments: to_table(body.get("arguments")),
     };
-    let definition = declaration.definition(&caller.client)?;
+    let default_type = QueueType::default_in(&*caller.core, &caller.client);
+    let definition = declaration
+        .with_default(default_type)
+        .definition(&caller.client)?;
     let declared = caller
         .core
         .declare_queue(&caller.client, definition)
         .await?;
-    declaration.check_equivalent(&declared.entry.definition)?;
+    declaration.check_redeclaration(&declared.entry.definition, default_type)?;
     Ok((
         200 + u16::from(declared.is_new),
         describe(caller, &declared.entry).await?,

@@ -1,32 +1,49 @@
-//! Exports users, and their ACLs as permissions. A permission never allows more than the ACLs do.
+//! Exports users and their permissions. Where none is stored, ACLs become a permission that never
+//! allows more than they do.
 
+use crate::management::permissions::describe;
 use crate::management::request::Call;
+use crate::management::users::Directory;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, namespace_prefix, resource_name};
-use tidelog_messaging::{Client, Grant, Names, User};
+use tidelog_messaging::{Expressions, Grant, Names};
 
 const ANYTHING: &str = ".*";
 
-/// Without passwords, because SCRAM credentials cannot become password hashes.
-pub fn users(call: &Call) -> Vec<Value> {
-    let names = call.core().users(&call.user).into_iter();
-    let describe = |name| {
-        let address = call.user.address;
-        let user = User { name, address };
-        let is_administrator = call.core().is_administrator(&user);
-        let tags = Vec::from_iter(is_administrator.then_some("administrator"));
-        json!({"name": user.name, "password_hash": "", "tags": tags})
+/// By user and virtual host.
+type Permissions = BTreeMap<(String, String), Expressions>;
+
+/// Without password hashes, which the brokers do not have.
+pub fn users(call: &Call, directory: &Directory) -> Vec<Value> {
+    let names = directory
+        .names()
+        .into_iter()
+        .filter(|name| name != "ANONYMOUS");
+    let describe = |name: String| {
+        let tags = directory.granted_tags(call, &name);
+        json!({"name": name, "password_hash": "", "tags": tags})
     };
-    names
-        .filter(|name| name != "ANONYMOUS")
-        .map(describe)
+    names.map(describe).collect()
+}
+
+pub fn permissions(call: &Call, directory: &Directory) -> Vec<Value> {
+    let mut all = permissions_of_acls(call);
+    for (user, record) in &directory.records {
+        for (vhost, expressions) in &record.permissions {
+            all.insert((user.clone(), vhost.clone()), expressions.clone());
+        }
+    }
+    all.iter()
+        .map(|((user, vhost), it)| describe(user, vhost, it))
         .collect()
 }
 
-/// `clients` has one entry for each virtual host.
-pub fn permissions(call: &Call, clients: &[Client]) -> Vec<Value> {
+/// What the ordinary ACLs amount to, as far as the caller may see them.
+pub fn permissions_of_acls(call: &Call) -> Permissions {
     let (core, mut scope) = (call.core(), Scope::default());
+    let names = core.namespaces(&call.user);
+    let clients = &Vec::from_iter(names.iter().map(|name| call.client(name)));
     for client in clients {
         let vhost = &client.namespace;
         scope.vhosts.insert(namespace_prefix(vhost), vhost.clone());
@@ -51,7 +68,7 @@ struct Scope {
 }
 
 impl Scope {
-    fn permissions(&self, grants: &[Grant]) -> Vec<Value> {
+    fn permissions(&self, grants: &[Grant]) -> Permissions {
         let mut all = BTreeMap::<(&str, &str), [BTreeSet<String>; 3]>::new();
         for grant in grants {
             for (vhost, alternative) in self.alternatives(&grant.resources) {
@@ -59,14 +76,11 @@ impl Scope {
                 rights[grant.right as usize].insert(alternative);
             }
         }
-        let describe = |((user, vhost), rights): (_, [BTreeSet<String>; 3])| {
-            let (user, vhost): (&str, &str) = (user, vhost);
-            let [configure, write, read] = rights.map(expression);
-            json!({
-                "user": user, "vhost": vhost, "configure": configure, "write": write, "read": read,
-            })
-        };
-        all.into_iter().map(describe).collect()
+        let each = all.into_iter();
+        each.map(|((user, vhost), rights)| {
+            ((user.to_owned(), vhost.to_owned()), rights.map(expression))
+        })
+        .collect()
     }
 
     /// The virtual hosts that derived names lie in, each with a regular expression for them.
@@ -136,9 +150,12 @@ mod tests {
         let of_shop = r"^(a@b|mail\..*)$";
         let expected = [("/", "", r"^(bank\.loans)$"), ("shop", ".*", of_shop)];
         let expected = expected.map(|(vhost, configure, read)| {
-            json!({"user": "ann", "vhost": vhost, "configure": configure, "write": ".*", "read": read})
+            (
+                ("ann".to_owned(), vhost.to_owned()),
+                [configure, ".*", read].map(str::to_owned),
+            )
         });
-        assert_eq!(scope.permissions(&grants), expected);
+        assert_eq!(scope.permissions(&grants), expected.into());
         let names = read(of_shop).expect("alternatives").names;
         assert_eq!(names, [literal("a@b"), prefixed("mail.")]);
     }

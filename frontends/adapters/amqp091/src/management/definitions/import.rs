@@ -1,29 +1,49 @@
-//! Imports a definitions file. It deletes nothing, and replaces only policies.
+//! Imports a definitions file. It deletes nothing, and replaces only policies, permissions and the
+//! settings of virtual hosts.
 //!
 //! Each section is first compared with the catalog, and then its changes are applied. A dry run
 //! omits the second step, so it does not find what only the core refuses, such as missing rights.
 
-use super::permissions;
 use super::report::Report;
+use super::users::UserPlan;
+use super::{OPERATOR_POLICY, permissions};
+use crate::arguments::QueueType;
 use crate::management::bindings::{self, BindingBody};
 use crate::management::exchanges::{self, ExchangeBody};
-use crate::management::json::check_short;
+use crate::management::json::{check_short, extend};
 use crate::management::policies::{self, PolicyBody};
 use crate::management::queues::{self, QueueBody};
 use crate::management::request::{Call, checked};
 use crate::management::response::ApiError;
+use crate::management::users::administrator;
+use crate::management::vhosts::VhostBody;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use serde::Deserialize;
-use serde_json::{Map, Value};
-use std::collections::{BTreeSet, HashMap, HashSet};
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use tidelog_messaging::Table;
 use tidelog_messaging::catalog::{
     BUILT_IN_EXCHANGES, Destination, Exchange, QueueDefinition, QueueId,
 };
 use tidelog_messaging::routing::{Router, Target};
 
 /// Policies precede the queues that they apply to.
-const SECTIONS: [&str; 5] = ["vhosts", "policies", "exchanges", "queues", "bindings"];
+const SECTIONS: [&str; 6] = [
+    "vhosts",
+    "policies",
+    OPERATOR_POLICIES,
+    "exchanges",
+    "queues",
+    "bindings",
+];
+/// A file has these among its `parameters`.
+const OPERATOR_POLICIES: &str = "operator_policies";
+const ACCESS_SECTIONS: [&str; 2] = ["users", "permissions"];
+const WITHOUT_ACCESS: &str = "With --with-access (over HTTP, ?with_access=true), the import also \
+    creates the users with their password hashes and tags, and grants their permissions in full.";
+const NOT_ENFORCED: &str = "Authorization is disabled, so the permissions are stored but not \
+    enforced. Set authorizer.class.name on the brokers to enforce them.";
 const CHANGES_IN_FLIGHT_MAX: usize = 16;
 const ENTRIES_MAX: usize = 500_000;
 
@@ -32,14 +52,17 @@ type Key = (String, String);
 /// Resolves to whether it changed the catalog.
 type Change<'a> = BoxFuture<'a, Result<bool, ApiError>>;
 /// `None` if the catalog is as the entry requests.
-type Planned<'a> = Result<Option<Change<'a>>, ApiError>;
+pub type Planned<'a> = Result<Option<Change<'a>>, ApiError>;
 
 /// The catalog with the entries that have been planned so far.
 struct Plan<'a> {
     call: &'a Call,
-    vhosts: BTreeSet<String>,
-    /// Described as in a file, so that the widths of integers do not matter.
-    policies: HashMap<Key, Value>,
+    /// With their attributes.
+    vhosts: BTreeMap<String, Table>,
+    users: UserPlan<'a>,
+    /// Described as in a file, so that the widths of integers do not matter. The flags say
+    /// whether it is an operator policy, and whether it applies to streams.
+    policies: HashMap<(Key, bool), (Value, bool)>,
     bindings: HashSet<String>,
     exchanges: HashMap<Key, Exchange>,
     queues: HashMap<Key, QueueDefinition>,
@@ -52,10 +75,24 @@ pub async fn import(
     file: Map<String, Value>,
     vhost: Option<&str>,
 ) -> Result<Value, ApiError> {
-    let is_dry_run = call.flag("dry_run")?;
+    let (is_dry_run, with_access) = (call.flag("dry_run")?, call.flag("with_access")?);
     let mut file = sections(file, vhost)?;
+    if with_access {
+        administrator(call).await?;
+    }
     let mut plan = Plan::load(call, vhost).await?;
-    for section in SECTIONS {
+    let has_entries = |section: &&str| file.get(*section).is_some_and(|it| !it.is_empty());
+    if ACCESS_SECTIONS.iter().any(has_entries) {
+        let is_enforced = call.core().is_authorization_enabled();
+        plan.report
+            .notes
+            .extend((!with_access).then_some(WITHOUT_ACCESS));
+        plan.report
+            .notes
+            .extend((with_access && !is_enforced).then_some(NOT_ENFORCED));
+    }
+    let of_access = ACCESS_SECTIONS.into_iter().filter(|_| with_access);
+    for section in SECTIONS.into_iter().chain(of_access) {
         let entries = file.remove(section).unwrap_or_default();
         for chunk in entries.chunks(1024) {
             plan.apply(section, chunk, is_dry_run).await?;
@@ -64,7 +101,8 @@ pub async fn import(
     }
     let mut report = plan.report;
     let entries = plan.exchanges.into_keys().chain(plan.queues.into_keys());
-    let catalog = (plan.vhosts, entries.collect());
+    let catalog = (plan.vhosts.into_keys().collect(), entries.collect());
+    // These two sections are left only without `with_access`.
     let granted = file.remove("permissions").unwrap_or_default();
     permissions::import(call, &granted, catalog, is_dry_run, &mut report).await?;
     report_users(call, &file.remove("users").unwrap_or_default(), &mut report);
@@ -80,10 +118,19 @@ pub async fn import(
 
 /// The lists of the file, by name. Its other fields describe the exporting broker.
 fn sections(
-    file: Map<String, Value>,
+    mut file: Map<String, Value>,
     vhost: Option<&str>,
 ) -> Result<HashMap<String, Vec<Value>>, ApiError> {
     let mut sections = HashMap::new();
+    // RabbitMQ's export of one virtual host has that host's settings at the top level.
+    if let Some(metadata) = file
+        .get("metadata")
+        .filter(|it| vhost.is_some() && it.is_object())
+    {
+        let entry = json!([{"metadata": metadata, "limits": file.get("limits")}]);
+        file.entry("vhosts").or_insert(entry);
+        file.remove("limits");
+    }
     for (name, value) in file {
         let is_known = SECTIONS.contains(&name.as_str()) || name == "permissions";
         let Value::Array(mut entries) = value else {
@@ -92,7 +139,7 @@ fn sections(
             }
             continue;
         };
-        if let Some(vhost) = vhost.filter(|_| name != "permissions") {
+        if let Some(vhost) = vhost.filter(|_| !ACCESS_SECTIONS.contains(&&*name)) {
             let field = if name == "vhosts" { "name" } else { "vhost" };
             for entry in entries.iter_mut().filter_map(Value::as_object_mut) {
                 entry.insert(field.to_owned(), vhost.into());
@@ -100,12 +147,37 @@ fn sections(
         }
         sections.insert(name, entries);
     }
+    if let Some(parameters) = sections.get_mut("parameters") {
+        let policies = parameters.extract_if(.., |entry| entry["component"] == OPERATOR_POLICY);
+        let policies = Vec::from_iter(policies.map(operator_policy));
+        sections.insert(OPERATOR_POLICIES.to_owned(), policies);
+    }
     match sections.values().map(Vec::len).sum::<usize>() {
         _ if sections.is_empty() => Err(ApiError::invalid("this is not a definitions file")),
         0..=ENTRIES_MAX => Ok(sections),
         _ => Err(ApiError::invalid(format!(
             "a definitions file may have at most {ENTRIES_MAX} entries"
         ))),
+    }
+}
+
+/// Gives a runtime parameter the form of a policy.
+fn operator_policy(parameter: Value) -> Value {
+    let mut policy = json!({});
+    extend(&mut policy, as_object(&parameter["value"]));
+    policy["definition"] = as_object(&policy["definition"]);
+    extend(
+        &mut policy,
+        json!({"vhost": parameter["vhost"], "name": parameter["name"]}),
+    );
+    policy
+}
+
+/// Some versions of RabbitMQ export an object as a list of pairs.
+fn as_object(value: &Value) -> Value {
+    match Vec::<(String, Value)>::deserialize(value) {
+        Ok(pairs) => Value::Object(pairs.into_iter().collect()),
+        Err(_) => value.clone(),
     }
 }
 
@@ -120,7 +192,7 @@ fn report_users(call: &Call, users: &[Value], report: &mut Report) {
         if tags.as_array().is_some_and(|tags| !tags.is_empty())
             || tags.as_str().is_some_and(|tags| !tags.is_empty())
         {
-            report.skip("users", user, format!("the tags {tags} grant no rights"));
+            report.skip("users", user, format!("the tags {tags} need --with-access"));
         }
     }
 }
@@ -130,7 +202,7 @@ pub fn text<'e>(entry: &'e Value, field: &str) -> Result<&'e str, ApiError> {
     entry[field].as_str().ok_or_else(missing)
 }
 
-fn body<'e, T: Deserialize<'e>>(entry: &'e Value) -> Result<T, ApiError> {
+pub fn body<'e, T: Deserialize<'e>>(entry: &'e Value) -> Result<T, ApiError> {
     T::deserialize(entry).map_err(|error| ApiError::invalid(error.to_string()))
 }
 
@@ -139,7 +211,8 @@ impl<'a> Plan<'a> {
         let (core, clients) = (call.core(), call.enter_each(vhost).await?);
         let mut plan = Plan {
             call,
-            vhosts: clients.iter().map(|c| c.namespace.clone()).collect(),
+            vhosts: BTreeMap::new(),
+            users: UserPlan::load(call),
             policies: HashMap::new(),
             bindings: HashSet::new(),
             exchanges: HashMap::new(),
@@ -148,9 +221,12 @@ impl<'a> Plan<'a> {
         };
         for client in &clients {
             let key = |name: &str| (client.namespace.clone(), name.to_owned());
+            let attributes = core.namespace_attributes(&client.namespace);
+            plan.vhosts.insert(client.namespace.clone(), attributes);
             for policy in core.policies(client) {
-                let described = policies::describe(&policy);
-                plan.policies.insert(key(&policy.name), described);
+                let described = (policies::describe(&policy), policy.applies_to_streams);
+                plan.policies
+                    .insert((key(&policy.name), policy.is_operator), described);
             }
             for exchange in core.exchanges(client) {
                 let key = key(&exchange.name);
@@ -178,7 +254,10 @@ impl<'a> Plan<'a> {
         for entry in entries {
             let planned = match section {
                 "vhosts" => self.vhost(entry),
-                "policies" => self.policy(entry),
+                "policies" | OPERATOR_POLICIES => self.policy(section, entry),
+                "users" => self.users.user(entry, &mut self.report),
+                "permissions" => (self.key(entry, "user"))
+                    .and_then(|key| self.users.permission(entry, key, &mut self.report)),
                 "exchanges" => self.exchange(entry),
                 "queues" => self.queue(entry),
                 _ => self.binding(entry),
@@ -208,7 +287,7 @@ impl<'a> Plan<'a> {
     /// The entry's virtual host, which must exist, and its field `name`.
     fn key(&self, entry: &Value, name: &str) -> Result<Key, ApiError> {
         let vhost = text(entry, "vhost")?;
-        if !self.vhosts.contains(vhost) {
+        if !self.vhosts.contains_key(vhost) {
             return Err(ApiError::not_found(format!("no vhost '{vhost}'")));
         }
         Ok((vhost.to_owned(), text(entry, name)?.to_owned()))
@@ -217,15 +296,49 @@ impl<'a> Plan<'a> {
     fn vhost(&mut self, entry: &Value) -> Planned<'a> {
         let (call, name) = (self.call, text(entry, "name")?);
         check_short("a name", name)?;
-        let default_type = entry["default_queue_type"].as_str();
-        let default_type = default_type.or(entry["metadata"]["default_queue_type"].as_str());
-        if matches!(default_type, Some("quorum" | "stream")) {
-            let reason = "'default_queue_type' is not supported: the default is classic";
-            self.report.skip("vhosts", entry, reason);
+        // RabbitMQ exports the settings in `metadata`, and sometimes beside it too.
+        let mut settings = entry.clone();
+        extend(&mut settings, entry["metadata"].clone());
+        let current = self.vhosts.get(name).cloned();
+        let attributes = body::<VhostBody>(&settings)?
+            .attributes(call, current.as_ref().unwrap_or(&Table::new()));
+        let attributes = match attributes? {
+            attributes if attributes.is_empty() || call.has_version_8() => attributes,
+            _ => {
+                self.report.skip(
+                    "vhosts",
+                    entry,
+                    "'default_queue_type' needs metadata.version 8",
+                );
+                Table::new()
+            }
+        };
+        if as_object(&entry["limits"])
+            .as_object()
+            .is_some_and(|limits| !limits.is_empty())
+        {
+            self.report.skip(
+                "vhosts",
+                entry,
+                "the limits of a virtual host are not supported",
+            );
         }
-        if !self.vhosts.insert(name.to_owned()) {
+        if current.as_ref() == Some(&attributes) {
             return Ok(None);
         }
+        self.vhosts.insert(name.to_owned(), attributes.clone());
+        if current.is_none() {
+            self.add_built_in_exchanges(name);
+        }
+        let client = call.client(name);
+        let declare = async move {
+            let declared = call.core().declare_namespace(&client, attributes).await;
+            checked(&client, declared).map(|is_new| is_new || current.is_some())
+        };
+        Ok(Some(declare.boxed()))
+    }
+
+    fn add_built_in_exchanges(&mut self, name: &str) {
         for (built_in, kind) in BUILT_IN_EXCHANGES {
             let exchange = Exchange {
                 namespace: name.to_owned(),
@@ -236,21 +349,21 @@ impl<'a> Plan<'a> {
             let key = (name.to_owned(), built_in.to_owned());
             self.exchanges.insert(key, exchange);
         }
-        let client = call.client(name);
-        let create = async move { checked(&client, call.core().create_namespace(&client).await) };
-        Ok(Some(create.boxed()))
     }
 
-    fn policy(&mut self, entry: &Value) -> Planned<'a> {
+    fn policy(&mut self, section: &str, entry: &Value) -> Planned<'a> {
         let (call, key) = (self.call, self.key(entry, "name")?);
-        let mut body: PolicyBody = body(entry)?;
-        for unsupported in body.take_unsupported() {
+        let (mut body, is_operator) = (body::<PolicyBody>(entry)?, section == OPERATOR_POLICIES);
+        for unsupported in body.take_unsupported(is_operator) {
             let reason = format!("the policy key '{unsupported}' is not supported");
-            self.report.skip("policies", entry, reason);
+            self.report.skip(section, entry, reason);
         }
-        let (client, policy) = (call.client(&key.0), body.policy(&key.0, &key.1)?);
-        let described = policies::describe(&policy);
-        if self.policies.insert(key, described.clone()) == Some(described) {
+        let (client, policy) = (
+            call.client(&key.0),
+            body.policy(call, (&key.0, &key.1), is_operator)?,
+        );
+        let described = (policies::describe(&policy), policy.applies_to_streams);
+        if self.policies.insert((key, is_operator), described.clone()) == Some(described) {
             return Ok(None);
         }
         let set = async move {
@@ -275,12 +388,16 @@ impl<'a> Plan<'a> {
     fn queue(&mut self, entry: &Value) -> Planned<'a> {
         let (call, key) = (self.call, self.key(entry, "name")?);
         let declaration = body::<QueueBody>(entry)?.declaration(&key.1)?;
+        let default_type = QueueType::default_of(&self.vhosts[&key.0]);
         if let Some(existing) = self.queues.get(&key) {
-            declaration.check_equivalent(existing)?;
+            declaration.check_redeclaration(existing, default_type)?;
             return Ok(None);
         }
         let client = call.client(&key.0);
-        self.queues.insert(key, declaration.definition(&client)?);
+        self.queues.insert(
+            key,
+            declaration.with_default(default_type).definition(&client)?,
+        );
         let declare = async move { queues::declare(call, &client, &declaration).await };
         Ok(Some(declare.boxed()))
     }

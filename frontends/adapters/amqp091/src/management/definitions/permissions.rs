@@ -1,4 +1,4 @@
-//! Turns permissions into ACLs, without widening them.
+//! Turns permissions into ordinary ACLs, without widening them, for an import without `with_access`.
 //!
 //! ACLs apply to derived names, and the default virtual host shares its names with Kafka's topics
 //! and with the prefixes of the other virtual hosts. A prefix that would cover more than the
@@ -189,7 +189,7 @@ impl Scope {
                     granted.extend(self.prefix(vhost, GENERATED));
                 }
                 let reason = "granted only for the present queues and exchanges, because a \
-                              prefix would cover other topics or vhosts; `tidelog acl` grants more";
+                              prefix would cover other topics or vhosts; --with-access grants it all";
                 (granted, Some(reason))
             }
         }

@@ -11,7 +11,12 @@ pub struct Report {
     counts: BTreeMap<&'static str, (usize, usize)>,
     skipped: Vec<Value>,
     pub users_needing_password: Vec<String>,
-    /// The grants that the permissions became.
+    pub users_keeping_password: Vec<String>,
+    /// The permissions that are imported as they are.
+    pub permissions: Vec<Value>,
+    /// Advice that concerns the whole import.
+    pub notes: Vec<&'static str>,
+    /// The grants that the permissions became otherwise.
     pub grants: Vec<Value>,
 }
 
@@ -58,7 +63,8 @@ impl Report {
         json!({
             "dry_run": is_dry_run, "changed": column(|n| n.0), "unchanged": column(|n| n.1),
             "skipped": self.skipped, "users_needing_password": self.users_needing_password,
-            "grants": self.grants,
+            "users_keeping_password": self.users_keeping_password, "grants": self.grants,
+            "permissions": self.permissions, "notes": self.notes,
         })
     }
 }
