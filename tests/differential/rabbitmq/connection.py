@@ -14,7 +14,11 @@ from ..framework.servers import HOST
 
 CHANNEL = 1
 TIMEOUT_SECONDS = 60
-CAPABILITIES = {"consumer_cancel_notify": True, "basic.nack": True}
+CAPABILITIES = {
+    "authentication_failure_close": True,
+    "basic.nack": True,
+    "consumer_cancel_notify": True,
+}
 WITH_CONTENT = (spec.Basic.Deliver, spec.Basic.GetOk, spec.Basic.Return)
 UNSOLICITED = (spec.Basic.Deliver, spec.Basic.Return, spec.Basic.Cancel)
 CONFIRMS = (spec.Basic.Ack, spec.Basic.Nack)
@@ -32,7 +36,7 @@ class Received:
 
 
 class Connection:
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, login: str = "guest:guest", vhost: str = "/") -> None:
         self._socket = socket.create_connection((HOST, port), TIMEOUT_SECONDS)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._reader = self._socket.makefile("rb")
@@ -43,10 +47,11 @@ class Connection:
         self._socket.sendall(frame.ProtocolHeader().marshal())
         self._receive()
         properties = {"capabilities": CAPABILITIES}
-        login = spec.Connection.StartOk(properties, "PLAIN", "\0guest\0guest")
-        tune = self.call(login, channel=0).method
+        response = "\0" + login.replace(":", "\0", 1)
+        start = spec.Connection.StartOk(properties, "PLAIN", response)
+        tune = self.call(start, channel=0).method
         self.send(spec.Connection.TuneOk(tune.channel_max, tune.frame_max), channel=0)
-        self.call(spec.Connection.Open(), channel=0)
+        self.call(spec.Connection.Open(vhost), channel=0)
 
     def open_channel(self) -> None:
         self.call(spec.Channel.Open())

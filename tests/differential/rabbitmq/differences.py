@@ -9,8 +9,25 @@ from .steps import consume, declare, get, policy, publish, quorum, reject
 
 TO_D0: dict[str, Any] = {"dead_letter_exchange": "", "dead_letter_routing_key": "d0"}
 EXPIRED = {"properties": {"expiration": 0}}
+ANN = {"op": "admin_put_user", "user": "ann", "password": "one", "tags": ""}
+MAY_READ = {
+    "op": "admin_put_permission",
+    "user": "ann",
+    "configure": "",
+    "write": "",
+    "read": ".*",
+}
+JOBS = {"op": "admin_declare", "queue": "jobs"}
 
 DIFFERENCES = (
+    Difference(
+        "administrator-declares",
+        [ANN | {"tags": "administrator"}, JOBS | {"by": "ann"}],
+    ),
+    Difference("open-without-permission", [ANN, {"op": "admin_open", "by": "ann"}]),
+    Difference(
+        "redeclare-without-configure", [ANN, MAY_READ, JOBS, JOBS | {"by": "ann"}]
+    ),
     Difference("one-queue-type", [quorum("q0", {"auto_delete": True}, max_priority=5)]),
     Difference(
         "quorum-consumer-options",
