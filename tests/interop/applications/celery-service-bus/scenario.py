@@ -21,7 +21,8 @@ with cluster() as brokers, balanced(brokers, "amqp", PORT) as balancer:
         report.delay(0)
         expect("celery" in tidelog(brokers[0], "queue", "list"), True)
     balancer.brokers = leader_first(brokers, "celery")
-    command = ["celery", "-A", "tasks", "worker", "--pool=threads", "--concurrency=4"]
+    # The SDK's receiver is not thread-safe, and other pools acknowledge from a second thread.
+    command = ["celery", "-A", "tasks", "worker", "--pool=solo"]
     with Process(*command, "--hostname=worker@localhost") as worker:
         with check("a task that waited for the worker runs"):
             worker.wait_for("got 0")

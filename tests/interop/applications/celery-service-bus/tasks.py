@@ -17,5 +17,5 @@ app.conf.broker_transport_options = {
 @app.task(bind=True, acks_late=True)
 def report(task: Task, number: int) -> None:
     if number % 20 == 1 and not task.request.retries:
-        raise task.retry(countdown=1)
+        raise task.retry(countdown=0)
     print(f"got {number}", file=sys.__stdout__, flush=True)
