@@ -70,6 +70,9 @@ pub trait Administration: Send + Sync + 'static {
     fn was_removed(&self, user: &str, since_ms: i64) -> bool;
     /// Whether the user has Alter on the cluster. Not audited.
     fn is_administrator(&self, user: &User) -> bool;
+
+    /// Whether the user has Describe on the cluster. Not audited.
+    fn may_describe_cluster(&self, user: &User) -> bool;
     /// Whether the user has the right on a derived name. Not audited.
     fn has_right(&self, user: &User, right: Right, resource: &str) -> bool;
 

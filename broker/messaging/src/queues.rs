@@ -114,6 +114,11 @@ pub struct ConsumerOptions {
     pub credit: Credit,
     /// The consumer gets only the messages that match. The others stay in the queue.
     pub selector: Option<Filter>,
+    /// The reader of a stream skips the messages that do not match. A queue ignores it.
+    pub stream_filter: Option<Arc<crate::StreamFilter>>,
+    /// Among the consumers with this option, the messages with one key go to one consumer for as long
+    /// as it lasts, like the message groups of JMS.
+    pub owns_groups: bool,
 }
 
 #[derive(Debug)]

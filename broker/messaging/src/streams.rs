@@ -104,6 +104,19 @@ pub struct Trim {
     /// The most offsets to remove. 0 is unlimited.
     #[prost(int64, tag = "3")]
     pub limit: i64,
+    /// The number of entries that must stay from `before` on, for a trim by length. The leader trims
+    /// less if some of those have been deleted.
+    #[prost(int64, tag = "4")]
+    pub kept: i64,
+}
+
+/// What [`Streams::delete_entries`] has removed from a stream.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DeletedEntries {
+    /// The deleted entries from the requested offset on.
+    pub count: i64,
+    /// The highest entry that was ever deleted.
+    pub last: Option<EntryId>,
 }
 
 impl Trim {
@@ -157,8 +170,32 @@ pub trait Streams: Send + Sync + 'static {
         ids: Range<EntryId>,
     ) -> BoxFuture<'a, Result<Range<i64>>>;
 
-    /// Returns the number of offsets that were removed. Concurrent trims share one change.
+    /// Returns the number of entries that were removed. Concurrent trims share one change.
     fn trim<'a>(&'a self, stream: &'a Stream, trim: Trim) -> BoxFuture<'a, Result<i64>>;
+
+    /// Hides entries from scans and named leases, and returns how many existed. The log start follows
+    /// the deleted entries at the stream's beginning. Needs `metadata.version` 8.
+    fn delete_entries<'a>(
+        &'a self,
+        stream: &'a Stream,
+        ids: Vec<EntryId>,
+    ) -> BoxFuture<'a, Result<i64>>;
+
+    fn deleted_from<'a>(
+        &'a self,
+        stream: &'a Stream,
+        offset: i64,
+    ) -> BoxFuture<'a, Result<DeletedEntries>>;
+
+    /// Resolves when `name` no longer stands for `stream`, or when `subscription` does not exist.
+    /// Without a stream, it resolves when the name has one.
+    fn await_replacement<'a>(
+        &'a self,
+        client: &'a Client,
+        name: &'a str,
+        stream: Option<&'a Stream>,
+        subscription: Option<&'a str>,
+    ) -> BoxFuture<'a, ()>;
 
     /// Resolves after the commit. Fails with `NotFound` unless the subscription is on the stream's
     /// topic and has the attribute [`NAMED_LEASES`](crate::NAMED_LEASES). Needs Read on its group.

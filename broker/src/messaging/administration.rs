@@ -2,6 +2,7 @@
 
 use super::access::forbidden;
 use super::{Core, mqtt_sessions};
+use crate::acl::permissions::UserRule;
 use crate::acl::{ANY, AclBinding, Acls, CLUSTER, EVERYONE, Operation, Pattern, ResourceType};
 use crate::audit::Change;
 use crate::blocking::blocking;
@@ -50,8 +51,10 @@ fn acls_of(grant: &Grant) -> Vec<AclBinding> {
 
 /// See [`Administration::grants`].
 fn grants_of(acls: &Acls) -> Vec<Grant> {
-    let is_relevant =
-        |acl: &&Arc<AclBinding>| matches!(acl.resource, ResourceType::Topic | ResourceType::Group);
+    let is_relevant = |acl: &&Arc<AclBinding>| {
+        matches!(acl.resource, ResourceType::Topic | ResourceType::Group)
+            && UserRule::of(acl).is_none()
+    };
     let relevant = || acls.iter().filter(is_relevant);
     let denials = relevant().filter(|acl| acl.denies);
     let denied: BTreeSet<&str> = denials.map(|acl| &*acl.principal).collect();
@@ -186,6 +189,10 @@ impl Administration for Core {
     fn was_removed(&self, user: &str, since_ms: i64) -> bool {
         let image = self.broker.cluster.metadata.load();
         image.access.was_removed(user, since_ms)
+    }
+
+    fn may_describe_cluster(&self, user: &User) -> bool {
+        self.is_allowed(user, Operation::Describe, (ResourceType::Cluster, CLUSTER))
     }
 
     fn is_administrator(&self, user: &User) -> bool {

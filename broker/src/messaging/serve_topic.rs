@@ -1,5 +1,6 @@
 //! Serves an adapter's request at the leader of a plain topic's partition.
 
+mod deletions;
 mod entries;
 
 use super::serve::produce_in_epoch;
@@ -8,7 +9,7 @@ use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::metadata::Topic;
 use crate::partitions::find::{LocalReplica, find_leader};
-use crate::queues::{LogSource, Source as _};
+use crate::queues::{LogSource, Source as _, Undeleted};
 use crate::rpc::topics::{AppendOnce, Scan, TopicCall, TopicRequest};
 use crate::rpc::{self, PeerCall, QueueReply, QueueStatus};
 use crate::topic_logs::search;
@@ -75,6 +76,8 @@ pub fn handle(broker: &Arc<Broker>, request: TopicRequest) -> BoxFuture<'static,
         TopicCall::Offsets(()) => log.offsets().boxed(),
         TopicCall::Locate(list) => log.locate(list.ids).boxed(),
         TopicCall::Trim(trim) => tasks::spawn(log.trim(trim)).map(|done| done.ok()?).boxed(),
+        TopicCall::Delete(list) => log.delete(list.ids).boxed(),
+        TopicCall::CountDeleted(from) => log.count_deleted(from).boxed(),
         TopicCall::Scan(scan) => log.scan(scan).boxed(),
     };
     reply.map(move |reply| reply.unwrap_or_else(retry)).boxed()
@@ -127,7 +130,7 @@ impl Log {
         let logs = &self.broker.topic_logs;
         let log = (self.topic.id, self.partition, replica.epoch);
         if scan.key_paths.is_empty() && scan.containing.is_empty() {
-            return logs.summaries.scan(log, &mut source, &scan);
+            return logs.summaries.scan(log, &mut Undeleted(&mut source), &scan);
         }
         let _turn = logs.scans.acquire().await;
         blocking(|| logs.summaries.scan(log, &mut source, &scan))

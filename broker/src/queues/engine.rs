@@ -12,6 +12,7 @@ mod consumers;
 mod dead_letters;
 mod entries;
 mod forwarding;
+mod groups;
 mod leases;
 mod lifetime;
 mod look_ahead;
@@ -43,6 +44,7 @@ use crate::rpc::{CountsRecord, ForwarderStatus};
 use admission::Admission;
 use arrivals::Arrivals;
 use consumers::Consumers;
+use groups::Groups;
 use receipts::Receipts;
 use seek::unfinished_within;
 use selectors::Selectors;
@@ -109,6 +111,7 @@ pub struct Engine<S> {
     consumers: Consumers,
     admission: Admission,
     selectors: Selectors,
+    groups: Groups,
     sessions: Sessions,
     named: Option<Box<Ledger>>,
     receipts: Receipts,
@@ -174,6 +177,7 @@ impl<S: Source> Engine<S> {
             inherited: Some(progress),
             hasher: RandomState::new(),
             selectors: Selectors::default(),
+            groups: Groups::default(),
             sessions: Sessions::default(),
             forwarder: None,
             admission: Admission::default(),
@@ -466,6 +470,7 @@ impl<S: Source> Engine<S> {
                 _ if self.restore_duplicates() => {
                     self.inherited = None;
                     self.expect_holders();
+                    self.restore_groups();
                     let entries = self.index.entries();
                     let waiting = entries.filter(|(_, entry)| entry.deliveries == 0).count();
                     self.dequeued = (self.scan as u64).saturating_sub(waiting as u64);

@@ -8,6 +8,7 @@ use super::windows::Windows;
 use bytes::Bytes;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::num::NonZeroU32;
 use std::ops::Bound;
 use std::sync::Arc;
 use tidelog_storage::log::{
@@ -31,6 +32,9 @@ pub enum Place {
     Deferred,
 }
 
+/// Identifies a message group. Keys with the same hash merely share their consumer.
+pub type GroupHash = NonZeroU32;
+
 #[derive(Debug, Clone)]
 pub struct Entry {
     pub place: Place,
@@ -40,6 +44,8 @@ pub struct Entry {
     pub order_ms: i64,
     /// The hash of the key, in an ordered queue.
     pub key: Option<u64>,
+    /// The hash of the key, in any other queue.
+    pub group: Option<GroupHash>,
     pub body_bytes: u32,
     pub expires_ms: i64,
     /// The message expires unless a consumer waits for it.

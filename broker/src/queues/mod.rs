@@ -30,7 +30,7 @@ pub use engine::{
 pub use inboxes::{Inboxes, Notice};
 pub use outbox::Obstacle;
 pub use outcomes::discards_of;
-pub use source::{LogSource, Source, cut};
+pub use source::{LogSource, Source, Undeleted, cut};
 #[cfg(test)]
 pub use source::{Record, Unreadable};
 pub use supervisor::supervise;

@@ -6,6 +6,7 @@ use crate::partitions::reader::{LogReader, ReadFailure, ReadRange};
 use crate::remote::ReaderKind;
 use bytes::Bytes;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use tidelog_budget::{Account, Charge};
 use tidelog_replication::Partition;
@@ -46,6 +47,12 @@ pub trait Source {
         0
     }
 
+    /// The range of singly deleted records that contains `offset`, or else the first one after it.
+    /// Only [`Undeleted`] skips them.
+    fn deleted_from(&self, _offset: i64) -> Option<Range<i64>> {
+        None
+    }
+
     /// Some records from `from` on, and the offset up to which there are no others. `from` must be
     /// within the bounds.
     fn read(&mut self, from: i64) -> Result<(&[Record], i64), Unreadable>;
@@ -54,6 +61,34 @@ pub trait Source {
     fn record(&mut self, offset: i64) -> Result<Option<Record>, Unreadable> {
         let first = self.read(offset)?.0.first();
         Ok(first.filter(|record| record.offset == offset).cloned())
+    }
+}
+
+/// A log without the records that clients have deleted singly.
+pub struct Undeleted<'a>(pub &'a mut dyn Source);
+
+impl Source for Undeleted<'_> {
+    fn bounds(&self) -> (i64, i64) {
+        self.0.bounds()
+    }
+
+    fn deleted_from(&self, offset: i64) -> Option<Range<i64>> {
+        self.0.deleted_from(offset)
+    }
+
+    fn read(&mut self, mut from: i64) -> Result<(&[Record], i64), Unreadable> {
+        let mut deleted = self.0.deleted_from(from);
+        if let Some(skipped) = deleted.take_if(|range| range.start <= from) {
+            from = skipped.end;
+            if from >= self.0.bounds().1 {
+                return Ok((&[], from));
+            }
+            deleted = self.0.deleted_from(from);
+        }
+        let until = deleted.map_or(i64::MAX, |range| range.start.max(from));
+        let (records, next) = self.0.read(from)?;
+        let kept = records.partition_point(|record| record.offset < until);
+        Ok((&records[..kept], next.min(until)))
     }
 }
 
@@ -171,6 +206,12 @@ impl Source for LogSource {
 
     fn markers_end(&self) -> i64 {
         self.partition.log().markers_end()
+    }
+
+    fn deleted_from(&self, offset: i64) -> Option<Range<i64>> {
+        self.partition
+            .log()
+            .with_deleted(|deleted| deleted.range_from(offset))
     }
 
     fn read(&mut self, from: i64) -> Result<(&[Record], i64), Unreadable> {

@@ -274,6 +274,9 @@ pub struct Attachment {
     pub held: Vec<i64>,
     #[prost(string, optional, tag = "6")]
     pub selector: Option<String>,
+    /// See [`tidelog_messaging::ConsumerOptions::owns_groups`].
+    #[prost(bool, tag = "7")]
+    pub owns_groups: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]

@@ -9,7 +9,7 @@ pub struct TopicRequest {
     pub topic_id: Vec<u8>,
     #[prost(int32, tag = "2")]
     pub partition: i32,
-    #[prost(oneof = "TopicCall", tags = "3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "TopicCall", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
     pub call: Option<TopicCall>,
 }
 
@@ -31,9 +31,16 @@ pub enum TopicCall {
     /// The reply's `offsets` has that of the first record at or after each id.
     #[prost(message, tag = "7")]
     Locate(tidelog_messaging::EntryIds),
-    /// The reply's `next_offset` is the number of removed offsets.
+    /// The reply's `next_offset` is the number of removed entries.
     #[prost(message, tag = "8")]
     Trim(tidelog_messaging::Trim),
+    /// The reply's `next_offset` is the number of deleted entries. Needs `metadata.version` 8.
+    #[prost(message, tag = "9")]
+    Delete(tidelog_messaging::EntryIds),
+    /// The reply's `next_offset` is the number of deleted entries from this offset on, and its `offsets`
+    /// has the offset and the timestamp of the last deleted one. Needs `metadata.version` 8.
+    #[prost(int64, tag = "10")]
+    CountDeleted(i64),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

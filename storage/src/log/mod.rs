@@ -78,9 +78,10 @@ pub use remote::{
 };
 pub use repair::ByteRange;
 pub use shares::{
-    ArchiveReason, ConsumerRecord, DISCARD_REASONS_MAX, DeadReason, NamedRecord, QueueInfo,
-    QueuedPhase, QueuedState, Run, SessionRecord, ShareChange, ShareProgress, ShareState,
-    ShareStep, ShareTotals, ShareVersion, Span, Spans, StateCounts,
+    ArchiveReason, ConsumerRecord, DISCARD_REASONS_MAX, DeadReason, DeletedRange, DeletedRecords,
+    Deletion, LastDeleted, NamedRecord, QueueInfo, QueuedPhase, QueuedState, Run, SessionRecord,
+    ShareChange, ShareProgress, ShareState, ShareStep, ShareTotals, ShareVersion, Span, Spans,
+    StateCounts,
 };
 pub use slice::Slice;
 pub use speculative::{PendingBatch, SpeculativeBatch, SpeculativeWrite};
@@ -370,6 +371,11 @@ impl PartitionLog {
         let shares = &self.writer.lock().shares;
         let all = shares.groups().filter_map(|group| shares.get(group));
         all.map(|progress| progress.start).min()
+    }
+
+    /// Calls `read` with the records that clients have deleted singly. Appends wait meanwhile.
+    pub fn with_deleted<T>(&self, read: impl FnOnce(&DeletedRecords) -> T) -> T {
+        read(self.writer.lock().shares.deleted())
     }
 
     /// The share groups that have started on this partition.

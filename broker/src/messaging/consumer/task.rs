@@ -185,6 +185,7 @@ impl Task {
                     attachment.is_exclusive = options.is_exclusive;
                     attachment.since_ms = self.since_ms;
                     attachment.selector = options.selector.as_ref().map(|s| s.text().to_owned());
+                    attachment.owns_groups = options.owns_groups;
                     link.leader = self.core.leader_of(queue, link.partition);
                 }
                 let reply = self.core.send(

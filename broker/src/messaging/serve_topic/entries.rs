@@ -77,27 +77,35 @@ impl Log {
     }
 
     /// The rules are those of Kafka's DeleteRecords.
-    fn trim_refusal(&self) -> Option<String> {
+    pub(super) fn trim_refusal(&self) -> Option<String> {
         let cluster = &self.broker.cluster;
         if let Some(mirror) = cluster.metadata.load().following_mirror(&self.topic.name) {
             return mirror.read_only_reason();
         }
         let config = cluster.settings().topic(&self.topic);
         (!config.delete && config.retention_consumed_ms.is_none())
-            .then(|| "a compacted topic cannot be trimmed".to_owned())
+            .then(|| "entries cannot be removed from a compacted topic".to_owned())
     }
 
-    pub(super) async fn trim(self, trim: Trim) -> Option<QueueReply> {
+    pub(super) async fn trim(self, mut trim: Trim) -> Option<QueueReply> {
         if let Some(reason) = self.trim_refusal() {
             return Some(QueueReply::of(QueueStatus::Invalid, reason));
         }
         let (replica, source) = self.open().await?;
         let ((start, end), key) = (source.bounds(), (self.topic.id, self.partition));
+        let log = replica.partition.log();
+        if trim.kept > 0 {
+            let end = trim.before.saturating_add(trim.kept);
+            trim.before = log
+                .with_deleted(|deleted| deleted.start_keeping(trim.kept, end))
+                .max(0);
+        }
         let (target, streams) = (trim.start_of(start..end), &self.broker.queues.streams);
         if target == start {
             return Some(QueueReply::ok());
         }
-        let earlier = streams.request_trim(key, target);
+        let removed = streams.request_trim(key, target).max(start)..target;
+        let deleted = log.with_deleted(|deleted| deleted.count_within(removed.clone()));
         let _turn = self
             .broker
             .topic_logs
@@ -112,7 +120,7 @@ impl Log {
         streams.end_trims(key, reached);
         result.ok()?;
         Some(QueueReply {
-            next_offset: (target - earlier.max(start)).max(0),
+            next_offset: (removed.end - removed.start - deleted).max(0),
             ..QueueReply::ok()
         })
     }

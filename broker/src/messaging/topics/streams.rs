@@ -4,6 +4,7 @@ use crate::acl::Operation;
 use crate::controller::catalog::delete_queue;
 use crate::messaging::Core;
 use crate::messaging::access::{Subject, check_owner, forbidden, not_found};
+use crate::metadata::version::{self, FIRST_WITH_DELETED_ENTRIES};
 use crate::metadata::{self, MetadataImage};
 use crate::rpc::topics::TopicCall;
 use crate::rpc::{NamedRequest, QueueCall, QueueStatus};
@@ -17,8 +18,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tidelog_messaging::catalog::{Kind, Queue, Storage, namespace_prefix};
 use tidelog_messaging::{
-    AppendedEntries, Client, Cursor, EntryId, EntryIds, Error, NAMED_LEASES, NamedCall, NamedReply,
-    Result, Stream, StreamAccess, Streams, Topic, Trim,
+    AppendedEntries, Client, Cursor, DeletedEntries, EntryId, EntryIds, Error, NAMED_LEASES,
+    NamedCall, NamedReply, Result, Stream, StreamAccess, Streams, Topic, Trim,
 };
 use uuid::Uuid;
 
@@ -199,6 +200,68 @@ impl Streams for Core {
                 .request_topic(stream.log(), TopicCall::Trim(trim))
                 .await?
                 .next_offset)
+        })
+    }
+
+    fn delete_entries<'a>(
+        &'a self,
+        stream: &'a Stream,
+        ids: Vec<EntryId>,
+    ) -> BoxFuture<'a, Result<i64>> {
+        Box::pin(async move {
+            version::require(&*self.image().await?, FIRST_WITH_DELETED_ENTRIES)
+                .map_err(Error::Invalid)?;
+            let call = TopicCall::Delete(EntryIds { ids });
+            Ok(self.request_topic(stream.log(), call).await?.next_offset)
+        })
+    }
+
+    fn deleted_from<'a>(
+        &'a self,
+        stream: &'a Stream,
+        offset: i64,
+    ) -> BoxFuture<'a, Result<DeletedEntries>> {
+        Box::pin(async move {
+            if self.image().await?.metadata_version() < FIRST_WITH_DELETED_ENTRIES {
+                return Ok(DeletedEntries::default());
+            }
+            let call = TopicCall::CountDeleted(offset);
+            let reply = self.request_topic(stream.log(), call).await?;
+            let last = match reply.offsets[..] {
+                [offset, time_ms] => Some(EntryId::of(offset, time_ms, stream.has_append_time)),
+                _ => None,
+            };
+            Ok(DeletedEntries {
+                count: reply.next_offset,
+                last,
+            })
+        })
+    }
+
+    fn await_replacement<'a>(
+        &'a self,
+        client: &'a Client,
+        name: &'a str,
+        stream: Option<&'a Stream>,
+        subscription: Option<&'a str>,
+    ) -> BoxFuture<'a, ()> {
+        let (cluster, namespace) = (&self.broker.cluster, &*client.namespace);
+        let is_replaced = move || {
+            let image = cluster.metadata.load();
+            let name = split_partition(&image, namespace, name).map_or(name, |(name, _)| name);
+            let topic = topic_of(&image, namespace, name).map(|topic| topic.id.into_bytes());
+            topic != stream.map(|stream| stream.topic.id)
+                || subscription.is_some_and(|name| image.catalog.queue(namespace, name).is_none())
+        };
+        Box::pin(async move {
+            let mut changes = cluster.metadata_changes.clone();
+            changes.mark_unchanged();
+            while !is_replaced() {
+                if changes.changed().await.is_err() {
+                    // The broker is stopping, and closes the connection.
+                    std::future::pending::<()>().await;
+                }
+            }
         })
     }
 

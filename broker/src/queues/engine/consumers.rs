@@ -340,17 +340,26 @@ impl<S: Source> Engine<S> {
         };
         consumers.all.insert(holder.clone(), consumer);
         if let Some(Ok(filter)) = attachment.selector.as_deref().map(Filter::parse) {
-            self.selectors.add(holder, filter);
+            self.selectors.add(holder, Some(filter));
+        }
+        match attachment.owns_groups {
+            true => self.groups.join(holder),
+            false => self.release_groups(holder),
         }
         true
     }
 
     fn lease_to(&mut self, holder: &Arc<str>) -> Option<DeliveredRecord> {
         let lease_ms = self.settings().consumer_timeout_ms;
-        match self.selectors.contains(holder) {
+        if self.groups.restricts(holder) && !self.selectors.contains(holder) {
+            self.selectors.add(holder, None);
+        }
+        let record = match self.selectors.contains(holder) {
             true => self.lease_selected(holder, lease_ms),
             false => self.lease(holder, lease_ms),
-        }
+        }?;
+        self.claim_group(holder, record.offset);
+        Some(record)
     }
 
     fn drain(&mut self, holder: &Arc<str>) -> QueueReply {
@@ -393,6 +402,7 @@ impl<S: Source> Engine<S> {
         self.unsubscribe(holder);
         self.consumers.all.remove(holder);
         self.selectors.remove(holder);
+        self.release_groups(holder);
         self.settle_all(holder, disposition);
     }
 

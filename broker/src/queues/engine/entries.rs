@@ -1,7 +1,7 @@
 //! Derives the entry of a message from its record: when it is due, when it expires, and its rank.
 
 use super::{Engine, selectors};
-use crate::queues::index::{Entry, Place};
+use crate::queues::index::{Entry, GroupHash, Place};
 use crate::queues::source::{Record, Source};
 use std::hash::BuildHasher as _;
 use tidelog_messaging::Value;
@@ -127,8 +127,10 @@ impl<S: Source> Engine<S> {
             true => Some(&[][..]),
             false => fields.key.filter(|_| settings.is_ordered),
         };
+        let group = fields.key.filter(|_| key.is_none());
         Entry {
             place,
+            group: group.and_then(|key| GroupHash::new((self.hasher.hash_one(key) as u32).max(1))),
             priority,
             key: key.map(|key| self.hasher.hash_one(key)),
             body_bytes: fields.body_bytes.try_into().unwrap_or(u32::MAX),

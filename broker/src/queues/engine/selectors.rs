@@ -1,4 +1,5 @@
-//! Finds messages for the consumers that have a selector of their own.
+//! Finds messages for the consumers that have a selector of their own, or that must pass over the
+//! [message groups](super::groups) of others.
 //!
 //! Each selector passes over the look-ahead once, and looks again only at the messages that become
 //! deliverable behind it. The selectors of a partition share a part of each turn, so that a costly
@@ -45,7 +46,8 @@ pub(super) fn evaluate(filter: &Filter, fields: Bytes) -> (bool, usize) {
 
 #[derive(Debug)]
 struct Selector {
-    filter: Filter,
+    /// `None` matches every message.
+    filter: Option<Filter>,
     /// The deliverable messages before this offset are in one of the sets, or do not match.
     position: i64,
     revisits: BTreeSet<i64>,
@@ -58,7 +60,7 @@ pub(super) struct Selectors(BTreeMap<Arc<str>, Selector>);
 
 impl Selectors {
     /// A consumer that attaches again keeps its progress.
-    pub fn add(&mut self, holder: &Arc<str>, filter: Filter) {
+    pub fn add(&mut self, holder: &Arc<str>, filter: Option<Filter>) {
         self.0.entry(holder.clone()).or_insert(Selector {
             filter,
             position: 0,
@@ -128,7 +130,8 @@ impl<S: Source> Engine<S> {
             self.advance(holder);
             let selector = self.selectors.0.get_mut(holder)?;
             let rank = *selector.matches.first()?;
-            if !self.index.is_deliverable(rank) {
+            let group = self.index.get(rank.2).and_then(|entry| entry.group);
+            if !self.index.is_deliverable(rank) || !self.groups.admits(holder, group) {
                 selector.matches.pop_first();
             } else if let Some(record) = self.lease_at(rank.2, holder, lease_ms) {
                 return Some(record);
@@ -181,7 +184,7 @@ impl<S: Source> Engine<S> {
             else {
                 break;
             };
-            self.evaluate(&mut selector, offset);
+            self.evaluate(&holder, &mut selector, offset);
             if self.is_unreadable {
                 break;
             }
@@ -192,13 +195,17 @@ impl<S: Source> Engine<S> {
         self.selectors.0.insert(holder, selector);
     }
 
-    fn evaluate(&mut self, selector: &mut Selector, offset: i64) {
-        let rank = self.index.get(offset).map(|entry| entry.rank(offset));
+    fn evaluate(&mut self, holder: &str, selector: &mut Selector, offset: i64) {
+        let entry = self.index.get(offset);
+        let entry = entry.filter(|entry| self.groups.admits(holder, entry.group));
+        let rank = entry.map(|entry| entry.rank(offset));
         let mut work = 1;
-        if let Some(rank) = rank.filter(|rank| self.index.is_deliverable(*rank))
-            && let Some(record) = self.read_record(offset)
-        {
-            let (matches, spent) = evaluate(&selector.filter, record.fields);
+        if let Some(rank) = rank.filter(|rank| self.index.is_deliverable(*rank)) {
+            let (matches, spent) = match &selector.filter {
+                Some(filter) => (self.read_record(offset))
+                    .map_or((false, 0), |record| evaluate(filter, record.fields)),
+                None => (true, 0),
+            };
             work += spent;
             if matches {
                 selector.matches.insert(rank);

@@ -3,6 +3,7 @@
 mod conservation;
 mod consumers;
 mod dead_letters;
+mod groups;
 mod receipts;
 mod scheduling;
 mod selectors;

@@ -7,7 +7,7 @@ mod tests;
 
 pub use ledger::{Ledger, RECEIPT};
 
-use super::source::{Source, Unreadable};
+use super::source::{Source, Undeleted, Unreadable};
 use crate::rpc::NamedRequest;
 use bytes::Bytes;
 use ledger::Lease;
@@ -61,7 +61,7 @@ pub fn handle(
 ) -> Result<NamedReply, Refusal> {
     let mut call = Call {
         ledger,
-        source,
+        source: &mut Undeleted(source),
         request,
         now_ms,
         reply: NamedReply::default(),
@@ -128,6 +128,12 @@ impl Call<'_> {
 
     fn is_idle(&self, lease: &Lease, idle_min_ms: i64) -> bool {
         (self.now_ms - lease.delivered_ms).max(0) >= idle_min_ms
+    }
+
+    /// Whether the record has been trimmed or deleted.
+    fn is_gone(&self, offset: i64) -> bool {
+        let deleted = self.source.deleted_from(offset);
+        offset < self.source.bounds().0 || deleted.is_some_and(|range| range.contains(&offset))
     }
 
     /// `None` if the log has no record with this id.
@@ -274,9 +280,7 @@ impl Call<'_> {
             self.request.is_repeated && old.is_some_and(|old| old.attempt == self.request.attempt);
         let is_due = match &old {
             Some(old) => {
-                is_own
-                    || self.is_idle(old, transfer.idle_min_ms)
-                    || id.offset() < self.source.bounds().0
+                is_own || self.is_idle(old, transfer.idle_min_ms) || self.is_gone(id.offset())
             }
             None => transfer.is_forced && self.may_lease(id),
         };

@@ -8,12 +8,14 @@
 //! Records that were never delivered take no memory, nor do those below the start offset. [`Run`]s
 //! exist only for the records in between.
 
+mod deleted;
 mod queued;
 mod record;
 mod runs;
 #[cfg(test)]
 mod tests;
 
+pub use deleted::{DeletedRange, DeletedRecords, Deletion, LastDeleted};
 pub use queued::{
     ConsumerRecord, DeadReason, NamedRecord, QueueInfo, QueuedPhase, QueuedState, SessionRecord,
 };
@@ -316,25 +318,26 @@ fn run((first, last, state): (Offset, Offset, &ShareState)) -> Run {
     }
 }
 
-/// The progress of all share groups in one log.
+/// The progress of all share groups in one log, and its deleted records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Shares {
     groups: BTreeMap<String, ShareProgress>,
+    deleted: DeletedRecords,
 }
 
 impl Shares {
     /// Applies the change in Raft entry `index`. Returns the index of the group's last takeover, 0
-    /// if the group was deleted, or `None` if the change was based on another version.
+    /// if the group was deleted, or `None` if the change was based on another version. For
+    /// [`ShareChange::DeleteRecords`], it returns the number of records that this change has deleted.
     pub fn apply(&mut self, index: u64, change: &ShareChange) -> Option<u64> {
         let (group, follows) = (change.group(), change.follows());
         let present = self.groups.get_mut(group);
         let version = present
             .as_ref()
             .map_or_else(Default::default, |p| p.version);
-        if version != follows {
-            return None;
-        }
         match (change, present) {
+            (ShareChange::DeleteRecords(deletion), _) => Some(self.deleted.apply(deletion)),
+            _ if version != follows => None,
             (ShareChange::Begin { start, .. }, _) => {
                 let progress = ShareProgress::begin(index, *start);
                 self.groups.insert(group.to_owned(), progress);
@@ -357,6 +360,10 @@ impl Shares {
                 Some(0)
             }
         }
+    }
+
+    pub fn deleted(&self) -> &DeletedRecords {
+        &self.deleted
     }
 
     pub fn get(&self, group: &str) -> Option<&ShareProgress> {

@@ -1,7 +1,7 @@
 //! The stored and replicated encoding of share group progress and its changes.
 
 use super::{
-    ArchiveReason, DeadReason, NamedRecord, QueueInfo, QueuedPhase, QueuedState, Run,
+    ArchiveReason, DeadReason, Deletion, NamedRecord, QueueInfo, QueuedPhase, QueuedState, Run,
     SessionRecord, ShareProgress, ShareState, ShareTotals, ShareVersion, Shares,
 };
 use crate::ids::Offset;
@@ -35,6 +35,8 @@ pub enum ShareChange {
         group: String,
         follows: ShareVersion,
     },
+    /// Belongs to no group, and has no version. Requires `metadata.version` 8.
+    DeleteRecords(Deletion),
 }
 
 /// State transitions for some records.
@@ -76,6 +78,7 @@ impl ShareChange {
             | ShareChange::TakeOver { group, .. }
             | ShareChange::Advance { group, .. }
             | ShareChange::Delete { group, .. } => group,
+            ShareChange::DeleteRecords(_) => "",
         }
     }
 
@@ -85,6 +88,7 @@ impl ShareChange {
             | ShareChange::TakeOver { follows, .. }
             | ShareChange::Advance { follows, .. }
             | ShareChange::Delete { follows, .. } => *follows,
+            ShareChange::DeleteRecords(_) => ShareVersion::default(),
         }
     }
 
@@ -111,6 +115,10 @@ impl ShareChange {
                 record.named.clone_from(&step.named);
             }
             ShareChange::Delete { .. } => record.kind = DELETE,
+            ShareChange::DeleteRecords(deletion) => {
+                record.kind = DELETE_RECORDS;
+                record.deletion = Some(deletion.clone());
+            }
         }
         record.encode_to_vec().into()
     }
@@ -146,6 +154,9 @@ impl ShareChange {
                 },
             }),
             DELETE => Ok(ShareChange::Delete { group, follows }),
+            DELETE_RECORDS => Ok(ShareChange::DeleteRecords(
+                record.deletion.unwrap_or_default(),
+            )),
             other => Err(format!("unknown share group change kind {other}")),
         }
     }
@@ -155,6 +166,7 @@ const BEGIN: u32 = 1;
 const ADVANCE: u32 = 2;
 const DELETE: u32 = 3;
 const TAKE_OVER: u32 = 4;
+const DELETE_RECORDS: u32 = 5;
 
 #[derive(Clone, PartialEq, Message)]
 struct ChangeRecord {
@@ -179,9 +191,11 @@ struct ChangeRecord {
     sessions: Vec<SessionRecord>,
     #[prost(message, repeated, tag = "10")]
     named: Vec<NamedRecord>,
+    #[prost(message, optional, tag = "11")]
+    deletion: Option<Deletion>,
 }
 
-/// One group's progress in a checkpoint or a manifest.
+/// One group's progress, or the deleted records, in a checkpoint or a manifest.
 #[derive(Clone, PartialEq, Message)]
 pub struct ProgressRecord {
     #[prost(string, tag = "1")]
@@ -203,6 +217,9 @@ pub struct ProgressRecord {
     sessions: Vec<SessionRecord>,
     #[prost(message, repeated, tag = "10")]
     named: Vec<NamedRecord>,
+    /// A record with this field has no other.
+    #[prost(message, optional, tag = "11")]
+    deleted: Option<Deletion>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -447,8 +464,13 @@ impl Shares {
             queue: progress.queue,
             sessions: progress.sessions.values().cloned().collect(),
             named: progress.named.iter().map(named).collect(),
+            deleted: None,
         });
-        each.collect()
+        let deleted = self.deleted.to_deletion().map(|deletion| ProgressRecord {
+            deleted: Some(deletion),
+            ..ProgressRecord::default()
+        });
+        each.chain(deleted).collect()
     }
 
     /// Inverse of [`Shares::to_records`].
@@ -458,6 +480,10 @@ impl Shares {
     pub fn from_records(records: &[ProgressRecord]) -> Result<Shares, String> {
         let mut shares = Shares::default();
         for record in records {
+            if let Some(deletion) = &record.deleted {
+                shares.deleted.apply(deletion);
+                continue;
+            }
             let mut progress = ShareProgress {
                 version: ShareVersion {
                     since: record.since,

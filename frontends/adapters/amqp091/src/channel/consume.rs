@@ -2,7 +2,7 @@
 
 use super::consumers::Subscription;
 use super::{Channel, Result};
-use crate::arguments::{Arguments, QueueType, generated_name, stream_start};
+use crate::arguments::{Arguments, QueueType, generated_name, stream_filter, stream_start};
 use crate::codec::method::{
     BasicCancel, BasicCancelOk, BasicConsume, BasicConsumeOk, BasicDeliver, BasicGet,
     BasicGetEmpty, BasicGetOk, BasicQos, BasicQosOk, BasicRecoverOk,
@@ -80,6 +80,11 @@ impl Channel {
             is_exclusive: method.exclusive,
             is_pull: false,
             selector: None,
+            stream_filter: match QueueType::of(&queue.definition) {
+                QueueType::Stream => stream_filter(arguments)?,
+                _ => None,
+            },
+            owns_groups: false,
             credit,
         };
         let (client, events) = (&context.client, self.consumer_inbox.clone());
