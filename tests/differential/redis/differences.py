@@ -102,13 +102,7 @@ DIFFERENCES = (
         "error-aborts-transaction",
         steps("MULTI; XADD s MAXLEN -1 * a 1; EXEC"),
     ),
-    Difference(
-        "mixed-transaction",
-        steps("MULTI; XADD s * a 1; XADD t * a 1; EXEC"),
-        missing_feature=True,
-    ),
     Difference("explicit-ids", steps("XADD s 1-1 a 1"), missing_feature=True),
-    Difference("xdel", steps(f"{TWO_ENTRIES}; XDEL s @1"), missing_feature=True),
     Difference("xsetid", steps("XADD s * a 1; XSETID s @1"), missing_feature=True),
     Difference(
         "xclaim-lastid",

@@ -12,9 +12,8 @@ from temporary import cluster
 REFUSED = {
     "test_xadd": "explicit IDs",
     "test_xadd_explicit_ms": "explicit IDs",
-    "test_xdel": "unknown command 'XDEL'",
 }
-PASSING = 34
+PASSING = 35
 
 
 def run(built: str, address: str, protocol: int) -> None:

@@ -73,6 +73,8 @@ async fn users_reach_only_their_streams_and_groups() -> Result<()> {
         "XINFO STREAM hidden",
         "XADD jobs MAXLEN 0 * a b",
         "XTRIM jobs MAXLEN 0",
+        "XDEL jobs 1",
+        "TTL hidden",
         "DEL jobs",
         "FLUSHALL",
         "XREADGROUP GROUP other c STREAMS jobs >",
@@ -83,6 +85,10 @@ async fn users_reach_only_their_streams_and_groups() -> Result<()> {
         bob.fails(command, "NOPERM").await?;
     }
     bob.fails("XGROUP CREATE jobs own 0", "BUSYGROUP").await?;
+    assert_eq!(bob.call("KEYS *").await?, json!(["jobs"]));
+    assert_eq!(bob.call("DBSIZE").await?, 1);
+    let clients = bob.call("CLIENT LIST").await?;
+    assert_eq!(clients.as_str().unwrap().lines().count(), 1, "{clients}");
     assert_eq!(bob.call("SCAN 0").await?, json!(["0", ["jobs"]]));
     assert_eq!(
         column(&bob.call("XINFO GROUPS jobs").await?, 1),

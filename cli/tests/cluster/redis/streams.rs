@@ -99,25 +99,62 @@ pub async fn blocked_reads_wake(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-pub async fn transactions_are_one_batch_or_reads(cluster: &Cluster) -> Result<()> {
+pub async fn transactions_add_before_they_acknowledge(cluster: &Cluster) -> Result<()> {
     let mut client = connect(cluster, 3).await?;
     let ids = client
-        .call("MULTI\nXADD tx * a 1\nXADD tx * a 2\nEXEC")
+        .call("MULTI\nXADD tx * a 1\nXADD tx:2 * a 1\nXADD tx * a 2\nEXEC")
         .await?;
-    for other in ["XADD other * a 1", "XLEN tx", "XACK tx g 1"] {
-        client
-            .fails(
-                &format!("MULTI\nXADD tx * a 3\n{other}"),
-                "MULTI accepts only",
-            )
-            .await?;
-        client.fails("EXEC", "EXECABORT").await?;
-    }
     let read = client
-        .call("MULTI\nXRANGE tx - +\nXREAD BLOCK 0 STREAMS tx $\nEXEC")
+        .call("MULTI\nXRANGE tx - +\nXREAD BLOCK 0 STREAMS tx $\nXLEN tx:2\nEXEC")
         .await?;
-    assert_eq!((column(&read[0], 0), &read[1]), (ids, &Value::Null));
+    assert_eq!(
+        json!([column(&read[0], 0), read[1], read[2]]),
+        json!([[ids[0], ids[2]], null, 1])
+    );
+
+    // The topic refuses the job's result, so the job must stay pending.
+    run(
+        cluster,
+        "topic create results --config max.message.bytes=1000",
+    )?;
+    client
+        .call("XGROUP CREATE tx g 0\nXREADGROUP GROUP g c STREAMS tx >")
+        .await?;
+    let job = ids[0].as_str().unwrap();
+    let finish = |result: &str| {
+        format!("MULTI\nXACK tx g {job}\nXDEL tx {job}\nXADD results * a {result}\nEXEC")
+    };
+    let mut failing = connect(cluster, 1).await?;
+    failing
+        .fails(&finish(&"x".repeat(2000)), "not executed")
+        .await?;
+    assert_eq!(client.call("XPENDING tx g").await?[0], 2);
+    assert_eq!(client.call(&finish("x")).await?, json!([1, 1, "0-1"]));
+    assert_eq!(client.call("XPENDING tx g").await?[0], 1);
     Ok(())
+}
+
+pub async fn databases_have_their_own_keys(cluster: &Cluster) -> Result<()> {
+    let (mut first, mut second) = (connect(cluster, 1).await?, connect(cluster, 1).await?);
+    second
+        .call("SELECT 2\nCLIENT SETNAME second\nXADD same * db 2")
+        .await?;
+    assert_eq!(first.call("EXISTS same").await?, 0);
+    assert_eq!(first.call("KEYS *same").await?, json!([]));
+    assert_eq!(second.call("KEYS *").await?, json!(["same"]));
+    assert_eq!(second.call("DBSIZE").await?, 1);
+    assert_eq!(first.call("XLEN redis-db2.same").await?, 1);
+
+    second.send("XREAD BLOCK 0 STREAMS same $").await?;
+    wait::until("a blocked client", RECOVERY_TIMEOUT, async || {
+        let list = first.call("CLIENT LIST").await?;
+        let fields = [" name=second ", " flags=b ", " db=2 ", " cmd=xread "];
+        let mut lines = list.as_str().unwrap().lines();
+        Ok(lines
+            .any(|line| fields.iter().all(|field| line.contains(field)))
+            .then_some(()))
+    })
+    .await
 }
 
 pub async fn kafka_topics_are_streams(cluster: &Cluster) -> Result<()> {
@@ -169,12 +206,12 @@ pub async fn bad_input_is_refused(cluster: &Cluster) -> Result<()> {
     let mut client = connect(cluster, 1).await?;
     for (command, error) in [
         ("SET a b", "ERR unknown command 'SET'"),
-        ("XDEL s 1", "ERR unknown command"),
+        ("XSETID s 1", "ERR unknown command"),
         ("XADD s 1-1 a b", "explicit IDs"),
         ("XADD s * a b c", "wrong number"),
         (&format!("XADD {:0256} * a b", 0), "255 bytes"),
         ("FLUSHDB", "redis.flush.enable"),
-        ("SELECT 1", "out of range"),
+        ("SELECT 16", "out of range"),
         ("HELLO 4", "NOPROTO"),
     ] {
         client.fails(command, error).await?;

@@ -2,7 +2,7 @@
 
 use crate::arguments::Arguments;
 use crate::commands::add::{Add, Adds};
-use crate::commands::{self, Action, Handler, pending};
+use crate::commands::{self, Action, Handler};
 use crate::context::Server;
 use crate::error::{Result, failure};
 use crate::reply::{OK, Reply};
@@ -19,14 +19,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tidelog_messaging::Accepted;
 use tidelog_messaging::socket::{Input, RESPONSE_BACKLOG_BYTES};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The broker stops reading while this many runs of `XADD`s, or `XACK`s, wait for their commits.
+/// The broker stops reading while this many runs of `XADD`s, or `XACK`s and `XDEL`s, wait for their commits.
 const WRITES_MAX: usize = 256;
 /// A run of `XADD`s ends at this size, so that it fits into a shared batch.
 const RUN_BYTES: usize = 16 << 10;
-/// An `XACK` that is larger runs alone.
+/// An `XACK` or an `XDEL` that is larger runs alone.
 const PIPELINED_BYTES_MAX: usize = 16 << 10;
 /// A blocked connection reads this far ahead, to notice that the client has left.
 const READ_AHEAD_BYTES: usize = 1 << 20;
@@ -42,6 +42,7 @@ pub fn serve(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> 
         adds: Adds::default(),
         writes: FuturesOrdered::new(),
         has_started_adds: false,
+        has_started_deletions: false,
         transaction: None,
     };
     Box::pin(async move {
@@ -67,6 +68,7 @@ struct Connection {
     writes: FuturesOrdered<BoxFuture<'static, Vec<Reply>>>,
     /// Whether `writes` may have an `XADD`.
     has_started_adds: bool,
+    has_started_deletions: bool,
     transaction: Option<Transaction>,
 }
 
@@ -105,6 +107,10 @@ impl Connection {
         };
         if let (Reply::Error(_), Some(transaction)) = (&reply, &mut self.transaction) {
             transaction.is_aborted = true;
+        }
+        if let Ok(context) = self.session.context() {
+            context.record.activity.lock().queued =
+                self.transaction.as_ref().map(|open| open.commands);
         }
         self.finish_writes().await;
         self.send(&[reply]);
@@ -180,8 +186,13 @@ impl Connection {
     /// `None` if the reply follows from `adds` or `writes`.
     async fn execute(&mut self, request: &[Bytes]) -> Result<Option<Reply>> {
         let (command, arguments) = commands::find(request)?;
-        if !matches!(command.action, Action::Session) {
-            self.session.context()?;
+        match self.session.context() {
+            Ok(context) => {
+                let mut activity = context.record.activity.lock();
+                (activity.last_command, activity.last_command_at) = (command.name, Instant::now());
+            }
+            Err(_) if matches!(command.action, Action::Session) => {}
+            Err(unauthenticated) => return Err(unauthenticated),
         }
         match (command.action, &mut self.transaction) {
             (Action::Transaction, _) => self.transact(command.name).boxed().await.map(Some),
@@ -190,13 +201,23 @@ impl Connection {
             }
             (Action::Add, _) => {
                 let add = Add::parse(arguments)?;
+                // A trim that overtook a deletion would remove one more entry than it should.
+                if add.trims() && std::mem::take(&mut self.has_started_deletions) {
+                    self.finish_writes().await;
+                }
                 if !self.adds.is_like(&add) || self.adds.bytes >= RUN_BYTES {
                     self.start_adds().await;
                 }
                 self.adds.push(add);
                 Ok(None)
             }
-            (Action::Acknowledge, _) => self.acknowledge(arguments).boxed().await.map(|()| None),
+            (Action::Acknowledge(handler) | Action::Delete(handler), _) => {
+                self.has_started_deletions |= matches!(command.action, Action::Delete(_));
+                self.start_call(handler, arguments)
+                    .boxed()
+                    .await
+                    .map(|()| None)
+            }
             (Action::Read(handler) | Action::Write(handler), _) => {
                 self.call(handler, arguments).boxed().await.map(Some)
             }
@@ -211,7 +232,7 @@ impl Connection {
         }
     }
 
-    async fn acknowledge(&mut self, arguments: Arguments<'_>) -> Result<()> {
+    async fn start_call(&mut self, handler: Handler, arguments: Arguments<'_>) -> Result<()> {
         // A worker that adds its result and then acknowledges its job relies on this order.
         if !self.adds.is_empty() || self.has_started_adds {
             self.finish_writes().await;
@@ -221,9 +242,7 @@ impl Connection {
         let words = Vec::from_iter(arguments.0.iter().map(|word| Bytes::copy_from_slice(word)));
         let context = self.session.context()?.clone();
         self.writes.push_back(Box::pin(async move {
-            vec![Reply::of(
-                pending::acknowledge(&context, Arguments(&words)).await,
-            )]
+            vec![Reply::of(handler(&context, Arguments(&words)).await)]
         }));
         if arguments
             .0

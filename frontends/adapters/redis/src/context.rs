@@ -1,7 +1,9 @@
 //! What the commands of one authenticated connection work with.
 
+use crate::clients::{ClientRecord, Clients};
+use crate::database::Database;
 use crate::error::{Result, failure};
-use crate::reply::{self, Reply};
+use crate::reply::{self, Reply, Version};
 use crate::{entry, request};
 use bytes::Bytes;
 use std::ops::Range;
@@ -9,14 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use tidelog_messaging::budget::{BudgetError, Charge, Owner, Places, SMALL_BYTES_MAX};
-use tidelog_messaging::catalog::{NAME_BYTES_MAX, QueueDefinition, QueueKind};
-use tidelog_messaging::{
-    Client, Delivery, DeliveryId, EntryId, Messaging, Stream, StreamAccess, Value,
-};
+use tidelog_messaging::catalog::{NAME_BYTES_MAX, QueueDefinition, QueueKind, REDIS_STREAM};
+use tidelog_messaging::{Client, Delivery, DeliveryId, EntryId, Messaging, Stream, StreamAccess};
 use tokio::sync::{Mutex, watch};
 
-/// Marks the streams that Redis clients have created, and has the name of a group.
-pub const STREAM_ATTRIBUTE: &str = tidelog_messaging::catalog::REDIS_STREAM;
+/// The attribute with the name of a group.
 pub const GROUP_ATTRIBUTE: &str = "redis-group";
 const REPLY_BYTES_MAX: usize = 64 << 20;
 /// A command that may return fewer entries than requested stops at this size.
@@ -34,6 +33,7 @@ pub struct Settings {
 pub struct Server {
     pub(crate) core: Arc<dyn Messaging>,
     pub(crate) settings: Settings,
+    pub(crate) clients: Clients,
     /// Held from counting the streams until a new one exists.
     creating: Mutex<()>,
 }
@@ -43,6 +43,7 @@ impl Server {
         Arc::new(Server {
             core,
             settings,
+            clients: Clients::default(),
             creating: Mutex::new(()),
         })
     }
@@ -51,6 +52,7 @@ impl Server {
 pub struct Context {
     pub server: Arc<Server>,
     pub client: Arc<Client>,
+    pub record: Arc<ClientRecord>,
     /// False within `EXEC`, and once the client has closed its socket.
     pub may_block: watch::Sender<bool>,
     reply_bytes: AtomicUsize,
@@ -69,9 +71,16 @@ pub fn name(bytes: &[u8]) -> Result<&str> {
     })
 }
 
+impl Drop for Context {
+    fn drop(&mut self) {
+        self.server.clients.remove(&self.record);
+    }
+}
+
 impl Context {
-    pub fn new(server: Arc<Server>, client: Arc<Client>) -> Context {
+    pub fn new(server: Arc<Server>, client: Arc<Client>, version: Version) -> Context {
         Context {
+            record: server.clients.add(&client, version),
             server,
             reply_memory: client.account.charge().into(),
             client,
@@ -85,9 +94,14 @@ impl Context {
         &*self.server.core
     }
 
+    pub fn database(&self) -> Database {
+        self.record.activity.lock().database
+    }
+
     pub async fn open(&self, key: &[u8], access: StreamAccess) -> Result<Option<Stream>> {
         let (core, client) = (self.core(), &*self.client);
-        Ok(core.open_stream(client, name(key)?, access).await?)
+        let name = self.database().stream_name(key)?;
+        Ok(core.open_stream(client, &name, access).await?)
     }
 
     pub async fn existing(&self, key: &[u8], access: StreamAccess) -> Result<Stream> {
@@ -103,12 +117,12 @@ impl Context {
         }
         self.check_places()?;
         let definition = QueueDefinition {
-            name: name(key)?.to_owned(),
+            name: self.database().stream_name(key)?.into_owned(),
             kind: QueueKind::Stream {
                 max_age_ms: None,
                 max_bytes: None,
             },
-            attributes: vec![(STREAM_ATTRIBUTE.to_owned(), Value::Bool(true))],
+            attributes: self.database().attributes(),
             ..QueueDefinition::default()
         };
         self.core().declare_queue(&self.client, definition).await?;
@@ -116,7 +130,7 @@ impl Context {
     }
 
     fn check_places(&self) -> Result<()> {
-        let streams = self.core().entries_with(&self.client, STREAM_ATTRIBUTE);
+        let streams = self.core().entries_with(&self.client, REDIS_STREAM);
         let of_user = match self.client.account.owner() {
             Some(Owner::User(user)) => {
                 let creators = streams.iter().filter_map(|stream| stream.creator.as_ref());

@@ -12,16 +12,28 @@ use tidelog_messaging::{Registration, Session};
 
 /// The user of an `AUTH` that names none.
 const DEFAULT_USER: &[u8] = b"default";
+const LIBRARY_BYTES_MAX: usize = 128;
 
 pub struct ClientSession {
     server: Arc<Server>,
     pub transport: Arc<dyn Session>,
     pub status: Arc<Status>,
     login: Option<(Arc<Context>, Registration)>,
-    name: Option<String>,
     pub version: Version,
     /// The connection ends after the current reply.
     pub is_closing: bool,
+}
+
+/// What `CLIENT LIST` shows of a library's name or version.
+fn shown(text: &[u8]) -> String {
+    let graphic = |byte: &u8| {
+        if byte.is_ascii_graphic() {
+            char::from(*byte)
+        } else {
+            '_'
+        }
+    };
+    text.iter().take(LIBRARY_BYTES_MAX).map(graphic).collect()
 }
 
 impl ClientSession {
@@ -31,7 +43,6 @@ impl ClientSession {
             status: Status::new(transport.account()),
             transport,
             login: None,
-            name: None,
             version: Version::Resp2,
             is_closing: false,
         }
@@ -69,7 +80,7 @@ impl ClientSession {
                 .register(&self.server.core, (&*self.transport, user), negotiated)
                 .await?;
             self.login = Some((
-                Arc::new(Context::new(self.server.clone(), client)),
+                Arc::new(Context::new(self.server.clone(), client, self.version)),
                 registration,
             ));
         } else if self.context()?.client.user.name != user.name {
@@ -88,23 +99,27 @@ impl ClientSession {
             _ if !self.is_authenticated() => return self.context().map(|_| OK),
             ("client|id", _) => return self.id(),
             ("client|getname", _) => {
-                return Ok(self.name.as_ref().map_or(Reply::Null, Reply::text));
+                let name = &self.context()?.record.activity.lock().name;
+                return Ok(if name.is_empty() {
+                    Reply::Null
+                } else {
+                    Reply::text(name)
+                });
             }
             ("client|setname", [name]) => self.set_name(name)?,
-            ("client|setinfo", _)
-                if arguments.accept("lib-name") || arguments.accept("lib-ver") => {}
+            ("client|setinfo", [_, value]) if arguments.accept("lib-name") => {
+                self.context()?.record.activity.lock().library = shown(value);
+            }
+            ("client|setinfo", [_, value]) if arguments.accept("lib-ver") => {
+                self.context()?.record.activity.lock().library_version = shown(value);
+            }
             _ => return Err(syntax()),
         }
         Ok(OK)
     }
 
     fn id(&self) -> Result<Reply> {
-        Ok(Reply::Integer(
-            self.context()?
-                .client
-                .connection
-                .map_or(0, |id| id.number as i64),
-        ))
+        Ok(Reply::Integer(self.context()?.record.id as i64))
     }
 
     fn set_name(&mut self, text: &[u8]) -> Result<()> {
@@ -113,7 +128,7 @@ impl ClientSession {
                 "Client names cannot contain spaces, newlines or special characters.",
             ));
         }
-        self.name = Some(name(text)?.to_owned()).filter(|name| !name.is_empty());
+        self.context()?.record.activity.lock().name = name(text)?.to_owned();
         Ok(())
     }
 
@@ -147,6 +162,7 @@ impl ClientSession {
         let id = self.id()?;
         name.map(|name| self.set_name(name)).transpose()?;
         self.version = version;
+        self.context()?.record.activity.lock().version = version;
         Ok(Reply::Map(vec![
             ("server", Reply::text("redis")),
             ("version", Reply::text(REDIS_VERSION)),

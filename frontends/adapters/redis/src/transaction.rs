@@ -1,4 +1,9 @@
-//! The commands between `MULTI` and `EXEC`: `XADD`s to one stream, which are one batch, or reads.
+//! The commands between `MULTI` and `EXEC`.
+//!
+//! Streams and groups have different leaders, so a transaction is neither isolated nor atomic as a whole.
+//! Its order of execution ensures instead that a failure loses no work. Of consecutive `XADD`s, `XACK`s
+//! and `XDEL`s, the entries are added first, as one atomic batch for each stream. If one cannot be added,
+//! no further command runs, so a job is never acknowledged without its result.
 
 use crate::arguments::Arguments;
 use crate::commands::add::{Add, Adds};
@@ -8,16 +13,57 @@ use crate::error::{Failure, Result, failure};
 use crate::reply::Reply;
 use crate::request::Limits;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesOrdered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_messaging::budget::{Account, Charge};
 
 /// The memory of a queued argument or command, besides its bytes.
 const OVERHEAD_BYTES: usize = size_of::<Bytes>();
+/// The batches, or the `XACK`s and `XDEL`s, that are in flight together.
+const CONCURRENT_WRITES_MAX: usize = 256;
+
+/// A command other than `XADD`.
+struct Call {
+    /// The position of the reply.
+    index: usize,
+    handler: Handler,
+    words: Vec<Bytes>,
+}
+
+impl Call {
+    async fn run(self, context: &Context) -> (usize, Reply) {
+        let reply = (self.handler)(context, Arguments(&self.words)).await;
+        tokio::task::coop::consume_budget().await;
+        (self.index, Reply::of(reply))
+    }
+}
+
+/// Consecutive `XADD`s, `XACK`s and `XDEL`s.
+#[derive(Default)]
+struct Writes {
+    /// The entries of each stream, with the positions of their replies.
+    adds: BTreeMap<Bytes, (Adds, Vec<usize>)>,
+    acknowledgements: Vec<Call>,
+    deletions: Vec<Call>,
+    /// The streams that `deletions` name.
+    deleted_keys: BTreeSet<Bytes>,
+}
+
+enum Step {
+    Writes(Box<Writes>),
+    Other(Call),
+}
 
 pub struct Transaction {
-    adds: Adds,
-    reads: Vec<(Handler, Vec<Bytes>)>,
-    bytes: usize,
+    steps: Vec<Step>,
+    writes: Writes,
+    pub commands: usize,
+    /// The size of the requests, and that of the records which they have become.
+    request_bytes: usize,
+    record_bytes: usize,
     memory: Charge,
     pub is_aborted: bool,
 }
@@ -25,60 +71,154 @@ pub struct Transaction {
 impl Transaction {
     pub fn new(account: &Account) -> Transaction {
         Transaction {
-            adds: Adds::default(),
-            reads: Vec::new(),
-            bytes: 0,
+            steps: Vec::new(),
+            writes: Writes::default(),
+            commands: 0,
+            request_bytes: 0,
+            record_bytes: 0,
             memory: account.charge(),
             is_aborted: false,
         }
     }
 
     pub fn queue(&mut self, action: Action, arguments: Arguments) -> Result<Reply> {
-        self.bytes += OVERHEAD_BYTES
-            + arguments
-                .0
-                .iter()
-                .map(|word| word.len() + OVERHEAD_BYTES)
-                .sum::<usize>();
-        if self.bytes.max(self.adds.bytes) > Limits::AUTHENTICATED.bytes {
+        let word_bytes = arguments.0.iter().map(|word| word.len() + OVERHEAD_BYTES);
+        self.request_bytes += OVERHEAD_BYTES + word_bytes.sum::<usize>();
+        let bytes = self.request_bytes.max(self.record_bytes);
+        if bytes > Limits::AUTHENTICATED.bytes {
             return Err(failure("the transaction exceeds 16 MiB"));
         }
-        self.memory.try_resize(self.bytes.max(self.adds.bytes))?;
-        let refusal = || {
-            failure(
-                "MULTI accepts only XADDs to one stream, or only reads; use a pipeline without a transaction",
-            )
+        self.memory.try_resize(bytes)?;
+        let index = self.commands;
+        let call = |handler| Call {
+            index,
+            handler,
+            // Slices would keep whole read buffers.
+            words: arguments
+                .0
+                .iter()
+                .map(|word| Bytes::copy_from_slice(word))
+                .collect(),
         };
         match action {
-            Action::Add if self.reads.is_empty() => {
-                let add = Some(Add::parse(arguments)?).filter(|add| self.adds.has_key_of(add));
-                self.adds.push(add.ok_or_else(refusal)?);
+            Action::Add => self.queue_add(Add::parse(arguments)?),
+            Action::Acknowledge(handler) => self.writes.acknowledgements.push(call(handler)),
+            Action::Delete(handler) => {
+                let call = call(handler);
+                self.writes.deleted_keys.extend(call.words.first().cloned());
+                self.writes.deletions.push(call);
             }
-            Action::Read(handler) if self.adds.is_empty() => {
-                // Slices would keep whole read buffers.
-                let copies = arguments.0.iter().map(|word| Bytes::copy_from_slice(word));
-                self.reads.push((handler, copies.collect()));
+            Action::Read(handler) | Action::Write(handler) => {
+                self.end_writes();
+                self.steps.push(Step::Other(call(handler)));
             }
-            _ => return Err(refusal()),
+            Action::Session | Action::Transaction => {
+                return Err(failure("Command not allowed inside a transaction"));
+            }
         }
+        self.commands += 1;
         Ok(Reply::Status("QUEUED"))
     }
 
-    pub async fn execute(self, context: &Arc<Context>) -> Result<Reply> {
+    fn queue_add(&mut self, add: Add) {
+        // A trim that overtook a deletion would remove one more entry than it should.
+        if add.trims() && self.writes.deleted_keys.contains(add.key) {
+            let acknowledgements = std::mem::take(&mut self.writes.acknowledgements);
+            self.end_writes();
+            self.writes.acknowledgements = acknowledgements;
+        }
+        self.record_bytes += add.record_bytes();
+        let (adds, indexes) = self
+            .writes
+            .adds
+            .entry(Bytes::copy_from_slice(add.key))
+            .or_default();
+        adds.push(add);
+        indexes.push(self.commands);
+    }
+
+    fn end_writes(&mut self) {
+        let writes = &mut self.writes;
+        if !(writes.adds.is_empty()
+            && writes.acknowledgements.is_empty()
+            && writes.deletions.is_empty())
+        {
+            self.steps
+                .push(Step::Writes(Box::new(std::mem::take(writes))));
+        }
+    }
+
+    pub async fn execute(mut self, context: &Arc<Context>) -> Result<Reply> {
         if self.is_aborted {
             return Err(Failure(
                 "EXECABORT Transaction discarded because of previous errors.".to_owned(),
             ));
         }
-        if !self.adds.is_empty() {
-            return Ok(Reply::Array(self.adds.start(context, true).await.await));
-        }
+        self.end_writes();
         let (could_block, mut replies) = (context.may_block.send_replace(false), Vec::new());
-        for (handler, arguments) in self.reads {
-            replies.push(Reply::of(handler(context, Arguments(&arguments)).await));
-            tokio::task::coop::consume_budget().await;
+        for step in self.steps {
+            match step {
+                Step::Other(call) => replies.push(call.run(context).await),
+                Step::Writes(writes) => {
+                    if !writes.run(context, &mut replies).await {
+                        break;
+                    }
+                }
+            }
         }
         context.may_block.send_replace(could_block);
-        Ok(Reply::Array(replies))
+        let mut replies = BTreeMap::from_iter(replies);
+        let skipped = || {
+            Reply::Error(failure(
+                "not executed, because an XADD of the transaction has failed",
+            ))
+        };
+        Ok(Reply::array((0..self.commands).map(|index| {
+            replies.remove(&index).unwrap_or_else(skipped)
+        })))
+    }
+}
+
+impl Writes {
+    /// Returns false if an entry could not be added.
+    async fn run(self, context: &Arc<Context>, replies: &mut Vec<(usize, Reply)>) -> bool {
+        let first = replies.len();
+        let append = |(adds, indexes): (Adds, Vec<usize>)| {
+            async {
+                indexes
+                    .into_iter()
+                    .zip(adds.start(context, true).await.await)
+                    .collect()
+            }
+            .boxed()
+        };
+        run_together(self.adds.into_values(), append, replies).await;
+        if replies[first..]
+            .iter()
+            .any(|(_, reply)| matches!(reply, Reply::Error(_)))
+        {
+            return false;
+        }
+        let calls = self.acknowledgements.into_iter().chain(self.deletions);
+        let run = |call: Call| call.run(context).map(|reply| vec![reply]).boxed();
+        run_together(calls, run, replies).await;
+        true
+    }
+}
+
+/// Starts the writes in their order, and keeps a limited number of them in flight.
+async fn run_together<'a, T>(
+    mut writes: impl Iterator<Item = T>,
+    start: impl Fn(T) -> BoxFuture<'a, Vec<(usize, Reply)>>,
+    replies: &mut Vec<(usize, Reply)>,
+) {
+    let mut in_flight: FuturesOrdered<_> = writes
+        .by_ref()
+        .take(CONCURRENT_WRITES_MAX)
+        .map(&start)
+        .collect();
+    while let Some(more) = in_flight.next().await {
+        replies.extend(more);
+        in_flight.extend(writes.next().map(&start));
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use tidelog_messaging::StreamAccess;
 
 pub struct Add<'a> {
-    key: &'a Bytes,
+    pub key: &'a Bytes,
     creates: bool,
     trimming: Trimming,
     record: Bytes,
@@ -42,6 +42,14 @@ impl<'a> Add<'a> {
             record: entry::encode(arguments.0),
         })
     }
+
+    pub fn trims(&self) -> bool {
+        self.trimming.is_set()
+    }
+
+    pub fn record_bytes(&self) -> usize {
+        self.record.len()
+    }
 }
 
 /// Commands for one stream.
@@ -61,13 +69,9 @@ impl Adds {
         self.records.is_empty()
     }
 
-    pub fn has_key_of(&self, add: &Add) -> bool {
-        self.is_empty() || self.key == add.key
-    }
-
     /// Whether the command needs the same permissions as these.
     pub fn is_like(&self, add: &Add) -> bool {
-        self.has_key_of(add)
+        (self.is_empty() || self.key == add.key)
             && self
                 .trims
                 .last()

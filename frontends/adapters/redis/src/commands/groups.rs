@@ -16,7 +16,7 @@ use tidelog_messaging::{
 pub struct Group<'a> {
     context: &'a Context,
     pub stream: Stream,
-    subscription: String,
+    pub subscription: String,
     /// The error if it does not.
     missing: Failure,
 }

@@ -17,7 +17,8 @@ const DESCRIPTION_BYTES: usize = 512;
 
 type Fields = Vec<(&'static str, Reply)>;
 
-fn position(cursor: Cursor, offsets: &Range<i64>) -> Fields {
+/// `deleted` is the number of deleted entries after the cursor, which the group will not read.
+fn position(cursor: Cursor, offsets: &Range<i64>, deleted: i64) -> Fields {
     let read = match cursor.offset <= offsets.start || offsets.is_empty() {
         true => offsets.start,
         false => cursor.entries_read.unwrap_or(cursor.offset),
@@ -25,7 +26,10 @@ fn position(cursor: Cursor, offsets: &Range<i64>) -> Fields {
     vec![
         ("last-delivered-id", Id(cursor.last_delivered)),
         ("entries-read", cursor.entries_read.map_or(Null, Integer)),
-        ("lag", Integer(offsets.end.max(cursor.offset) - read)),
+        (
+            "lag",
+            Integer(offsets.end.max(cursor.offset) - read - deleted),
+        ),
     ]
 }
 
@@ -103,7 +107,11 @@ async fn describe_groups(
                 ("pending", Integer(state.count)),
             ]);
         }
-        fields.extend(position(state.cursor, &offsets));
+        let deleted = context
+            .core()
+            .deleted_from(stream, state.cursor.offset)
+            .await?;
+        fields.extend(position(state.cursor, &offsets, deleted.count));
         if let Some(count) = full {
             fields.extend(details(context, &group, state, count).await?);
         }
@@ -166,13 +174,19 @@ pub async fn stream(context: &Context, mut arguments: Arguments<'_>) -> Result<R
     )
     .await?;
     let (last_id, last_entry) = last(context, stream, offsets.clone()).await?;
+    let deleted = context.core().deleted_from(stream, offsets.start).await?;
     let mut fields = vec![
-        ("length", Integer(offsets.end - offsets.start)),
+        (
+            "length",
+            Integer((offsets.end - offsets.start - deleted.count).max(0)),
+        ),
         ("radix-tree-keys", Integer(0)),
         ("radix-tree-nodes", Integer(0)),
         ("last-generated-id", Id(last_id)),
-        // Only XDEL changes it.
-        ("max-deleted-entry-id", Id(EntryId::MIN)),
+        (
+            "max-deleted-entry-id",
+            Id(deleted.last.unwrap_or(EntryId::MIN)),
+        ),
         ("entries-added", Integer(offsets.end)),
         (
             "recorded-first-entry-id",

@@ -1,20 +1,29 @@
 //! The commands on keys. Only the streams that Redis clients have created are listed and deleted.
 
 use crate::arguments::Arguments;
-use crate::context::{Context, STREAM_ATTRIBUTE, name};
+use crate::context::{Context, name};
+use crate::database::Database;
 use crate::error::{Result, failure, quoted, syntax};
 use crate::glob;
 use crate::reply::{OK, Reply};
+use std::sync::Arc;
 use tidelog_messaging::StreamAccess;
-use tidelog_messaging::catalog::{Queue, Storage};
+use tidelog_messaging::catalog::Queue;
 
-fn is_own(queue: &Queue) -> bool {
-    queue.storage == Storage::Own
-        && queue
-            .definition
-            .attributes
-            .iter()
-            .any(|(name, _)| name == STREAM_ATTRIBUTE)
+/// The streams of the connection's database that the user may describe, sorted by name.
+fn streams(context: &Context) -> Vec<Arc<Queue>> {
+    let (mut all, database) = (context.core().queues(&context.client), context.database());
+    all.retain(|queue| Database::of(queue) == Some(database));
+    all
+}
+
+fn matching(context: &Context, streams: &[Arc<Queue>], pattern: &str) -> Result<Reply> {
+    let (mut keys, database) = (Vec::new(), context.database());
+    for key in streams.iter().map(|stream| database.key_of(stream)) {
+        context.spend(key.len())?;
+        keys.extend(glob::matches(pattern.as_bytes(), key.as_bytes()).then(|| Reply::text(key)));
+    }
+    Ok(Reply::Array(keys))
 }
 
 pub async fn delete(context: &Context, keys: Arguments<'_>) -> Result<Reply> {
@@ -23,7 +32,7 @@ pub async fn delete(context: &Context, keys: Arguments<'_>) -> Result<Reply> {
         if let Some(stream) = context.open(key, StreamAccess::Delete).await? {
             let entry = stream
                 .entry
-                .filter(|entry| is_own(entry) && stream.topic.partitions == 1);
+                .filter(|entry| Database::of(entry).is_some() && stream.topic.partitions == 1);
             let refusal = || {
                 failure(format!(
                     "{} is not a topic that a Redis client has created; use `tidelog topic delete`",
@@ -71,35 +80,58 @@ pub async fn scan(context: &Context, mut arguments: Arguments<'_>) -> Result<Rep
             return Err(syntax());
         }
     }
-    let mut streams = context.core().queues(&context.client);
-    streams.retain(|queue| wants_streams && is_own(queue) && queue.id.0 >= cursor);
+    let mut streams = streams(context);
+    streams.retain(|queue| wants_streams && queue.id.0 >= cursor);
     streams.sort_by_key(|queue| queue.id);
-    let mut keys = Vec::new();
-    for key in streams
-        .iter()
-        .take(count)
-        .map(|queue| &queue.definition.name)
-    {
-        context.spend(key.len())?;
-        keys.extend(glob::matches(pattern.as_bytes(), key.as_bytes()).then(|| Reply::text(key)));
-    }
     let next = streams.get(count).map_or(0, |queue| queue.id.0);
-    Ok(Reply::array([Reply::text(next), Reply::Array(keys)]))
+    streams.truncate(count);
+    Ok(Reply::array([
+        Reply::text(next),
+        matching(context, &streams, pattern)?,
+    ]))
 }
 
-pub async fn flush(context: &Context, mut arguments: Arguments<'_>) -> Result<Reply> {
+pub async fn list(context: &Context, mut arguments: Arguments<'_>) -> Result<Reply> {
+    matching(context, &streams(context), name(arguments.take()?)?)
+}
+
+pub async fn count(context: &Context, _: Arguments<'_>) -> Result<Reply> {
+    Ok(Reply::Integer(streams(context).len() as i64))
+}
+
+/// No key expires, so the reply only tells whether the key exists.
+pub async fn expiry(context: &Context, mut arguments: Arguments<'_>) -> Result<Reply> {
+    let stream = context
+        .open(arguments.take()?, StreamAccess::Describe)
+        .await?;
+    Ok(Reply::Integer(stream.map_or(-2, |_| -1)))
+}
+
+pub async fn flush_database(context: &Context, arguments: Arguments<'_>) -> Result<Reply> {
+    flush(context, arguments, streams(context)).await
+}
+
+pub async fn flush_all(context: &Context, arguments: Arguments<'_>) -> Result<Reply> {
+    let mut streams = context.core().queues(&context.client);
+    streams.retain(|queue| Database::of(queue).is_some());
+    flush(context, arguments, streams).await
+}
+
+async fn flush(
+    context: &Context,
+    mut arguments: Arguments<'_>,
+    streams: Vec<Arc<Queue>>,
+) -> Result<Reply> {
     let _ = arguments.accept("sync") || arguments.accept("async");
     arguments.finish()?;
     if !context.server.settings.allows_flush {
         return Err(failure("FLUSHDB and FLUSHALL need redis.flush.enable"));
     }
-    for queue in context.core().queues(&context.client) {
-        if is_own(&queue) {
-            context
-                .core()
-                .delete_stream(&context.client, &queue)
-                .await?;
-        }
+    for stream in streams {
+        context
+            .core()
+            .delete_stream(&context.client, &stream)
+            .await?;
     }
     Ok(OK)
 }

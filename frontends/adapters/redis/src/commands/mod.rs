@@ -1,10 +1,12 @@
 //! The table of commands.
 
 pub mod add;
+mod clients;
+mod delete;
 mod groups;
 mod info;
 mod keys;
-pub mod pending;
+mod pending;
 mod range;
 mod read;
 mod server;
@@ -24,7 +26,9 @@ pub type Handler = for<'a> fn(&'a Context, Arguments<'a>) -> BoxFuture<'a, Resul
 #[derive(Clone, Copy)]
 pub enum Action {
     Add,
-    Acknowledge,
+    /// `XACK` and `XDEL` end the work on entries. Several of them can be in flight together.
+    Acknowledge(Handler),
+    Delete(Handler),
     Read(Handler),
     Write(Handler),
     /// Changes the state of the connection.
@@ -55,7 +59,8 @@ macro_rules! commands {
 
 static COMMANDS: &[Command] = commands! {
     "xadd" -5 1 Add;
-    "xack" -4 1 Acknowledge;
+    "xack" -4 1 Acknowledge pending::acknowledge;
+    "xdel" -3 1 Delete delete::delete;
     "xread" -4 0 Read read::read;
     "xreadgroup" -7 0 Write read::read_group;
     "xlen" 2 1 Read range::length;
@@ -78,12 +83,20 @@ static COMMANDS: &[Command] = commands! {
     "exists" -2 1 Read keys::exists;
     "type" 2 1 Read keys::kind;
     "scan" -2 0 Read keys::scan;
-    "flushdb" -1 0 Write keys::flush;
-    "flushall" -1 0 Write keys::flush;
+    "keys" 2 0 Read keys::list;
+    "dbsize" 1 0 Read keys::count;
+    "ttl" 2 1 Read keys::expiry;
+    "pttl" 2 1 Read keys::expiry;
+    "expiretime" 2 1 Read keys::expiry;
+    "pexpiretime" 2 1 Read keys::expiry;
+    "flushdb" -1 0 Write keys::flush_database;
+    "flushall" -1 0 Write keys::flush_all;
     "ping" -1 0 Read server::ping;
     "echo" 2 0 Read server::ping;
     "select" 2 0 Read server::select;
     "info" -1 0 Read server::info;
+    "time" 1 0 Read server::time;
+    "role" 1 0 Read server::role;
     "command" -1 0 Read server::command;
     "hello" -1 0 Session;
     "auth" -2 0 Session;
@@ -92,6 +105,8 @@ static COMMANDS: &[Command] = commands! {
     "client|getname" 2 0 Session;
     "client|setname" 3 0 Session;
     "client|setinfo" 4 0 Session;
+    "client|list" -2 0 Read clients::list;
+    "client|info" 2 0 Read clients::own;
     "multi" 1 0 Transaction;
     "exec" 1 0 Transaction;
     "discard" 1 0 Transaction;
@@ -117,7 +132,7 @@ pub fn find(request: &[Bytes]) -> Result<(&'static Command, Arguments<'_>)> {
         (Some(name), None) => arity(name),
         (Some(_), Some(word)) => failure(format!("unknown subcommand {}", quoted(word))),
         (None, _) => failure(format!(
-            "unknown command {}: Tidelog serves only append-only streams",
+            "unknown command {}: Tidelog serves only streams",
             quoted(&request[0])
         )),
     })

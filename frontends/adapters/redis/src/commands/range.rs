@@ -92,28 +92,43 @@ pub fn listed(entries: Vec<(EntryId, Reply)>) -> Reply {
     Reply::array(entries.into_iter().map(|(_, entry)| entry))
 }
 
-/// The last entry, and its id. The time of a trimmed entry is unknown.
+/// The id of the last entry that was added, and the last remaining entry. The time of a trimmed entry is
+/// unknown.
 pub async fn last(
     context: &Context,
     stream: &Stream,
     offsets: Range<i64>,
 ) -> Result<(EntryId, Reply)> {
-    let trimmed = (EntryId::of(offsets.end - 1, 0, false), Reply::Null);
-    Ok(entries(context, stream, offsets, 1, Order::Backwards)
+    let deleted = context
+        .core()
+        .deleted_from(stream, offsets.start)
         .await?
-        .pop()
-        .unwrap_or(trimmed))
+        .last;
+    let trimmed = (EntryId::of(offsets.end - 1, 0, false), Reply::Null);
+    let last = entries(context, stream, offsets, 1, Order::Backwards)
+        .await?
+        .pop();
+    let (id, entry) = last.unwrap_or(trimmed);
+    Ok((
+        deleted
+            .filter(|deleted| deleted.number >= id.number)
+            .unwrap_or(id),
+        entry,
+    ))
 }
 
 pub async fn length(context: &Context, mut arguments: Arguments<'_>) -> Result<Reply> {
-    let offsets = match context
+    let Some(stream) = context
         .open(arguments.take()?, StreamAccess::Describe)
         .await?
-    {
-        Some(stream) => context.offsets_from(&stream, EntryId::MIN).await?,
-        None => 0..0,
+    else {
+        return Ok(Reply::Integer(0));
     };
-    Ok(Reply::Integer(offsets.end - offsets.start))
+    let offsets = context.offsets_from(&stream, EntryId::MIN).await?;
+    let deleted = context.core().deleted_from(&stream, offsets.start).await?;
+    Ok(Reply::Integer(
+        (offsets.end - offsets.start - deleted.count).max(0),
+    ))
 }
 
 pub async fn forwards(context: &Context, arguments: Arguments<'_>) -> Result<Reply> {

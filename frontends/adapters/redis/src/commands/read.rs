@@ -19,8 +19,9 @@ use tidelog_messaging::{
 use tokio::time::{Instant, sleep};
 
 const STREAMS_MAX: usize = 1000;
-/// How often a blocked command looks for a stream that does not exist.
-const CREATION_POLL: Duration = Duration::from_millis(100);
+/// Redis creates a stream together with its first entry, which a reader that repeats `$` must not miss.
+/// Here the entry follows later, so a read that has seen the creation waits at least this long for it.
+const FIRST_ENTRY_WAIT: Duration = Duration::from_secs(2);
 const NO_GROUP_SUFFIX: &str = " in XREADGROUP with GROUP option";
 
 #[derive(Clone, Copy)]
@@ -34,8 +35,8 @@ enum Start {
 
 enum Found {
     Entries(Reply),
-    /// The next entry will have at least this offset.
-    Nothing(Stream, i64),
+    /// The next entry will have at least this offset. A group's read also has its subscription.
+    Nothing(Stream, i64, Option<String>),
     NoStream,
 }
 
@@ -134,10 +135,16 @@ async fn serve(
     mut streams: Vec<(&Bytes, Start)>,
 ) -> Result<Reply> {
     let (began, mut may_block) = (Instant::now(), context.may_block.subscribe());
+    let (mut block, mut were_missing) = (options.block, vec![false; streams.len()]);
     loop {
         let (mut replies, mut waits) = (Vec::new(), FuturesUnordered::new());
-        for (key, start) in &mut streams {
-            match find(context, options, key, start).await {
+        for ((key, start), was_missing) in streams.iter_mut().zip(&mut were_missing) {
+            let found = find(context, options, key, start).await;
+            if *was_missing && matches!(found, Ok(Found::Nothing(..))) {
+                block = block.max(began.elapsed() + FIRST_ENTRY_WAIT);
+            }
+            *was_missing = matches!(found, Ok(Found::NoStream));
+            match found {
                 Ok(Found::Entries(entries)) => replies.push(((*key).clone(), entries)),
                 Ok(found) => waits.push(wait(context, key, found)),
                 // The client must get what has become pending.
@@ -151,30 +158,38 @@ async fn serve(
         if !replies.is_empty() {
             return Ok(Reply::Streams(replies));
         }
-        let Some(left) = options.block.checked_sub(began.elapsed()) else {
+        let Some(left) = block.checked_sub(began.elapsed()) else {
             return Ok(Reply::NullArray);
         };
-        tokio::select! {
+        context.record.activity.lock().is_blocked = true;
+        let reads_again = tokio::select! {
             biased;
-            _ = may_block.wait_for(|may| !may) => return Ok(Reply::NullArray),
-            () = sleep(left) => return Ok(Reply::NullArray),
-            _ = waits.next() => {}
+            _ = may_block.wait_for(|may| !may) => false,
+            // A client that repeats `$` would miss an entry that has arrived since the last read.
+            () = sleep(left) => options.group.is_none(),
+            _ = waits.next() => true,
+        };
+        context.record.activity.lock().is_blocked = false;
+        if !reads_again {
+            return Ok(Reply::NullArray);
         }
     }
 }
 
-/// Ends when there may be an entry. The next read reports any error.
+/// Ends when there may be an entry, or when the stream or the group has been created or deleted. The next
+/// read reports any error.
 async fn wait(context: &Context, key: &[u8], found: Found) {
-    if let Found::Nothing(stream, end) = found {
-        // The leader responds every few seconds, so a revoked permission or a deletion is noticed.
-        let _ = context
-            .core()
-            .scan(stream.log(), end..end, Selection::All)
-            .await;
+    let (core, client) = (context.core(), &*context.client);
+    let Ok(name) = context.database().stream_name(key) else {
         return;
-    }
-    while matches!(context.open(key, StreamAccess::Read).await, Ok(None)) {
-        sleep(CREATION_POLL).await;
+    };
+    let Found::Nothing(stream, end, subscription) = found else {
+        return core.await_replacement(client, &name, None, None).await;
+    };
+    tokio::select! {
+        // The leader responds every few seconds, so a revoked permission is noticed.
+        _ = core.scan(stream.log(), end..end, Selection::All) => {}
+        () = core.await_replacement(client, &name, Some(&stream), subscription.as_deref()) => {}
     }
 }
 
@@ -205,9 +220,11 @@ async fn find(
     };
     let reply = group.call(call).await?;
     match start {
-        Start::New if reply.leases.is_empty() => {
-            Ok(Found::Nothing(group.stream, reply.cursor.offset))
-        }
+        Start::New if reply.leases.is_empty() => Ok(Found::Nothing(
+            group.stream,
+            reply.cursor.offset,
+            Some(group.subscription),
+        )),
         _ => group.entries(&reply.leases).map(Found::Entries),
     }
 }
@@ -242,7 +259,7 @@ async fn find_in_log(
     }
     let found = entries(context, &stream, offsets.clone(), count, Order::Partial).await?;
     Ok(match found.is_empty() {
-        true => Found::Nothing(stream, offsets.end),
+        true => Found::Nothing(stream, offsets.end, None),
         false => Found::Entries(listed(found)),
     })
 }

@@ -1,15 +1,19 @@
-//! The commands that clients send when they connect.
+//! The commands that describe the server, and those that clients send when they connect.
 
 use super::{Action, COMMANDS, Command};
 use crate::arguments::Arguments;
 use crate::context::Context;
+use crate::database::Database;
 use crate::error::{Result, arity, failure, quoted};
 use crate::reply::{OK, Reply};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The version whose replies clients can expect.
 pub const REDIS_VERSION: &str = "7.2.0";
 /// The size of a reply to `INFO`, or of one command's description, at most.
-const DESCRIPTION_BYTES: usize = 512;
+const DESCRIPTION_BYTES: usize = 1024;
 
 pub async fn ping(_: &Context, arguments: Arguments<'_>) -> Result<Reply> {
     match arguments.0 {
@@ -19,10 +23,42 @@ pub async fn ping(_: &Context, arguments: Arguments<'_>) -> Result<Reply> {
     }
 }
 
-pub async fn select(_: &Context, mut arguments: Arguments<'_>) -> Result<Reply> {
-    (arguments.integer()? == 0)
-        .then_some(OK)
-        .ok_or_else(|| failure("DB index is out of range"))
+pub async fn select(context: &Context, mut arguments: Arguments<'_>) -> Result<Reply> {
+    context.record.activity.lock().database = Database::numbered(arguments.integer()?)?;
+    Ok(OK)
+}
+
+pub async fn time(_: &Context, _: Arguments<'_>) -> Result<Reply> {
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
+    Ok(Reply::array([
+        Reply::text(now.as_secs()),
+        Reply::text(now.subsec_micros()),
+    ]))
+}
+
+/// Every broker accepts writes, so each one is a master without replicas.
+pub async fn role(_: &Context, _: Arguments<'_>) -> Result<Reply> {
+    Ok(Reply::array([
+        Reply::text("master"),
+        Reply::Integer(0),
+        Reply::array([]),
+    ]))
+}
+
+/// One line for each database with streams that the user may describe.
+fn keyspace(context: &Context) -> String {
+    let (mut counts, mut lines) = (BTreeMap::<Database, usize>::new(), String::new());
+    for queue in context.core().queues(&context.client) {
+        if let Some(database) = Database::of(&queue) {
+            *counts.entry(database).or_default() += 1;
+        }
+    }
+    for (Database(number), keys) in counts {
+        let _ = write!(lines, "db{number}:keys={keys},expires=0,avg_ttl=0\r\n");
+    }
+    lines
 }
 
 pub async fn info(context: &Context, arguments: Arguments<'_>) -> Result<Reply> {
@@ -48,9 +84,12 @@ pub async fn info(context: &Context, arguments: Arguments<'_>) -> Result<Reply> 
     let wanted = sections
         .iter()
         .filter(|(name, _)| wants_all || is_named(name));
-    let texts: Vec<_> = wanted
+    let mut texts: Vec<_> = wanted
         .map(|(name, lines)| format!("# {name}\r\n{lines}\r\n"))
         .collect();
+    if wants_all || is_named("keyspace") {
+        texts.push(format!("# Keyspace\r\n{}", keyspace(context)));
+    }
     Ok(Reply::text(texts.join("\r\n")))
 }
 
@@ -62,7 +101,7 @@ fn describe(command: &Command) -> Reply {
     let name = parent(command);
     let flag = match command.action {
         Action::Read(_) => "readonly",
-        Action::Add | Action::Acknowledge | Action::Write(_) => "write",
+        Action::Add | Action::Acknowledge(_) | Action::Delete(_) | Action::Write(_) => "write",
         Action::Session | Action::Transaction => "fast",
     };
     let arity = if name == command.name {

@@ -82,6 +82,10 @@ impl Trimming {
         };
         let trim = Trim {
             before,
+            kept: match self.threshold {
+                Some(Threshold::Length(length)) => length,
+                _ => 0,
+            },
             granularity: if self.is_approximate { NODE_ENTRIES } else { 1 },
             limit: self.limit.unwrap_or(0).saturating_mul(commands as i64),
         };
