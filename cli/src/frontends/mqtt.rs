@@ -4,7 +4,7 @@ use anyhow::{Result, anyhow};
 use std::sync::Arc;
 use tidelog_broker::RunningBroker;
 use tidelog_broker::config::{BrokerConfig, Service};
-use tidelog_mqtt::{Routes, Server};
+use tidelog_mqtt::{Routes, Server, Settings};
 
 pub fn routes(config: &BrokerConfig) -> Result<Routes> {
     config
@@ -17,13 +17,13 @@ pub fn routes(config: &BrokerConfig) -> Result<Routes> {
 pub fn serve(running: &mut RunningBroker) {
     let config = &running.broker.cluster.config;
     let routes = routes(config).expect("the settings were checked before the start");
-    let expiry_seconds_max = config.fixed.mqtt_session_expiry_max_seconds as u32;
-    let server = Server::new(
-        Arc::new(running.messaging.clone()),
-        routes,
-        expiry_seconds_max,
-        config.fixed.mqtt_client_id_acls,
-    );
+    let settings = Settings {
+        session_expiry_seconds_max: config.fixed.mqtt_session_expiry_max_seconds as u32,
+        has_client_id_acls: config.fixed.mqtt_client_id_acls,
+        packet_bytes_max: config.fixed.mqtt_packet_max_bytes,
+        subscriptions_max: config.fixed.mqtt_subscriptions_max,
+    };
+    let server = Server::new(Arc::new(running.messaging.clone()), routes, settings);
     tokio::spawn(tidelog_mqtt::reap_sessions(server.clone()));
     if config.fixed.mqtt_listeners.is_empty() && config.fixed.mqtt_websocket_listeners.is_empty() {
         return;

@@ -45,7 +45,7 @@ class Client:
 
 def session_expiry(hello: Step) -> str:
     """`none`, `short` or `long`."""
-    if hello.get("version") == 4:
+    if hello.get("version", 5) != 5:
         return "none" if hello.get("clean") else "long"
     return str(hello.get("expiry", "none"))
 

@@ -7,6 +7,8 @@ from ..framework.script import Script, Step
 from .driver import group_of, session_expiry
 
 STEPS = 45
+# The protocol level of a bridge, whose subscriptions have No Local and Retain As Published.
+BRIDGE = 0x84
 TOPICS = (
     "a",
     "a/",
@@ -81,9 +83,9 @@ class Generator:
         self._families = {name: random.choice(FAMILIES) for name in DEVICES}
         self._connected: list[str] = []
         self._wills = Wills()
-        # A client that uses only version 5 has these options in all its subscriptions: see `resubscription`.
+        # A client that uses only version 5, or is a bridge, has these options in all its subscriptions: see `resubscription`.
         self._options = {
-            name: self._some(0.3, no_local=1, as_published=1) for name in DEVICES
+            name: self._some(0.35, no_local=1, as_published=1) for name in DEVICES
         }
         self._payloads = 0
         self._short_intervals = random.randint(0, SHORT_INTERVALS_MAX)
@@ -139,7 +141,8 @@ class Generator:
         return step if clean is None else step | {"clean": clean}
 
     def _hello(self, client: str) -> Step:
-        versions = [5] if self._options.get(client) else [4, 5]
+        options = self._options.get(client, {})
+        versions = {0: [3, 4, 4, 5, 5, 5], 1: [5], 2: [5, BRIDGE, BRIDGE]}[len(options)]
         step: Step = {"op": "connect", "version": self._random.choice(versions)}
         if group_of(client) == "pool":
             return step | {"clean": True}

@@ -97,7 +97,8 @@ def encode_connect(
         payload += sized(will.topic) + sized(will.payload)
     keep_alive = (3600).to_bytes(2)
     properties = encode_properties(version, [(Property.SESSION_EXPIRY, expiry)])
-    head = sized("MQTT") + bytes([version, flags]) + keep_alive + properties
+    name = "MQIsdp" if version == 3 else "MQTT"
+    head = sized(name) + bytes([version, flags]) + keep_alive + properties
     return packet(Kind.CONNECT, head + payload)
 
 

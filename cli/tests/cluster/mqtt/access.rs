@@ -69,6 +69,13 @@ async fn users_reach_only_their_own_sessions_and_topics() -> Result<()> {
         assert_fails(bob.publish(message(name, "", 1)).await, "closed");
     }
     bob.publish(message("d/bob/x", "", 1)).await?;
+    // The counters need Describe on the cluster.
+    let mut monitor = log_in("bob", clean("")).await?;
+    assert_eq!(monitor.subscribe("$SYS/#", 0).await?, 0);
+    for name in ["$SYS/broker/version", "$SYS/broker/uptime"] {
+        assert_eq!(monitor.delivery().await?.topic, name);
+    }
+    monitor.disconnect().await?;
     let mut member = log_in("bob", clean("")).await?;
     assert_eq!(member.subscribe("$share/other/d/#", 1).await?, 0x87);
     assert_eq!(member.subscribe("$share/own/d/#", 1).await?, 1);

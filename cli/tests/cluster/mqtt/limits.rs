@@ -9,7 +9,7 @@ use tidelog_mqtt::codec::{
 use tidelog_tests::Cluster;
 
 pub async fn all(cluster: &Cluster) -> Result<()> {
-    scenarios!(cluster; connects_are_negotiated, violations_end_the_connection, refusals_keep_the_connection)
+    scenarios!(cluster; connects_are_negotiated, violations_end_the_connection, refusals_keep_the_connection, a_hub_subscribes_to_each_device)
 }
 
 async fn connects_are_negotiated(cluster: &Cluster) -> Result<()> {
@@ -47,7 +47,7 @@ async fn violations_end_the_connection(cluster: &Cluster) -> Result<()> {
         (aliased("a", 17), "0x94"),
         (aliased("", 1), "0x82"),
         (message("a\0", "", 1), "0x81"),
-        (message("a", &"x".repeat(1 << 20), 1), "0x95"),
+        (message("a", &"x".repeat(16 << 20), 1), "0x95"),
     ] {
         assert_fails(
             connect(cluster, 1, clean("")).await?.publish(publish).await,
@@ -81,9 +81,16 @@ async fn refusals_keep_the_connection(cluster: &Cluster) -> Result<()> {
     )?;
     let (mut client, large) = (
         connect(cluster, 1, persistent("refused")).await?,
-        "x".repeat((1 << 20) - 20),
+        "x".repeat((16 << 20) - 20),
     );
     client.publish(message("largest", &large, 1)).await?;
+    assert_fails(
+        client.publish(retained("image", &large[..6 << 20])).await,
+        "0x97",
+    );
+    client.publish(retained("image", &large[..5 << 20])).await?;
+    let mut viewer = subscriber(cluster, 2, clean(""), "image", 0).await?;
+    assert_eq!(viewer.delivery().await?.payload.len(), 5 << 20);
     for (topic, code) in [
         ("a/+", "0x90"),
         ("$SYS/a", "0x90"),
@@ -113,26 +120,41 @@ async fn refusals_keep_the_connection(cluster: &Cluster) -> Result<()> {
     );
     for (filter, code) in [
         ("a#", 0x8f),
-        ("$SYS/#", 0x8f),
+        ("$other/#", 0x8f),
         ("$share/g", 0x8f),
         ("$kafka/__keyed_state/#", 0x87),
     ] {
         assert_eq!(client.subscribe(filter, 0).await?, code, "{filter}");
     }
-    let filters = (0..1000)
-        .map(|number| (format!("many/{number}"), Options(0)))
-        .collect();
-    client
-        .send(&[Packet::Subscribe {
+    Ok(())
+}
+
+async fn a_hub_subscribes_to_each_device(cluster: &Cluster) -> Result<()> {
+    let mut hub = connect(cluster, 1, persistent("hub")).await?;
+    for first in (0..10_000).step_by(2000) {
+        // Retain Handling 2 saves the test a look-up for each filter.
+        let filters =
+            (first..first + 2000).map(|number| (format!("devices/{number}/+"), Options(0x21)));
+        let (properties, filters) = (Properties::default(), filters.collect());
+        hub.send(&[Packet::Subscribe {
             id: 1,
-            properties: Properties::default(),
+            properties,
             filters,
         }])
         .await?;
-    assert_eq!(
-        client.receive().await?,
-        Packet::SubAck(1, vec![Reason::SUCCESS; 1000])
-    );
-    assert_eq!(client.subscribe("one/more", 0).await?, 0x97);
+        assert_eq!(
+            hub.receive().await?,
+            Packet::SubAck(1, vec![Reason(1); 2000])
+        );
+    }
+    assert_eq!(hub.subscribe("one/more", 0).await?, 0x97);
+    hub.disconnect().await?;
+    let states = ["devices/10000/state", "devices/9999/state"].map(|name| message(name, name, 1));
+    connect(cluster, 3, clean(""))
+        .await?
+        .publish_all(states.into_iter())
+        .await?;
+    let mut hub = connect(cluster, 2, persistent("hub")).await?;
+    assert_eq!(hub.payloads(1).await?, ["devices/9999/state"]);
     Ok(())
 }

@@ -7,6 +7,7 @@ mod discards;
 mod failover;
 mod limits;
 mod messages;
+mod mosquitto;
 mod sessions;
 
 use anyhow::Result;
@@ -50,5 +51,6 @@ async fn three_brokers_serve_mqtt() -> Result<()> {
     let cluster = cluster(3, &[("mqtt.routes", routes)]).await?;
     messages::all(&cluster).await?;
     sessions::all(&cluster).await?;
+    mosquitto::all(&cluster).await?;
     limits::all(&cluster).await
 }

@@ -24,8 +24,11 @@ use tidelog_values::clock::now_ms;
 
 /// For each Kafka topic.
 const BYTES_MAX: u64 = 256 << 20;
-/// Only other protocols can write a larger record, which is not retained.
-const RECORD_BYTES_MAX: usize = 2 << 20;
+/// The keyed store must accept an update with such a record. Only other protocols can write a larger one,
+/// which is not retained.
+const RECORD_BYTES_MAX: usize = 6 << 20;
+/// Room for the headers that are added to a record after its size was checked.
+const ADDED_HEADER_BYTES: usize = 256;
 /// For how long the view remembers a deletion, in case another partition has an older value.
 const TOMBSTONE_MS: i64 = 3_600_000;
 
@@ -90,6 +93,24 @@ fn key(topic: &Topic) -> EntryKey<'_> {
     EntryKey {
         table: "mqtt-retained",
         name: &topic.name,
+    }
+}
+
+/// Refuses a message that is too large to be retained.
+pub fn check_size(message: &Message) -> Result<()> {
+    let without_body = Message {
+        body: Bytes::new(),
+        ..message.clone()
+    };
+    let bytes = record::encode(&without_body).len() + message.body.len();
+    match bytes + ADDED_HEADER_BYTES <= RECORD_BYTES_MAX {
+        true => Ok(()),
+        false => Err(Failure::new(
+            Reason::QUOTA_EXCEEDED,
+            format!(
+                "a retained message may have at most {RECORD_BYTES_MAX} bytes, with its name and properties"
+            ),
+        )),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Maps topic names and filters to Kafka topics.
 
+use crate::system::is_system_filter;
 use crate::topic::{self, covers, covers_levels, first_level, overlaps};
 use std::str::FromStr;
 
@@ -168,6 +169,11 @@ impl<'a> Address<'a> {
     pub fn is_valid(&self) -> bool {
         self.group.is_none_or(topic::is_name)
             && self.direct.map_or(!self.keys.is_empty(), is_kafka_topic)
+    }
+
+    /// Whether the subscription gets the broker's own values under `$SYS`.
+    pub fn is_system(&self) -> bool {
+        self.group.is_none() && self.direct.is_none() && is_system_filter(self.keys)
     }
 
     /// A key that is not a topic name is passed as the empty string.

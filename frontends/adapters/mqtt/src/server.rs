@@ -5,9 +5,10 @@ use crate::envelope::message_of;
 use crate::failure::{Failure, Result};
 use crate::feed::Feeds;
 use crate::layout::{Layouts, Placement};
-use crate::retained::Retained;
+use crate::retained::{self, Retained};
 use crate::routes::{self, Route, Routes};
 use crate::session::discards::Counting;
+use crate::system::{Statistics, is_bridge_state};
 use crate::topic::is_name;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -27,12 +28,22 @@ pub trait Core: Messaging + KeyedStore + Documents {}
 
 impl<T: Messaging + KeyedStore + Documents> Core for T {}
 
+#[derive(Debug, Clone, Copy)]
+pub struct Settings {
+    pub session_expiry_seconds_max: u32,
+    /// Whether a user needs a permission for each client id.
+    pub has_client_id_acls: bool,
+    /// The largest packet that a client may send.
+    pub packet_bytes_max: usize,
+    /// The most subscriptions of one session.
+    pub subscriptions_max: usize,
+}
+
 pub struct Server {
     pub(crate) core: Arc<dyn Core>,
     pub(crate) layouts: Arc<Layouts>,
-    pub(crate) session_expiry_seconds_max: u32,
-    /// Whether a user needs a permission for each client id.
-    pub(crate) has_client_id_acls: bool,
+    pub(crate) settings: Settings,
+    pub(crate) statistics: Arc<Statistics>,
     pub(crate) feeds: Arc<Feeds>,
     pub(crate) retained: Arc<Retained>,
     pub(crate) counting: Counting,
@@ -80,20 +91,15 @@ pub fn confined() -> Failure {
 }
 
 impl Server {
-    pub fn new(
-        core: Arc<dyn Core>,
-        routes: Routes,
-        session_expiry_seconds_max: u32,
-        has_client_id_acls: bool,
-    ) -> Arc<Server> {
+    pub fn new(core: Arc<dyn Core>, routes: Routes, settings: Settings) -> Arc<Server> {
         let layouts = Layouts::new(core.clone(), routes);
         Arc::new(Server {
             feeds: Feeds::new(core.clone()),
             retained: Retained::new(core.clone(), layouts.clone()),
             core,
             layouts,
-            session_expiry_seconds_max,
-            has_client_id_acls,
+            settings,
+            statistics: Statistics::new(),
             counting: Counting::default(),
         })
     }
@@ -244,6 +250,12 @@ impl Server {
         Ok(())
     }
 
+    /// Whether the name is a bridge's report of its state, and has no route. A bridge could not connect if
+    /// such a message or will were refused, so the broker accepts and discards it.
+    pub(crate) fn discards(&self, name: &str) -> bool {
+        is_bridge_state(name) && is_name(name) && self.layouts.current().routes().of(name).is_none()
+    }
+
     pub(crate) async fn route(
         &self,
         client: &Client,
@@ -266,9 +278,13 @@ impl Server {
         }
         let key = routes::direct(name).map_or(Some(name), |(_, key)| key);
         let key = key.map(|key| Bytes::copy_from_slice(key.as_bytes()));
+        let message = message_of(publish, key, client_id);
+        if is_retained {
+            retained::check_size(&message)?;
+        }
         Ok(Routed {
             target,
-            message: message_of(publish, key, client_id),
+            message,
             is_retained,
         })
     }

@@ -11,6 +11,9 @@ use crate::topic::literal_path;
 use std::collections::BTreeSet;
 use tidelog_messaging::{Client, Selection, Topic, TopicAccess, User};
 
+/// With more filters, sending them with each scan costs more than the records that they exclude.
+const SELECTED_PATHS_MAX: usize = 1000;
+
 /// The session that a record may be for.
 #[derive(Clone, Copy)]
 pub struct Subscriber<'a> {
@@ -21,15 +24,18 @@ pub struct Subscriber<'a> {
 
 /// What a scan of the log must return for these filters on keys.
 pub fn selection<'a>(filters: impl Iterator<Item = &'a str>) -> Selection {
-    let paths = filters.map(|filter| literal_path(filter).map(str::to_owned));
+    let paths = filters
+        .take(SELECTED_PATHS_MAX + 1)
+        .map(|filter| literal_path(filter).map(str::to_owned));
+    let paths = paths.collect::<Option<Vec<_>>>();
     paths
-        .collect::<Option<_>>()
+        .filter(|paths| paths.len() <= SELECTED_PATHS_MAX)
         .map_or(Selection::All, Selection::KeyPaths)
 }
 
 impl Server {
-    /// The Kafka topics that a subscription reads under the current routes: at least one, and only those
-    /// that the user may.
+    /// The Kafka topics that a subscription reads under the current routes, and that the user may read.
+    /// Only a subscription to the broker's own values can have none.
     pub(crate) async fn sources(
         &self,
         client: &Client,
@@ -44,6 +50,9 @@ impl Server {
                 .collect(),
             None => {
                 let mut reached = layout.routes().reached_by(address.keys);
+                if reached.is_empty() && address.is_system() {
+                    return Ok(Vec::new());
+                }
                 if reached.is_empty() {
                     return Err(Failure::new(
                         Reason::INVALID_FILTER,

@@ -2,6 +2,7 @@
 
 use crate::codec::is_text;
 use std::collections::{HashMap, HashSet};
+use std::hash::Hash;
 
 pub const LEVELS_MAX: usize = 128;
 const BYTES_MAX: usize = 4096;
@@ -68,21 +69,30 @@ pub fn literal_path(filter: &str) -> Option<&str> {
 }
 
 /// Finds the subscribers of a name, as [`covers_levels`] would. Each node is a level of some filters.
-#[derive(Default)]
-pub struct Trie {
-    children: HashMap<Box<str>, Box<Trie>>,
-    subscribers: HashSet<u64>,
+#[derive(Debug, Clone)]
+pub struct Trie<T = u64> {
+    children: HashMap<Box<str>, Box<Trie<T>>>,
+    subscribers: HashSet<T>,
 }
 
-impl Trie {
-    pub fn add(&mut self, filter: &str, subscriber: u64) {
+impl<T> Default for Trie<T> {
+    fn default() -> Trie<T> {
+        Trie {
+            children: HashMap::new(),
+            subscribers: HashSet::new(),
+        }
+    }
+}
+
+impl<T: Clone + Eq + Hash> Trie<T> {
+    pub fn add(&mut self, filter: &str, subscriber: T) {
         let node = filter.split('/').fold(self, |node, level| {
             node.children.entry(level.into()).or_default()
         });
         node.subscribers.insert(subscriber);
     }
 
-    pub fn remove(&mut self, filter: &str, subscriber: u64) {
+    pub fn remove(&mut self, filter: &str, subscriber: T) {
         let (level, rest) = first_level(filter);
         let Some(child) = self.children.get_mut(level) else {
             return;
@@ -97,15 +107,15 @@ impl Trie {
     }
 
     /// Appends a subscriber once for each of its filters that matches the remaining levels.
-    pub fn select(&self, levels: Option<&str>, found: &mut Vec<u64>) {
+    pub fn select(&self, levels: Option<&str>, found: &mut Vec<T>) {
         found.extend(
             self.children
                 .get("#")
                 .iter()
-                .flat_map(|all| &all.subscribers),
+                .flat_map(|all| all.subscribers.iter().cloned()),
         );
         let Some((level, rest)) = levels.map(first_level) else {
-            return found.extend(&self.subscribers);
+            return found.extend(self.subscribers.iter().cloned());
         };
         for child in [level, "+"]
             .iter()
@@ -151,7 +161,7 @@ mod tests {
     proptest! {
         #[test]
         fn all_matchers_agree(filters in vec(FILTER, 1..12), name in "([ab]?/){0,3}[ab]") {
-            let (mut trie, mut found) = (Trie::default(), Vec::new());
+            let (mut trie, mut found) = (Trie::<u64>::default(), Vec::new());
             filters.iter().zip(0..).for_each(|(filter, id)| trie.add(filter, id));
             trie.select(Some(&name), &mut found);
             for (filter, id) in filters.iter().zip(0..) {

@@ -2,7 +2,7 @@
 
 use super::properties::Place;
 use super::wire::{Reader, require, varint};
-use super::{AckKind, Connect, Options, Packet, Properties, Publish, Reason, Version};
+use super::{AckKind, BRIDGE_FLAG, Connect, Options, Packet, Properties, Publish, Reason, Version};
 use bytes::BytesMut;
 
 /// The most filters in one packet.
@@ -40,7 +40,9 @@ struct Body {
 
 impl Body {
     fn packet(&mut self, first: u8) -> Result<Packet, Reason> {
-        Ok(match first {
+        // Version 3.1 sets DUP in a repeated PUBREL, SUBSCRIBE or UNSUBSCRIBE.
+        let is_repeated = self.version == Version::V31 && matches!(first, 0x6a | 0x8a | 0xaa);
+        Ok(match first - 8 * u8::from(is_repeated) {
             0x10 => Packet::Connect(Box::new(self.connect()?)),
             0x20 => Packet::ConnAck {
                 has_session: self.reader.u8()? == 1,
@@ -62,7 +64,7 @@ impl Body {
                 let (id, _) = (self.id()?, self.properties(Place::Unsubscribe)?);
                 Packet::Unsubscribe(id, self.list(|body| body.reader.text())?)
             }
-            0xb0 if self.version == Version::V311 => Packet::UnsubAck(self.id()?, Vec::new()),
+            0xb0 if self.version != Version::V5 => Packet::UnsubAck(self.id()?, Vec::new()),
             0xb0 => Packet::UnsubAck(self.id()?, self.reasons()?),
             0xc0 => Packet::PingReq,
             0xd0 => Packet::PingResp,
@@ -84,7 +86,7 @@ impl Body {
 
     fn properties(&mut self, place: Place) -> Result<Properties, Reason> {
         match self.version {
-            Version::V311 => Ok(Properties::default()),
+            Version::V31 | Version::V311 => Ok(Properties::default()),
             Version::V5 => Properties::decode(&mut self.reader, place),
         }
     }
@@ -92,7 +94,7 @@ impl Body {
     /// A reason code and properties, which may both be omitted.
     fn outcome(&mut self, place: Place) -> Result<(Reason, Properties), Reason> {
         Ok(match (self.version, self.reader.0.len()) {
-            (Version::V311, _) | (_, 0) => (Reason::SUCCESS, Properties::default()),
+            (Version::V31 | Version::V311, _) | (_, 0) => (Reason::SUCCESS, Properties::default()),
             (_, 1) => (Reason(self.reader.u8()?), Properties::default()),
             _ => (Reason(self.reader.u8()?), self.properties(place)?),
         })
@@ -138,8 +140,10 @@ impl Body {
     }
 
     fn connect(&mut self) -> Result<Connect, Reason> {
-        self.version = match (&*self.reader.text()?, self.reader.u8()?) {
-            ("MQTT", 4) => Version::V311,
+        let (name, level) = (self.reader.text()?, self.reader.u8()?);
+        self.version = match (&*name, level) {
+            ("MQIsdp", 3 | 0x83) => Version::V31,
+            ("MQTT", 4 | 0x84) => Version::V311,
             ("MQTT", 5) => Version::V5,
             ("MQTT" | "MQIsdp", _) => return Err(Reason::UNSUPPORTED_VERSION),
             _ => return Err(Reason::MALFORMED),
@@ -161,16 +165,27 @@ impl Body {
                 qos == 0 && !is_retained
             }
             && (has_user || !has_password || self.version == Version::V5);
-        require(is_valid, Reason::MALFORMED)?;
+        // Version 3.1 ignores unused flags, and lets the packet end before the credentials that it announces.
+        let is_lenient = self.version == Version::V31;
+        require(
+            is_valid || is_lenient && !(has_will && qos == 3),
+            Reason::MALFORMED,
+        )?;
+        let is_present = |body: &Body, flag| flag && !(is_lenient && body.reader.0.is_empty());
         Ok(Connect {
             version: self.version,
+            is_bridge: level & BRIDGE_FLAG != 0,
             is_clean,
             keep_alive_seconds: self.reader.u16()?,
             properties: self.properties(Place::Connect)?,
             client_id: self.reader.text()?,
             will: has_will.then(|| self.will(qos, is_retained)).transpose()?,
-            user: has_user.then(|| self.reader.text()).transpose()?,
-            password: has_password.then(|| self.reader.binary()).transpose()?,
+            user: is_present(self, has_user)
+                .then(|| self.reader.text())
+                .transpose()?,
+            password: is_present(self, has_password)
+                .then(|| self.reader.binary())
+                .transpose()?,
         })
     }
 

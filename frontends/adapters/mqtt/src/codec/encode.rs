@@ -1,7 +1,7 @@
 //! Writes packets.
 
 use super::wire::{insert_length, put_binary};
-use super::{Connect, Packet, Properties, Publish, Reason, Version};
+use super::{BRIDGE_FLAG, Connect, Packet, Properties, Publish, Reason, Version};
 
 impl Packet {
     /// Appends the packet. Its strings must satisfy [`is_text`](super::is_text).
@@ -98,8 +98,9 @@ fn put_connect(connect: &Connect, out: &mut Vec<u8>) -> u8 {
         | connect.will.as_ref().map_or(0, will_flags)
         | u8::from(connect.password.is_some()) << 6
         | u8::from(connect.user.is_some()) << 7;
-    put_binary("MQTT", out);
-    out.extend([connect.version as u8, flags]);
+    put_binary(connect.version.protocol_name(), out);
+    let bridge_flag = if connect.is_bridge { BRIDGE_FLAG } else { 0 };
+    out.extend([connect.version as u8 | bridge_flag, flags]);
     out.extend(connect.keep_alive_seconds.to_be_bytes());
     put_properties(&connect.properties, connect.version, out);
     put_binary(&connect.client_id, out);

@@ -1,4 +1,4 @@
-//! The packets of MQTT 3.1.1 and 5. Version 3.1.1 omits properties, and most reason codes.
+//! The packets of MQTT 3.1, 3.1.1 and 5. The versions before 5 omit properties, and most reason codes.
 
 mod decode;
 mod encode;
@@ -15,15 +15,29 @@ use bytes::Bytes;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Version {
+    V31 = 3,
     #[default]
     V311 = 4,
     V5 = 5,
 }
 
+impl Version {
+    /// The protocol name of a CONNECT.
+    fn protocol_name(self) -> &'static str {
+        match self {
+            Version::V31 => "MQIsdp",
+            Version::V311 | Version::V5 => "MQTT",
+        }
+    }
+}
+
+/// A Mosquitto bridge adds this to the protocol level of the versions before 5.
+const BRIDGE_FLAG: u8 = 0x80;
+
 #[derive(Debug, Clone, PartialEq)]
 pub enum Packet {
     Connect(Box<Connect>),
-    /// In version 3.1.1, `reason` is that version's return code.
+    /// Before version 5, `reason` is the return code of those versions.
     ConnAck {
         has_session: bool,
         reason: Reason,
@@ -56,6 +70,8 @@ pub enum AckKind {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Connect {
     pub version: Version,
+    /// The client is another broker, whose subscriptions have No Local and Retain As Published.
+    pub is_bridge: bool,
     pub client_id: String,
     pub is_clean: bool,
     pub keep_alive_seconds: u16,
@@ -82,6 +98,12 @@ pub struct Publish {
 pub struct Options(pub u8);
 
 impl Options {
+    /// Adds No Local and Retain As Published.
+    #[must_use]
+    pub fn for_bridge(self) -> Options {
+        Options(self.0 | 4 | 8)
+    }
+
     pub fn qos(self) -> u8 {
         self.0 & 3
     }

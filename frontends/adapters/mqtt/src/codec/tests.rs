@@ -13,7 +13,7 @@ fn parse(bytes: &[u8], version: Version) -> Result<Option<Packet>, Reason> {
 fn packets(version: Version, text: &str, payload: &[u8], id: u16) -> Vec<Packet> {
     let (payload, qos) = (Bytes::copy_from_slice(payload), (id % 3) as u8);
     let with = |id, value| match version {
-        Version::V311 => Properties::default(),
+        Version::V31 | Version::V311 => Properties::default(),
         Version::V5 => Properties(vec![
             (id::USER_PROPERTY, Property::Pair(text.into(), "v".into())),
             (id, value),
@@ -37,6 +37,7 @@ fn packets(version: Version, text: &str, payload: &[u8], id: u16) -> Vec<Packet>
         }),
         Packet::Connect(Box::new(Connect {
             version,
+            is_bridge: version != Version::V5 && qos == 0,
             client_id: text.into(),
             is_clean: qos == 1,
             keep_alive_seconds: id,
@@ -66,9 +67,8 @@ fn packets(version: Version, text: &str, payload: &[u8], id: u16) -> Vec<Packet>
 proptest! {
     #[test]
     fn packets_round_trip_also_after_corruption(
-        is_v5: bool, text in "[a/é]{0,9}", payload in vec(any::<u8>(), 0..200), id in 1_u16.., at: usize, byte: u8,
+        version in proptest::sample::select(&[Version::V31, Version::V311, Version::V5]), text in "[a/é]{0,9}", payload in vec(any::<u8>(), 0..200), id in 1_u16.., at: usize, byte: u8,
     ) {
-        let version = if is_v5 { Version::V5 } else { Version::V311 };
         for packet in packets(version, &text, &payload, id) {
             let mut bytes = Vec::new();
             packet.encode(version, &mut bytes);
@@ -94,8 +94,23 @@ fn invalid_packets_have_their_reasons() {
         (b"\x60\x02\0\x01", Reason::MALFORMED),
         (b"\x82\x03\0\x01\0", Reason::PROTOCOL_ERROR),
         (b"\xc0\x01\0", Reason::MALFORMED),
-        (b"\x10\x09\0\x06MQIsdp\x03", Reason::UNSUPPORTED_VERSION),
+        (b"\x10\x09\0\x06MQIsdp\x04", Reason::UNSUPPORTED_VERSION),
+        (b"\x10\x07\0\x04MQTT\x85", Reason::UNSUPPORTED_VERSION),
     ] {
         assert_eq!(parse(bytes, Version::V5), Err(reason), "{bytes:x?}");
     }
+}
+
+#[test]
+fn only_version_3_1_may_repeat_a_subscribe_or_omit_announced_credentials() {
+    let subscribe = b"\x8a\x06\0\x01\0\x01a\x01";
+    assert!(matches!(
+        parse(subscribe, Version::V31),
+        Ok(Some(Packet::Subscribe { id: 1, .. }))
+    ));
+    assert_eq!(parse(subscribe, Version::V311), Err(Reason::MALFORMED));
+    let connect = parse(b"\x10\x0f\0\x06MQIsdp\x03\xc2\0\x3c\0\x01a", Version::V311);
+    assert!(matches!(connect, Ok(Some(Packet::Connect(connect))) if connect.user.is_none()));
+    let connect = parse(b"\x10\x0d\0\x04MQTT\x04\xc2\0\x3c\0\x01a", Version::V311);
+    assert_eq!(connect, Err(Reason::MALFORMED));
 }

@@ -1,6 +1,6 @@
 //! From CONNECT to CONNACK: authenticates the client, takes over its session and stores its will.
 
-use super::link::{ALIASES_MAX, Link, PACKET_BYTES_MAX, RECEIVE_MAX, Status};
+use super::link::{ALIASES_MAX, Link, RECEIVE_MAX, Status};
 use super::outbound::Outbound;
 use super::resumption;
 use super::socket::Socket;
@@ -40,7 +40,12 @@ struct Admitted {
 
 pub async fn open(server: Arc<Server>, accepted: Accepted) -> Option<Box<Task>> {
     let (mut socket, transport) = (
-        Socket::new(accepted.reader, accepted.writer, accepted.session.account()),
+        Socket::new(
+            accepted.reader,
+            accepted.writer,
+            accepted.session.account(),
+            server.statistics.clone(),
+        ),
         &*accepted.session,
     );
     let first = tokio::select! {
@@ -73,6 +78,7 @@ pub async fn open(server: Arc<Server>, accepted: Accepted) -> Option<Box<Task>> 
     let mut link = Link {
         layout: server.layouts.current(),
         expiry_seconds,
+        is_bridge: connect.is_bridge,
         server,
         client,
         session,
@@ -83,7 +89,8 @@ pub async fn open(server: Arc<Server>, accepted: Accepted) -> Option<Box<Task>> 
     match begin(&mut link, &connect, will).await {
         Ok((has_session, outbound)) => {
             if !link.socket.send(&Packet::ConnAck {
-                has_session,
+                // Version 3.1 reserves this flag.
+                has_session: has_session && connect.version != Version::V31,
                 reason: Reason::SUCCESS,
                 properties,
             }) {
@@ -125,7 +132,7 @@ async fn refuse(
 ) -> Option<Box<Task>> {
     tracing::debug!("refused MQTT client {}: {}", transport.peer(), failure.text);
     let reason = match (socket.version, failure.reason) {
-        (Version::V311, reason) => reason.return_code(),
+        (Version::V31 | Version::V311, reason) => reason.return_code(),
         // A CONNACK cannot have this code.
         (Version::V5, Reason::TAKEN_OVER) => Reason::BUSY,
         (Version::V5, reason) => reason,
@@ -143,9 +150,14 @@ async fn refuse(
 fn negotiate(server: &Server, connect: &mut Connect) -> (u32, Properties) {
     let (is_v5, mut properties) = (connect.version == Version::V5, Properties::default());
     properties.add_number(id::RECEIVE_MAXIMUM, RECEIVE_MAX as u32);
-    properties.add_number(id::MAXIMUM_PACKET_SIZE, PACKET_BYTES_MAX as u32);
+    properties.add_number(
+        id::MAXIMUM_PACKET_SIZE,
+        server.settings.packet_bytes_max as u32,
+    );
     properties.add_number(id::TOPIC_ALIAS_MAXIMUM, ALIASES_MAX as u32);
-    if connect.client_id.is_empty() && (is_v5 || connect.is_clean) {
+    if connect.client_id.is_empty()
+        && (is_v5 || connect.is_clean && connect.version == Version::V311)
+    {
         connect.client_id = uuid::Uuid::new_v4().simple().to_string();
         properties.add_text(id::ASSIGNED_CLIENT_ID, &connect.client_id);
     }
@@ -162,7 +174,7 @@ fn negotiate(server: &Server, connect: &mut Connect) -> (u32, Properties) {
         .properties
         .number(id::SESSION_EXPIRY)
         .unwrap_or(implied);
-    let granted = requested.min(server.session_expiry_seconds_max);
+    let granted = requested.min(server.settings.session_expiry_seconds_max);
     if granted < requested {
         properties.add_number(id::SESSION_EXPIRY, granted);
     }
@@ -199,20 +211,24 @@ async fn admit(
         return Err(reason.into());
     }
     let status = Arc::new(Status {
-        info: describe(transport, connect, &user).into(),
+        info: describe(server, transport, connect, &user).into(),
         closing: Default::default(),
         wake: Arc::default(),
     });
     let registration = server.core.register(status.clone()).await?;
     let client = status.info.lock().client(registration.id, transport);
-    if server.has_client_id_acls {
+    if server.settings.has_client_id_acls {
         let group = format!("{CLIENT_ID_GROUP_PREFIX}{client_id}");
         server.core.authorize_group(&client, "Connect", &group)?;
     }
     server.layouts.adopt().await?;
     let will_bytes = connect.will.as_ref().map_or(0, |will| will.payload.len());
     let memory = client.account.reserve(will_bytes)?;
-    let will = match &connect.will {
+    let will = match connect
+        .will
+        .as_ref()
+        .filter(|will| !server.discards(&will.topic))
+    {
         Some(will) => Some(route_will(server, &client, client_id, will).await?),
         None => None,
     };
@@ -289,8 +305,14 @@ async fn begin(
     Ok((has_session, outbound))
 }
 
-fn describe(transport: &dyn Transport, connect: &Connect, user: &User) -> ConnectionInfo {
+fn describe(
+    server: &Server,
+    transport: &dyn Transport,
+    connect: &Connect,
+    user: &User,
+) -> ConnectionInfo {
     let protocol = match connect.version {
+        Version::V31 => "MQTT 3.1",
         Version::V311 => "MQTT 3.1.1",
         Version::V5 => "MQTT 5.0",
     };
@@ -304,7 +326,7 @@ fn describe(transport: &dyn Transport, connect: &Connect, user: &User) -> Connec
             Value::text(&*connect.client_id),
         )],
         heartbeat_seconds: connect.keep_alive_seconds.into(),
-        frame_bytes_max: PACKET_BYTES_MAX as u32,
+        frame_bytes_max: server.settings.packet_bytes_max as u32,
         ..ConnectionInfo::new(transport, user.clone(), protocol, mechanism)
     }
 }

@@ -59,7 +59,9 @@ impl Inbound {
     pub async fn publish(&mut self, link: &mut Link, mut publish: Publish) -> Result<()> {
         self.resolve_alias(&link.client.account, &mut publish)?;
         let (qos, id) = (publish.qos, publish.id);
-        if qos == 2 && self.is_repeated(link, id).boxed().await? {
+        if qos == 2 && self.is_repeated(link, id).boxed().await?
+            || link.server.discards(&publish.topic)
+        {
             self.append_gathered(link).await?;
             self.decided(qos, id, Ok(()));
             return Ok(());

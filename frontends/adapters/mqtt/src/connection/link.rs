@@ -16,7 +16,6 @@ use tidelog_messaging::{Client, Connection, ConnectionInfo, MqttDiscard};
 use tokio::sync::Notify;
 
 /// The limits that a CONNACK announces.
-pub const PACKET_BYTES_MAX: usize = 1 << 20;
 pub const RECEIVE_MAX: usize = 256;
 pub const ALIASES_MAX: usize = 16;
 
@@ -28,6 +27,7 @@ pub struct Link {
     pub layout: Arc<Layout>,
     /// The session expiry of the CONNACK.
     pub expiry_seconds: u32,
+    pub is_bridge: bool,
     pub socket: Socket,
     pub status: Arc<Status>,
     /// For the state of the session.

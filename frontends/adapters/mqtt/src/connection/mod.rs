@@ -12,6 +12,7 @@ mod room;
 mod shared;
 mod socket;
 mod subscriptions;
+mod system_updates;
 mod task;
 mod window;
 
@@ -26,7 +27,7 @@ use tokio::time::timeout;
 /// Some clients use the root path unless they are given another.
 const ENDPOINT: Endpoint = Endpoint {
     paths: &["/mqtt", "/"],
-    subprotocols: &["mqtt"],
+    subprotocols: &["mqtt", "mqttv3.1"],
     has_text: false,
 };
 

@@ -293,7 +293,9 @@ impl Outbound {
                 if !*has_more {
                     let replays = &mut link.session.state.progress.replays;
                     replays.remove(0);
-                    replays.shrink_to_fit();
+                    if replays.is_empty() {
+                        replays.shrink_to_fit();
+                    }
                 }
             }
             Loaded::Resend(id, message) => {
@@ -321,7 +323,7 @@ impl Outbound {
     /// Delivers the record once for all subscriptions that select it, and moves the cursor over it.
     fn send_record(&mut self, link: &mut Link, topic: &Topic, envelope: &Envelope) -> Result<()> {
         let mut combined: Option<InFlight> = None;
-        for (filter, subscription) in &link.session.state.subscriptions {
+        for (filter, subscription) in link.session.state.subscriptions.candidates(&envelope.key) {
             if envelope.follows_start(subscription, topic)
                 && is_selected(link, (filter, subscription), topic, envelope)
             {

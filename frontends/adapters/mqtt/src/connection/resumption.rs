@@ -9,6 +9,7 @@ use crate::layout::history::offsets_of;
 use crate::routes::Address;
 use crate::session::rewind::{rewind, surviving};
 use crate::session::state::{Offsets, Part};
+use std::collections::HashMap;
 use tidelog_messaging::{Topic, TopicAccess};
 
 /// A topic that a subscription does not read yet.
@@ -87,7 +88,7 @@ async fn attach_all(
 ) -> Result<Option<String>> {
     let (server, layout) = (link.server.clone(), link.layout.clone());
     let mut additions = Vec::new();
-    for (filter, subscription) in link.session.state.subscriptions.clone() {
+    for (filter, subscription) in HashMap::clone(&link.session.state.subscriptions) {
         let address = Address::of(&filter);
         let mut topics = match server.sources(&link.client, &layout, address).await {
             // The filter has lost its routes, and may still have a backlog.
@@ -140,7 +141,7 @@ async fn attach_all(
     for addition in additions {
         add_topic(link, outbound, logs, (addition, is_connected)).await?;
     }
-    for (filter, mut subscription) in link.session.state.subscriptions.clone() {
+    for (filter, mut subscription) in HashMap::clone(&link.session.state.subscriptions) {
         if subscription.generation != layout.generation() {
             subscription.generation = layout.generation();
             store(link, &filter, subscription);
@@ -186,7 +187,7 @@ pub fn release_former_topics(link: &mut Link, outbound: &mut Outbound) {
         return;
     }
     let (progress, mut changed) = (&state.progress, Vec::new());
-    for (filter, subscription) in &mut state.subscriptions {
+    state.subscriptions.change_all(|filter, subscription| {
         let address = Address::of(filter);
         let is_finished = |starts: &mut Offsets| {
             let mut replays = progress.replays.iter();
@@ -199,9 +200,9 @@ pub fn release_former_topics(link: &mut Link, outbound: &mut Outbound) {
             if let Some(source) = outbound.source(&starts.topic_id) {
                 source.tap.remove_filter(address.keys);
             }
-            changed.push(Part::Subscription(filter.clone()));
+            changed.push(Part::Subscription(filter.to_owned()));
         }
-    }
+    });
     if !changed.is_empty() {
         changed
             .into_iter()

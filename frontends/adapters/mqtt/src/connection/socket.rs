@@ -3,11 +3,14 @@
 use super::room::RoomWait;
 use crate::codec::{self, Packet, Properties, Reason, Version, id};
 use crate::failure::{Failure, Result};
+use crate::system::Statistics;
 use bytes::BytesMut;
 use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tidelog_messaging::budget::{Account, Charge, SMALL_BYTES_MAX};
@@ -42,6 +45,7 @@ pub struct Socket {
     pub packet_bytes_max: usize,
     pub received_bytes: u64,
     pub sent_bytes: u64,
+    statistics: Arc<Statistics>,
 }
 
 impl Socket {
@@ -49,6 +53,7 @@ impl Socket {
         reader: Box<dyn AsyncRead + Send + Unpin>,
         writer: Box<dyn AsyncWrite + Send + Unpin>,
         account: &Account,
+        statistics: Arc<Statistics>,
     ) -> Socket {
         Socket {
             reader,
@@ -67,6 +72,7 @@ impl Socket {
             packet_bytes_max: 1 << 28,
             received_bytes: 0,
             sent_bytes: 0,
+            statistics,
         }
     }
 
@@ -108,6 +114,9 @@ impl Socket {
         let result = ready!(Pin::new(&mut self.reader).poll_read(context, &mut buffer));
         self.input.extend_from_slice(buffer.filled());
         self.received_bytes += buffer.filled().len() as u64;
+        self.statistics
+            .bytes_received
+            .fetch_add(buffer.filled().len() as u64, Relaxed);
         Poll::Ready(result.is_ok() && !buffer.filled().is_empty())
     }
 
@@ -133,10 +142,16 @@ impl Socket {
         if self.input.is_empty() {
             self.input = BytesMut::new();
         }
+        if let Ok(Some(packet)) = &packet {
+            self.statistics.packets_received.fetch_add(1, Relaxed);
+            if matches!(packet, Packet::Publish(_)) {
+                self.statistics.publishes_received.fetch_add(1, Relaxed);
+            }
+        }
         packet.map_err(|reason| match reason {
             Reason::TOO_LARGE => Failure::new(
                 reason,
-                format!("a packet exceeds {bytes_max} bytes, or has too many parts"),
+                format!("a packet exceeds {bytes_max} bytes (mqtt.packet.max.bytes), or has too many parts"),
             ),
             _ => Failure::new(reason, "a packet is invalid"),
         })
@@ -147,7 +162,12 @@ impl Socket {
         let start = self.output.len();
         packet.encode(self.version, &mut self.output);
         let fits = self.output.len() - start <= self.packet_bytes_max;
-        if !fits {
+        if fits {
+            self.statistics.packets_sent.fetch_add(1, Relaxed);
+            if matches!(packet, Packet::Publish(_)) {
+                self.statistics.publishes_sent.fetch_add(1, Relaxed);
+            }
+        } else {
             self.output.truncate(start);
         }
         if self.output.capacity() > UNCHARGED_BYTES {
@@ -212,6 +232,7 @@ impl Socket {
             }
             self.written += count;
             self.sent_bytes += count as u64;
+            self.statistics.bytes_sent.fetch_add(count as u64, Relaxed);
         }
         Pin::new(&mut self.writer).poll_flush(context)
     }

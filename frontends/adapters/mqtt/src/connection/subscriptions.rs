@@ -8,7 +8,7 @@ use crate::failure::{Failure, Result};
 use crate::routes::Address;
 use crate::server::Core;
 use crate::session::discards::Backlog;
-use crate::session::state::{Offsets, Part, Replay, Subscription};
+use crate::session::state::{Offsets, Part, Replay, Subscription, Subscriptions};
 use crate::session::{groups, key};
 use crate::topic::is_filter;
 use futures_util::future::try_join_all;
@@ -17,9 +17,10 @@ use std::collections::hash_map::Entry;
 use std::ops::Range;
 use tidelog_messaging::{MqttDiscard, Topic};
 
-const SUBSCRIPTIONS_MAX: usize = 1000;
-/// Of all the filters of a session.
-const FILTER_BYTES_MAX: usize = 128 << 10;
+/// Each shared subscription is a queue of the catalog, with a consumer.
+const SHARED_MAX: usize = 1000;
+/// The limit on all the filters of a session, which keeps its state within one request to the store.
+const FILTER_BYTES_MAX: usize = 2 << 20;
 /// A session may grow to this size without asking the store.
 const UNCHECKED_BYTES: usize = 4 << 10;
 
@@ -110,6 +111,8 @@ pub async fn subscribe(
                 ));
             }
             options.0 -= u8::from(options.qos() == 2);
+        } else if link.is_bridge {
+            options = options.for_bridge();
         }
         let requested = Subscription {
             options: options.0.into(),
@@ -127,7 +130,7 @@ pub async fn subscribe(
             {
                 Ok(()) => Reason(options.qos()),
                 Err(failure) if !failure.is_refusal() => return Err(failure),
-                Err(_) if link.socket.version == Version::V311 => Reason::UNSPECIFIED,
+                Err(_) if link.socket.version != Version::V5 => Reason::UNSPECIFIED,
                 Err(failure) => failure.reason,
             },
         );
@@ -150,12 +153,18 @@ async fn add(
     }
     let all = &link.session.state.subscriptions;
     let previous = all.get(filter).cloned();
-    let bytes = filter.len() + all.keys().map(String::len).sum::<usize>();
     let is_new = previous.is_none();
-    if is_new && (all.len() >= SUBSCRIPTIONS_MAX || bytes > FILTER_BYTES_MAX) {
+    let subscriptions_max = link.server.settings.subscriptions_max;
+    if is_new
+        && (all.len() >= subscriptions_max
+            || all.filter_bytes() + filter.len() > FILTER_BYTES_MAX
+            || address.group.is_some() && all.shared() >= SHARED_MAX)
+    {
         return Err(Failure::new(
             Reason::QUOTA_EXCEEDED,
-            "the session has too many subscriptions",
+            format!(
+                "a session may have {subscriptions_max} subscriptions (mqtt.subscriptions.max), of which {SHARED_MAX} are shared"
+            ),
         ));
     }
     let (server, layout) = (link.server.clone(), link.layout.clone());
@@ -182,7 +191,11 @@ async fn add(
             }
             if replays {
                 let all = &mut link.session.state.progress.replays;
-                all.retain(|replay| replay.filter != filter || replay.ends.topic_id != topic.id);
+                if !is_new {
+                    all.retain(|replay| {
+                        replay.filter != filter || replay.ends.topic_id != topic.id
+                    });
+                }
                 all.push(Replay {
                     filter: filter.to_owned(),
                     ends,
@@ -208,11 +221,14 @@ async fn add(
 
 pub fn store(link: &mut Link, filter: &str, subscription: Subscription) {
     let session = &mut link.session;
-    session
-        .state
-        .subscriptions
-        .insert(filter.to_owned(), subscription);
-    session.touch(Part::Subscription(filter.to_owned()));
+    // Brokers that predate the layouts would end a session with a subscription to their own values.
+    if link.layout.version.is_some()
+        || !subscription.starts.is_empty()
+        || !Address::of(filter).is_system()
+    {
+        session.touch(Part::Subscription(filter.to_owned()));
+    }
+    session.state.subscriptions.insert(filter, subscription);
     session.touch(Part::Progress);
 }
 
@@ -270,7 +286,7 @@ pub async fn unsubscribe(
     filters: Vec<String>,
 ) -> Result<Vec<Reason>> {
     let mut lagging = outbound.lagging_cursors(link);
-    let (mut ended, mut reasons) = (HashMap::<String, Subscription>::new(), Vec::new());
+    let (mut ended, mut reasons) = (Subscriptions::default(), Vec::new());
     for filter in filters {
         let Some(subscription) = link.session.state.subscriptions.get(&filter).cloned() else {
             reasons.push(Reason::NO_SUBSCRIPTION);
@@ -282,7 +298,12 @@ pub async fn unsubscribe(
                 memberships.leave(&filter);
             }
             let member = link.session.member(&subscription);
-            groups::leave(&link.server, &link.client.user.name, &filter, member).await?;
+            let user = &link.client.user.name;
+            if let Err(failure) = groups::leave(&link.server, user, &filter, member).await {
+                // The session is saved without the subscriptions that have ended so far.
+                remove_unused(link, outbound);
+                return Err(failure);
+            }
         }
         for starts in &subscription.starts {
             if let Some(source) = outbound.source(&starts.topic_id) {
@@ -291,9 +312,11 @@ pub async fn unsubscribe(
         }
         link.session.state.subscriptions.remove(&filter);
         link.session.touch(Part::Subscription(filter.clone()));
-        remove_unused(link, outbound);
-        ended.insert(filter, subscription);
+        ended.insert(&filter, subscription);
         reasons.push(Reason::SUCCESS);
+    }
+    if !ended.is_empty() {
+        remove_unused(link, outbound);
     }
     lagging.retain(|cursors| ended.values().any(|it| it.reads(&cursors.topic_id)));
     if !lagging.is_empty() {

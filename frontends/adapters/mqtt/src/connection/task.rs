@@ -2,11 +2,14 @@
 //! the session if the output depends on that, and then waits.
 
 use super::inbound::Inbound;
-use super::link::{Link, PACKET_BYTES_MAX};
+use super::link::Link;
 use super::outbound::Outbound;
+use super::system_updates::SystemUpdates;
 use super::{resumption, subscriptions};
-use crate::codec::{AckKind, Packet, Properties, Reason, Version, id};
+use crate::codec::{AckKind, Options, Packet, Properties, Reason, Version, id};
 use crate::failure::{Failure, Result};
+use crate::routes::Address;
+use crate::system::Connected;
 use futures_util::FutureExt as _;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -21,7 +24,7 @@ const SAVE_DELAY: Duration = Duration::from_secs(1);
 /// How often the cursors of a session without deliveries are saved.
 const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(60);
 /// The broker stops reading from a client that does not read its responses.
-const OUTPUT_BYTES_MAX: usize = 2 * PACKET_BYTES_MAX;
+const OUTPUT_BYTES_MAX: usize = 2 << 20;
 /// What [`Transport::ended`] reports when the broker stops.
 const SHUTDOWN: &str = "broker shutdown";
 
@@ -29,7 +32,10 @@ pub struct Task {
     link: Link,
     inbound: Inbound,
     outbound: Outbound,
+    /// Set once the session has subscribed to the broker's own values.
+    system: Option<Box<SystemUpdates>>,
     registration: Registration,
+    connected: Connected,
     silence_max: Option<Duration>,
     heard_at: Instant,
     save_at: Instant,
@@ -44,7 +50,12 @@ impl Task {
         keep_alive_seconds: u16,
     ) -> Box<Task> {
         let now = Instant::now();
+        let mut filters = link.session.state.subscriptions.keys();
         Box::new(Task {
+            system: filters
+                .any(|filter| Address::of(filter).is_system())
+                .then(SystemUpdates::new),
+            connected: Connected::new(&link.server.statistics),
             link,
             inbound: Inbound::default(),
             outbound,
@@ -76,6 +87,9 @@ impl Task {
             }
             let now = Instant::now();
             self.outbound.deliver(&mut self.link, now)?;
+            if let Some(system) = &mut self.system {
+                system.send_if_due(&mut self.link, now);
+            }
             self.save_if_due(now).await?;
             let deadline = self.deadline();
             // A timer that fires early costs one turn, which is less than moving it in every turn.
@@ -115,6 +129,7 @@ impl Task {
         let _ = self.inbound.poll_responses(&mut self.link, context)?;
         let mut has_work = was_paused && !self.inbound.is_paused();
         let socket = &mut self.link.socket;
+        let sent_bytes = socket.sent_bytes;
         if socket.queued_bytes() > 0 && socket.poll_flush(context).is_ready() {
             has_work |= self.outbound.waits_for_output;
         }
@@ -125,7 +140,10 @@ impl Task {
         {
             (self.heard_at, self.has_input_ended, has_work) = (now, !is_open, true);
         }
-        if socket.is_paused() {
+        // The pings of a client that is receiving a large message are not read.
+        let is_receiving =
+            socket.queued_bytes() >= OUTPUT_BYTES_MAX && socket.sent_bytes > sent_bytes;
+        if socket.is_paused() || is_receiving {
             self.heard_at = now;
         }
         if was_paused || has_work {
@@ -157,6 +175,7 @@ impl Task {
             self.link.socket.stalled_at,
             self.inbound.throttled_until,
             self.outbound.window.throttled_until,
+            self.system.as_ref().map(|system| system.due_at),
         ];
         others
             .into_iter()
@@ -185,12 +204,13 @@ impl Task {
             link,
             inbound,
             outbound,
+            system,
             ..
         } = self;
         let mut has_disconnected = false;
         while !has_disconnected
             && !inbound.is_paused()
-            && let Some(packet) = link.socket.packet(PACKET_BYTES_MAX)?
+            && let Some(packet) = link.socket.packet(link.server.settings.packet_bytes_max)?
         {
             match packet {
                 Packet::Publish(publish) => inbound.publish(link, publish).await?,
@@ -205,11 +225,9 @@ impl Task {
                 } => {
                     inbound.drain(link).await?;
                     let identifier = properties.number(id::SUBSCRIPTION_ID);
-                    let reasons = subscriptions::subscribe(link, outbound, filters, identifier)
+                    subscribe((link, outbound, system), id, filters, identifier)
                         .boxed()
                         .await?;
-                    link.socket.hold();
-                    link.socket.send(&Packet::SubAck(id, reasons));
                 }
                 Packet::Unsubscribe(id, filters) => {
                     let reasons = subscriptions::unsubscribe(link, outbound, filters)
@@ -249,7 +267,7 @@ impl Task {
                 .is_err_and(|failure| failure.reason == Reason::SHUTTING_DOWN)
             {
                 // As after a failure of the broker, the groups wait for their members to return.
-                state.subscriptions.retain(|_, it| !it.is_transient);
+                state.subscriptions.remove_transient();
             }
         }
         let Task {
@@ -257,8 +275,10 @@ impl Task {
             inbound,
             outbound,
             registration,
+            connected,
             ..
         } = *self;
+        drop(connected);
         let Link {
             mut socket,
             mut session,
@@ -291,6 +311,39 @@ impl Task {
     }
 }
 
+/// Handles a SUBSCRIBE. The broker's own values follow the SUBACK at once.
+async fn subscribe(
+    (link, outbound, system): (&mut Link, &mut Outbound, &mut Option<Box<SystemUpdates>>),
+    id: u16,
+    filters: Vec<(String, Options)>,
+    identifier: Option<u32>,
+) -> Result<()> {
+    let known = &link.session.state.subscriptions;
+    let mut of_system: Vec<_> = (filters.iter())
+        .filter(|(filter, _)| Address::of(filter).is_system())
+        .map(|(filter, options)| {
+            (
+                filter.clone(),
+                options.wants_retained(!known.contains_key(filter)),
+            )
+        })
+        .collect();
+    let reasons = subscriptions::subscribe(link, outbound, filters, identifier).await?;
+    link.socket.hold();
+    link.socket.send(&Packet::SubAck(id, reasons));
+    of_system.retain(|(filter, _)| link.session.state.subscriptions.contains_key(filter));
+    if !of_system.is_empty() {
+        let wanting = of_system
+            .into_iter()
+            .filter(|(_, wants_retained)| *wants_retained);
+        let filters = Vec::from_iter(wanting.map(|(filter, _)| filter));
+        system
+            .get_or_insert_with(SystemUpdates::new)
+            .send_retained(link, &filters);
+    }
+    Ok(())
+}
+
 fn disconnect(link: &mut Link, reason: Reason, properties: &Properties) -> Result<()> {
     if let Some(seconds) = properties.number(id::SESSION_EXPIRY) {
         if seconds > 0 && !link.session.is_persistent() {
@@ -300,7 +353,7 @@ fn disconnect(link: &mut Link, reason: Reason, properties: &Properties) -> Resul
             ));
         }
         link.session.state.lifetime.expiry_seconds =
-            seconds.min(link.server.session_expiry_seconds_max);
+            seconds.min(link.server.settings.session_expiry_seconds_max);
     }
     if reason == Reason::SUCCESS {
         link.session.set_will(None);

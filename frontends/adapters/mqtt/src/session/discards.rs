@@ -1,19 +1,18 @@
 //! Counts the messages that subscriptions had yet to deliver when they ended. A session is only cursors,
 //! so this needs a scan of the log, which runs in the background and has a budget.
 
-use super::state::{Offsets, State, Subscription};
+use super::state::{Offsets, State, Subscriptions};
 use crate::envelope::Envelope;
 use crate::routes::Address;
 use crate::server::Server;
 use crate::sources::{Subscriber, selection};
-use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use tidelog_messaging::{MqttDiscard, MqttSkip, Topic, User};
 use tokio::sync::Semaphore;
 
 /// The memory of the backlogs that wait for their scans.
-const WAITING_BYTES_MAX: usize = 16 << 20;
+const WAITING_BYTES_MAX: usize = 64 << 20;
 const BACKLOG_OVERHEAD_BYTES: usize = 2 << 10;
 /// For one backlog.
 const SCANS_MAX: usize = 64;
@@ -39,8 +38,8 @@ pub struct Backlog {
     pub client_id: String,
     pub user: String,
     pub cursors: Vec<Offsets>,
-    pub ended: HashMap<String, Subscription>,
-    pub kept: HashMap<String, Subscription>,
+    pub ended: Subscriptions,
+    pub kept: Subscriptions,
 }
 
 /// Counts the unacknowledged deliveries of a session that has ended, and returns its backlog.
@@ -64,7 +63,7 @@ pub fn of_session(
         user: user.to_owned(),
         cursors: state.progress.cursors,
         ended: state.subscriptions,
-        kept: HashMap::new(),
+        kept: Subscriptions::default(),
     })
 }
 
@@ -100,11 +99,7 @@ impl Backlog {
     }
 
     fn memory_bytes(&self) -> usize {
-        let all = self.ended.iter().chain(&self.kept);
-        BACKLOG_OVERHEAD_BYTES
-            + all
-                .map(|(filter, it)| it.memory_bytes(filter))
-                .sum::<usize>()
+        BACKLOG_OVERHEAD_BYTES + self.ended.memory_bytes() + self.kept.memory_bytes()
     }
 
     /// The offsets after the cursors that the log still has. Counts those that it has deleted.
@@ -154,8 +149,8 @@ impl Backlog {
             client_id: &self.client_id,
             layout: &layout,
         };
-        let is_selected = |all: &HashMap<String, Subscription>, envelope: &Envelope| {
-            all.iter().any(|(filter, subscription)| {
+        let is_selected = |all: &Subscriptions, envelope: &Envelope| {
+            all.candidates(&envelope.key).any(|(filter, subscription)| {
                 envelope.follows_start(subscription, topic)
                     && server.selects(subscriber, (filter, subscription), topic, envelope)
             })

@@ -6,6 +6,7 @@ mod owned;
 mod ownership;
 pub mod rewind;
 pub mod state;
+mod subscriptions;
 
 pub use owned::{Session, key};
 pub use ownership::{TAKE_OVER, reap_sessions, take_over};

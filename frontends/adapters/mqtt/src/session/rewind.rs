@@ -7,11 +7,11 @@ use tidelog_messaging::{Topic, Topics};
 /// Returns the parts that have changed.
 pub fn rewind(state: &mut State, topics: &dyn Topics) -> Vec<Part> {
     let mut changed = Vec::new();
-    for (filter, subscription) in &mut state.subscriptions {
+    state.subscriptions.change_all(|filter, subscription| {
         if lower_all(&mut subscription.starts, topics) {
-            changed.push(Part::Subscription(filter.clone()));
+            changed.push(Part::Subscription(filter.to_owned()));
         }
-    }
+    });
     let progress = &mut state.progress;
     let replays = progress.replays.iter_mut().map(|replay| &mut replay.ends);
     let mut has_moved = lower_all(progress.cursors.iter_mut().chain(replays), topics);

@@ -1,14 +1,13 @@
 //! The stored format of a session: the fields of its entry in the keyed store.
 
+pub use super::subscriptions::{Offsets, Subscription, Subscriptions};
+
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 use std::collections::HashMap;
-use std::ops::Range;
 use tidelog_messaging::{FieldChange, Topic};
 
-/// The memory of a subscription, of each level of its filter in a feed, and of a receipt.
-const SUBSCRIPTION_BYTES: usize = 256;
-const LEVEL_BYTES: usize = 128;
+/// The memory of a receipt.
 const RECEIPT_BYTES: usize = 192;
 
 /// A field of the entry.
@@ -30,71 +29,6 @@ pub struct Lifetime {
     /// For the broker that ends the session. Empty below `metadata.version` 8.
     #[prost(string, tag = "3")]
     pub user: String,
-}
-
-/// An offset for each partition of a Kafka topic. That of a later partition is 0.
-#[derive(Clone, PartialEq, Message)]
-pub struct Offsets {
-    #[prost(string, tag = "1")]
-    pub topic: String,
-    #[prost(bytes = "vec", tag = "2")]
-    pub topic_id: Vec<u8>,
-    #[prost(int64, repeated, tag = "3")]
-    pub offsets: Vec<i64>,
-    /// See [`Topic::recovery`].
-    #[prost(uint64, tag = "4")]
-    pub recovery: u64,
-}
-
-impl Offsets {
-    pub fn new(topic: &Topic, offsets: Vec<i64>) -> Offsets {
-        Offsets {
-            topic: topic.name.clone(),
-            topic_id: topic.id.into(),
-            offsets,
-            recovery: topic.recovery,
-        }
-    }
-
-    pub fn of(&self, partition: usize) -> i64 {
-        self.offsets.get(partition).copied().unwrap_or(0)
-    }
-
-    /// The first partition whose offset is before its end, and the offsets in between.
-    pub fn first_gap(&self, ends: &[i64]) -> Option<(usize, Range<i64>)> {
-        let ends = ends.iter().enumerate();
-        let mut gaps = ends.map(|(partition, end)| (partition, self.of(partition)..*end));
-        gaps.find(|(_, gap)| !gap.is_empty())
-    }
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct Subscription {
-    #[prost(uint32, tag = "1")]
-    pub options: u32,
-    #[prost(uint32, optional, tag = "2")]
-    pub identifier: Option<u32>,
-    /// Empty for a shared subscription.
-    #[prost(message, repeated, tag = "3")]
-    pub starts: Vec<Offsets>,
-    /// The generation of the routes whose topics the subscription has.
-    #[prost(uint64, tag = "4")]
-    pub generation: u64,
-    /// A shared subscription of a session that is not stored, and therefore ends with its broker.
-    #[prost(bool, tag = "5")]
-    pub is_transient: bool,
-}
-
-impl Subscription {
-    pub fn reads(&self, topic_id: &[u8]) -> bool {
-        self.starts.iter().any(|starts| starts.topic_id == topic_id)
-    }
-
-    pub fn memory_bytes(&self, filter: &str) -> usize {
-        let in_feed = 2 * filter.len() + LEVEL_BYTES * filter.split('/').count();
-        let of_topic = |starts: &Offsets| in_feed + size_of_val(&starts.offsets[..]);
-        SUBSCRIPTION_BYTES + filter.len() + self.starts.iter().map(of_topic).sum::<usize>()
-    }
 }
 
 /// Lets any later owner finish an append without repeating it. It is committed before the first attempt.
@@ -218,8 +152,7 @@ pub struct State {
     pub lifetime: Lifetime,
     pub will: Option<Box<Will>>,
     pub progress: Progress,
-    /// By filter.
-    pub subscriptions: HashMap<String, Subscription>,
+    pub subscriptions: Subscriptions,
     /// The publishes with QoS 2 that the client has not released, by packet id.
     pub receipts: HashMap<u16, Intent>,
 }
@@ -232,11 +165,9 @@ impl State {
                 ("lifetime", _) => state.lifetime = Message::decode(value)?,
                 ("will", _) => state.will = Some(Message::decode(value)?),
                 ("progress", _) => state.progress = Message::decode(value)?,
-                ("subscription", filter) => drop(
-                    state
-                        .subscriptions
-                        .insert(filter.to_owned(), Message::decode(value)?),
-                ),
+                ("subscription", filter) => {
+                    state.subscriptions.insert(filter, Message::decode(value)?)
+                }
                 ("receipt", id) => state
                     .receipts
                     .extend(id.parse::<u16>().ok().zip(Some(Intent::decode(value)?))),
@@ -273,9 +204,7 @@ impl State {
 
     /// About the memory of the parts whose size the client decides.
     pub fn memory_bytes(&self) -> usize {
-        let subscriptions = self.subscriptions.iter();
-        let subscriptions = subscriptions.map(|(filter, it)| it.memory_bytes(filter));
-        subscriptions.sum::<usize>()
+        self.subscriptions.memory_bytes()
             + self.receipts.len() * RECEIPT_BYTES
             + self.will.as_ref().map_or(0, |will| will.record.len())
     }
@@ -324,11 +253,13 @@ mod tests {
     proptest! {
         #[test]
         fn a_state_survives_its_fields(filter in "[a/#]{1,5}", id: u16, expiry_seconds in 1..9_u32, delay_seconds in 1..9_u32) {
+            let mut subscriptions = Subscriptions::default();
+            subscriptions.insert(&filter, Subscription::default());
             let state = State {
                 lifetime: Lifetime { expiry_seconds, disconnected_ms: Some(5), user: "ann".to_owned() },
                 will: Some(Box::new(Will { delay_seconds, ..Will::default() })),
                 progress: Progress { last_id: id.into(), ..Progress::default() },
-                subscriptions: [(filter, Subscription::default())].into(),
+                subscriptions,
                 receipts: [(id, Intent::default())].into(),
             };
             prop_assert_eq!(state.will_due_ms(), Some(5 + 1000 * i64::from(expiry_seconds.min(delay_seconds))));
