@@ -1,4 +1,4 @@
-//! STOMP, where third-party clients do not go: bad input, refusals and dead peers.
+//! STOMP, where third-party clients do not go: bad input, refusals, dead peers and ActiveMQ's names.
 
 use crate::amqp::same;
 use anyhow::{Context, Result, ensure};
@@ -121,6 +121,79 @@ async fn errors_close_the_connection_and_lose_no_message() -> Result<()> {
             cluster.command(&["queue", "delete", "one"])?;
             consumer.fails("", "does not exist").await?;
         }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_destinations_of_activemq_get_their_messages() -> Result<()> {
+    let cluster = Cluster::start_with(ClusterOptions {
+        brokers: 1,
+        listeners: &["stomp.listeners"],
+        ..ClusterOptions::default()
+    })
+    .await?;
+    let address = cluster.broker(1).listener("stomp.listeners")?;
+    let send =
+        |to: &str, headers: &str| format!("SEND\ndestination:{to}\n{headers}receipt:r\n\n\0");
+    let subscribe =
+        |to: &str, headers: &str| format!("SUBSCRIBE\nid:{to}\ndestination:{to}\n{headers}\n\0");
+    let subscribed = async |to: &str, headers: &str| {
+        let mut client = Client::connect(address, "client-id:c\n").await?;
+        client
+            .call(&subscribe(to, &format!("{headers}receipt:r\n")), "RECEIPT")
+            .await?;
+        anyhow::Ok(client)
+    };
+    let mut sender = Client::connect(address, "").await?;
+
+    let mut billing = subscribed("/queue/Consumer.A.VirtualTopic.orders", "").await?;
+    let mut audit = subscribed("/queue/Consumer.B.VirtualTopic.>", "").await?;
+    let mut topics = subscribed("/topic/x,/topic/y", "").await?;
+    let mut queues = subscribed("a,b", "ack:client\nprefetch-count:1\n").await?;
+    sender
+        .call(
+            &send("/queue/a,/queue/b,/topic/VirtualTopic.orders,topic://y", ""),
+            "RECEIPT",
+        )
+        .await?;
+    billing.call("", "MESSAGE").await?;
+    audit.call("", "MESSAGE").await?;
+    same(
+        topics.call("", "MESSAGE").await?.get("destination"),
+        Some("/topic/y"),
+    )?;
+    let first = queues.call("", "MESSAGE").await?;
+    let ack = format!("ACK\nid:{}\n\n\0", first.get("ack").context("no ack")?);
+    let second = queues.call(&ack, "MESSAGE").await?;
+    let mut destinations = [first.get("destination"), second.get("destination")];
+    destinations.sort_unstable();
+    same(destinations, [Some("/queue/a"), Some("/queue/b")])?;
+
+    let durable = "durable-subscription-name:d\n";
+    subscribed("/topic/t", durable)
+        .await?
+        .call("DISCONNECT\nreceipt:r\n\n\0", "RECEIPT")
+        .await?;
+    sender.call(&send("/topic/t", ""), "RECEIPT").await?;
+    let mut returning = Client::connect(address, "client-id:c\n").await?;
+    returning
+        .call(&subscribe("/topic/t", durable), "MESSAGE")
+        .await?;
+
+    for (frame, part) in [
+        (subscribe("/queue/prices.>", ""), "wildcard"),
+        (send("/queue/prices.*", ""), "wildcard"),
+        (
+            subscribe("/queue/a,/topic/b", ""),
+            "only queues, or only topics",
+        ),
+        (send("/queu/a", ""), "a destination must be"),
+    ] {
+        Client::connect(address, "")
+            .await?
+            .fails(&frame, part)
+            .await?;
     }
     Ok(())
 }

@@ -7,7 +7,6 @@ from ..framework.differences import Difference, Fields, field_rule
 from ..framework.observation import Message, Observation
 from ..framework.script import Script, Step
 from .client import GROUP
-from .driver import SHARED_QUEUE
 
 
 def send(client: str, destination: str, *ids: str, **properties: object) -> Step:
@@ -18,14 +17,6 @@ def send(client: str, destination: str, *ids: str, **properties: object) -> Step
 def subscribe(client: str, destination: str, name: str, **options: object) -> Step:
     step = {"op": "subscribe", "client": client, "destination": destination}
     return step | {"subscription": name} | options
-
-
-def shares_groups(script: Script) -> bool:
-    shared = [step for step in script if step.get("destination") == SHARED_QUEUE]
-    has_groups = any(GROUP in step.get("properties", {}) for step in shared)
-    # The last subscription drains the queue alone.
-    names = [step["subscription"] for step in shared if step["op"] == "subscribe"]
-    return has_groups and sum(not name.startswith("last") for name in names) > 1
 
 
 def requeues_by_nack(script: Script) -> bool:
@@ -49,6 +40,17 @@ def add_group_header(
         return replace(message, fields=message.fields | {GROUP: groups[message.id]})
 
     return replace(expected, messages=[complete(m) for m in expected.messages])
+
+
+def name_real_destination(theirs: Message, ours: Message) -> Fields:
+    """ActiveMQ gives a copy its sender's kind of destination, with a name that has the other prefix."""
+    destination = str(theirs.fields["destination"])
+    for prefix, replacement in (
+        ("/queue/topic://", "/topic/"),
+        ("/topic/queue://Consumer.A.", "/topic/"),
+    ):
+        destination = destination.replace(prefix, replacement)
+    return theirs.fields | {"destination": destination}
 
 
 def nacks_in_transaction(script: Script) -> bool:
@@ -247,29 +249,12 @@ DIFFERENCES = (
         ],
     ),
     Difference(
-        "message-groups",
-        [
-            subscribe("stomp-a", SHARED_QUEUE, "s1"),
-            subscribe("stomp-b", SHARED_QUEUE, "s2"),
-            send("jms-auto", SHARED_QUEUE, "m1", "m2", "m3", "m4", **{GROUP: "g0"}),
-        ],
-        missing_feature=True,
-    ),
-    Difference(
-        "virtual-topics",
+        "destination-of-copy",
         [
             subscribe("jms-auto", "/queue/Consumer.A.VirtualTopic.t", "s1"),
             send("jms-auto", "/topic/VirtualTopic.t", "m1"),
         ],
-        missing_feature=True,
-    ),
-    Difference(
-        "composite-destinations",
-        [
-            subscribe("jms-auto", "/queue/q1", "s1"),
-            send("jms-auto", "/queue/q0,q1", "m1"),
-        ],
-        missing_feature=True,
+        field_rule(name_real_destination),
     ),
     Difference(
         "wildcard-queues",
@@ -281,7 +266,6 @@ DIFFERENCES = (
     ),
 )
 AVOIDED = (
-    shares_groups,
     requeues_by_nack,
     nacks_in_transaction,
     deletes_a_missing_subscription,

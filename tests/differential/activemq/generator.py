@@ -11,7 +11,10 @@ from .driver import SHARED_QUEUE
 
 STOMP_CLIENTS = ("stomp-a", "stomp-b", "stomp-c")
 JMS_CLIENTS = ("jms-auto", "jms-client", "jms-tx")
-QUEUES = ("/queue/q0", "/queue/q0", "/queue/q1", SHARED_QUEUE)
+VIRTUAL_QUEUE = "/queue/Consumer.A.VirtualTopic.t"
+QUEUES = ("/queue/q0", "/queue/q0", "/queue/q1", SHARED_QUEUE, VIRTUAL_QUEUE)
+# Only senders use these, because a consumer of several queues gets their messages in no defined order.
+COPYING = ("/queue/q0,q1", "/queue/q1,/topic/t.a", "/topic/VirtualTopic.t")
 TOPICS = ("/topic/t.a", "/topic/t.a", "/topic/t.b", "/topic/t.a.b")
 TOPIC_PATTERNS = (*TOPICS, "/topic/t.*", "/topic/t.>", "/topic/t.a.>", "/topic/t.*.b")
 COLOURS = ("red", "green", "blue")
@@ -72,7 +75,9 @@ class Generator:
         durables = {
             (s["client"], s["durable"]): s for s in self._durable_subscriptions()
         }
-        queues = {step["destination"] for step in self._steps("send")} & set(QUEUES)
+        destinations = {step["destination"] for step in self._steps("send")}
+        has_copies = destinations & set(COPYING)
+        queues = set(QUEUES) if has_copies else destinations & set(QUEUES)
         self._script += [{"op": "disconnect", "client": client} for client in used]
         for step in durables.values():
             last = step | {"subscription": self._name("s")}
@@ -82,7 +87,11 @@ class Generator:
             self._script.append(step | {"subscription": self._name("last")})
 
     def _send(self) -> Step:
-        destinations = TOPICS if self._chance(self._topic_share) else QUEUES
+        destinations: tuple[str, ...] = (
+            TOPICS if self._chance(self._topic_share) else QUEUES
+        )
+        if self._chance(0.15):
+            destinations = COPYING
         properties = self._some(
             colour=(0.75, self._pick(*COLOURS)),
             size=(0.6, self._pick(1, 2, 3, 10)),

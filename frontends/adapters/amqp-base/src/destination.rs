@@ -1,7 +1,8 @@
 //! The queues and topics of JMS and STOMP. A topic is a routing key of `amq.topic`, and each
 //! subscription to it is a queue.
 
-use crate::arguments::{QueueDeclaration, find};
+use crate::activemq::{self, Member, is_wildcard_queue, virtual_topic};
+use crate::arguments::{QueueDeclaration, QueueType, find};
 use crate::error::{Exception, precondition};
 use std::sync::Arc;
 use tidelog_messaging::catalog::{
@@ -22,7 +23,8 @@ pub struct Caller {
 /// What a subscription receives.
 pub struct Interest<'a> {
     pub exchange: &'a str,
-    pub key: &'a str,
+    /// A composite destination has several.
+    pub keys: &'a [String],
     pub selector: Option<&'a Filter>,
 }
 
@@ -66,12 +68,63 @@ impl Caller {
         if declaration.name.starts_with("amq.") {
             return self.core.queue(&self.client, &declaration.name).await;
         }
+        let declaration =
+            declaration.with_default(QueueType::default_in(&*self.core, &self.client));
         let definition = declaration.definition(&self.client).map_err(invalid)?;
         Ok(self
             .core
             .declare_queue(&self.client, definition)
             .await?
             .entry)
+    }
+
+    /// Like [`Caller::ensure_queue`], with ActiveMQ's rules for names: the queue of a virtual topic is
+    /// bound to that topic, and no queue is created with a wildcard in its name.
+    pub async fn ensure_destination(&self, declaration: &QueueDeclaration) -> Result<Arc<Queue>> {
+        let name = &declaration.name;
+        if is_wildcard_queue(name) && !self.has_queue(name) {
+            return Err(Error::Invalid(format!(
+                "the queue name '{name}' has a wildcard, which is not supported; list the queues with commas instead"
+            )));
+        }
+        let queue = self.ensure_queue(declaration).await?;
+        if let Some(topic) = virtual_topic(name) {
+            self.bind(TOPIC_EXCHANGE, &topic_key(topic), name, None)
+                .await?;
+        }
+        Ok(queue)
+    }
+
+    /// The members of a composite destination, or `None` if the name has no comma. A queue that has the
+    /// whole name is no composite destination, so that its messages stay within reach.
+    pub fn members<'a>(&self, name: &'a str, is_topic: bool) -> Result<Option<Vec<Member<'a>>>> {
+        let is_composite = name.contains(',') && (is_topic || !self.has_queue(name));
+        is_composite
+            .then(|| activemq::members(name, is_topic))
+            .transpose()
+    }
+
+    fn has_queue(&self, name: &str) -> bool {
+        self.core.find_queue(&self.client.namespace, name).is_some()
+    }
+
+    async fn bind(
+        &self,
+        exchange: &str,
+        key: &str,
+        queue: &str,
+        selector: Option<&str>,
+    ) -> Result<()> {
+        let binding = Binding {
+            namespace: self.client.namespace.clone(),
+            source: exchange.to_owned(),
+            destination: Destination::Queue(queue.to_owned()),
+            key: key.to_owned(),
+            arguments: Vec::from_iter(
+                selector.map(|sql| (FILTER_ARGUMENT.to_owned(), Value::text(sql))),
+            ),
+        };
+        self.core.bind_subscriber(&self.client, binding).await
     }
 
     /// Creates and binds a subscription's queue. As in JMS, an unused subscription with another topic
@@ -86,7 +139,7 @@ impl Caller {
         let selector = interest.selector.map(Filter::text);
         let wanted = [
             interest.exchange,
-            interest.key,
+            &interest.keys.join(","),
             selector.unwrap_or_default(),
         ];
         let wanted = Value::List(wanted.map(Value::text).into());
@@ -103,16 +156,13 @@ impl Caller {
             self.delete_queue(&name, true).await?;
             queue = core.declare_queue(client, definition).await?;
         }
-        let binding = Binding {
-            namespace: client.namespace.clone(),
-            source: interest.exchange.to_owned(),
-            destination: Destination::Queue(name.clone()),
-            key: interest.key.to_owned(),
-            arguments: Vec::from_iter(
-                selector.map(|sql| (FILTER_ARGUMENT.to_owned(), Value::text(sql))),
-            ),
-        };
-        let bound = core.bind_subscriber(client, binding).await;
+        let mut bound = Ok(());
+        for key in interest.keys {
+            bound = self.bind(interest.exchange, key, &name, selector).await;
+            if bound.is_err() {
+                break;
+            }
+        }
         if bound.is_err() && queue.is_new {
             let _ = self.delete_queue(&name, true).await;
         }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tidelog_messaging::Table;
 
 /// Of queues and consumers. A policy has the same names without `x-`.
-const ARGUMENTS: [&str; 14] = [
+const ARGUMENTS: [&str; 12] = [
     "x-cancel-on-ha-failover",
     "x-initial-cluster-size",
     "x-max-in-memory-bytes",
@@ -16,17 +16,14 @@ const ARGUMENTS: [&str; 14] = [
     "x-queue-version",
     "x-quorum-initial-group-size",
     "x-quorum-target-group-size",
-    "x-stream-filter",
     "x-stream-filter-size-bytes",
-    "x-stream-match-unfiltered",
     "x-stream-max-segment-size-bytes",
 ];
 /// Of ActiveMQ's messages and subscriptions.
-const HEADERS: [&str; 9] = [
+const HEADERS: [&str; 8] = [
     "AMQ_SCHEDULED_CRON",
     "AMQ_SCHEDULED_PERIOD",
     "AMQ_SCHEDULED_REPEAT",
-    "JMSXGroupID",
     "JMSXGroupSeq",
     "activemq.maximumPendingMessageLimit",
     "activemq.noLocal",

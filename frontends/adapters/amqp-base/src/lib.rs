@@ -5,11 +5,15 @@
 //! |---|---|
 //! | [`error`], [`arguments`] | RabbitMQ's error texts and declarations |
 //! | [`destination`] | queues that are created on first use, and subscriptions to exchanges |
+//! | [`activemq`] | the names of composite destinations, virtual topics and wildcard queues |
 //! | [`ineffective`] | a warning for each argument or header that has no effect here |
 //! | [`service_bus`] | how the catalog stores the entities of Azure Service Bus |
+//! | [`composite`] | a consumer of one queue or of several |
 //! | [`subscriber`] | a consumer whose deliveries follow the speed of its socket |
 
+pub mod activemq;
 pub mod arguments;
+pub mod composite;
 pub mod destination;
 pub mod error;
 pub mod ineffective;

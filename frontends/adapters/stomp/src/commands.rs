@@ -9,15 +9,16 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tidelog_amqp_base::activemq::mixed_consumer;
 use tidelog_amqp_base::arguments::STREAM_OFFSET;
+use tidelog_amqp_base::composite::CompositeSubscriber;
 use tidelog_amqp_base::destination::{Caller, Interest, subscription_queue, topic_key};
-use tidelog_amqp_base::subscriber::Subscriber;
 use tidelog_messaging::budget::Charge;
 use tidelog_messaging::catalog::{Kind, Queue};
 use tidelog_messaging::status::Status;
 use tidelog_messaging::{
-    ConsumerInfo, ConsumerOptions, Error, Filter, MESSAGE_BYTES_MAX, Outcome, TransactionalMessage,
-    Value,
+    ConsumerInfo, ConsumerOptions, Error, Filter, MESSAGE_BYTES_MAX, Message, Outcome,
+    TransactionalMessage, Value,
 };
 use tidelog_values::clock::now_ms;
 use tokio::task::JoinHandle;
@@ -29,6 +30,12 @@ const SUBSCRIPTION_BYTES: usize = 2 << 10;
 const CLIENT_ID_MAX: usize = 1024;
 /// For all open transactions of a connection.
 const TRANSACTION_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
+/// The headers with which ActiveMQ Classic and Artemis name a durable subscription.
+const DURABLE_NAME_HEADERS: [&str; 3] = [
+    "activemq.subscriptionName",
+    "durable-subscription-name",
+    "durable-subscriber-name",
+];
 
 /// Resolves when a frame's effect is committed.
 pub type Commit = BoxFuture<'static, tidelog_messaging::Result<()>>;
@@ -150,7 +157,7 @@ impl Commands {
         let (frames, _memory) = self.end_transaction(frame)?;
         let (mut messages, mut settlements) = (Vec::new(), Vec::new());
         for frame in frames[1..].iter().filter(|frame| frame.command == "SEND") {
-            messages.push(self.addressed(frame).await?);
+            messages.extend(self.addressed(frame).await?);
         }
         let Caller { core, client } = &self.caller;
         let throttle = core.publish_together(client, messages).await?.throttle;
@@ -166,15 +173,29 @@ impl Commands {
         Ok(())
     }
 
-    /// The message of a `SEND`. Creates its queue if that does not exist.
-    async fn addressed(&mut self, frame: &Frame) -> Result<TransactionalMessage> {
+    /// The message of a `SEND`, once for each member of its destination.
+    async fn addressed(&mut self, frame: &Frame) -> Result<Vec<TransactionalMessage>> {
         let mut message = message::from_frame(frame, &self.caller.client.user, now_ms())?;
         if let Some(Ok(Destination::Temporary(id))) =
             message.reply_to.as_deref().map(Destination::parse)
         {
             message.reply_to = Some(Box::pin(self.temporary_queue(&id)).await?);
         }
-        let destination = Destination::parse(frame.required("destination")?)?;
+        let destinations = Destination::parse_all(frame.required("destination")?, &self.caller)?;
+        let (copies, mut all) = (std::iter::repeat_n(message, destinations.len()), Vec::new());
+        for (message, destination) in copies.zip(destinations) {
+            all.push(self.addressed_to(frame, message, destination).await?);
+        }
+        Ok(all)
+    }
+
+    /// Creates the destination's queue if that does not exist.
+    async fn addressed_to(
+        &mut self,
+        frame: &Frame,
+        mut message: Message,
+        destination: Destination,
+    ) -> Result<TransactionalMessage> {
         let (exchange, key) = match &destination {
             Destination::Queue(name) | Destination::ExistingQueue(name) => ("", name.clone()),
             Destination::Temporary(id) => ("", Box::pin(self.temporary_queue(id)).await?),
@@ -185,7 +206,9 @@ impl Commands {
         if let Destination::Queue(name) = &destination
             && let Err(Error::NotFound { .. }) = core.queue(client, name).await
         {
-            self.caller.ensure_queue(&declaration(frame, name)?).await?;
+            self.caller
+                .ensure_destination(&declaration(frame, name)?)
+                .await?;
         }
         // A requester may have left before its reply.
         let needs_route = matches!(
@@ -200,22 +223,31 @@ impl Commands {
     }
 
     async fn send(&mut self, frame: &Frame) -> Result<Commit> {
-        let TransactionalMessage {
+        let (copies, mut commits) = (self.addressed(frame).await?, Vec::new());
+        let Caller { core, client } = &self.caller;
+        for TransactionalMessage {
             message,
             needs_route,
             ..
-        } = self.addressed(frame).await?;
-        let needed = message.routing_key.clone().filter(|_| needs_route);
-        let Caller { core, client } = &self.caller;
-        let publication = core.publish(client, message, &[]).await?;
-        if let Some(name) = needed.filter(|_| !publication.is_routed) {
-            let kind = Kind::Queue;
-            return Err(Error::NotFound { kind, name }.into());
+        } in copies
+        {
+            let needed = message.routing_key.clone().filter(|_| needs_route);
+            let publication = core.publish(client, message, &[]).await?;
+            if let Some(name) = needed.filter(|_| !publication.is_routed) {
+                let kind = Kind::Queue;
+                return Err(Error::NotFound { kind, name }.into());
+            }
+            if !publication.throttle.is_zero() {
+                tokio::time::sleep(publication.throttle).await;
+            }
+            commits.push(publication.committed);
         }
-        if !publication.throttle.is_zero() {
-            tokio::time::sleep(publication.throttle).await;
-        }
-        Ok(publication.committed)
+        Ok(match commits.len() {
+            1 => commits.remove(0),
+            _ => join_all(commits)
+                .map(|all| all.into_iter().collect())
+                .boxed(),
+        })
     }
 
     /// The name of a temporary destination's queue. Its first use subscribes to it.
@@ -260,7 +292,10 @@ impl Commands {
 
     /// The queue of a durable subscription to a topic or an exchange.
     fn durable_queue(&self, frame: &Frame, destination: &str) -> Result<Option<String>> {
-        if let Some(name) = frame.get("activemq.subscriptionName") {
+        if let Some(name) = DURABLE_NAME_HEADERS
+            .into_iter()
+            .find_map(|header| frame.get(header))
+        {
             return Ok(Some(subscription_queue(&self.client_id, name)));
         }
         if frame.parsed("durable")?.or(frame.parsed("persistent")?) != Some(true) {
@@ -275,30 +310,50 @@ impl Commands {
         }))
     }
 
-    /// Takes the selector if a binding applies it.
-    async fn open(&self, frame: &Frame, selector: &mut Option<Filter>) -> Result<Arc<Queue>> {
+    /// The queues that a subscription consumes. Takes the selector if a binding applies it.
+    async fn open(&self, frame: &Frame, selector: &mut Option<Filter>) -> Result<Vec<Arc<Queue>>> {
         let (caller, destination) = (&self.caller, frame.required("destination")?);
-        Ok(match Destination::parse(destination)? {
-            Destination::Queue(name) => caller.ensure_queue(&declaration(frame, &name)?).await?,
-            Destination::Temporary(_) => caller.ensure_queue(&declaration(frame, "")?).await?,
-            Destination::ExistingQueue(name) => caller.core.queue(&caller.client, &name).await?,
-            Destination::Exchange { name, key } => {
-                let (durable, selector) =
-                    (self.durable_queue(frame, destination)?, selector.take());
-                let queue = durable.as_deref().or(frame.get("x-queue-name"));
-                let mut declaration = declaration(frame, queue.unwrap_or_default())?;
-                declaration.auto_delete = frame.parsed("auto-delete")?.unwrap_or(durable.is_none());
-                let interest = Interest {
-                    exchange: &name,
-                    key: &topic_key(&key),
-                    selector: selector.as_ref(),
-                };
-                caller.subscribe(&declaration, interest).await?
+        let all = Destination::parse_all(destination, caller)?;
+        let is_exchange = |member: &Destination| matches!(member, Destination::Exchange { .. });
+        if all.iter().any(is_exchange) && !all.iter().all(is_exchange) {
+            return Err(mixed_consumer().into());
+        }
+        let (mut queues, mut exchange, mut keys) = (Vec::new(), String::new(), Vec::new());
+        for member in all {
+            match member {
+                Destination::Queue(name) => queues.push(
+                    caller
+                        .ensure_destination(&declaration(frame, &name)?)
+                        .await?,
+                ),
+                Destination::Temporary(_) => {
+                    queues.push(caller.ensure_queue(&declaration(frame, "")?).await?)
+                }
+                Destination::ExistingQueue(name) => {
+                    queues.push(caller.core.queue(&caller.client, &name).await?)
+                }
+                Destination::Exchange { name, key } => {
+                    exchange = name;
+                    keys.push(topic_key(&key));
+                }
             }
-        })
+        }
+        if !keys.is_empty() {
+            let (durable, selector) = (self.durable_queue(frame, destination)?, selector.take());
+            let queue = durable.as_deref().or(frame.get("x-queue-name"));
+            let mut declaration = declaration(frame, queue.unwrap_or_default())?;
+            declaration.auto_delete = frame.parsed("auto-delete")?.unwrap_or(durable.is_none());
+            let interest = Interest {
+                exchange: &exchange,
+                keys: &keys,
+                selector: selector.as_ref(),
+            };
+            queues.push(caller.subscribe(&declaration, interest).await?);
+        }
+        Ok(queues)
     }
 
-    /// Returns the name of the queue.
+    /// Returns the name of the first queue.
     async fn subscribe(&mut self, frame: &Frame) -> Result<String> {
         let (id, terms) = (subscription_id(frame)?.to_owned(), Terms::of(frame)?);
         if self.number_of(&id).is_some() {
@@ -317,19 +372,20 @@ impl Commands {
         let memory = account.reserve(bytes).map_err(Error::from)?;
         let selector = frame.get("selector").filter(|sql| !sql.trim().is_empty());
         let mut selector = selector.map(Filter::parse).transpose()?;
-        let queue = self.open(frame, &mut selector).await?;
+        let queues = self.open(frame, &mut selector).await?;
         let (name, tag) = (
-            queue.definition.name.clone(),
+            queues[0].definition.name.clone(),
             frame.required("destination")?.to_owned(),
         );
         let options = ConsumerOptions {
             tag: tag.clone(),
             priority: frame.parsed("x-priority")?.unwrap_or(0),
             selector,
+            owns_groups: true,
             ..ConsumerOptions::default()
         };
         let offset = frame.get(STREAM_OFFSET).map(stream_offset);
-        let subscriber = Subscriber::start(&self.caller, queue, options, offset).await?;
+        let subscriber = CompositeSubscriber::start(&self.caller, queues, options, offset).await?;
         self.next_number += 1;
         let info = ConsumerInfo {
             tag,
@@ -390,5 +446,5 @@ impl Commands {
 async fn stop((subscription, task): (Arc<Subscription>, JoinHandle<()>)) {
     task.abort();
     let _ = task.await;
-    subscription.subscriber.consumer.close().await;
+    subscription.subscriber.close().await;
 }

@@ -3,8 +3,9 @@
 use crate::error::{Result, failure};
 use crate::frame::Frame;
 use percent_encoding::percent_decode_str;
+use tidelog_amqp_base::activemq::Member;
 use tidelog_amqp_base::arguments::QueueDeclaration;
-use tidelog_amqp_base::destination::TOPIC_EXCHANGE;
+use tidelog_amqp_base::destination::{Caller, TOPIC_EXCHANGE};
 use tidelog_messaging::Value;
 
 const NUMBER_ARGUMENTS: [&str; 7] = [
@@ -38,15 +39,61 @@ pub enum Destination {
     },
 }
 
+fn decoded(name: &str) -> String {
+    percent_decode_str(name).decode_utf8_lossy().into_owned()
+}
+
+/// The name in a destination of ActiveMQ, which may be composite, and whether that is a topic.
+fn activemq_name(text: &str) -> Option<(&str, bool)> {
+    let after = |prefixes: [&str; 2]| {
+        prefixes
+            .into_iter()
+            .find_map(|prefix| text.strip_prefix(prefix))
+    };
+    let found = match (
+        after(["/queue/", "queue://"]),
+        after(["/topic/", "topic://"]),
+    ) {
+        (Some(name), _) => Some((name, false)),
+        (_, Some(name)) => Some((name, true)),
+        // An unknown prefix is more likely a mistake than a part of a queue's name.
+        _ => (!text.starts_with('/')).then_some((text, false)),
+    };
+    found.filter(|(name, _)| !name.is_empty())
+}
+
 impl Destination {
+    fn topic(name: &str) -> Destination {
+        Destination::Exchange {
+            name: TOPIC_EXCHANGE.to_owned(),
+            key: decoded(name),
+        }
+    }
+
+    /// The members of a composite destination, or else the one destination.
+    pub fn parse_all(text: &str, caller: &Caller) -> Result<Vec<Destination>> {
+        let members = activemq_name(text).map(|(name, is_topic)| caller.members(name, is_topic));
+        let Some(members) = members.transpose()?.flatten() else {
+            return Ok(vec![Destination::parse(text)?]);
+        };
+        let destination = |member| match member {
+            Member::Queue(name) => Destination::Queue(decoded(name)),
+            Member::Topic(name) => Destination::topic(name),
+        };
+        Ok(members.into_iter().map(destination).collect())
+    }
+
     pub fn parse(text: &str) -> Result<Destination> {
-        let decoded = |name: &str| percent_decode_str(name).decode_utf8_lossy().into_owned();
         let after = |prefix| {
             text.strip_prefix(prefix)
                 .filter(|rest: &&str| !rest.is_empty())
         };
-        if let Some(name) = after("/queue/") {
-            Ok(Destination::Queue(decoded(name)))
+        if let Some((name, is_topic)) = activemq_name(text) {
+            Ok(if is_topic {
+                Destination::topic(name)
+            } else {
+                Destination::Queue(decoded(name))
+            })
         } else if let Some(name) = after("/amq/queue/")
             .or(after("/reply-queue/"))
             .or(after("/queues/"))
@@ -54,11 +101,6 @@ impl Destination {
             Ok(Destination::ExistingQueue(decoded(name)))
         } else if after("/temp-queue/").is_some() {
             Ok(Destination::Temporary(text.to_owned()))
-        } else if let Some(key) = after("/topic/") {
-            Ok(Destination::Exchange {
-                name: TOPIC_EXCHANGE.to_owned(),
-                key: decoded(key),
-            })
         } else if let Some(rest) = after("/exchange/") {
             let (name, key) = rest.split_once('/').unwrap_or((rest, ""));
             Ok(Destination::Exchange {

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_amqp_base::arguments::STREAM_OFFSET;
-use tidelog_amqp_base::subscriber::Subscriber;
+use tidelog_amqp_base::composite::CompositeSubscriber;
 use tidelog_messaging::budget::Account;
 use tidelog_messaging::socket::DELIVERY_BACKLOG_BYTES;
 use tidelog_messaging::status::Status;
@@ -62,7 +62,7 @@ pub struct Subscription {
     pub number: u64,
     pub id: String,
     pub terms: Terms,
-    pub subscriber: Subscriber,
+    pub subscriber: CompositeSubscriber,
     unacknowledged: Mutex<BTreeMap<u64, DeliveryId>>,
     acknowledged: Notify,
 }
@@ -74,7 +74,11 @@ pub fn parse_message_id(text: &str) -> Option<(u64, u64)> {
 }
 
 impl Subscription {
-    pub fn new((number, id): (u64, String), terms: Terms, subscriber: Subscriber) -> Subscription {
+    pub fn new(
+        (number, id): (u64, String),
+        terms: Terms,
+        subscriber: CompositeSubscriber,
+    ) -> Subscription {
         Subscription {
             number,
             id,
@@ -95,8 +99,8 @@ impl Subscription {
             }
             let wanted = u64::from(self.terms.prefetch).saturating_sub(held);
             let next = tokio::select! {
-                            next = self.subscriber.next(wanted, true) => next,
-                            () = self.acknowledged.notified() => continue,
+                next = self.subscriber.next(wanted, true) => next,
+                () = self.acknowledged.notified() => continue,
             };
             let mut deliveries = match next {
                 Ok(deliveries) => deliveries.into_iter(),
@@ -108,7 +112,7 @@ impl Subscription {
                 let ids = run.map(|delivery| delivery.id);
                 if self.terms.mode == AckMode::Auto {
                     let outcomes = ids.map(|id| (id, Outcome::Accept)).collect();
-                    drop(self.subscriber.consumer.settle(outcomes));
+                    drop(self.subscriber.settle(outcomes));
                 } else {
                     self.unacknowledged.lock().extend((sequence..).zip(ids));
                 }
@@ -127,7 +131,7 @@ impl Subscription {
             DeliveryId {
                 partition, offset, ..
             },
-        ) = (&self.subscriber.queue, delivery.id);
+        ) = (self.subscriber.queue_of(delivery.id), delivery.id);
         // The position makes the id differ from those of other messages in other connections.
         let id = format!(
             "{}-{sequence}-{}-{partition}-{offset}",
@@ -160,7 +164,6 @@ impl Subscription {
         let settled = held.extract_if(first..=sequence, |_, _| true);
         let committed = self
             .subscriber
-            .consumer
             .settle(settled.map(|(_, id)| (id, outcome)).collect());
         self.acknowledged.notify_one();
         committed

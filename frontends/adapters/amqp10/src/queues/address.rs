@@ -4,6 +4,7 @@ use crate::codec::Item;
 use crate::error::Result;
 use crate::node::{ADDRESS, Attach};
 use percent_encoding::percent_decode_str;
+use tidelog_amqp_base::activemq::Member;
 use tidelog_amqp_base::arguments::{QueueDeclaration, generated_name};
 use tidelog_amqp_base::destination::Caller;
 use tidelog_messaging::Value;
@@ -30,8 +31,24 @@ pub fn is_topic(capabilities: &Item) -> bool {
 }
 
 impl Address {
+    /// The members of a composite destination, or else the one address.
+    pub fn parse_all(text: &str, is_topic: bool, caller: &Caller) -> Result<Vec<Address>> {
+        let address = Address::parse(text, is_topic);
+        let members = match &address {
+            Address::Queue(name) => caller.members(name, false)?,
+            Address::Topic(name) => caller.members(name, true)?,
+            Address::ExistingQueue(_) | Address::Exchange { .. } => None,
+        };
+        let of_member = |member| match member {
+            Member::Queue(name) => Address::Queue(name.to_owned()),
+            Member::Topic(name) => Address::Topic(name.to_owned()),
+        };
+        let members = members.map(|members| members.into_iter().map(of_member).collect());
+        Ok(members.unwrap_or_else(|| vec![address]))
+    }
+
     /// `is_topic` applies to a name without a prefix.
-    pub fn parse(text: &str, is_topic: bool) -> Address {
+    fn parse(text: &str, is_topic: bool) -> Address {
         let after = |prefix| text.strip_prefix(prefix);
         if let Some(name) = after("/queues/") {
             Address::ExistingQueue(decoded(name))

@@ -9,11 +9,12 @@ use crate::message::{to_sections, to_value};
 use crate::node::*;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
+use tidelog_amqp_base::activemq::mixed_consumer;
 use tidelog_amqp_base::arguments::{QueueDeclaration, STREAM_OFFSET};
+use tidelog_amqp_base::composite::CompositeSubscriber;
 use tidelog_amqp_base::destination::{
     Caller, Interest, TOPIC_EXCHANGE, subscription_queue, topic_key,
 };
-use tidelog_amqp_base::subscriber::Subscriber;
 use tidelog_messaging::catalog::Queue;
 use tidelog_messaging::{ConsumerOptions, Delivery, Filter, Outcome, Position, Value, extension};
 
@@ -25,6 +26,8 @@ struct Filters {
     selector: Option<String>,
     is_no_local: bool,
     stream_offset: Option<Value>,
+    stream_values: Option<Value>,
+    matches_unfiltered: bool,
 }
 
 impl Filters {
@@ -49,8 +52,10 @@ impl Filters {
                 (_, "rabbitmq:stream-offset-spec") => {
                     filters.stream_offset = Some(to_value(filter))
                 }
-                // These may let other messages pass in RabbitMQ too, so clients check again.
-                (_, "rabbitmq:stream-filter" | "rabbitmq:stream-match-unfiltered") => {}
+                (_, "rabbitmq:stream-filter") => filters.stream_values = Some(to_value(filter)),
+                (_, "rabbitmq:stream-match-unfiltered") => {
+                    filters.matches_unfiltered = filter.bare().is_true()
+                }
                 _ => {
                     return Err(fault(
                         NOT_IMPLEMENTED,
@@ -90,7 +95,7 @@ enum Deletion {
 
 struct Receiver {
     caller: Caller,
-    subscriber: Subscriber,
+    subscriber: CompositeSubscriber,
     deletion: Deletion,
     /// Whether the link subscribes to a topic of JMS, which may be a pattern.
     is_topic: bool,
@@ -128,11 +133,11 @@ fn subscription(peer: &Peer, attach: &Attach) -> (QueueDeclaration, Deletion) {
 }
 
 /// Takes the selector if a binding applies it.
-async fn find_queue(
+async fn find_queues(
     peer: &Peer,
     attach: &mut Attach,
     selector: &mut Option<Filter>,
-) -> Result<(Arc<Queue>, Deletion)> {
+) -> Result<(Vec<Arc<Queue>>, Deletion)> {
     let (caller, is_topic) = (
         &peer.caller,
         is_topic(attach.terminus.at(SOURCE_CAPABILITIES)),
@@ -150,38 +155,49 @@ async fn find_queue(
             SOURCE,
             vec![name.into(), Item::U32(2), Item::symbol("never")],
         );
-        return Ok((queue, Deletion::OnClose));
+        return Ok((vec![queue], Deletion::OnClose));
     }
     if attach.terminus.at(DYNAMIC).is_true()
         && let Some(name) = create_dynamic(caller, attach, is_topic).await?
     {
-        return Ok((core.queue(client, &name).await?, Deletion::Always));
+        return Ok((vec![core.queue(client, &name).await?], Deletion::Always));
     }
     let address = attach
         .address()
         .ok_or_else(|| fault(INVALID_FIELD, "the source has no address"))?;
-    let (exchange, key) = match Address::parse(address, is_topic) {
-        Address::Queue(name) if !name.is_empty() => {
-            return Ok((
-                caller.ensure_queue(&declaration(&name)).await?,
-                Deletion::Never,
-            ));
+    let all = Address::parse_all(address, is_topic, caller)?;
+    let is_queue = |member: &Address| matches!(member, Address::Queue(_));
+    if all.iter().any(is_queue) && !all.iter().all(is_queue) {
+        return Err(mixed_consumer().into());
+    }
+    let (mut queues, mut exchange, mut keys) = (Vec::new(), TOPIC_EXCHANGE.to_owned(), Vec::new());
+    for member in all {
+        match member {
+            Address::Queue(name) if !name.is_empty() => {
+                queues.push(caller.ensure_destination(&declaration(&name)).await?)
+            }
+            Address::Queue(name) | Address::ExistingQueue(name) => {
+                queues.push(core.queue(client, &name).await?)
+            }
+            Address::Topic(name) => keys.push(topic_key(&name)),
+            Address::Exchange { name, key } => (exchange, keys) = (name, vec![key]),
         }
-        Address::Queue(name) | Address::ExistingQueue(name) => {
-            return Ok((core.queue(client, &name).await?, Deletion::Never));
-        }
-        Address::Topic(name) => (TOPIC_EXCHANGE.to_owned(), topic_key(&name)),
-        Address::Exchange { name, key } => (name, key),
-    };
+    }
+    if keys.is_empty() {
+        return Ok((queues, Deletion::Never));
+    }
     // Every subscription has its own copies.
     attach.terminus.set(DISTRIBUTION_MODE, Item::Null);
     let ((declaration, deletion), selector) = (subscription(peer, attach), selector.take());
     let interest = Interest {
         exchange: &exchange,
-        key: &key,
+        keys: &keys,
         selector: selector.as_ref(),
     };
-    Ok((caller.subscribe(&declaration, interest).await?, deletion))
+    Ok((
+        vec![caller.subscribe(&declaration, interest).await?],
+        deletion,
+    ))
 }
 
 pub async fn open(peer: &Peer, attach: &mut Attach) -> Result<Arc<dyn Source>> {
@@ -195,11 +211,18 @@ pub async fn open(peer: &Peer, attach: &mut Attach) -> Result<Arc<dyn Source>> {
 async fn try_open(peer: &Peer, attach: &mut Attach) -> Result<Arc<dyn Source>> {
     let (filters, caller) = (Filters::of(&attach.terminus)?, peer.caller.clone());
     let mut selector = filters.compile(&peer.container)?;
-    let (queue, deletion) = find_queue(peer, attach, &mut selector).await?;
+    let (queues, deletion) = find_queues(peer, attach, &mut selector).await?;
+    let queue = &queues[0];
     if let Some(info) = peer.status.consumers.lock().get_mut(&attach.serial) {
         info.queue.clone_from(&queue.definition.name);
     }
     if attach.terminus.at(DISTRIBUTION_MODE).text() == Some("copy") {
+        if queues.len() > 1 {
+            return Err(fault(
+                NOT_IMPLEMENTED,
+                "a browser cannot have a composite destination",
+            ));
+        }
         let next = Position {
             partition: 0,
             offset: 0,
@@ -213,13 +236,21 @@ async fn try_open(peer: &Peer, attach: &mut Attach) -> Result<Arc<dyn Source>> {
         }));
     }
     let priority = attach.properties.get("rabbitmq:priority").integer();
+    let stream_filter = (filters.stream_values.as_ref())
+        .map(|values| tidelog_messaging::StreamFilter::new(values, filters.matches_unfiltered));
     let options = ConsumerOptions {
+        stream_filter: stream_filter.transpose()?.map(Arc::new),
         tag: attach.name.clone(),
         priority: priority.and_then(|n| n.try_into().ok()).unwrap_or(0),
         selector,
+        // RabbitMQ's own addresses keep its behaviour, in which a group has no effect.
+        owns_groups: !attach
+            .address()
+            .is_some_and(|address| address.starts_with("/queues/")),
         ..ConsumerOptions::default()
     };
-    let subscriber = Subscriber::start(&caller, queue, options, filters.stream_offset).await?;
+    let subscriber =
+        CompositeSubscriber::start(&caller, queues, options, filters.stream_offset).await?;
     Ok(Arc::new(Receiver {
         caller,
         subscriber,
@@ -303,7 +334,7 @@ impl Source for Receiver {
             Settlement::Modify { .. } | Settlement::Release => Outcome::Release,
             Settlement::Unsent => Outcome::Unsent,
         };
-        let committed = self.subscriber.consumer.settle(
+        let committed = self.subscriber.settle(
             receipts
                 .iter()
                 .map(|receipt| (receipt.id, outcome))
@@ -315,11 +346,14 @@ impl Source for Receiver {
     fn close(&self, sent: Vec<Receipt>, is_final: bool) -> BoxFuture<'_, Result> {
         Box::pin(async move {
             let sent = sent.iter().map(|receipt| receipt.id).collect();
-            self.subscriber.consumer.close_after(sent).await;
+            self.subscriber.close_after(sent).await;
             let is_unsubscribed = self.deletion == Deletion::OnClose && is_final;
             if is_unsubscribed || self.deletion == Deletion::Always {
                 self.caller
-                    .delete_queue(&self.subscriber.queue.definition.name, is_unsubscribed)
+                    .delete_queue(
+                        &self.subscriber.first_queue().definition.name,
+                        is_unsubscribed,
+                    )
                     .await?;
             }
             Ok(())

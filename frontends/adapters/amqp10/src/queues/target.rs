@@ -1,19 +1,23 @@
 //! Publishes to a queue, a topic or an exchange, or to the address in each message.
 
 use super::address::{Address, create_dynamic, declaration, is_topic};
+use crate::codec::Item;
 use crate::error::{INVALID_FIELD, NOT_IMPLEMENTED, Result, fault};
 use crate::message::{Sections, TO, to_message};
-use crate::node::{Attach, Commit, DYNAMIC, Peer, TARGET_CAPABILITIES, Target, throttle};
+use crate::node::{Attach, Commit, DYNAMIC, Enlisted, Peer, TARGET_CAPABILITIES, Target, throttle};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use tidelog_amqp_base::destination::{Caller, TOPIC_EXCHANGE};
-use tidelog_messaging::{Error, TransactionalMessage, extension};
+use tidelog_messaging::{Error, Message, TransactionalMessage, extension};
 use tidelog_values::clock::now_ms;
+
+/// The annotation that says what `to` names: 0 is a queue, 1 a topic, and 2 and 3 are temporary ones.
+const JMS_DESTINATION_KIND: &str = "x-opt-jms-dest";
 
 struct Publisher {
     peer: Peer,
-    /// `None` for the anonymous relay.
-    address: Option<Address>,
+    /// The members of the destination. `None` for the anonymous relay.
+    addresses: Option<Vec<Address>>,
     dynamic_queue: Option<String>,
 }
 
@@ -26,13 +30,16 @@ pub async fn open(peer: &Peer, attach: &mut Attach) -> Result<Arc<dyn Target>> {
         true => create_dynamic(caller, attach, is_topic).await?,
         false => None,
     };
-    let address = attach.address().map(|text| Address::parse(text, is_topic));
-    if let Some(address) = &address {
+    let addresses = attach
+        .address()
+        .map(|text| Address::parse_all(text, is_topic, caller))
+        .transpose()?;
+    for address in addresses.iter().flatten() {
         prepare(caller, address).await?;
     }
     Ok(Arc::new(Publisher {
         peer: peer.clone(),
-        address,
+        addresses,
         dynamic_queue,
     }))
 }
@@ -49,7 +56,7 @@ async fn prepare(caller: &Caller, address: &Address) -> Result {
     };
     match (found, address) {
         (Err(Error::NotFound { .. }), Address::Queue(name)) if !name.is_empty() => {
-            drop(caller.ensure_queue(&declaration(name)).await?)
+            drop(caller.ensure_destination(&declaration(name)).await?)
         }
         // Any client may send to another's temporary queue.
         (Err(Error::Locked(_)), _) => {}
@@ -58,8 +65,19 @@ async fn prepare(caller: &Caller, address: &Address) -> Result {
     Ok(())
 }
 
+/// Makes the copy for one member of a composite destination name that member.
+fn name_member(sections: &mut Sections, member: &Address) {
+    if let Address::Queue(name) | Address::Topic(name) = member
+        && !sections.properties.is_null()
+    {
+        sections.properties.set(TO, name.clone().into());
+        let is_topic = matches!(member, Address::Topic(_));
+        sections.annotate(JMS_DESTINATION_KIND, Item::I8(is_topic.into()));
+    }
+}
+
 impl Publisher {
-    async fn relay_address(&self, sections: &Sections) -> Result<Address> {
+    async fn relay_addresses(&self, sections: &Sections) -> Result<Vec<Address>> {
         let to = sections.properties.at(TO).text();
         let to = to.ok_or_else(|| {
             fault(
@@ -68,22 +86,38 @@ impl Publisher {
             )
         })?;
         let is_topic = matches!(
-            sections.annotations.get("x-opt-jms-dest").integer(),
+            sections.annotations.get(JMS_DESTINATION_KIND).integer(),
             Some(1 | 3)
         );
-        let address = Address::parse(to, is_topic);
-        if matches!(address, Address::Queue(_)) {
-            prepare(&self.peer.caller, &address).await?;
+        let addresses = Address::parse_all(to, is_topic, &self.peer.caller)?;
+        for address in addresses
+            .iter()
+            .filter(|address| matches!(address, Address::Queue(_)))
+        {
+            prepare(&self.peer.caller, address).await?;
         }
-        Ok(address)
+        Ok(addresses)
     }
 
-    async fn addressed(&self, sections: Sections) -> Result<TransactionalMessage> {
-        let address = match &self.address {
-            Some(address) => address.clone(),
-            None => Box::pin(self.relay_address(&sections)).await?,
+    /// The message, once for each member of its destination.
+    async fn addressed(&self, sections: Sections) -> Result<Vec<TransactionalMessage>> {
+        let addresses = match &self.addresses {
+            Some(addresses) => addresses.clone(),
+            None => Box::pin(self.relay_addresses(&sections)).await?,
         };
-        let mut message = to_message(sections, &self.peer.caller.client.user, now_ms())?;
+        let is_composite = addresses.len() > 1;
+        let copies = std::iter::repeat_n(sections, addresses.len()).zip(addresses);
+        let address_copy = |(mut sections, address): (Sections, Address)| {
+            if is_composite {
+                name_member(&mut sections, &address);
+            }
+            let message = to_message(sections, &self.peer.caller.client.user, now_ms())?;
+            Ok(self.addressed_to(message, address))
+        };
+        copies.map(address_copy).collect()
+    }
+
+    fn addressed_to(&self, mut message: Message, address: Address) -> TransactionalMessage {
         let is_topic = matches!(address, Address::Topic(_));
         let (exchange, key) = match address {
             Address::Queue(name) | Address::ExistingQueue(name) => (String::new(), name),
@@ -98,12 +132,12 @@ impl Publisher {
         };
         let is_reply = exchange.is_empty() && key.starts_with("amq.gen-");
         (message.exchange, message.routing_key) = (Some(exchange), Some(key));
-        Ok(TransactionalMessage {
+        TransactionalMessage {
             message,
             targets: None,
             // A topic needs no subscriber, and a requester may have left before its reply.
             needs_route: !is_topic && !is_reply,
-        })
+        }
     }
 }
 
@@ -113,26 +147,24 @@ impl Target for Publisher {
             let sections = messages.pop().filter(|_| messages.is_empty());
             let sections = sections
                 .ok_or_else(|| fault(NOT_IMPLEMENTED, "only Azure's addresses accept batches"))?;
-            let TransactionalMessage {
-                message,
-                needs_route,
-                ..
-            } = self.addressed(sections).await?;
             let Caller { core, client } = &self.peer.caller;
-            let publication = core.publish(client, message, &[]).await?;
-            throttle(publication.throttle).await;
-            let is_accepted = publication.is_routed || !needs_route;
-            Ok(
-                Box::pin(async move { Ok(publication.committed.await.map(|()| is_accepted)?) })
-                    as Commit,
-            )
+            let (mut commits, mut is_accepted) = (Vec::new(), true);
+            for copy in self.addressed(sections).await? {
+                let publication = core.publish(client, copy.message, &[]).await?;
+                throttle(publication.throttle).await;
+                is_accepted &= publication.is_routed || !copy.needs_route;
+                commits.push(publication.committed);
+            }
+            Ok(Box::pin(async move {
+                for committed in commits {
+                    committed.await?;
+                }
+                Ok(is_accepted)
+            }) as Commit)
         })
     }
 
-    fn enlist(
-        &self,
-        sections: Sections,
-    ) -> BoxFuture<'_, Result<Option<(&Caller, TransactionalMessage)>>> {
+    fn enlist(&self, sections: Sections) -> BoxFuture<'_, Result<Option<Enlisted<'_>>>> {
         Box::pin(async move { Ok(Some((&self.peer.caller, self.addressed(sections).await?))) })
     }
 

@@ -157,7 +157,7 @@ public class JmsAgent {
     var name = request.get("destination").asText();
     return name.startsWith(TOPIC)
         ? session.createTopic(name.substring(TOPIC.length()))
-        : session.createQueue(name.substring(QUEUE.length()));
+        : session.createQueue(name.substring(QUEUE.length()).replace("," + TOPIC, ",topic://"));
   }
 
   private static String name(Destination destination) throws JMSException {
