@@ -14,6 +14,7 @@ mod log;
 #[cfg(target_env = "gnu")]
 mod resolver;
 mod start;
+mod version;
 mod wait_notice;
 
 use clap::{ColorChoice, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -108,9 +109,8 @@ enum Command {
     CompleteWords(completion::Complete),
     /// Generate man pages
     Man(completion::Man),
-    /// Print the version, as --version does
-    #[command(hide = true, after_help = "Example:\n  tidelog version")]
-    Version,
+    /// Print the version
+    Version(version::Version),
 }
 
 /// The full command tree, as shown by help, man pages and completion.
@@ -149,8 +149,8 @@ fn main() -> ExitCode {
         Command::Completion(completion) => completion.run(),
         Command::CompleteWords(complete) => complete.run(command()),
         Command::Man(man) => man.run(command()),
-        Command::Version => {
-            print!("{}", command().render_version());
+        Command::Version(version) => {
+            version.run();
             Ok(())
         }
         Command::Txn(txn) => txn.run(),

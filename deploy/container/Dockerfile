@@ -6,6 +6,8 @@ FROM rust:1.95-alpine AS build
 RUN apk add --no-cache musl-dev gcc make
 WORKDIR /src
 COPY . .
+# For `tidelog version --verbose`, because the build has no repository.
+ARG TIDELOG_COMMIT
 RUN cargo build --profile dist --locked --package tidelog \
  && install -D target/dist/tidelog /image/usr/local/bin/tidelog \
  && install -d -o 65532 -g 65532 -m 0750 /image/var/lib/tidelog
