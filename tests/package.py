@@ -203,10 +203,28 @@ def deb(package: Path, folder: Path) -> None:
     )
 
 
+def checksums(package: Path, _: Path) -> None:
+    checked = run("sha256sum", "--check", "--strict", package, folder=package.parent)
+    names = {line.removesuffix(": OK") for line in checked.splitlines()}
+    assert names == {it.name for it in package.parent.iterdir()} - {package.name}, names
+
+
+def dependencies(package: Path, _: Path) -> None:
+    """The list has the libraries that are linked, and none that only tests or macros use."""
+    document = json.loads(package.read_text())
+    assert document["bomFormat"] == "CycloneDX"
+    names = {component["name"] for component in document["components"]}
+    assert {"tokio", "openraft", "ring"} <= names and not {"proptest", "syn"} & names, (
+        names
+    )
+
+
 CHECKS: dict[str, Callable[[Path, Path], None]] = {
     "*.tar.gz": tarball,
     "*.whl": wheel,
     "*.deb": deb,
+    "SHA256SUMS": checksums,
+    "*.cdx.json": dependencies,
 }
 
 

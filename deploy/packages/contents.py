@@ -10,6 +10,7 @@ from pathlib import Path
 from . import CHECKOUT, PARTS, PackageError
 from .binary import Binary, host, output_of
 from .notices import notices
+from .sbom import bill_of_materials
 
 # Zip files know no earlier time.
 EARLIEST = 315_532_800
@@ -19,6 +20,8 @@ COMPLETIONS = {"bash": "tidelog.bash", "zsh": "_tidelog", "fish": "tidelog.fish"
 # The manual and the files that it refers to. They keep their paths, so that its links work.
 DOCS = (
     "README.md",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
     "docs/*.*",
     "docs/*/*.*",
     "deploy/grafana/*.json",
@@ -53,6 +56,8 @@ class Contents:
     licence: bytes
     # Of what is linked into the program, as `licences/NAME`.
     notices: list[File]
+    # In CycloneDX format.
+    dependencies: bytes
     # The files that match `DOCS`.
     docs: list[File]
     # By shell.
@@ -92,6 +97,9 @@ class Contents:
                     metadata, with_glibc=binary.glibc is None
                 ).items()
             ],
+            dependencies=bill_of_materials(
+                metadata, version, commit_time(), with_glibc=binary.glibc is None
+            ),
             docs=[
                 File(str(page.relative_to(CHECKOUT)), page.read_bytes())
                 for pattern in DOCS
