@@ -107,7 +107,7 @@ class Session:
         user, body = step["user"], {"tags": step["tags"]}
         self._users.add(user)
         if algorithm := step.get("hash"):
-            salted = hashlib.new(algorithm, b"salt" + step["password"].encode())
+            salted = hashlib.new(str(algorithm), b"salt" + step["password"].encode())
             body["password_hash"] = base64.b64encode(b"salt" + salted.digest()).decode()
             body["hashing_algorithm"] = f"rabbit_password_hashing_{algorithm}"
         elif step["password"]:
