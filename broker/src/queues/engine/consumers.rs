@@ -342,10 +342,7 @@ impl<S: Source> Engine<S> {
         if let Some(Ok(filter)) = attachment.selector.as_deref().map(Filter::parse) {
             self.selectors.add(holder, Some(filter));
         }
-        match attachment.owns_groups {
-            true => self.groups.join(holder),
-            false => self.release_groups(holder),
-        }
+        self.join_groups(holder, attachment);
         true
     }
 

@@ -4,11 +4,16 @@
 //! consumer owns a group, a consumer finds its messages with a [selector](super::selectors), which
 //! passes over those of the others. Owners are not replicated: a new leader derives them from the
 //! leases, so a group can move only while none of its messages is in flight.
+//!
+//! Only consumers with the same selector compete for a group. A message that the owner's selector does
+//! not match would otherwise reach no consumer.
 
 use super::Engine;
 use crate::queues::index::{GroupHash, Place};
 use crate::queues::source::Source;
+use crate::rpc::Attachment;
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 /// The most recently used groups keep their owners although the queue has none of their messages.
@@ -21,48 +26,65 @@ struct Ownership {
     last_claim: u64,
 }
 
+/// The hash of a consumer's selector. `None` stands for a consumer that has yet to attach to this leader,
+/// and whose groups no other consumer may take meanwhile.
+type SelectorHash = Option<u64>;
+
+#[derive(Debug)]
+struct Member {
+    selector: SelectorHash,
+    /// The number of groups that the consumer owns.
+    owned: usize,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    owners: HashMap<GroupHash, Ownership>,
-    /// The consumers that take part, with the number of groups that each owns.
-    members: BTreeMap<Arc<str>, usize>,
+    owners: HashMap<(GroupHash, SelectorHash), Ownership>,
+    /// The consumers that take part.
+    members: BTreeMap<Arc<str>, Member>,
     claims: u64,
     /// The number of groups that the last sweep has kept.
     swept_size: usize,
 }
 
 impl Groups {
-    pub fn join(&mut self, holder: &Arc<str>) {
-        self.members.entry(holder.clone()).or_default();
-    }
-
-    /// Whether the consumer takes part, and must pass over the messages of some groups.
+    /// Whether the consumer takes part, and may have to pass over the messages of some groups.
     pub fn restricts(&self, holder: &str) -> bool {
         !self.owners.is_empty()
             && self
                 .members
                 .get(holder)
-                .is_some_and(|own| *own < self.owners.len())
+                .is_some_and(|member| member.owned < self.owners.len())
     }
 
     /// Whether the consumer may get a message of this group.
     pub fn admits(&self, holder: &str, group: Option<GroupHash>) -> bool {
-        let owner = group.and_then(|group| self.owners.get(&group));
-        owner.is_none_or(|owner| *owner.holder == *holder || !self.members.contains_key(holder))
+        let Some((group, member)) =
+            group.and_then(|group| Some((group, self.members.get(holder)?)))
+        else {
+            return true;
+        };
+        let mut owners = [member.selector, None]
+            .into_iter()
+            .filter_map(|selector| self.owners.get(&(group, selector)));
+        owners.all(|owner| *owner.holder == *holder)
     }
 
     fn claim(&mut self, holder: &Arc<str>, group: GroupHash) {
-        let Some(own) = self.members.get_mut(holder) else {
+        let Some(member) = self.members.get_mut(holder) else {
             return;
         };
         self.claims += 1;
-        let ownership = self.owners.entry(group).or_insert_with(|| {
-            *own += 1;
-            Ownership {
-                holder: holder.clone(),
-                last_claim: 0,
-            }
-        });
+        let ownership = self
+            .owners
+            .entry((group, member.selector))
+            .or_insert_with(|| {
+                member.owned += 1;
+                Ownership {
+                    holder: holder.clone(),
+                    last_claim: 0,
+                }
+            });
         ownership.last_claim = self.claims;
     }
 
@@ -71,15 +93,13 @@ impl Groups {
         let idle = self
             .owners
             .iter()
-            .filter(|(group, _)| !busy.contains(group));
-        let mut idle: Vec<_> = idle
-            .map(|(group, owner)| (owner.last_claim, *group))
-            .collect();
+            .filter(|((group, _), _)| !busy.contains(group));
+        let mut idle: Vec<_> = idle.map(|(key, owner)| (owner.last_claim, *key)).collect();
         idle.sort_unstable();
-        for (_, group) in idle.iter().rev().skip(IDLE_GROUPS_MAX) {
-            let owner = self.owners.remove(group);
-            if let Some(own) = owner.and_then(|owner| self.members.get_mut(&owner.holder)) {
-                *own -= 1;
+        for (_, key) in idle.iter().rev().skip(IDLE_GROUPS_MAX) {
+            let owner = self.owners.remove(key);
+            if let Some(member) = owner.and_then(|owner| self.members.get_mut(&owner.holder)) {
+                member.owned -= 1;
             }
         }
         self.swept_size = self.owners.len();
@@ -92,6 +112,29 @@ impl Groups {
 }
 
 impl<S: Source> Engine<S> {
+    /// Lets a consumer that attaches take part, with the groups of the messages that it holds.
+    pub(super) fn join_groups(&mut self, holder: &Arc<str>, attachment: &Attachment) {
+        // A single active consumer gets all groups, also those of the consumer that it has displaced.
+        if !attachment.owns_groups || self.settings().single_active_consumer {
+            return self.release_groups(holder);
+        }
+        let selector = Some(self.hasher.hash_one(&attachment.selector));
+        if self
+            .groups
+            .members
+            .get(holder)
+            .is_none_or(|member| member.selector != selector)
+        {
+            self.release_groups(holder);
+            self.groups
+                .members
+                .insert(holder.clone(), Member { selector, owned: 0 });
+            for offset in self.index.held_by(holder) {
+                self.claim_group(holder, offset);
+            }
+        }
+    }
+
     /// Makes the consumer the owner of the group of a message that it has got.
     pub(super) fn claim_group(&mut self, holder: &Arc<str>, offset: i64) {
         let Some(group) = self.index.get(offset).and_then(|entry| entry.group) else {
@@ -112,7 +155,7 @@ impl<S: Source> Engine<S> {
             .groups
             .members
             .remove(holder)
-            .is_some_and(|own| own > 0)
+            .is_some_and(|member| member.owned > 0)
         {
             self.groups
                 .owners
@@ -128,7 +171,14 @@ impl<S: Source> Engine<S> {
             if let (Some(group), Place::Leased { holder, .. }) = (entry.group, &entry.place)
                 && self.consumers.contains(holder)
             {
-                self.groups.join(holder);
+                let unattached = Member {
+                    selector: None,
+                    owned: 0,
+                };
+                self.groups
+                    .members
+                    .entry(holder.clone())
+                    .or_insert(unattached);
                 self.groups.claim(holder, group);
             }
         }

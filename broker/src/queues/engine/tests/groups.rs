@@ -55,6 +55,22 @@ impl Workers {
     }
 
     fn attach(&mut self, worker: u8, message_credit: u64, owns_groups: bool) -> Vec<(u8, i64)> {
+        self.attach_with(
+            worker,
+            message_credit,
+            Attachment {
+                owns_groups,
+                ..Attachment::default()
+            },
+        )
+    }
+
+    fn attach_with(
+        &mut self,
+        worker: u8,
+        message_credit: u64,
+        options: Attachment,
+    ) -> Vec<(u8, i64)> {
         let attach = Some(Attachment {
             is_subscribed: true,
             held: self
@@ -64,8 +80,7 @@ impl Workers {
                 .keys()
                 .copied()
                 .collect(),
-            owns_groups,
-            ..Attachment::default()
+            ..options
         });
         self.call(
             worker,
@@ -132,6 +147,54 @@ fn other_consumers_share_the_messages_of_a_key() {
     workers.attach(2, 9, false);
     workers.leader.publish_keys(&[7, 7]);
     assert_eq!(workers.deliveries(), [(1, 0), (2, 1)]);
+}
+
+#[test]
+fn consumers_with_different_selectors_do_not_compete_for_a_group() {
+    let mut workers = Workers::new();
+    for worker in [1, 2] {
+        let selector = Some(format!("n = {worker}"));
+        workers.attach_with(
+            worker,
+            9,
+            Attachment {
+                owns_groups: true,
+                selector,
+                ..Attachment::default()
+            },
+        );
+    }
+    for number in [1, 2] {
+        workers.leader.publish(&Message {
+            key: Some("same".into()),
+            properties: vec![("n".to_owned(), tidelog_messaging::Value::I64(number))],
+            ..Message::default()
+        });
+    }
+    assert_eq!(workers.deliveries(), [(1, 0), (2, 1)]);
+}
+
+#[test]
+fn a_consumer_that_becomes_the_single_active_one_gets_every_group() {
+    let mut workers = Workers::new();
+    workers.leader = Leader::new(QueueSettings {
+        single_active_consumer: true,
+        ..QueueSettings::default()
+    });
+    workers.leader.publish_keys(&[7]);
+    assert_eq!(workers.attach(1, 9, true), [(1, 0)]);
+    workers.acknowledge(1, 0);
+    workers.attach_with(
+        2,
+        9,
+        Attachment {
+            owns_groups: true,
+            priority: 10,
+            ..Attachment::default()
+        },
+    );
+    workers.leader.publish_keys(&[7]);
+    assert_eq!(workers.deliveries(), [(2, 1)]);
 }
 
 #[test]
