@@ -131,6 +131,20 @@ pub async fn transactions_add_before_they_acknowledge(cluster: &Cluster) -> Resu
     assert_eq!(client.call("XPENDING tx g").await?[0], 2);
     assert_eq!(client.call(&finish("x")).await?, json!([1, 1, "0-1"]));
     assert_eq!(client.call("XPENDING tx g").await?[0], 1);
+
+    // A job that is queued again is deleted only after its copy is stored, and the trim follows both.
+    client.call("XADD results * a second").await?;
+    let requeue =
+        |job: &str| format!("MULTI\nXDEL results 0-2\nXADD results MAXLEN 2 * a {job}\nEXEC");
+    connect(cluster, 1)
+        .await?
+        .fails(&requeue(&"x".repeat(2000)), "not executed")
+        .await?;
+    assert_eq!(client.call(&requeue("again")).await?, json!([1, "0-3"]));
+    assert_eq!(
+        column(&client.call("XRANGE results - +").await?, 0),
+        json!(["0-1", "0-3"])
+    );
     Ok(())
 }
 

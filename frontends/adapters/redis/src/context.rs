@@ -116,13 +116,14 @@ impl Context {
             return Ok(stream);
         }
         self.check_places()?;
+        let name = self.database().stream_name(key)?.into_owned();
         let definition = QueueDefinition {
-            name: self.database().stream_name(key)?.into_owned(),
+            attributes: Database::of_name(&name).attributes(),
+            name,
             kind: QueueKind::Stream {
                 max_age_ms: None,
                 max_bytes: None,
             },
-            attributes: self.database().attributes(),
             ..QueueDefinition::default()
         };
         self.core().declare_queue(&self.client, definition).await?;

@@ -36,6 +36,14 @@ impl Database {
         Database::numbered(number.unwrap_or(0)).ok()
     }
 
+    /// The database that a stream's name belongs to, whichever database has created it.
+    pub fn of_name(name: &str) -> Database {
+        let mut others = (1..DATABASES).map(Database);
+        others
+            .find(|database| name.starts_with(&database.prefix()))
+            .unwrap_or_default()
+    }
+
     /// The attributes of a new stream.
     pub fn attributes(self) -> Table {
         let mut attributes = vec![(REDIS_STREAM.to_owned(), Value::Bool(true))];

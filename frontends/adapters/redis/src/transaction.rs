@@ -18,12 +18,16 @@ use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tidelog_messaging::StreamAccess;
 use tidelog_messaging::budget::{Account, Charge};
 
 /// The memory of a queued argument or command, besides its bytes.
 const OVERHEAD_BYTES: usize = size_of::<Bytes>();
 /// The batches, or the `XACK`s and `XDEL`s, that are in flight together.
 const CONCURRENT_WRITES_MAX: usize = 256;
+
+/// By the position of the command.
+type Replies = BTreeMap<usize, Reply>;
 
 /// A command other than `XADD`.
 struct Call {
@@ -50,6 +54,9 @@ struct Writes {
     deletions: Vec<Call>,
     /// The streams that `deletions` name.
     deleted_keys: BTreeSet<Bytes>,
+    /// The streams whose trims follow a deletion, and must therefore wait for it. A trim that overtook a
+    /// deletion would remove one more entry than it should.
+    late_trims: BTreeSet<Bytes>,
 }
 
 enum Step {
@@ -121,11 +128,10 @@ impl Transaction {
     }
 
     fn queue_add(&mut self, add: Add) {
-        // A trim that overtook a deletion would remove one more entry than it should.
         if add.trims() && self.writes.deleted_keys.contains(add.key) {
-            let acknowledgements = std::mem::take(&mut self.writes.acknowledgements);
-            self.end_writes();
-            self.writes.acknowledgements = acknowledgements;
+            self.writes
+                .late_trims
+                .insert(Bytes::copy_from_slice(add.key));
         }
         self.record_bytes += add.record_bytes();
         let (adds, indexes) = self
@@ -155,10 +161,10 @@ impl Transaction {
             ));
         }
         self.end_writes();
-        let (could_block, mut replies) = (context.may_block.send_replace(false), Vec::new());
+        let (could_block, mut replies) = (context.may_block.send_replace(false), Replies::new());
         for step in self.steps {
             match step {
-                Step::Other(call) => replies.push(call.run(context).await),
+                Step::Other(call) => replies.extend([call.run(context).await]),
                 Step::Writes(writes) => {
                     if !writes.run(context, &mut replies).await {
                         break;
@@ -167,7 +173,6 @@ impl Transaction {
             }
         }
         context.may_block.send_replace(could_block);
-        let mut replies = BTreeMap::from_iter(replies);
         let skipped = || {
             Reply::Error(failure(
                 "not executed, because an XADD of the transaction has failed",
@@ -181,8 +186,14 @@ impl Transaction {
 
 impl Writes {
     /// Returns false if an entry could not be added.
-    async fn run(self, context: &Arc<Context>, replies: &mut Vec<(usize, Reply)>) -> bool {
-        let first = replies.len();
+    async fn run(mut self, context: &Arc<Context>, replies: &mut Replies) -> bool {
+        let first = replies.last_key_value().map_or(0, |(last, _)| last + 1);
+        let mut late_trims = Vec::new();
+        for key in self.late_trims {
+            if let Some((adds, indexes)) = self.adds.get_mut(&key) {
+                late_trims.push((key, adds.take_trims(), indexes.clone()));
+            }
+        }
         let append = |(adds, indexes): (Adds, Vec<usize>)| {
             async {
                 indexes
@@ -193,8 +204,8 @@ impl Writes {
             .boxed()
         };
         run_together(self.adds.into_values(), append, replies).await;
-        if replies[first..]
-            .iter()
+        if replies
+            .range(first..)
             .any(|(_, reply)| matches!(reply, Reply::Error(_)))
         {
             return false;
@@ -202,6 +213,15 @@ impl Writes {
         let calls = self.acknowledgements.into_iter().chain(self.deletions);
         let run = |call: Call| call.run(context).map(|reply| vec![reply]).boxed();
         run_together(calls, run, replies).await;
+        for (key, trims, indexes) in late_trims {
+            // A stream that has been deleted meanwhile needs no trim.
+            if let Ok(Some(stream)) = context.open(&key, StreamAccess::Delete).await {
+                let mut added =
+                    Vec::from_iter(indexes.iter().filter_map(|index| replies.remove(index)));
+                trims.apply(context, &stream, &mut added).await;
+                replies.extend(indexes.into_iter().zip(added));
+            }
+        }
         true
     }
 }
@@ -210,7 +230,7 @@ impl Writes {
 async fn run_together<'a, T>(
     mut writes: impl Iterator<Item = T>,
     start: impl Fn(T) -> BoxFuture<'a, Vec<(usize, Reply)>>,
-    replies: &mut Vec<(usize, Reply)>,
+    replies: &mut Replies,
 ) {
     let mut in_flight: FuturesOrdered<_> = writes
         .by_ref()

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use std::sync::Arc;
-use tidelog_messaging::StreamAccess;
+use tidelog_messaging::{Stream, StreamAccess};
 
 pub struct Add<'a> {
     pub key: &'a Bytes,
@@ -52,6 +52,30 @@ impl<'a> Add<'a> {
     }
 }
 
+/// The options of consecutive commands, with the number of those commands.
+#[derive(Default)]
+pub struct Trims(Vec<(Trimming, usize)>);
+
+impl Trims {
+    /// Trims for the commands that have added their entries. `replies` has one reply for each command.
+    pub async fn apply(self, context: &Context, stream: &Stream, replies: &mut [Reply]) {
+        let mut done = 0;
+        for (trimming, count) in self.0 {
+            done += count;
+            if let Reply::Id(id) = replies[done - 1]
+                && let Err(refusal) = trimming
+                    .apply(context, stream, id.offset() + 1, count)
+                    .await
+            {
+                replies[done - 1] = Reply::Error(failure(format!(
+                    "the entry was added, but the trim failed: {}",
+                    refusal.0
+                )));
+            }
+        }
+    }
+}
+
 /// Commands for one stream.
 #[derive(Default)]
 pub struct Adds {
@@ -59,8 +83,9 @@ pub struct Adds {
     records: Vec<Bytes>,
     /// The number of commands with `NOMKSTREAM` before the first without.
     conditional: usize,
-    /// The options of consecutive commands, and the number of those.
-    trims: Vec<(Trimming, usize)>,
+    trims: Trims,
+    /// Whether any command trims, which needs a further permission.
+    has_trim: bool,
     pub bytes: usize,
 }
 
@@ -71,11 +96,12 @@ impl Adds {
 
     /// Whether the command needs the same permissions as these.
     pub fn is_like(&self, add: &Add) -> bool {
-        (self.is_empty() || self.key == add.key)
-            && self
-                .trims
-                .last()
-                .is_none_or(|(last, _)| last.is_set() == add.trimming.is_set())
+        self.is_empty() || (self.key == add.key && self.has_trim == add.trims())
+    }
+
+    /// Leaves the trims to the caller.
+    pub fn take_trims(&mut self) -> Trims {
+        std::mem::take(&mut self.trims)
     }
 
     pub fn push(&mut self, add: Add) {
@@ -83,9 +109,10 @@ impl Adds {
             self.key = Bytes::copy_from_slice(add.key);
         }
         self.conditional += usize::from(!add.creates && self.conditional == self.records.len());
-        match self.trims.last_mut() {
+        self.has_trim |= add.trims();
+        match self.trims.0.last_mut() {
             Some((last, count)) if *last == add.trimming => *count += 1,
-            _ => self.trims.push((add.trimming, 1)),
+            _ => self.trims.0.push((add.trimming, 1)),
         }
         self.bytes += add.record.len();
         self.records.push(add.record);
@@ -112,9 +139,10 @@ impl Adds {
             records,
             conditional,
             trims,
+            has_trim,
             ..
         } = self;
-        if trims.iter().any(|(trimming, _)| trimming.is_set()) {
+        if has_trim {
             context.open(&key, StreamAccess::Delete).await?;
         }
         let (stream, skipped) = match context.open(&key, StreamAccess::Write).await? {
@@ -133,24 +161,12 @@ impl Adds {
             .await;
         context.throttle(appended.throttle);
         Ok(Box::pin(async move {
-            let (mut replies, mut done) = (vec![Reply::Null; skipped], 0);
+            let mut replies = vec![Reply::Null; skipped];
             let ids = appended.committed.await.into_iter();
             replies.extend(
                 ids.map(|id| id.map_or_else(|error| Reply::Error(error.into()), Reply::Id)),
             );
-            for (trimming, count) in trims {
-                done += count;
-                if let Reply::Id(id) = replies[done - 1]
-                    && let Err(refusal) = trimming
-                        .apply(&context, &stream, id.offset() + 1, count)
-                        .await
-                {
-                    replies[done - 1] = Reply::Error(failure(format!(
-                        "the entry was added, but the trim failed: {}",
-                        refusal.0
-                    )));
-                }
-            }
+            trims.apply(&context, &stream, &mut replies).await;
             replies
         }))
     }
