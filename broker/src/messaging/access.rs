@@ -348,6 +348,40 @@ impl Core {
         self.is_allowed_on(user, operation, topic, Some(subject))
     }
 
+    /// Removes the targets that the queue's dead letters may not reach through the default exchange.
+    ///
+    /// Without a dead-letter routing key, publishers choose the target. An ACL on `amq.default` allows
+    /// every queue, but a permission allows only those that its user could publish to.
+    pub(super) fn restrict_dead_letters(
+        &self,
+        catalog: &Catalog,
+        source: &Queue,
+        targets: &mut Vec<Arc<Queue>>,
+    ) {
+        let (settings, namespace) = (&source.settings, &*source.definition.namespace);
+        let is_open = settings.dead_letter_exchange.as_deref() == Some("")
+            && settings.dead_letter_routing_key.is_none();
+        let Some(creator) = source.creator.as_deref().filter(|_| is_open) else {
+            return;
+        };
+        let user = &User {
+            name: creator.to_owned(),
+            address: ([0, 0, 0, 0], 0).into(),
+        };
+        let exchange = Subject::exchange(catalog, namespace, "");
+        let has_acl = self.is_allowed(
+            user,
+            Operation::Write,
+            (ResourceType::Topic, &exchange.resource),
+        );
+        if !has_acl && self.may(user, Operation::Write, &exchange) {
+            targets.retain(|target| {
+                let queue = Subject::routed_queue(catalog, namespace, &target.definition.name);
+                self.may(user, Operation::Write, &queue)
+            });
+        }
+    }
+
     /// Whether the user may see the queue, exchange or topic with this derived name. Not audited.
     pub(super) fn may_describe(&self, user: &User, resource: &str) -> bool {
         let image = self.broker.cluster.metadata.load();

@@ -39,6 +39,7 @@ pub async fn address(
     );
     if targets.is_empty() {
         targets = route_from((core, catalog), source, forwarded.reason, &message).await;
+        core.restrict_dead_letters(catalog, source, &mut targets);
         // The pending targets have been deleted. A newer queue may be a replacement, but may also have
         // the message already, unless the route names only one.
         if let Some(deleted) = ids.max().filter(|_| !targets.is_empty()) {
