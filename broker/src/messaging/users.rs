@@ -86,15 +86,17 @@ fn lies_within(image: &MetadataImage, acl: &AclBinding, namespace: &str) -> bool
     }
 }
 
-/// The credentials that replace a user's present ones. Takes milliseconds of CPU time.
-fn credentials(password: &PasswordChange) -> Vec<(ScramHash, Option<Credential>)> {
+/// The credentials that replace a user's present ones. Without a `password`, they remove the user. Takes
+/// milliseconds of CPU time.
+fn credentials(password: Option<&PasswordChange>) -> Vec<(ScramHash, Option<Credential>)> {
     match password {
-        PasswordChange::Keep => Vec::new(),
-        PasswordChange::Remove => HASHES.map(|hash| (hash, None)).into(),
-        PasswordChange::Text(text) => HASHES
+        None => HASHES.map(|hash| (hash, None)).into(),
+        Some(PasswordChange::Keep) => Vec::new(),
+        Some(PasswordChange::Remove) => vec![(imported::HASH, Some(imported::without_password()))],
+        Some(PasswordChange::Text(text)) => HASHES
             .map(|hash| (hash, Some(credential::from_password(text, hash))))
             .into(),
-        PasswordChange::Hash(hash) => vec![(imported::HASH, Some(imported::from_hash(hash)))],
+        Some(PasswordChange::Hash(hash)) => vec![(imported::HASH, Some(imported::from_hash(hash)))],
     }
 }
 
@@ -196,20 +198,21 @@ impl Core {
         ))
     }
 
+    /// Without a `password`, it removes the user's credentials, and with them the user.
     async fn change_password(
         &self,
         client: &Client,
         user: &str,
-        password: &PasswordChange,
+        password: Option<&PasswordChange>,
     ) -> Result<()> {
         let cluster = &self.broker.cluster;
+        let exists = cluster.metadata.load().access.users.contains_key(user);
         let requested = match password {
-            PasswordChange::Remove if cluster.metadata.load().access.users.contains_key(user) => {
-                "remove the password"
-            }
-            PasswordChange::Keep | PasswordChange::Remove => return Ok(()),
-            PasswordChange::Text(_) => "set the password",
-            PasswordChange::Hash(_) => "import a password hash",
+            None if exists => "remove the user",
+            Some(PasswordChange::Remove) if exists => "remove the password",
+            None | Some(PasswordChange::Keep | PasswordChange::Remove) => return Ok(()),
+            Some(PasswordChange::Text(_)) => "set the password",
+            Some(PasswordChange::Hash(_)) => "import a password hash",
         };
         let changes = blocking(|| credentials(password)).into_iter();
         let changes = changes.map(|(hash, credential)| CredentialRecord {
@@ -246,13 +249,14 @@ impl Core {
             match tags {
                 Some(tags) => {
                     // The holder of the old password must not get the new rights, not even briefly.
-                    core.change_password(&client, &name, &password).await?;
+                    core.change_password(&client, &name, Some(&password))
+                        .await?;
                     core.replace_tags(&client, &name, tags).await
                 }
                 None => {
                     let is_own = |_: &MetadataImage, acl: &AclBinding| allows_user(acl, &name);
                     core.replace_acls(&client, &BTreeSet::new(), is_own).await?;
-                    core.change_password(&client, &name, &password).await
+                    core.change_password(&client, &name, None).await
                 }
             }
         });
@@ -343,8 +347,14 @@ fn records(
     is_visible: impl Fn(&str) -> bool,
 ) -> BTreeMap<String, UserRecord> {
     let mut all = BTreeMap::<String, UserRecord>::new();
-    for name in image.access.users.keys().filter(|name| is_visible(name)) {
-        all.entry(name.clone()).or_default().has_password = true;
+    for (name, credentials) in image
+        .access
+        .users
+        .iter()
+        .filter(|(name, _)| is_visible(name))
+    {
+        all.entry(name.clone()).or_default().has_password =
+            credentials.values().any(Credential::has_password);
     }
     let rules = image.access.acls.iter().filter_map(|acl| UserRule::of(acl));
     for (name, rule) in rules.filter(|(name, _)| is_visible(name)) {

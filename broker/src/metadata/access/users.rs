@@ -37,8 +37,16 @@ pub struct Credential {
 /// What the salt of an imported credential begins with. The kind is part of the salt so that backups
 /// and standbys, which copy credentials as they are, preserve it.
 pub const IMPORTED_SALT_PREFIX: &[u8] = b"\0imported password hash\0";
+/// The byte after that prefix if the credential only keeps its user in existence.
+pub const NO_PASSWORD: u8 = u8::MAX;
 
 impl Credential {
+    /// Whether any password matches the credential.
+    pub fn has_password(&self) -> bool {
+        let kind = self.salt.strip_prefix(IMPORTED_SALT_PREFIX);
+        kind.and_then(<[u8]>::first) != Some(&NO_PASSWORD)
+    }
+
     /// Whether the credential was made from a hash of the password, so that SCRAM cannot use it.
     /// Storing one requires `metadata.version` 8.
     pub fn is_imported(&self) -> bool {

@@ -6,7 +6,7 @@
 //! definitions does not let its holder authenticate.
 
 use super::credential::{DEFAULT_ITERATIONS, constant_time_eq, salted};
-use crate::metadata::access::users::{Credential, IMPORTED_SALT_PREFIX, ScramHash};
+use crate::metadata::access::users::{Credential, IMPORTED_SALT_PREFIX, NO_PASSWORD, ScramHash};
 use md5::{Digest as _, Md5};
 use ring::digest;
 use tidelog_messaging::{HashAlgorithm, PasswordHash};
@@ -34,10 +34,25 @@ pub fn from_hash(hash: &PasswordHash) -> Credential {
     Credential {
         stored_key: salted(&hash.digest, &salt, DEFAULT_ITERATIONS, HASH),
         // The decoys derive their secret from a server key.
-        server_key: [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat(),
+        server_key: random_key(),
         salt,
         iterations: DEFAULT_ITERATIONS,
     }
+}
+
+/// A credential that no password matches. A user without any credential counts as removed, and would
+/// lose its access keys and its forwarders.
+pub fn without_password() -> Credential {
+    Credential {
+        salt: [IMPORTED_SALT_PREFIX, &[NO_PASSWORD], &random_key()].concat(),
+        stored_key: random_key(),
+        server_key: random_key(),
+        iterations: DEFAULT_ITERATIONS,
+    }
+}
+
+fn random_key() -> Vec<u8> {
+    [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat()
 }
 
 /// Whether `password` matches an imported credential. Takes milliseconds of CPU time.
@@ -50,7 +65,8 @@ pub fn matches_password(credential: &Credential, password: &[u8]) -> bool {
         Some(HashAlgorithm::Md5) => Md5::digest(&input).to_vec(),
         Some(HashAlgorithm::Sha256) => digest::digest(&digest::SHA256, &input).as_ref().to_vec(),
         Some(HashAlgorithm::Sha512) => digest::digest(&digest::SHA512, &input).as_ref().to_vec(),
-        None => return false,
+        // The refusal takes as long as that of a wrong password.
+        None => random_key(),
     };
     let key = salted(&digest, &credential.salt, credential.iterations, HASH);
     constant_time_eq(&key, &credential.stored_key)

@@ -36,6 +36,7 @@ impl Site {
                 "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             ),
             ("super.users", "User:ANONYMOUS;User:root"),
+            ("delegation.token.secret.key", "a shared secret"),
         ];
         let settings = settings.map(|(name, value)| (name.to_owned(), format!("'{value}'")));
         let cluster = Cluster::start_with(ClusterOptions {
@@ -123,6 +124,21 @@ async fn a_permission_in_the_default_vhost_covers_nothing_else(site: &Site) -> R
         ann.publish(name, &["forged"]).await?;
         refused(ann.next().await, "403").context(name)?;
     }
+    let to_default_exchange = [("x-dead-letter-exchange", "")];
+    ann.declare("relay", &to_default_exchange).await?;
+    for name in ["adopted", "celery@host.pidbox"] {
+        let binding = json!({"routing_key": name});
+        api.expect(201, "POST bindings/%2F/e/amq.direct/q/relay", binding)
+            .await?;
+        let message = json!({"routing_key": name, "properties": {"expiration": "0"}, "payload": "x", "payload_encoding": "string"});
+        api.expect(200, "POST exchanges/%2F/amq.direct/publish", message)
+            .await?;
+    }
+    ann.until_count("celery@host.pidbox", 1).await?;
+    same(
+        &root.get("queues/%2F/adopted").await?["messages"],
+        &json!(0),
+    )?;
     refused(site.connect("ann", "bank").await?.get("loans").await, "403")?;
     let visible = api.get("queues?columns=name").await?.to_string();
     ensure!(
@@ -238,7 +254,24 @@ async fn a_new_password_replaces_a_hash(site: &Site) -> Result<()> {
     site.root.expect(204, "PUT users/dan", hashed).await?;
     new.status(401, "GET whoami").await?;
     site.connect("dan", "/").await?;
+
+    // A user without a password still exists, so it keeps its access keys.
+    let key: Value = serde_json::from_str(&site.run("user key create dan --output json")?)?;
+    let without_password = json!({"tags": []});
+    site.root
+        .expect(204, "PUT users/dan", without_password)
+        .await?;
+    old.status(401, "GET whoami").await?;
+    Api::new(site.management, "dan:")
+        .status(401, "GET whoami")
+        .await?;
+    let id = key["id"].as_str().unwrap_or("the key has no id");
+    ensure!(site.run("user key list")?.contains(id));
+    site.set_password("dan", "pen").await?;
+    new.get("whoami").await?;
+
     site.run("user remove dan")?;
+    new.status(401, "GET whoami").await?;
     old.status(401, "GET whoami").await
 }
 
