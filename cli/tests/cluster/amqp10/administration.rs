@@ -1,10 +1,13 @@
 //! The administration API of Service Bus, where the SDKs do not go: permissions and bad input.
 
 use super::signature;
+use crate::RECOVERY_TIMEOUT;
+use crate::amqp::management::Api;
 use anyhow::{Context, Result, ensure};
+use serde_json::json;
 use std::net::SocketAddr;
 use tidelog_tests::cluster::free_port;
-use tidelog_tests::{Cluster, ClusterOptions};
+use tidelog_tests::{Cluster, ClusterOptions, wait};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -34,12 +37,16 @@ fn queue(properties: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_and_acls_limit_the_administration_api() -> Result<()> {
-    let [secured, open] =
-        [free_port()?, free_port()?].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+    let [secured, open, management] = [free_port()?, free_port()?, free_port()?]
+        .map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
     let settings = [
         (
             "amqp.listeners",
             format!("SASL_PLAINTEXT://{secured},PLAINTEXT://{open}"),
+        ),
+        (
+            "amqp.management.listeners",
+            format!("PLAINTEXT://{management}"),
         ),
         ("delegation.token.secret.key", "a shared secret".to_owned()),
         (
@@ -88,6 +95,7 @@ async fn tokens_and_acls_limit_the_administration_api() -> Result<()> {
         (("PUT /Jobs", &scoped, &forwarding), 401),
         (("PUT /Jobs", &root, "<!DOCTYPE a><a/>"), 400),
         (("PUT /a.subscriptions.b", &root, &plain), 400),
+        (("PUT /a/partitions/0", &root, &plain), 400),
         (("PUT /Jobs", &scoped, &plain), 201),
         (("PUT /jobs", &root, &plain), 409),
         (("GET /jobs", &ann, ""), 200),
@@ -104,6 +112,36 @@ async fn tokens_and_acls_limit_the_administration_api() -> Result<()> {
         listed.contains(">Jobs<") && !listed.contains("secret"),
         "{listed}"
     );
+
+    // The queue `parked.dlq` is not where `parked` sends its dead letters.
+    let mut rabbit = crate::amqp::client::Client::connect(open).await?;
+    rabbit
+        .declare("parked", &[("x-dead-letter-exchange", "amq.fanout")])
+        .await?;
+    rabbit.declare("parked.dlq", &[]).await?;
+    call(secured, ("DELETE /parked", &root, ""), 200).await?;
+    rabbit.count("parked.dlq").await?;
+
+    // An update gives a forwarder whose owner was removed to the client.
+    call(secured, ("PUT /relay", &root, &forwarding), 201).await?;
+    run("user remove root")?;
+    let anybody = "authorization: any\r\nif-match: *\r\n";
+    call(open, ("PUT /relay", anybody, &forwarding), 200).await?;
+    run("queue send relay resumed")?;
+    wait::until("the forwarded message", RECOVERY_TIMEOUT, async || {
+        Ok((rabbit.count("secret").await? == 1).then_some(()))
+    })
+    .await?;
+
+    let entity = |name, target| json!({"Name": name, "Properties": {"ForwardTo": target}});
+    let queues = [("cq", ""), ("CQ", "secret"), ("a/$b", ""), ("loop", "LOOP")];
+    let queues = queues.map(|(name, target)| entity(name, target));
+    let config = json!({"UserConfig": {"Namespaces": [{"Name": "test", "Queues": queues}]}});
+    let api = Api::new(management, "guest:guest");
+    let report = api.expect(200, "POST definitions", config).await?;
+    let skipped = report["skipped"].as_array().context("a list")?;
+    let skipped = Vec::from_iter(skipped.iter().map(|entry| &entry["name"]));
+    ensure!(skipped == ["cq", "a/$b", "loop"], "{report}");
 
     let from_page = "upgrade: websocket\r\nuser-agent: Mozilla/5.0\r\n";
     call(open, ("GET /$servicebus/websocket", from_page, ""), 403).await?;

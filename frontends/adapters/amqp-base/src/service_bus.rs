@@ -13,7 +13,7 @@ mod rule;
 
 pub use dead_letters::provide_dead_letter_queue;
 pub use names::{
-    SUBSCRIPTION_INFIX, dead_letter_queue, find_queue, only_match, subscription_queue,
+    SUBSCRIPTION_INFIX, check_name, dead_letter_queue, find_queue, only_match, subscription_queue,
 };
 pub use properties::*;
 pub use rule::{CORRELATION_FIELDS, DEFAULT_RULE, Rule, RuleFilter, Sql};

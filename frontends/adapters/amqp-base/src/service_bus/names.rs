@@ -2,11 +2,13 @@
 //! catalog does not.
 
 use std::sync::Arc;
-use tidelog_messaging::catalog::Queue;
+use tidelog_messaging::catalog::{NAME_BYTES_MAX, Queue};
 use tidelog_messaging::{Client, Error, Messaging, Result};
 
 /// Separates the topic from the subscription in the name of a subscription's queue.
 pub const SUBSCRIPTION_INFIX: &str = ".subscriptions.";
+/// An address with one of these names a part of an event hub.
+const HUB_WORDS: [&str; 2] = ["/partitions/", "/consumergroups/"];
 
 pub fn subscription_queue(topic: &str, subscription: &str) -> String {
     format!("{topic}{SUBSCRIPTION_INFIX}{subscription}")
@@ -14,6 +16,29 @@ pub fn subscription_queue(topic: &str, subscription: &str) -> String {
 
 pub fn dead_letter_queue(queue: &str) -> String {
     format!("{queue}.dlq")
+}
+
+/// Checks the name of a new entity, whose queue has the name `queue`.
+///
+/// # Errors
+/// No address could reach the entity, or its queues would be those of another entity.
+pub fn check_name(name: &str, queue: &str) -> std::result::Result<(), String> {
+    let bytes_max = NAME_BYTES_MAX - dead_letter_queue("").len();
+    let is_reserved = |c: char| c.is_control() || "@?#*$\\".contains(c);
+    let lower_case = name.to_ascii_lowercase();
+    let reason = if name.is_empty() || name.contains(is_reserved) || name.contains("//") {
+        "it must not be empty, or contain control characters, '//' or any of @ ? # * $ \\"
+            .to_owned()
+    } else if queue.len() > bytes_max {
+        format!("the name of its queue may have at most {bytes_max} bytes")
+    } else if lower_case.contains(SUBSCRIPTION_INFIX) {
+        format!("'{SUBSCRIPTION_INFIX}' is reserved for the queues of subscriptions")
+    } else if let Some(word) = HUB_WORDS.iter().find(|word| lower_case.contains(**word)) {
+        format!("'{word}' is reserved for the addresses of Event Hubs")
+    } else {
+        return Ok(());
+    };
+    Err(format!("The name '{name:.300}' is invalid: {reason}."))
 }
 
 /// The candidate, if there is exactly one. Other protocols can create names that differ only in case,

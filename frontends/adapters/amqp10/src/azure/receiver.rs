@@ -10,8 +10,10 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_amqp_base::destination::Caller;
+use tidelog_messaging::record::encode_table;
 use tidelog_messaging::{
-    LeaseChange, LeaseToken, MessageState, ReceiveOptions, SessionChange, SessionLock,
+    ANNOTATION_BYTES_MAX, Error, LeaseChange, LeaseToken, MessageState, ReceiveOptions,
+    SessionChange, SessionLock,
 };
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -224,13 +226,20 @@ impl Source for Receiver {
         Box::pin(async move { entity.settle(&tokens, how).await })
     }
 
-    /// Renews the locks, which proves that the client still holds them.
+    /// Refuses what the settlement would refuse. Renewing the locks proves that the client holds them.
     fn prepare<'a>(
         &'a self,
         receipts: &'a [Receipt],
         how: &'a Settlement,
     ) -> BoxFuture<'a, Result> {
         Box::pin(async move {
+            if let Settlement::Reject(annotations) | Settlement::Modify { annotations, .. } = how
+                && encode_table(annotations).len() > ANNOTATION_BYTES_MAX
+            {
+                let reason =
+                    format!("annotations may have {ANNOTATION_BYTES_MAX} bytes for a message");
+                return Err(Error::Invalid(reason).into());
+            }
             if matches!(how, Settlement::Reject(_)) {
                 self.entity.provide_dead_letter_queue().await?;
             }

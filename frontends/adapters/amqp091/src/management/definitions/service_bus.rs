@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use syntax::Ignored;
 use tidelog_amqp_base::service_bus::{
     CREATED_AT, DEFAULT_RULE, DETECTS_REPEATED_FORWARDS, EntityKind, FIRST_WITH_ADMINISTRATION,
-    Rule, UPDATED_AT, dead_letter_queue, declare_topic_exchange, detect_repeated_forwards,
-    only_match, require_version, set_attribute, subscription_queue,
+    Rule, UPDATED_AT, check_name, dead_letter_queue, declare_topic_exchange,
+    detect_repeated_forwards, only_match, require_version, set_attribute, subscription_queue,
 };
 use tidelog_messaging::catalog::{Binding, DEFAULT_NAMESPACE, QueueDefinition};
 use tidelog_messaging::{Client, Error, Messaging, Result};
@@ -42,11 +42,38 @@ impl Spellings {
             .insert(name.to_owned());
     }
 
+    fn contains(&self, name: &str) -> bool {
+        self.0.contains_key(&name.to_ascii_lowercase())
+    }
+
     /// The known spelling of the name, if there is only one.
     fn resolve(&self, name: &str) -> String {
         let known = self.0.get(&name.to_ascii_lowercase()).and_then(only_match);
         known.map_or(name, String::as_str).to_owned()
     }
+}
+
+/// Returns the name of each entry's queue, and adds it to `spellings`. An entry whose name is invalid or
+/// repeated loses its content.
+fn name_queues(entries: &mut [Entry], spellings: &mut Spellings) -> Vec<String> {
+    let (mut names, mut seen) = (Vec::new(), BTreeSet::new());
+    for entry in entries {
+        entry.topic = spellings.resolve(&entry.topic);
+        let name = spellings.resolve(&match entry.kind {
+            EntityKind::Subscription => subscription_queue(&entry.topic, &entry.name),
+            _ => entry.name.clone(),
+        });
+        if !seen.insert(name.clone()) {
+            entry.content = Err("the file has another entity of this name, in any case".to_owned());
+        } else if !spellings.contains(&name)
+            && let Err(reason) = check_name(&entry.name, &name)
+        {
+            entry.content = Err(reason);
+        }
+        spellings.add(&name);
+        names.push(name);
+    }
+    names
 }
 
 fn entity(core: &dyn Messaging, entry: Entry, name: &str, spellings: &Spellings) -> Result<Entity> {
@@ -60,6 +87,10 @@ fn entity(core: &dyn Messaging, entry: Entry, name: &str, spellings: &Spellings)
     ];
     for target in targets.into_iter().flatten() {
         *target = spellings.resolve(target);
+        if target == name {
+            let reason = "an entity cannot forward messages to itself";
+            return Err(Error::Invalid(reason.to_owned()));
+        }
     }
     let mut own = properties.definition(entry.kind, name);
     if core.cluster().metadata_version < FIRST_WITH_ADMINISTRATION {
@@ -118,15 +149,7 @@ pub async fn import(
     for queue in core.queues(&client) {
         spellings.add(&queue.definition.name);
     }
-    let mut names = Vec::new();
-    for entry in &mut entries {
-        entry.topic = spellings.resolve(&entry.topic);
-        names.push(spellings.resolve(&match entry.kind {
-            EntityKind::Subscription => subscription_queue(&entry.topic, &entry.name),
-            _ => entry.name.clone(),
-        }));
-    }
-    names.iter().for_each(|name| spellings.add(name));
+    let names = name_queues(&mut entries, &mut spellings);
     let mut all = Vec::from_iter(
         entries
             .into_iter()

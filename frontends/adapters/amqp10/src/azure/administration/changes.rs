@@ -14,11 +14,11 @@ use hyper::StatusCode;
 use percent_encoding::percent_decode_str;
 use std::sync::Arc;
 use tidelog_amqp_base::service_bus::{
-    CREATED_AT, DEFAULT_RULE, EntityKind, Properties, Rule, SUBSCRIPTION_INFIX, UPDATED_AT,
+    CREATED_AT, DEFAULT_RULE, EntityKind, Properties, Rule, UPDATED_AT, check_name,
     dead_letter_queue, declare_topic_exchange, detect_repeated_forwards, set_attribute,
     subscription_queue,
 };
-use tidelog_messaging::catalog::{NAME_BYTES_MAX, Queue, QueueDefinition};
+use tidelog_messaging::catalog::{Forwarding, PARKING_QUEUE, Queue, QueueDefinition, QueueKind};
 use tidelog_messaging::{DeleteConditions, Error, Right, Value};
 use tidelog_values::clock::now_ms;
 
@@ -31,23 +31,22 @@ const FIXED: [&str; 3] = [
     "EnablePartitioning",
 ];
 
-/// Refuses a name that no address could reach, or whose queues would be those of another entity.
-fn check_name(name: &str, queue: &str) -> Result<()> {
-    let bytes_max = NAME_BYTES_MAX - dead_letter_queue("").len();
-    let is_reserved = |c: char| c.is_control() || "@?#*$\\".contains(c);
-    let reason = if name.is_empty() || name.contains(is_reserved) || name.contains("//") {
-        "it must not be empty, or contain control characters, '//' or any of @ ? # * $ \\"
-            .to_owned()
-    } else if queue.len() > bytes_max {
-        format!("the name of its queue may have at most {bytes_max} bytes")
-    } else if name.to_ascii_lowercase().contains(SUBSCRIPTION_INFIX) {
-        format!("'{SUBSCRIPTION_INFIX}' is reserved for the queues of subscriptions")
-    } else {
-        return Ok(());
-    };
-    Err(ApiError::invalid(format!(
-        "The name '{name:.300}' is invalid: {reason}."
-    )))
+/// Whether the queue can serve as the dead-letter queue of an entity.
+fn can_hold_dead_letters(queue: &Queue) -> bool {
+    queue.definition.kind == QueueKind::Queue
+        && !queue.definition.is_temporary
+        && !has_own_target(queue)
+}
+
+/// Whether the queue of this name is where the entity's dead letters end up.
+fn sends_dead_letters_to(entity: &QueueDefinition, name: &str) -> bool {
+    let settings = &entity.settings;
+    let target = (
+        settings.dead_letter_exchange.as_deref(),
+        settings.dead_letter_routing_key.as_deref(),
+    );
+    target == (Some(""), Some(name))
+        || entity.attribute(PARKING_QUEUE).and_then(Value::as_str) == Some(name)
 }
 
 fn new_queue(kind: EntityKind, name: &str, properties: &Properties) -> QueueDefinition {
@@ -153,7 +152,7 @@ impl Call {
             .queue(self.client(), &dead_letter_queue(queue))
             .await
         {
-            Ok(other) if has_own_target(&other) => Err(ApiError::invalid(format!(
+            Ok(other) if !can_hold_dead_letters(&other) => Err(ApiError::invalid(format!(
                 "The entity '{}' has the name that this entity's dead-letter queue needs.",
                 other.definition.name
             ))),
@@ -177,7 +176,7 @@ impl Call {
         name: &str,
         description: &Element,
     ) -> Result<Stored> {
-        check_name(name, name)?;
+        check_name(name, name).map_err(ApiError::invalid)?;
         let similar = || {
             self.core()
                 .queues_named(self.client(), &|other| other.eq_ignore_ascii_case(name))
@@ -212,7 +211,7 @@ impl Call {
         const KIND: EntityKind = EntityKind::Subscription;
         let topic = self.find_topic(topic).await?;
         let topic = topic.queue_name();
-        check_name(name, &subscription_queue(topic, name))?;
+        check_name(name, &subscription_queue(topic, name)).map_err(ApiError::invalid)?;
         if let Some(existing) = optional(self.find_subscription(topic, name).await)? {
             return Err(ApiError::exists(&existing.path()));
         }
@@ -271,6 +270,12 @@ impl Call {
         }
         let change = |queue: &mut QueueDefinition| {
             properties.update(kind, queue);
+            // The client becomes the owner of a forwarder whose owner was removed.
+            if let Some(forwarding) = &mut queue.settings.forwarding {
+                forwarding
+                    .pause
+                    .take_if(|reason| reason.starts_with(Forwarding::OWNER_REMOVED));
+            }
             set_attribute(queue, UPDATED_AT, Some(Value::Timestamp(now_ms())));
         };
         let queue = self.modify(&entity.queue, change).await?;
@@ -309,13 +314,15 @@ impl Call {
 
     async fn delete_with_dead_letters(&self, entity: &Stored) -> Result<()> {
         self.delete_queue(entity.queue_name()).await?;
-        // A queue without a target has never used the queue of that name.
         let name = dead_letter_queue(entity.queue_name());
         let found = self
             .core()
             .queues_named(self.client(), &|other| other == name)
             .pop();
-        match found.is_some_and(|queue| !has_own_target(&queue)) && has_own_target(&entity.queue) {
+        // A queue of that name may belong to another application.
+        match found.is_some_and(|queue| can_hold_dead_letters(&queue))
+            && sends_dead_letters_to(&entity.queue.definition, &name)
+        {
             true => self.delete_queue(&name).await,
             false => Ok(()),
         }

@@ -83,6 +83,15 @@ final class Transactions {
             receiver.commitTransaction(transaction);
             Main.expect(ServiceBus.one(dead).getDeadLetterReason(), "bad");
             Main.expect(stored(receiver), List.of());
+
+            // A commit whose settlement is refused stores no message.
+            sender.sendMessage(new ServiceBusMessage("C"));
+            var oversized = receiver.createTransaction();
+            sender.sendMessage(new ServiceBusMessage("D"), oversized);
+            receiver.deadLetter(ServiceBus.one(receiver), new DeadLetterOptions()
+                .setDeadLetterErrorDescription("x".repeat(30_000)).setTransactionContext(oversized));
+            Main.failure(ServiceBusException.class, () -> receiver.commitTransaction(oversized));
+            Main.expect(stored(receiver), List.of("C"));
         }
     }
 }
