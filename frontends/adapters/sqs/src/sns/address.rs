@@ -113,13 +113,14 @@ pub async fn subscription(call: &Call<'_>) -> Result<Arc<Queue>> {
     let parts = resource
         .and_then(|resource| resource.split_once(':'))
         .filter(|(_, id)| id.len() == ID_BYTES);
-    find(
-        call,
-        "Subscription",
-        parts.map(|(topic, id)| subscription_entry(topic, id)),
-        is_subscription,
-    )
-    .await
+    let name = parts.map(|(topic, id)| subscription_entry(topic, id));
+    let subscription = find(call, "Subscription", name, is_subscription).await?;
+    // The topic's policy applies even if the user may not describe the topic.
+    let topic = topic_entry(topic_name(&subscription));
+    if let Some(topic) = call.core.find_queue(&call.client.namespace, &topic) {
+        call.check_transport(Service::Sns, &topic)?;
+    }
+    Ok(subscription)
 }
 
 pub fn subscriptions_of(call: &Call, topic: &Queue) -> Vec<Arc<Queue>> {
