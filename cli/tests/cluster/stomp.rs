@@ -171,15 +171,31 @@ async fn the_destinations_of_activemq_get_their_messages() -> Result<()> {
     same(destinations, [Some("/queue/a"), Some("/queue/b")])?;
 
     let durable = "durable-subscription-name:d\n";
-    subscribed("/topic/t", durable)
+    subscribed("/topic/t,u", durable)
         .await?
         .call("DISCONNECT\nreceipt:r\n\n\0", "RECEIPT")
         .await?;
     sender.call(&send("/topic/t", ""), "RECEIPT").await?;
     let mut returning = Client::connect(address, "client-id:c\n").await?;
     returning
-        .call(&subscribe("/topic/t", durable), "MESSAGE")
+        .call(&subscribe("/topic/u,t", durable), "MESSAGE")
         .await?;
+
+    for value in ["a", "b"] {
+        let headers = format!("x-queue-type:stream\nx-stream-filter-value:{value}\n");
+        sender
+            .call(&send("/queue/stream", &headers), "RECEIPT")
+            .await?;
+    }
+    let filtered = subscribe(
+        "/queue/stream",
+        "x-stream-offset:first\nx-stream-filter:b,c\n",
+    );
+    let first = Client::connect(address, "")
+        .await?
+        .call(&filtered, "MESSAGE")
+        .await?;
+    same(first.get("x-stream-filter-value"), Some("b"))?;
 
     for (frame, part) in [
         (subscribe("/queue/prices.>", ""), "wildcard"),

@@ -39,6 +39,12 @@ pub fn members(name: &str, is_topic: bool) -> Result<Vec<Member<'_>>> {
             (Some(""), _) | (_, Some("")) => return Err(unnamed()),
             (Some(name), _) => Member::Queue(name),
             (_, Some(name)) => Member::Topic(name),
+            _ if index > 0 && (part.starts_with('/') || part.contains("://")) => {
+                return Err(Error::Invalid(
+                    "the members of a composite destination must be plain queues or topics"
+                        .to_owned(),
+                ));
+            }
             _ if is_topic => Member::Topic(part),
             _ => Member::Queue(part),
         };
@@ -92,7 +98,13 @@ mod tests {
             members("a,queue://a", true),
             Ok(vec![Topic("a"), Queue("a")])
         );
-        for invalid in [",", "a,topic://", &"a,".repeat(MEMBERS_MAX + 1)] {
+        for invalid in [
+            ",",
+            "a,topic://",
+            "a,/temp-queue/b",
+            "a,temp-topic://b",
+            &"a,".repeat(MEMBERS_MAX + 1),
+        ] {
             assert!(members(invalid, false).is_err(), "{invalid}");
         }
     }

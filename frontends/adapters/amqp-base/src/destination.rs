@@ -137,9 +137,12 @@ impl Caller {
         let (core, client) = (&self.core, &*self.client);
         core.exchange(client, interest.exchange).await?;
         let selector = interest.selector.map(Filter::text);
+        // The order of a composite destination's members must not replace the subscription.
+        let mut keys = interest.keys.to_vec();
+        keys.sort_unstable();
         let wanted = [
             interest.exchange,
-            &interest.keys.join(","),
+            &keys.join(","),
             selector.unwrap_or_default(),
         ];
         let wanted = Value::List(wanted.map(Value::text).into());

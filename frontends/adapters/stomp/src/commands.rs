@@ -18,7 +18,7 @@ use tidelog_messaging::catalog::{Kind, Queue};
 use tidelog_messaging::status::Status;
 use tidelog_messaging::{
     ConsumerInfo, ConsumerOptions, Error, Filter, MESSAGE_BYTES_MAX, Message, Outcome,
-    TransactionalMessage, Value,
+    StreamFilter, TransactionalMessage, Value,
 };
 use tidelog_values::clock::now_ms;
 use tokio::task::JoinHandle;
@@ -66,6 +66,19 @@ fn stream_offset(text: &str) -> Value {
         .map(Value::I64)
         .or(time)
         .unwrap_or_else(|| Value::text(text))
+}
+
+/// As in RabbitMQ, commas separate the values.
+fn stream_filter(frame: &Frame) -> Result<Option<Arc<StreamFilter>>> {
+    let Some(values) = frame.get("x-stream-filter") else {
+        return Ok(None);
+    };
+    let values = Value::List(values.split(',').map(Value::text).collect());
+    let matches_unfiltered = frame.parsed("x-stream-match-unfiltered")? == Some(true);
+    Ok(Some(Arc::new(StreamFilter::new(
+        &values,
+        matches_unfiltered,
+    )?)))
 }
 
 impl Commands {
@@ -382,6 +395,7 @@ impl Commands {
             priority: frame.parsed("x-priority")?.unwrap_or(0),
             selector,
             owns_groups: true,
+            stream_filter: stream_filter(frame)?,
             ..ConsumerOptions::default()
         };
         let offset = frame.get(STREAM_OFFSET).map(stream_offset);
