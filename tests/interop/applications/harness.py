@@ -169,3 +169,17 @@ def check(name: str) -> Iterator[None]:
         print(f"FAIL {name}: {reason[:500]}", flush=True)
     else:
         print(f"pass {name}", flush=True)
+
+
+def receives_all_while_killing(program: Process, doomed: Broker) -> None:
+    """Drives a program that prints `ready`, sends the numbers below the one that it reads, and prints
+    `got NUMBER` for each that it receives. The broker is killed while the program sends."""
+    count, received = 300, set()
+    program.wait_for("ready")
+    program.send(str(count))
+    while len(received) < count:
+        number = int(program.wait_for("got ").split()[-1])
+        if number not in received and len(received) == count // 6:
+            doomed.kill()
+        received.add(number)
+    expect(received, set(range(count)))

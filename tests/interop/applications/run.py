@@ -15,7 +15,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 BUILT = HERE.parents[2] / "target/interop/applications"
-TIMEOUT_SECONDS = 900
+TIMEOUT_SECONDS = 1800
 # No program may look for a metadata service, report usage or check for updates.
 OFFLINE = {
     "AWS_EC2_METADATA_DISABLED": "true",
