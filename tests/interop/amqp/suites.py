@@ -26,11 +26,6 @@ GO_EXCLUDED = ["TestConnection_Close_WhenMemoryAlarmIsActive"]
 AMQPSTORM_EXCLUDED = [
     # It expects the name of its author's cluster.
     "test_api_cluster_name",
-    # They change users or permissions, which the management API refuses.
-    "test_api_user_create",
-    "test_api_delete_bulk",
-    "test_api_virtual_host_create",
-    "test_functional_alternative_virtual_host",
 ]
 LOGIN = [
     "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
@@ -133,7 +128,7 @@ def amqpstorm(directory: Path, broker: Broker, refusing: str) -> int:
 SUITES = {
     "amqp091-go": (amqp091_go, "amqp091-go", 76),
     "kombu": (kombu, "kombu-5.7.0", 51),
-    "amqpstorm": (amqpstorm, "amqpstorm-3.1.4", 149),
+    "amqpstorm": (amqpstorm, "amqpstorm-3.1.4", 153),
 }
 
 
