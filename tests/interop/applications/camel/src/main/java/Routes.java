@@ -41,6 +41,8 @@ public class Routes extends RouteBuilder {
         context.addComponent("client", AMQPComponent.amqpComponent(urls[1]));
         context.addRoutes(new Routes());
         context.start();
+        // The workers start in the background, and the virtual topic has no queue before its first consumer.
+        context.createConsumerTemplate().receiveNoWait("worker:queue:Consumer.billing.VirtualTopic.orders");
         ProducerTemplate client = context.createProducerTemplate();
         System.out.println("ready");
         int count = new Scanner(System.in).nextInt();
