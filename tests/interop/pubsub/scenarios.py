@@ -48,7 +48,7 @@ def run_with_data(script: list[str], *options: str) -> None:
             )
 
 
-EXAMPLE, SECURED_EXAMPLE = (
+EXAMPLE, SECURED_EXAMPLE, *_ = (
     part.split("```")[0] for part in GUIDE.read_text().split("```python\n")[1:]
 )
 # The tests mostly sleep, so three run at a time. None is retried.
