@@ -1,5 +1,5 @@
 //! Checks that `docs/reference/kafka-apis.md` and `docs/reference/configuration.md` match the code. `UPDATE_DOCS=1 cargo test
-//! -p tidelog-broker --test documents` regenerates them. Also limits the manual's length.
+//! -p tidelog-broker --test documents` regenerates them.
 
 #[path = "documents/definitions.rs"]
 mod definitions;

@@ -8,7 +8,7 @@ use crate::{Client, Error, Result, User};
 use futures_util::future::BoxFuture;
 use std::collections::BTreeMap;
 
-/// The tag that gives a user all rights on the cluster resource, including that to manage users.
+/// The tag that gives a user the permissions on the cluster resource, including that to manage users.
 pub const ADMINISTRATOR_TAG: &str = "administrator";
 /// The tag that lets a user see all namespaces, queues, exchanges and connections.
 pub const MONITORING_TAG: &str = "monitoring";

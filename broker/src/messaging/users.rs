@@ -248,7 +248,7 @@ impl Core {
         let task = tasks::spawn(async move {
             match tags {
                 Some(tags) => {
-                    // The holder of the old password must not get the new rights, not even briefly.
+                    // The holder of the old password must never get the new permissions.
                     core.change_password(&client, &name, Some(&password))
                         .await?;
                     core.replace_tags(&client, &name, tags).await
