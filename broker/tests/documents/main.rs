@@ -1,7 +1,6 @@
 //! Checks that `docs/reference/kafka-apis.md` and `docs/reference/configuration.md` match the code. `UPDATE_DOCS=1 cargo test
 //! -p tidelog-broker --test documents` regenerates them.
 
-#[path = "documents/definitions.rs"]
 mod definitions;
 
 use std::fmt::Write;

@@ -463,5 +463,4 @@ fn get_bytes(bytes: &mut Bytes) -> Option<Option<Bytes>> {
 }
 
 #[cfg(test)]
-#[path = "batch_tests.rs"]
 mod tests;

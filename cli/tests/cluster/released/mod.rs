@@ -11,7 +11,7 @@ mod v7;
     warnings,
     reason = "released code is never edited, and this module is only compiled"
 )]
-#[path = "../../../tests/released/v7/api.rs"]
+#[path = "../../../../tests/released/v7/api.rs"]
 mod v7_api;
 
 use std::collections::{BTreeMap, BTreeSet};
