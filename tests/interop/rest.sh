@@ -1,4 +1,5 @@
-# Sourced by `run`: third-party clients of the REST API, and receivers of webhooks. The part has brokers of its own.
+# Sourced by `run`: third-party clients of the REST API, receivers of webhooks, and the check of the OpenAPI description.
+# The part has brokers of its own.
 
 REST_PYTHON=$BUILT/rest/venv/bin/python3
 
@@ -12,4 +13,5 @@ install_rest() {
 rest_checks() {
   no_proxy=127.0.0.1 NO_PROXY=127.0.0.1 PYTHONPATH=$HERE/registry:$HERE/amqp \
     program rest "$REST_PYTHON" "$HERE/rest/scenarios.py" "$TIDELOG_BIN" "$BUILT/rest"
+  PYTHONPATH=$HERE/registry:$HERE/amqp program openapi "$REST_PYTHON" "$HERE/rest/openapi.py" "$TIDELOG_BIN"
 }
