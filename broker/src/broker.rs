@@ -18,7 +18,7 @@ use crate::listeners::authentication::SaslListener;
 use crate::listeners::tls::Tls;
 use crate::metrics::Metrics;
 use crate::produce::Appender;
-use crate::queues::LedQueues;
+use crate::queues::QueueManager;
 use crate::quotas::QuotaTracker;
 use crate::security::Authorizer;
 use crate::security::sasl::Passwords;
@@ -51,7 +51,7 @@ pub struct Broker {
     pub transactions: Arc<Coordinator<TransactionShard>>,
     /// The share partitions of share groups.
     pub shares: Arc<Shares>,
-    pub queues: Arc<LedQueues>,
+    pub queues: Arc<QueueManager>,
     pub keyed: KeyedCoordinator,
     pub topic_logs: TopicLogs,
     /// The authorizer.

@@ -12,7 +12,7 @@ use crate::cluster::catch_up;
 use crate::config::{Address, BrokerConfig};
 use crate::connections::OpenConnections;
 use crate::connections::pool::Pool;
-use crate::controller::catalog::runs;
+use crate::controller::catalog::broker_sessions;
 use crate::controller::changes::ProducerIds;
 use crate::controller::{bootstrap_user, members, rebuild, reconcile, registration};
 use crate::coordinator::Coordinator;
@@ -39,7 +39,7 @@ use crate::metrics::Metrics;
 use crate::produce::Appender;
 use crate::protocols::kafka::api::records::fetch_session::FetchSessions;
 use crate::protocols::kafka::connection::{self, Clients};
-use crate::queues::{self, LedQueues};
+use crate::queues::{self, QueueManager};
 use crate::quotas::QuotaTracker;
 use crate::recovery;
 use crate::remote::RemoteStorage;
@@ -179,7 +179,7 @@ impl RunningBroker {
             opened_index: AtomicU64::new(0),
             metadata_changes: changes.clone(),
             applied_everywhere: AtomicU64::new(0),
-            run: tokio::sync::Mutex::default(),
+            broker_session: tokio::sync::Mutex::default(),
             catch_up: catch_up::StartupCatchUp::default(),
             registered: watch::Sender::new(false),
             admission_refusal: Default::default(),
@@ -203,7 +203,7 @@ impl RunningBroker {
         let metrics = Arc::new(Metrics::new());
         let counted = metrics.clone();
         let count_discards = Box::new(move |discards| counted.messaging.count_discards(discards));
-        let (queues, forward_jobs) = LedQueues::new(
+        let (queues, forward_jobs) = QueueManager::new(
             &cluster,
             (count_discards, own_account.clone()),
             stopped.clone(),
@@ -275,7 +275,7 @@ impl RunningBroker {
         let messaging = Core::new(broker.clone(), stopped.clone());
         messaging.share_until_stopped();
         messaging.follow_subscribers();
-        tasks::spawn(messaging::forward::run(messaging.clone(), forward_jobs));
+        tasks::spawn(messaging::republish::run(messaging.clone(), forward_jobs));
         tasks::spawn(queues::supervise(broker.queues.clone()));
         let handlers = PeerRequestHandler::new(&broker);
         cluster.node.set_rpc_handler(Arc::new(handlers));
@@ -316,7 +316,7 @@ impl RunningBroker {
             removals.clone(),
             stopped.clone(),
         ));
-        tasks::spawn(runs::end_stale(cluster.clone(), stopped.clone()));
+        tasks::spawn(broker_sessions::end_stale(cluster.clone(), stopped.clone()));
         tasks::spawn(tiering::run(cluster.clone(), stopped.clone()));
         tasks::spawn(producer_expiry::run(cluster.clone(), stopped.clone()));
         tasks::spawn(recent_batches::run(cluster.clone(), stopped.clone()));

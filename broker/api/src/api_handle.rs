@@ -46,7 +46,7 @@ pub trait ApiHandle: BrokerHandle {
     fn accepts_tokens(&self) -> bool;
 
     /// The user name of a bearer token that one of the listeners would accept. Failures are audited
-    /// and delayed like those of [`BrokerHandle::log_in`].
+    /// and delayed like those of [`BrokerHandle::authenticate`].
     fn authenticate_token<'a>(
         &'a self,
         from: SocketAddr,

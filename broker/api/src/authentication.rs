@@ -170,7 +170,7 @@ impl Authenticator {
                 "Too many logins from this address have failed; try again later",
             ));
         }
-        let is_valid = self.broker.log_in(user, password).await;
+        let is_valid = self.broker.authenticate(user, password).await;
         if is_valid && claim.credentials.is_some() {
             let mut verified = self.verified.lock();
             if verified.len() >= VERIFIED_MAX {

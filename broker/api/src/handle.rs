@@ -59,7 +59,7 @@ pub trait BrokerHandle: Send + Sync + 'static {
     }
 
     /// Whether `password` is the user's password.
-    fn log_in<'a>(&'a self, user: &'a User, password: &'a str) -> BoxFuture<'a, bool>;
+    fn authenticate<'a>(&'a self, user: &'a User, password: &'a str) -> BoxFuture<'a, bool>;
 
     /// Whether so many logins from this address have just failed that another would have to wait.
     fn has_too_many_failures(&self, _from: IpAddr) -> bool {

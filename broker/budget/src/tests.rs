@@ -62,7 +62,7 @@ async fn every_owner_leaves_memory_for_the_next() {
 }
 
 #[tokio::test]
-async fn unauthenticated_connections_share_a_small_part_until_they_log_in() {
+async fn unauthenticated_connections_share_a_small_part_until_they_authenticate() {
     let budget = budget(256 * MIB);
     let [first, second] = [(); 2].map(|()| budget.open(Owner::Unauthenticated, TERMS));
     let _held = exhaust(&first, 64 * KIB);

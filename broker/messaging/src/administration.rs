@@ -18,7 +18,7 @@ pub struct ClusterSummary {
 
 /// A right on queues and exchanges.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Right {
+pub enum Permission {
     /// Create and Delete on the topic.
     Configure,
     /// Write on the topic.
@@ -34,11 +34,11 @@ pub enum Names {
     Prefixed(String),
 }
 
-/// A user's right on derived names. It stands for the ACLs that [`Right`] lists.
+/// A user's right on derived names. It stands for the ACLs that [`Permission`] lists.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Grant {
     pub user: String,
-    pub right: Right,
+    pub permission: Permission,
     pub resources: Names,
 }
 
@@ -74,7 +74,7 @@ pub trait Administration: Send + Sync + 'static {
     /// Whether the user has Describe on the cluster. Not audited.
     fn may_describe_cluster(&self, user: &User) -> bool;
     /// Whether the user has the right on a derived name. Not audited.
-    fn has_right(&self, user: &User, right: Right, resource: &str) -> bool;
+    fn has_permission(&self, user: &User, permission: Permission, resource: &str) -> bool;
 
     /// Checks that the client has Read on a group, which stands for a name that it wants to use.
     fn authorize_group(&self, client: &Client, api: &str, group: &str) -> Result<()>;

@@ -51,7 +51,7 @@ pub trait Session: Send + Sync + 'static {
 
     /// Authenticates the client, and records the attempt in the audit log. A failure is delayed, and
     /// does not tell an unknown user from a wrong password. A later success renews the session.
-    fn log_in<'a>(&'a self, credentials: Credentials<'a>) -> BoxFuture<'a, Option<User>>;
+    fn authenticate<'a>(&'a self, credentials: Credentials<'a>) -> BoxFuture<'a, Option<User>>;
 
     /// Resolves with the reason when the connection must end: the broker shuts down, the
     /// credentials have expired or were removed, or the budget has closed the account.
@@ -59,18 +59,18 @@ pub trait Session: Send + Sync + 'static {
 }
 
 impl dyn Session {
-    /// [`Session::log_in`] with [`Credentials::Password`].
-    pub fn log_in_as<'a>(
+    /// [`Session::authenticate`] with [`Credentials::Password`].
+    pub fn authenticate_as<'a>(
         &'a self,
         name: &'a str,
         password: &'a str,
     ) -> BoxFuture<'a, Option<User>> {
-        self.log_in(Credentials::Password { name, password })
+        self.authenticate(Credentials::Password { name, password })
     }
 
     /// Replaces the token of an open connection. Returns false if it is invalid or another user's.
     pub async fn renew(&self, user: &User, token: &str) -> bool {
-        let renewed = self.log_in_as(&user.name, token).await;
+        let renewed = self.authenticate_as(&user.name, token).await;
         renewed.is_some_and(|renewed| renewed.name == user.name)
     }
 }

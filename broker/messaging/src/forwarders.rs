@@ -15,7 +15,7 @@ pub const FORWARD_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The outcome of forwarding a message.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Verdict {
+pub enum ForwardResult {
     /// The message is finished.
     Done,
     /// The broker appends `message` to a queue or stream of the same namespace, in the name of the
@@ -37,7 +37,7 @@ pub enum Verdict {
 /// Sends or renders the messages of the queues that name it as their handler.
 pub trait Forwarder: Send + Sync + 'static {
     /// `queue` is the current entry of the catalog, and has forwarding.
-    fn forward(&self, queue: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, Verdict>;
+    fn forward(&self, queue: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, ForwardResult>;
 
     /// Whether messages that are passed to [`Forwarder::forward`] one after the other arrive in that
     /// order. Only then does an ordered queue pass several messages of a key at once.
@@ -59,10 +59,10 @@ pub trait Forwarder: Send + Sync + 'static {
         true
     }
 
-    /// The verdict after a [`Verdict::Copy`] that no retry would complete.
-    fn copy_failed(&self, error: &crate::Error) -> Verdict {
+    /// The verdict after a [`ForwardResult::Copy`] that no retry would complete.
+    fn copy_failed(&self, error: &crate::Error) -> ForwardResult {
         let reason = error.to_string();
-        Verdict::Pause { reason }
+        ForwardResult::Pause { reason }
     }
 }
 

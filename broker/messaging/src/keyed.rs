@@ -65,7 +65,7 @@ pub enum Claimed {
 
 /// The state of an entry after a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Tenure {
+pub enum OwnershipChange {
     Keep,
     /// The entry has no owner, and is due at this time, in milliseconds since the Unix epoch.
     ReleaseUntil(i64),
@@ -78,7 +78,7 @@ pub struct OwnedWrite {
     /// Increases with each write of the owner, from 1, so that a late repetition has no effect.
     pub sequence: u64,
     pub changes: Vec<FieldChange>,
-    pub tenure: Tenure,
+    pub ownership: OwnershipChange,
 }
 
 /// The effect of a partition's records on a view. It applies if the view ends within `offsets`.

@@ -132,7 +132,7 @@ pub struct Transfer {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct NamedLease {
+pub struct PendingEntry {
     #[prost(message, required, tag = "1")]
     pub id: EntryId,
     #[prost(bytes = "bytes", tag = "2")]
@@ -164,7 +164,7 @@ pub struct NamedHolder {
 pub struct NamedReply {
     /// At most 10,000, and about 4 MiB.
     #[prost(message, repeated, tag = "1")]
-    pub leases: Vec<NamedLease>,
+    pub leases: Vec<PendingEntry>,
     #[prost(int64, tag = "2")]
     pub count: i64,
     /// Where an unfinished list or transfer continues.

@@ -14,7 +14,7 @@ pub const ADMINISTRATOR_TAG: &str = "administrator";
 pub const MONITORING_TAG: &str = "monitoring";
 
 /// The regular expressions for the names that a user may configure, write and read in one namespace,
-/// in the order of [`Right`](crate::Right). An expression matches part of a name, and the empty one
+/// in the order of [`Permission`](crate::Right). An expression matches part of a name, and the empty one
 /// matches none.
 pub type Expressions = [String; 3];
 

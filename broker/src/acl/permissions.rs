@@ -13,15 +13,15 @@ use super::{ANY, AclBinding, Acls, Operation, Pattern, Principal, ResourceType};
 use fancy_regex::{Regex, RegexBuilder};
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
-use tidelog_messaging::{ADMINISTRATOR_TAG, MONITORING_TAG, Right};
+use tidelog_messaging::{ADMINISTRATOR_TAG, MONITORING_TAG, Permission};
 
 const PERMISSION_PREFIX: &str = "permission:";
 const TAGS_PREFIX: &str = "tags:";
-/// In the order of [`Right`].
-const OPERATIONS: [(Right, Operation); 3] = [
-    (Right::Configure, Operation::Create),
-    (Right::Write, Operation::Write),
-    (Right::Read, Operation::Read),
+/// In the order of [`Permission`].
+const OPERATIONS: [(Permission, Operation); 3] = [
+    (Permission::Configure, Operation::Create),
+    (Permission::Write, Operation::Write),
+    (Permission::Read, Operation::Read),
 ];
 const EXPRESSION_BYTES_MAX: usize = 4096;
 const COMPILED_BYTES_MAX: usize = 1 << 20;
@@ -33,7 +33,7 @@ const BACKTRACKS_MAX: usize = 10_000;
 pub enum UserRule {
     Permission {
         namespace: String,
-        right: Right,
+        permission: Permission,
         expression: String,
     },
     Tags(Vec<String>),
@@ -72,7 +72,7 @@ impl UserRule {
         let (namespace, expression) = name.strip_prefix(PERMISSION_PREFIX)?.split_once(':')?;
         let rule = UserRule::Permission {
             namespace: namespace.replace("%3A", ":").replace("%25", "%"),
-            right: OPERATIONS.iter().find(|(_, it)| *it == acl.operation)?.0,
+            permission: OPERATIONS.iter().find(|(_, it)| *it == acl.operation)?.0,
             expression: expression.to_owned(),
         };
         Some((user, rule))
@@ -87,12 +87,12 @@ impl UserRule {
             ),
             UserRule::Permission {
                 namespace,
-                right,
+                permission,
                 expression,
             } => {
                 let namespace = namespace.replace('%', "%25").replace(':', "%3A");
                 let name = format!("{PERMISSION_PREFIX}{namespace}:{expression}");
-                (OPERATIONS[*right as usize].1, name)
+                (OPERATIONS[*permission as usize].1, name)
             }
         };
         allowing(user, operation, (ResourceType::Topic, name))
@@ -166,10 +166,10 @@ impl UserRules {
         let needed = match operation {
             Operation::Describe | Operation::DescribeConfigs => None,
             Operation::Create | Operation::Delete | Operation::AlterConfigs => {
-                Some(Right::Configure)
+                Some(Permission::Configure)
             }
-            Operation::Write => Some(Right::Write),
-            Operation::Read => Some(Right::Read),
+            Operation::Write => Some(Permission::Write),
+            Operation::Read => Some(Permission::Read),
             _ => return None,
         };
         let allows = |entry: &&Entry| match &entry.rule {
@@ -179,11 +179,11 @@ impl UserRules {
             }
             UserRule::Permission {
                 namespace,
-                right,
+                permission,
                 expression,
             } => {
                 namespace == in_namespace
-                    && needed.is_none_or(|it| it == *right && entry.matches(expression, name))
+                    && needed.is_none_or(|it| it == *permission && entry.matches(expression, name))
             }
         };
         let found = self.0.get(principal.name())?.iter().find(allows);
@@ -196,10 +196,10 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn permission(namespace: &str, right: Right, expression: &str) -> UserRule {
+    fn rule_of(namespace: &str, permission: Permission, expression: &str) -> UserRule {
         UserRule::Permission {
             namespace: namespace.to_owned(),
-            right,
+            permission,
             expression: expression.to_owned(),
         }
     }
@@ -209,10 +209,10 @@ mod tests {
         fn a_rule_is_read_as_it_was_stored(
             namespace in "(/|:|%|3A|25|a){1,5}",
             expression in "[:%a.*]{0,4}",
-            right in 0..3_usize,
+            permission in 0..3_usize,
             tags in prop::collection::vec("[a:]{1,2}", 0..3),
         ) {
-            for rule in [permission(&namespace, OPERATIONS[right].0, &expression), UserRule::Tags(tags)] {
+            for rule in [rule_of(&namespace, OPERATIONS[permission].0, &expression), UserRule::Tags(tags)] {
                 let acl = rule.acl("a:b");
                 prop_assert_eq!(UserRule::of(&acl), Some(("a:b", rule)));
             }
@@ -220,13 +220,13 @@ mod tests {
     }
 
     #[test]
-    fn a_permission_allows_only_its_right_on_matching_names() {
+    fn a_permission_allows_only_its_operation_on_matching_names() {
         use Operation::{Alter, Create, Delete, Describe, Read, Write};
         let acls = [
-            permission("/", Right::Configure, r"^(?!amq\.)").acl("ann"),
-            permission("/", Right::Write, "job").acl("ann"),
-            permission("/", Right::Read, "").acl("ann"),
-            permission("shop", Right::Read, "(").acl("ann"),
+            rule_of("/", Permission::Configure, r"^(?!amq\.)").acl("ann"),
+            rule_of("/", Permission::Write, "job").acl("ann"),
+            rule_of("/", Permission::Read, "").acl("ann"),
+            rule_of("shop", Permission::Read, "(").acl("ann"),
             UserRule::Tags(vec![MONITORING_TAG.to_owned()]).acl("bob"),
         ];
         let rules = UserRules::of(&acls.into_iter().map(Arc::new).collect());

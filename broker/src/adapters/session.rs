@@ -236,7 +236,7 @@ impl tidelog_messaging::Session for AdapterSession {
         self.session.listener.sasl.is_none() && self.session.principal != Principal::anonymous()
     }
 
-    fn log_in<'a>(&'a self, credentials: Credentials<'a>) -> BoxFuture<'a, Option<User>> {
+    fn authenticate<'a>(&'a self, credentials: Credentials<'a>) -> BoxFuture<'a, Option<User>> {
         async move {
             let user = match (&self.session.listener.sasl, credentials) {
                 (Some(sasl), Credentials::Password { name, password }) => {

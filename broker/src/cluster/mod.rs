@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tidelog_broker_api::link::LinkService;
 use tidelog_broker_api::{RestApi, SchemaRegistry};
-use tidelog_messaging::catalog::RunId;
+use tidelog_messaging::catalog::BrokerSessionId;
 use tidelog_replication::{BrokerId, Node};
 use tidelog_storage::log::RecentCache;
 use tokio::sync::watch;
@@ -45,8 +45,8 @@ pub struct Cluster {
     pub(crate) metadata_changes: watch::Receiver<u64>,
     /// A metadata index that all live brokers are known to have applied.
     pub(crate) applied_everywhere: AtomicU64,
-    /// The run that this process has started, if any. The cluster may have ended it.
-    pub(crate) run: tokio::sync::Mutex<Option<RunId>>,
+    /// The broker session that this process has started, if any. The cluster may have ended it.
+    pub(crate) broker_session: tokio::sync::Mutex<Option<BrokerSessionId>>,
     pub(crate) registered: watch::Sender<bool>,
     /// Why the cluster has not admitted this broker's new data directory. It may name topics.
     pub(crate) admission_refusal: parking_lot::Mutex<Option<String>>,

@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tidelog_messaging::catalog::{ConnectionId, RunId};
+use tidelog_messaging::catalog::{BrokerSessionId, ConnectionId};
 use tidelog_messaging::record::{decode_table, encode_table};
 use tidelog_messaging::{
     ChannelInfo, Connection, ConnectionInfo, ConsumerInfo, ListedConnection, Registration, User,
 };
 use tokio::sync::watch;
 
-/// How often the disk and the broker's run are checked.
+/// How often the disk and the broker's session are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
@@ -46,13 +46,20 @@ impl Drop for Guard {
 }
 
 impl AdapterConnections {
-    pub fn new_id(&self, run: RunId) -> ConnectionId {
+    pub fn new_id(&self, broker_session: BrokerSessionId) -> ConnectionId {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        ConnectionId { run, number }
+        ConnectionId {
+            broker_session,
+            number,
+        }
     }
 
-    pub fn register(self: &Arc<Self>, run: RunId, connection: Arc<dyn Connection>) -> Registration {
-        let id = self.new_id(run);
+    pub fn register(
+        self: &Arc<Self>,
+        broker_session: BrokerSessionId,
+        connection: Arc<dyn Connection>,
+    ) -> Registration {
+        let id = self.new_id(broker_session);
         self.by_id.lock().insert(id, connection);
         let guard = Box::new(Guard(self.clone(), id));
         Registration { id, guard }
@@ -72,7 +79,7 @@ impl AdapterConnections {
         totals
     }
 
-    /// Follows the disk, and closes the connections of a run that has ended, until `stop`.
+    /// Follows the disk, and closes the connections of a session that has ended, until `stop`.
     pub async fn run(self: Arc<Self>, cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
         loop {
             let is_full = !cluster.node.disk_has_free_space();
@@ -89,10 +96,10 @@ impl AdapterConnections {
     fn close_ended(&self, cluster: &Cluster) {
         let by_id = self.by_id.lock();
         let image = cluster.metadata.load();
-        // Ended runs have lower ids than the current one.
+        // Ended sessions have lower ids than the current one.
         let ended = by_id
             .iter()
-            .take_while(|(id, _)| !image.catalog.is_running(id.run));
+            .take_while(|(id, _)| !image.catalog.is_running(id.broker_session));
         for (_, connection) in ended {
             connection.close("the broker has lost contact with its cluster for too long");
         }
@@ -105,11 +112,14 @@ impl AdapterConnections {
                 .as_ref()
                 .is_none_or(|user| *user == info.user.name)
         };
-        let (run, number) = (RunId(request.run), request.number);
+        let (broker_session, number) = (BrokerSessionId(request.broker_session), request.number);
         let addressed = self
             .by_id
             .lock()
-            .get(&ConnectionId { run, number })
+            .get(&ConnectionId {
+                broker_session,
+                number,
+            })
             .cloned();
         let mut reply = ConnectionsReply::default();
         match (request.operation, addressed) {
@@ -154,7 +164,7 @@ fn record(id: ConnectionId, info: ConnectionInfo) -> ConnectionRecord {
         consumers: channel.consumers.into_iter().map(consumer).collect(),
     };
     ConnectionRecord {
-        run: id.run.0,
+        broker_session: id.broker_session.0,
         number: id.number,
         protocol: info.protocol,
         user: info.user.name,
@@ -215,7 +225,10 @@ pub fn listed(broker: i32, record: ConnectionRecord) -> Option<ListedConnection>
         sent_bytes: record.sent_bytes,
         channels: record.channels.into_iter().map(channel).collect(),
     };
-    let (run, number) = (RunId(record.run), record.number);
-    let id = ConnectionId { run, number };
+    let (broker_session, number) = (BrokerSessionId(record.broker_session), record.number);
+    let id = ConnectionId {
+        broker_session,
+        number,
+    };
     Some(ListedConnection { id, broker, info })
 }

@@ -149,7 +149,11 @@ impl LeaderScan {
 fn has_dead(log: &PartitionLog, group: &str) -> bool {
     let is_dead = |state| matches!(state, ShareState::Dead { .. });
     let progress = log.share_progress(group);
-    progress.is_some_and(|progress| progress.runs().any(|run| is_dead(run.state)))
+    progress.is_some_and(|progress| {
+        progress
+            .state_batches()
+            .any(|state_batch| is_dead(state_batch.state))
+    })
 }
 
 /// Writes the dead letters of one group in one partition.

@@ -36,14 +36,14 @@ impl QueueTotals {
         self.awaiting_redelivery += status.released;
         let locked_ms = status.lock_end_ms.map_or(0, |end| now_ms - (end - lock_ms));
         self.oldest_lock_ms = self.oldest_lock_ms.max(locked_ms);
-        self.redelivered += status.tally.redelivered;
-        self.acknowledged += status.tally.acknowledged;
-        self.rejected += status.tally.rejected;
-        self.exhausted += status.tally.exhausted;
-        self.lost += status.tally.lost;
-        self.dead_letters += status.tally.dead_letters;
+        self.redelivered += status.totals.redelivered;
+        self.acknowledged += status.totals.acknowledged;
+        self.rejected += status.totals.rejected;
+        self.exhausted += status.totals.exhausted;
+        self.lost += status.totals.lost;
+        self.dead_letters += status.totals.dead_letters;
         self.pending_dead_letters += status.dead;
-        self.discarded += discards_of(&status.tally);
+        self.discarded += discards_of(&status.totals);
     }
 }
 
@@ -180,7 +180,7 @@ mod tests {
             lag,
             in_flight: 2,
             lock_end_ms,
-            tally: ShareTotals {
+            totals: ShareTotals {
                 rejected,
                 ..ShareTotals::default()
             },

@@ -246,7 +246,7 @@ impl BrokerHandle for FrontEnd {
 
     /// Records the attempt in the audit log. A failure is delayed as on a listener, and many failures
     /// delay other attempts from the same address. An unknown user and a wrong password look the same.
-    fn log_in<'a>(&'a self, user: &'a User, password: &'a str) -> BoxFuture<'a, bool> {
+    fn authenticate<'a>(&'a self, user: &'a User, password: &'a str) -> BoxFuture<'a, bool> {
         async move {
             if !self.can_authenticate() {
                 return false;

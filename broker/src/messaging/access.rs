@@ -7,7 +7,7 @@ use super::Core;
 use super::route::route;
 use crate::acl::{CLUSTER, Operation, Permission, Principal, ResourceType};
 use crate::audit::Change;
-use crate::controller::catalog::runs;
+use crate::controller::catalog::broker_sessions;
 use crate::listeners::listener::Listener;
 use crate::listeners::session::Session;
 use crate::metadata::MetadataImage;
@@ -17,7 +17,9 @@ use crate::security::Decision;
 use crate::topic_name::is_internal;
 use std::borrow::Cow;
 use std::sync::Arc;
-use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Kind, Queue, RunId, Storage, resource_name};
+use tidelog_messaging::catalog::{
+    BrokerSessionId, DEFAULT_NAMESPACE, Kind, Queue, Storage, resource_name,
+};
 use tidelog_messaging::routing::Origin;
 use tidelog_messaging::{Client, Error, Message, Result, User};
 
@@ -175,9 +177,9 @@ impl Core {
     ///
     /// # Errors
     /// As for [`Core::image`].
-    pub async fn run(&self) -> Result<RunId> {
+    pub async fn broker_session(&self) -> Result<BrokerSessionId> {
         self.image().await?;
-        runs::current(&self.broker.cluster).await
+        broker_sessions::current(&self.broker.cluster).await
     }
 
     /// Authorizes a publish, and returns the queues that get a copy.

@@ -13,21 +13,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidelog_messaging::catalog::{Kind, Queue, QueueKind, Storage};
 use tidelog_messaging::{
-    AclScope, Administration, Client, ClusterSummary, Error, Grant, Messaging, Names, Resource,
-    Result, Right, User,
+    AclScope, Administration, Client, ClusterSummary, Error, Grant, Messaging, Names, Permission,
+    Resource, Result, User,
 };
 use tidelog_replication::tasks;
 
 const API: &str = "ImportDefinitions";
 
-fn permissions(right: Right) -> &'static [(Operation, ResourceType)] {
-    match right {
-        Right::Configure => &[
+fn operations(permission: Permission) -> &'static [(Operation, ResourceType)] {
+    match permission {
+        Permission::Configure => &[
             (Operation::Create, ResourceType::Topic),
             (Operation::Delete, ResourceType::Topic),
         ],
-        Right::Write => &[(Operation::Write, ResourceType::Topic)],
-        Right::Read => &[
+        Permission::Write => &[(Operation::Write, ResourceType::Topic)],
+        Permission::Read => &[
             (Operation::Read, ResourceType::Topic),
             (Operation::Read, ResourceType::Group),
         ],
@@ -46,7 +46,7 @@ fn acls_of(grant: &Grant) -> Vec<AclBinding> {
         operation,
         denies: false,
     };
-    permissions(grant.right).iter().map(acl).collect()
+    operations(grant.permission).iter().map(acl).collect()
 }
 
 /// See [`Administration::grants`].
@@ -79,14 +79,15 @@ fn grants_of(acls: &Acls) -> Vec<Grant> {
         let Some(user) = user.filter(|_| !denied.contains(&*acl.principal)) else {
             continue;
         };
-        let candidates = [Right::Configure, Right::Write, Right::Read].map(|right| Grant {
-            user: user.to_owned(),
-            right,
-            resources: match acl.pattern.clone() {
-                Pattern::Literal(name) => Names::Literal(name),
-                Pattern::Prefixed(prefix) => Names::Prefixed(prefix),
-            },
-        });
+        let candidates =
+            [Permission::Configure, Permission::Write, Permission::Read].map(|permission| Grant {
+                user: user.to_owned(),
+                permission,
+                resources: match acl.pattern.clone() {
+                    Pattern::Literal(name) => Names::Literal(name),
+                    Pattern::Prefixed(prefix) => Names::Prefixed(prefix),
+                },
+            });
         let is_granted = |grant: &Grant| acls_of(grant).iter().all(is_covered);
         grants.extend(candidates.into_iter().filter(is_granted));
     }
@@ -199,8 +200,8 @@ impl Administration for Core {
         self.is_allowed(user, Operation::Alter, (ResourceType::Cluster, CLUSTER))
     }
 
-    fn has_right(&self, user: &User, right: Right, resource: &str) -> bool {
-        let mut needed = permissions(right).iter();
+    fn has_permission(&self, user: &User, permission: Permission, resource: &str) -> bool {
+        let mut needed = operations(permission).iter();
         needed.all(|&(operation, kind)| self.is_allowed(user, operation, (kind, resource)))
     }
 
@@ -283,15 +284,15 @@ mod tests {
 
     #[test]
     fn grants_never_allow_more_than_the_acls() {
-        let grant = |user: &str, right| Grant {
+        let grant = |user: &str, permission| Grant {
             user: user.to_owned(),
-            right,
+            permission,
             resources: Names::Prefixed("shop.".to_owned()),
         };
-        let mut all = acls_of(&grant("whole", Right::Read));
-        all.extend(acls_of(&grant("half", Right::Configure)).pop());
-        all.extend(acls_of(&grant("denied", Right::Write)));
-        let write = |user| acls_of(&grant(user, Right::Write)).remove(0);
+        let mut all = acls_of(&grant("whole", Permission::Read));
+        all.extend(acls_of(&grant("half", Permission::Configure)).pop());
+        all.extend(acls_of(&grant("denied", Permission::Write)));
+        let write = |user| acls_of(&grant(user, Permission::Write)).remove(0);
         all.push(AclBinding {
             pattern: Pattern::Literal("shop.secrets".to_owned()),
             denies: true,
@@ -310,9 +311,9 @@ mod tests {
             acls.insert(Arc::new(acl));
         }
         let expected = [
-            grant("all", Right::Configure),
-            grant("all", Right::Write),
-            grant("whole", Right::Read),
+            grant("all", Permission::Configure),
+            grant("all", Permission::Write),
+            grant("whole", Permission::Read),
         ];
         assert_eq!(grants_of(&acls), expected);
         acls.insert(Arc::new(AclBinding {

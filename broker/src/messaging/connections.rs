@@ -83,12 +83,14 @@ impl Core {
     ) -> Result<Option<Bytes>> {
         let image = self.image().await?;
         let mut brokers = image.brokers.keys().copied();
-        let Some(to) = brokers.find(|broker| image.catalog.run_of(*broker) == Some(id.run)) else {
+        let Some(to) =
+            brokers.find(|broker| image.catalog.session_of(*broker) == Some(id.broker_session))
+        else {
             return Ok(None);
         };
         let request = ConnectionsRequest {
             user,
-            run: id.run.0,
+            broker_session: id.broker_session.0,
             number: id.number,
             operation: Some(operation),
         };
@@ -99,8 +101,11 @@ impl Core {
 impl Connections for Core {
     fn register(&self, connection: Arc<dyn Connection>) -> BoxFuture<'_, Result<Registration>> {
         async move {
-            let run = self.run().await?;
-            Ok(self.broker.adapter_connections.register(run, connection))
+            let broker_session = self.broker_session().await?;
+            Ok(self
+                .broker
+                .adapter_connections
+                .register(broker_session, connection))
         }
         .boxed()
     }

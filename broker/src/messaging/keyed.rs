@@ -16,10 +16,10 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 use std::sync::Arc;
-use tidelog_messaging::catalog::{ConnectionId, RunId};
+use tidelog_messaging::catalog::{BrokerSessionId, ConnectionId};
 use tidelog_messaging::{
-    Claim, Claimed, DeletedEntry, EntryKey, Error, FieldChange, KeyedStore, OwnedWrite, Result,
-    Tenure, ViewPage, ViewUpdate,
+    Claim, Claimed, DeletedEntry, EntryKey, Error, FieldChange, KeyedStore, OwnedWrite,
+    OwnershipChange, Result, ViewPage, ViewUpdate,
 };
 use tidelog_proto_link::KeyedRecord;
 use tidelog_replication::BrokerId;
@@ -121,7 +121,7 @@ impl Core {
 
 fn owner(id: ConnectionId) -> Owner {
     Owner {
-        run: id.run.0,
+        broker_session: id.broker_session.0,
         number: id.number,
     }
 }
@@ -159,7 +159,12 @@ fn page(reply: Result<KeyedReply>) -> Result<ViewPage> {
 
 impl KeyedStore for Core {
     fn new_owner(&self) -> BoxFuture<'_, Result<ConnectionId>> {
-        Box::pin(async { Ok(self.broker.adapter_connections.new_id(self.run().await?)) })
+        Box::pin(async {
+            Ok(self
+                .broker
+                .adapter_connections
+                .new_id(self.broker_session().await?))
+        })
     }
 
     fn claim_entry<'a>(
@@ -175,8 +180,11 @@ impl KeyedStore for Core {
         Box::pin(async move {
             let reply = self.call_shard(key, KeyedCall::Claim(call)).await?;
             Ok(match reply.holder {
-                Some(Owner { run, number }) => Claimed::HeldBy(ConnectionId {
-                    run: RunId(run),
+                Some(Owner {
+                    broker_session,
+                    number,
+                }) => Claimed::HeldBy(ConnectionId {
+                    broker_session: BrokerSessionId(broker_session),
                     number,
                 }),
                 None if reply.is_accepted => Claimed::Granted(pairs(reply.fields)),
@@ -195,11 +203,11 @@ impl KeyedStore for Core {
             owner: owner(write.owner),
             sequence: write.sequence,
             changes: fields(write.changes, 0),
-            release_until_ms: match write.tenure {
-                Tenure::ReleaseUntil(due_ms) => Some(due_ms),
-                Tenure::Keep | Tenure::Delete => None,
+            release_until_ms: match write.ownership {
+                OwnershipChange::ReleaseUntil(due_ms) => Some(due_ms),
+                OwnershipChange::Keep | OwnershipChange::Delete => None,
             },
-            deletes: write.tenure == Tenure::Delete,
+            deletes: write.ownership == OwnershipChange::Delete,
         };
         self.call_shard(key, KeyedCall::Write(call))
             .map(|reply| Ok(reply?.is_accepted))

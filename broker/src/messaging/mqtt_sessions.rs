@@ -6,7 +6,7 @@ use crate::audit::Change;
 use tidelog_messaging::catalog::Kind;
 use tidelog_messaging::{
     Claim, Claimed, Client, Connections as _, EntryKey, KeyedStore as _, MQTT_SESSIONS, OwnedWrite,
-    Result, Tenure,
+    OwnershipChange, Result,
 };
 
 const API: &str = "DeleteMqttSession";
@@ -50,7 +50,7 @@ async fn fence_and_delete(core: &Core, client: &Client, client_id: &str) -> Resu
                     owner: claim.owner,
                     sequence: 1,
                     changes: Vec::new(),
-                    tenure: Tenure::Delete,
+                    ownership: OwnershipChange::Delete,
                 };
                 let is_deleted = core.write_entry(key, deletion).await?;
                 if let Some(holder) = claim.replaces {

@@ -8,7 +8,7 @@ use crate::coordinator::transaction::verify::Verification;
 use crate::metadata::Topic;
 use crate::partitions::find::LocalReplica;
 use crate::produce::{ProduceContext, ProduceError, RequestBudget, lacks_replicas};
-use crate::queues::{LogSource, Source as _, copies, is_judged, led_replica, proposal_reply};
+use crate::queues::{LogSource, Source as _, copies, led_replica, needs_admission, proposal_reply};
 use crate::remote::RemoteError;
 use crate::remote::lookup::{self, Target};
 use crate::rpc::{
@@ -67,7 +67,7 @@ pub fn handle(broker: &Arc<Broker>, request: QueueRequest) -> BoxFuture<'static,
             QueueReply::of(QueueStatus::Invalid, "a subscription only reads its topic").ready()
         }
         QueueCall::Append(batch)
-            if (is_stream && !is_judged(queue)) || queue.storage == Storage::Adopted =>
+            if (is_stream && !needs_admission(queue)) || queue.storage == Storage::Adopted =>
         {
             if !is_stream {
                 broker.queues.activate(key);

@@ -23,7 +23,7 @@ use std::time::Duration;
 use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Kind, NAME_BYTES_MAX};
 use tidelog_messaging::{
     ADMINISTRATOR_TAG, Client, Error, Expressions, MONITORING_TAG, OtherAcls, PasswordChange,
-    Result, Right, User, UserRecord, Users,
+    Permission, Result, User, UserRecord, Users,
 };
 use tidelog_replication::tasks;
 use tidelog_values::clock::now_ms;
@@ -314,12 +314,12 @@ impl Core {
         if !self.image().await?.catalog.has_namespace(namespace) {
             return Err(not_found(Kind::Namespace, namespace));
         }
-        let rights = [Right::Configure, Right::Write, Right::Read].into_iter();
-        let rules = rights
+        let permissions = [Permission::Configure, Permission::Write, Permission::Read].into_iter();
+        let rules = permissions
             .zip(expressions)
-            .map(|(right, expression)| UserRule::Permission {
+            .map(|(permission, expression)| UserRule::Permission {
                 namespace: namespace.to_owned(),
-                right,
+                permission,
                 expression: expression.clone(),
             });
         let wanted = rules.map(|rule| rule.acl(user)).collect();
@@ -363,10 +363,11 @@ fn records(
             UserRule::Tags(tags) => record.tags.get_or_insert_default().extend(tags),
             UserRule::Permission {
                 namespace,
-                right,
+                permission,
                 expression,
             } => {
-                let shown = &mut record.permissions.entry(namespace).or_default()[right as usize];
+                let shown =
+                    &mut record.permissions.entry(namespace).or_default()[permission as usize];
                 // Only ACLs that were created by hand can give a right several expressions.
                 if !shown.is_empty() && !expression.is_empty() {
                     shown.push('|');

@@ -28,8 +28,8 @@ pub fn objection(image: &MetadataImage, command: &Command) -> Option<String> {
             image.standby.active_seal().and(image.passive_reason())
         }
         Command::AlterCatalog(alter) => match alter.change.as_ref()? {
-            CatalogChange::StartRun(_)
-            | CatalogChange::EndRun(_)
+            CatalogChange::StartBrokerSession(_)
+            | CatalogChange::EndBrokerSession(_)
             | CatalogChange::DeleteOwnedQueues(_) => None,
             CatalogChange::DeleteQueue(id) => {
                 let queue = image.catalog.queue_by_id(QueueId(*id))?;

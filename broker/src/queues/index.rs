@@ -1,6 +1,6 @@
 //! The unfinished messages that the leader has read, in the order of delivery.
 //!
-//! Every change of a message's [`Place`] updates all sets at once, and is added to the step that is
+//! Every change of a message's [`DeliveryState`] updates all sets at once, and is added to the step that is
 //! replicated next. A message that was never delivered stays `New` in the replicated state, so the
 //! next leader finds it by reading the log.
 
@@ -12,12 +12,12 @@ use std::num::NonZeroU32;
 use std::ops::Bound;
 use std::sync::Arc;
 use tidelog_storage::log::{
-    QueuedPhase, QueuedState, Run, SessionRecord, ShareState, ShareStep, ShareTotals,
+    QueuedPhase, QueuedState, SessionRecord, ShareState, ShareStep, ShareTotals, StateBatch,
 };
 
 /// Times are in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Place {
+pub enum DeliveryState {
     /// Deliverable, unless an earlier message has the same key.
     Ready,
     Delayed {
@@ -37,7 +37,7 @@ pub type GroupHash = NonZeroU32;
 
 #[derive(Debug, Clone)]
 pub struct Entry {
-    pub place: Place,
+    pub delivery_state: DeliveryState,
     pub priority: u8,
     /// Orders the messages of one priority. It rises with the offset, except that a scheduled message
     /// has its due time.
@@ -54,7 +54,7 @@ pub struct Entry {
     pub failures: u16,
     /// The start of the first timed lease, or 0.
     pub first_delivered_ms: i64,
-    /// The message returns to [`Place::Deferred`] after a lease.
+    /// The message returns to [`DeliveryState::Deferred`] after a lease.
     pub is_deferred: bool,
     /// An encoded table of properties.
     pub annotations: Option<Arc<Bytes>>,
@@ -62,7 +62,7 @@ pub struct Entry {
 
 impl Entry {
     fn is_retrying(&self) -> bool {
-        matches!(self.place, Place::Delayed { .. }) && self.deliveries > 0
+        matches!(self.delivery_state, DeliveryState::Delayed { .. }) && self.deliveries > 0
     }
 
     pub fn rank(&self, offset: i64) -> Rank {
@@ -70,20 +70,22 @@ impl Entry {
     }
 
     fn timer_ms(&self) -> Option<i64> {
-        match self.place {
-            Place::Delayed { until_ms } => Some(until_ms),
-            Place::Leased { deadline_ms, .. } => Some(deadline_ms).filter(|ms| *ms != 0),
+        match self.delivery_state {
+            DeliveryState::Delayed { until_ms } => Some(until_ms),
+            DeliveryState::Leased { deadline_ms, .. } => Some(deadline_ms).filter(|ms| *ms != 0),
             _ => None,
         }
     }
 
     fn replicated(&self) -> ShareState {
-        let phase = match &self.place {
-            Place::Ready | Place::Deferred => QueuedPhase::Returned { not_before_ms: 0 },
-            Place::Delayed { until_ms } => QueuedPhase::Returned {
+        let phase = match &self.delivery_state {
+            DeliveryState::Ready | DeliveryState::Deferred => {
+                QueuedPhase::Returned { not_before_ms: 0 }
+            }
+            DeliveryState::Delayed { until_ms } => QueuedPhase::Returned {
                 not_before_ms: *until_ms,
             },
-            Place::Leased {
+            DeliveryState::Leased {
                 holder,
                 deadline_ms,
             } => QueuedPhase::Leased {
@@ -108,7 +110,7 @@ pub type Rank = (Reverse<u8>, i64, i64);
 
 /// The messages with one key.
 #[derive(Debug, Default)]
-struct Line {
+struct MessageGroup {
     /// The priorities of the ready messages, by [`Entry::order_ms`] and offset.
     ready: BTreeMap<(i64, i64), u8>,
     leased: u32,
@@ -117,7 +119,7 @@ struct Line {
     is_locked: bool,
 }
 
-impl Line {
+impl MessageGroup {
     /// The next message for the holder of the key.
     fn next(&self) -> Option<Rank> {
         let ((order_ms, offset), priority) = self.ready.first_key_value()?;
@@ -150,7 +152,7 @@ pub struct Counts {
 #[derive(Debug, Default)]
 struct Sets {
     deliverable: BTreeSet<Rank>,
-    lines: HashMap<u64, Line>,
+    groups: HashMap<u64, MessageGroup>,
     timers: BTreeSet<(i64, i64)>,
     held: BTreeMap<Arc<str>, BTreeSet<i64>>,
     windows: Windows,
@@ -172,8 +174,8 @@ impl Sets {
         if let Some(annotations) = &entry.annotations {
             count(&mut self.counts.annotation_bytes, annotations.len() as u64);
         }
-        match &entry.place {
-            Place::Ready => {
+        match &entry.delivery_state {
+            DeliveryState::Ready => {
                 count(&mut self.counts.ready, 1);
                 count(&mut self.counts.ready_bytes, entry.body_bytes.into());
                 if entry.key.is_none() {
@@ -181,8 +183,8 @@ impl Sets {
                     self.note_arrival(is_added.then_some(offset));
                 }
             }
-            Place::Delayed { .. } => count(&mut self.counts.delayed, 1),
-            Place::Leased { holder, .. } => {
+            DeliveryState::Delayed { .. } => count(&mut self.counts.delayed, 1),
+            DeliveryState::Leased { holder, .. } => {
                 count(&mut self.counts.leased, 1);
                 self.windows.count(holder, entry.body_bytes, is_added);
                 let held = self.held.entry(holder.clone()).or_default();
@@ -191,38 +193,38 @@ impl Sets {
                     self.held.remove(holder);
                 }
             }
-            Place::Deferred => count(&mut self.counts.deferred, 1),
+            DeliveryState::Deferred => count(&mut self.counts.deferred, 1),
         }
         if let Some(timer_ms) = entry.timer_ms() {
             set(&mut self.timers, (timer_ms, offset), is_added);
         }
         if let Some(key) = entry.key {
-            self.link_in_line(key, offset, entry, is_added);
+            self.link_in_group(key, offset, entry, is_added);
         }
     }
 
-    fn link_in_line(&mut self, key: u64, offset: i64, entry: &Entry, is_added: bool) {
+    fn link_in_group(&mut self, key: u64, offset: i64, entry: &Entry, is_added: bool) {
         let step = if is_added { 1 } else { -1 };
         let position = (entry.order_ms, offset);
-        self.change_line(key, |line| match entry.place {
-            Place::Ready if is_added => drop(line.ready.insert(position, entry.priority)),
-            Place::Ready => drop(line.ready.remove(&position)),
-            Place::Leased { .. } => line.leased = line.leased.wrapping_add_signed(step),
-            _ if entry.is_retrying() => line.retrying = line.retrying.wrapping_add_signed(step),
+        self.change_group(key, |group| match entry.delivery_state {
+            DeliveryState::Ready if is_added => drop(group.ready.insert(position, entry.priority)),
+            DeliveryState::Ready => drop(group.ready.remove(&position)),
+            DeliveryState::Leased { .. } => group.leased = group.leased.wrapping_add_signed(step),
+            _ if entry.is_retrying() => group.retrying = group.retrying.wrapping_add_signed(step),
             _ => {}
         });
     }
 
-    fn change_line(&mut self, key: u64, change: impl FnOnce(&mut Line)) {
-        let line = self.lines.entry(key).or_default();
-        let before = line.head();
-        change(line);
-        let after = line.head();
-        if line.is_locked && line.next().is_some() {
+    fn change_group(&mut self, key: u64, change: impl FnOnce(&mut MessageGroup)) {
+        let group = self.groups.entry(key).or_default();
+        let before = group.head();
+        change(group);
+        let after = group.head();
+        if group.is_locked && group.next().is_some() {
             self.woken.insert(key);
         }
-        if line.ready.is_empty() && line.retrying == 0 && !line.is_held() {
-            self.lines.remove(&key);
+        if group.ready.is_empty() && group.retrying == 0 && !group.is_held() {
+            self.groups.remove(&key);
         }
         if before != after {
             if let Some(head) = before {
@@ -281,8 +283,8 @@ impl Index {
     }
 
     /// Moves a message to a place that the next leader can derive, or need not know.
-    pub fn move_locally(&mut self, offset: i64, place: Place) {
-        self.relink(offset, |entry| entry.place = place);
+    pub fn move_locally(&mut self, offset: i64, delivery_state: DeliveryState) {
+        self.relink(offset, |entry| entry.delivery_state = delivery_state);
     }
 
     fn relink(&mut self, offset: i64, change: impl FnOnce(&mut Entry)) -> Option<&Entry> {
@@ -315,15 +317,20 @@ impl Index {
 
     /// Sets the replicated state of the offsets from `first` to `last`.
     pub fn replicate(&mut self, first: i64, last: i64, state: ShareState) {
-        match self.step.runs.last_mut() {
-            Some(run) if run.last + 1 == first && run.state == state => run.last = last,
-            _ => self.step.runs.push(Run { first, last, state }),
+        match self.step.state_batches.last_mut() {
+            Some(state_batch) if state_batch.last + 1 == first && state_batch.state == state => {
+                state_batch.last = last
+            }
+            _ => self
+                .step
+                .state_batches
+                .push(StateBatch { first, last, state }),
         }
     }
 
     /// The increments of the group's totals in the next step.
-    pub fn tally(&mut self) -> &mut ShareTotals {
-        &mut self.step.tally
+    pub fn totals(&mut self) -> &mut ShareTotals {
+        &mut self.step.totals
     }
 
     /// The changes since the last call.
@@ -360,28 +367,38 @@ impl Index {
 
     /// The next message for the holder of a key.
     pub fn next_of_key(&self, key: u64) -> Option<i64> {
-        Some(self.sets.lines.get(&key)?.next()?.2)
+        Some(self.sets.groups.get(&key)?.next()?.2)
     }
 
     /// The next deliverable message that has a key. Visits every key.
     pub fn first_with_key(&self) -> Option<i64> {
-        Some(self.sets.lines.values().filter_map(Line::head).min()?.2)
+        Some(
+            self.sets
+                .groups
+                .values()
+                .filter_map(MessageGroup::head)
+                .min()?
+                .2,
+        )
     }
 
     /// One ready message of each key.
     pub fn first_of_keys(&self) -> impl Iterator<Item = i64> {
-        let lines = self.sets.lines.values();
-        lines.filter_map(|line| Some(line.ready.keys().next()?.1))
+        let groups = self.sets.groups.values();
+        groups.filter_map(|group| Some(group.ready.keys().next()?.1))
     }
 
     /// Whether the key is locked, or one of its messages is leased.
     pub fn is_key_held(&self, key: u64) -> bool {
-        self.sets.lines.get(&key).is_some_and(Line::is_held)
+        self.sets
+            .groups
+            .get(&key)
+            .is_some_and(MessageGroup::is_held)
     }
 
     pub fn set_locked(&mut self, key: u64, is_locked: bool) {
         self.sets
-            .change_line(key, |line| line.is_locked = is_locked);
+            .change_group(key, |group| group.is_locked = is_locked);
     }
 
     /// The locked keys that have got a message since the last call.

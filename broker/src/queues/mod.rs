@@ -25,7 +25,7 @@ pub mod windows;
 pub use actor::proposal_reply;
 pub use engine::{
     ForwardBatch, ForwardOutcome, ForwardReport, Forwarded, Holder, Receive, TIMED_HOLDER_PREFIX,
-    is_judged, session_holder_prefix,
+    needs_admission, session_holder_prefix,
 };
 pub use inboxes::{Inboxes, Notice};
 pub use outbox::Obstacle;
@@ -70,7 +70,7 @@ pub struct ForwardJob {
 pub type CountDiscards = Box<dyn Fn(Discards) + Send + Sync>;
 
 /// The open queues of the partitions that this broker leads.
-pub struct LedQueues {
+pub struct QueueManager {
     pub streams: streams::LedStreams,
     cluster: Arc<Cluster>,
     count_discards: CountDiscards,
@@ -86,14 +86,14 @@ pub struct LedQueues {
     pub inboxes: Inboxes,
 }
 
-impl LedQueues {
+impl QueueManager {
     pub fn new(
         cluster: &Arc<Cluster>,
         (count_discards, account): (CountDiscards, Account),
         stop: watch::Receiver<bool>,
-    ) -> (Arc<LedQueues>, mpsc::UnboundedReceiver<ForwardJob>) {
+    ) -> (Arc<QueueManager>, mpsc::UnboundedReceiver<ForwardJob>) {
         let (forward_jobs, jobs) = mpsc::unbounded_channel();
-        let queues = LedQueues {
+        let queues = QueueManager {
             cluster: cluster.clone(),
             count_discards,
             account,

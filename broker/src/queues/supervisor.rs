@@ -3,7 +3,7 @@
 
 use super::actor::Command;
 use super::open::{group_of, remove_leftovers};
-use super::{LedQueues, led_replica, partitions_of, until_stopped};
+use super::{QueueManager, led_replica, partitions_of, until_stopped};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::{Queue, QueueKind, Storage};
@@ -19,7 +19,7 @@ const SWEEP_PAUSE: Duration = Duration::from_millis(500);
 const LEFTOVER_SWEEPS: u64 = 12;
 
 /// Runs until the broker stops.
-pub async fn supervise(queues: Arc<LedQueues>) {
+pub async fn supervise(queues: Arc<QueueManager>) {
     let all = async {
         tokio::join!(
             follow_catalog(&queues),
@@ -30,7 +30,7 @@ pub async fn supervise(queues: Arc<LedQueues>) {
     until_stopped(queues.stop.clone(), all).await;
 }
 
-async fn follow_catalog(queues: &LedQueues) {
+async fn follow_catalog(queues: &QueueManager) {
     let mut changes = queues.cluster.metadata_changes.clone();
     let mut earlier = queues.cluster.metadata.load().catalog.clone();
     while changes.changed().await.is_ok() {
@@ -40,16 +40,16 @@ async fn follow_catalog(queues: &LedQueues) {
                 let _ = actor.send(Command::Check);
             }
         }
-        if !catalog.has_same_runs(&earlier) {
+        if !catalog.has_same_broker_sessions(&earlier) {
             for actor in queues.actors.lock().values() {
-                let _ = actor.send(Command::CheckRuns);
+                let _ = actor.send(Command::CheckBrokerSessions);
             }
         }
         earlier = catalog;
     }
 }
 
-async fn follow_leaders(queues: &LedQueues) {
+async fn follow_leaders(queues: &QueueManager) {
     let mut leaders = queues.cluster.node.watch_leaders();
     while leaders.changed().await.is_ok() {
         queues.inboxes.check_leaders(&queues.cluster.node);
@@ -57,7 +57,7 @@ async fn follow_leaders(queues: &LedQueues) {
     }
 }
 
-async fn sweep(queues: &Arc<LedQueues>) {
+async fn sweep(queues: &Arc<QueueManager>) {
     let cluster = &queues.cluster;
     let mut leaders = cluster.node.watch_leaders();
     for round in 0_u64.. {

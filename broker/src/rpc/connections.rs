@@ -10,7 +10,7 @@ pub struct ConnectionsRequest {
     pub user: Option<String>,
     /// The connection to close or call.
     #[prost(uint64, tag = "2")]
-    pub run: u64,
+    pub broker_session: u64,
     #[prost(uint64, tag = "3")]
     pub number: u64,
     #[prost(oneof = "ConnectionsOperation", tags = "4, 5, 6")]
@@ -41,7 +41,7 @@ pub struct ConnectionsReply {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ConnectionRecord {
     #[prost(uint64, tag = "1")]
-    pub run: u64,
+    pub broker_session: u64,
     #[prost(uint64, tag = "2")]
     pub number: u64,
     #[prost(string, tag = "3")]

@@ -38,7 +38,7 @@ pub struct ImportCall {
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Owner {
     #[prost(uint64, tag = "1")]
-    pub run: u64,
+    pub broker_session: u64,
     #[prost(uint64, tag = "2")]
     pub number: u64,
 }

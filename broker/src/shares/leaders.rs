@@ -6,7 +6,7 @@ use crate::rpc::{
     self, Offsets, PeerCall, QueueOperation, SharePartitionRequest, SharePartitionResponse,
     SharePartitionsRequest,
 };
-use crate::shares::{OffsetRun, ShareError, SharePartitionStatus};
+use crate::shares::{OffsetRange, ShareError, SharePartitionStatus};
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
@@ -229,7 +229,7 @@ fn description(
             ..wire::ResponsePartition::default()
         };
     };
-    let tally = status.tally;
+    let totals = status.totals;
     wire::ResponsePartition {
         partition_index: index,
         start_offset: status.start,
@@ -239,15 +239,15 @@ fn description(
             in_flight: count(status.in_flight),
             released: count(status.released),
             oldest_ms: status.oldest_ms.unwrap_or(-1),
-            acknowledged: tally.acknowledged as i64,
-            rejected: tally.rejected as i64,
-            exhausted: tally.exhausted as i64,
-            lost: tally.lost as i64,
-            dead_letters: tally.dead_letters as i64,
+            acknowledged: totals.acknowledged as i64,
+            rejected: totals.rejected as i64,
+            exhausted: totals.exhausted as i64,
+            lost: totals.lost as i64,
+            dead_letters: totals.dead_letters as i64,
             next_offset: status.next,
             dead: count(status.dead),
             dead_letter_error: dead_letter_error.map(StrBytes::from_string),
-            records: status.runs.into_iter().map(records).collect(),
+            records: status.ranges.into_iter().map(records).collect(),
         }),
         ..wire::ResponsePartition::default()
     }
@@ -257,12 +257,12 @@ fn count(records: usize) -> i32 {
     i32::try_from(records).unwrap_or(i32::MAX)
 }
 
-fn records(run: OffsetRun) -> wire::QueueRecords {
+fn records(range: OffsetRange) -> wire::QueueRecords {
     wire::QueueRecords {
-        first_offset: run.first,
-        last_offset: run.last,
-        deliveries: i32::from(run.deliveries),
-        member_id: run.member.map(|id| StrBytes::from_string(id.to_string())),
-        until_ms: run.until_ms.unwrap_or(-1),
+        first_offset: range.first,
+        last_offset: range.last,
+        deliveries: i32::from(range.deliveries),
+        member_id: range.member.map(|id| StrBytes::from_string(id.to_string())),
+        until_ms: range.until_ms.unwrap_or(-1),
     }
 }

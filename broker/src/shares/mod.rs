@@ -35,7 +35,7 @@ use crate::config::OffsetReset;
 pub use cache::COMMIT_TIMEOUT;
 pub use partition::{
     AcknowledgeType, Acknowledgement, Acquired, AcquiredRange, Committed, DeadRecord, DeferredAck,
-    EarlyAcquisition, FetchLimits, OffsetRun, SharePartition, SharePartitionStatus,
+    EarlyAcquisition, FetchLimits, OffsetRange, SharePartition, SharePartitionStatus,
     WaitRegistration, WaitingMember,
 };
 
@@ -49,7 +49,7 @@ use crate::metadata::Topic;
 use crate::metadata::features::SHARE_VERSION;
 use crate::metadata::version::FIRST_WITH_SHARES;
 use crate::partitions::find::{LocalReplica, PartitionError, find_leader};
-use crate::queues::LedQueues;
+use crate::queues::QueueManager;
 use crate::remote::RemoteError;
 use crate::remote::lookup::{self, Target};
 use crate::topic_name::{CONSUMER_OFFSETS, TEMPORARY_QUEUES};
@@ -92,7 +92,7 @@ pub struct Shares {
     groups: Arc<Coordinator<GroupShard>>,
     /// By partition and group.
     queues: Mutex<HashMap<GroupId, HashMap<String, Arc<Slot>>>>,
-    catalog_queues: Arc<LedQueues>,
+    catalog_queues: Arc<QueueManager>,
     pub dead_letters: DeadLetters,
     pub sessions: sessions::Sessions,
 }
@@ -101,7 +101,7 @@ impl Shares {
     pub fn new(
         cluster: &Arc<Cluster>,
         groups: &Arc<Coordinator<GroupShard>>,
-        catalog_queues: &Arc<LedQueues>,
+        catalog_queues: &Arc<QueueManager>,
     ) -> Arc<Shares> {
         Arc::new(Shares {
             cluster: cluster.clone(),

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tidelog_messaging::catalog::{QueueKind, Storage};
 use tidelog_storage::batch::BatchBuilder;
 use tidelog_storage::log::{
-    ArchiveReason, DeadReason, QueuedPhase, Run, ShareProgress, ShareState, ShareStep,
+    ArchiveReason, DeadReason, QueuedPhase, ShareProgress, ShareState, ShareStep, StateBatch,
 };
 use tokio::sync::Notify;
 
@@ -157,16 +157,18 @@ fn acknowledge(
 /// One batch and one range for each run of consecutive offsets with the same delivery count.
 fn acquired(records: &[DeliveredRecord]) -> Acquired {
     let mut acquired = Acquired::default();
-    for run in records.chunk_by(|a, b| a.offset + 1 == b.offset && a.deliveries == b.deliveries) {
-        let first = &run[0];
+    for state_batch in
+        records.chunk_by(|a, b| a.offset + 1 == b.offset && a.deliveries == b.deliveries)
+    {
+        let first = &state_batch[0];
         let mut batch = BatchBuilder::new(first.offset, -1, first.timestamp_ms, None);
-        for record in run {
+        for record in state_batch {
             batch.push_fields(&record.fields, record.timestamp_ms);
         }
         acquired.records.push(batch.finish().into());
         acquired.ranges.push(AcquiredRange {
             first: first.offset,
-            last: first.offset + run.len() as i64 - 1,
+            last: first.offset + state_batch.len() as i64 - 1,
             deliveries: first.deliveries.min(i16::MAX as u32) as u16,
         });
     }
@@ -174,23 +176,23 @@ fn acquired(records: &[DeliveredRecord]) -> Acquired {
 }
 
 /// The step that turns the states of a queue into those of a plain share group. A share group takes
-/// new records only after its last run, so with `fills_gaps` the earlier ones become available.
+/// new records only after its last state batch, so with `fills_gaps` the earlier ones become available.
 pub(super) fn plain_states(progress: &ShareProgress, fills_gaps: bool) -> ShareStep {
     let (mut step, mut next) = (ShareStep::default(), progress.start);
     let available = |delivery_count, not_before_ms| ShareState::Available {
         delivery_count,
         not_before_ms,
     };
-    for run in progress.runs() {
-        if fills_gaps && next < run.first {
-            step.runs.push(Run {
+    for state_batch in progress.state_batches() {
+        if fills_gaps && next < state_batch.first {
+            step.state_batches.push(StateBatch {
                 first: next,
-                last: run.first - 1,
+                last: state_batch.first - 1,
                 state: available(0, 0),
             });
         }
-        next = run.last + 1;
-        let ShareState::Queued(queued) = run.state else {
+        next = state_batch.last + 1;
+        let ShareState::Queued(queued) = state_batch.state else {
             continue;
         };
         let delivery_count = queued.deliveries;
@@ -209,7 +211,10 @@ pub(super) fn plain_states(progress: &ShareProgress, fills_gaps: bool) -> ShareS
                 reason: ArchiveReason::Exhausted,
             },
         };
-        step.runs.push(Run { state, ..run });
+        step.state_batches.push(StateBatch {
+            state,
+            ..state_batch
+        });
     }
     step
 }

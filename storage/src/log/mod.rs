@@ -79,9 +79,9 @@ pub use remote::{
 pub use repair::ByteRange;
 pub use shares::{
     ArchiveReason, ConsumerRecord, DISCARD_REASONS_MAX, DeadReason, DeletedRange, DeletedRecords,
-    Deletion, LastDeleted, NamedRecord, QueueInfo, QueuedPhase, QueuedState, Run, SessionRecord,
+    Deletion, LastDeleted, NamedRecord, QueueInfo, QueuedPhase, QueuedState, SessionRecord,
     ShareChange, ShareProgress, ShareState, ShareStep, ShareTotals, ShareVersion, Span, Spans,
-    StateCounts,
+    StateBatch, StateCounts,
 };
 pub use slice::Slice;
 pub use speculative::{PendingBatch, SpeculativeBatch, SpeculativeWrite};

@@ -40,12 +40,12 @@ pub struct QueueId(pub u64);
 /// One run of a broker, from its start until it restarts or the cluster gives up on it. A later run
 /// has a higher id.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RunId(pub u64);
+pub struct BrokerSessionId(pub u64);
 
 /// A client connection, unique in the cluster and over time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId {
-    pub run: RunId,
+    pub broker_session: BrokerSessionId,
     pub number: u64,
 }
 

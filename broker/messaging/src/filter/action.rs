@@ -119,10 +119,12 @@ impl Sum {
             Term::Product(expression) => value_of(expression.evaluate(message)),
         };
         let combine = |left: Value, (operator, term): &(Operator, Term)| match (left, value(term)) {
-            (Value::Text(left), Value::Text(right)) if *operator == Operator::Add => {
-                value_of(Operand::Text(&[left, right].concat()))
+            (Value::Text(left), Value::Text(permission)) if *operator == Operator::Add => {
+                value_of(Operand::Text(&[left, permission].concat()))
             }
-            (left, right) => value_of(Operand::of(&left).calculate(*operator, Operand::of(&right))),
+            (left, permission) => {
+                value_of(Operand::of(&left).calculate(*operator, Operand::of(&permission)))
+            }
         };
         self.1.iter().fold(value(&self.0), combine)
     }

@@ -96,8 +96,8 @@ impl Expression {
             Expression::Field(field) => return field.of(message).unwrap_or(Operand::Null),
             Expression::Arithmetic(first, rest) => {
                 let first = first.evaluate(message);
-                return rest.iter().fold(first, |left, (operator, right)| {
-                    left.calculate(*operator, right.evaluate(message))
+                return rest.iter().fold(first, |left, (operator, permission)| {
+                    left.calculate(*operator, permission.evaluate(message))
                 });
             }
             Expression::Exists(name) => Some(property(message, name).is_some()),
@@ -105,9 +105,9 @@ impl Expression {
             Expression::Not(condition) => condition.truth(message).map(|truth| !truth),
             Expression::All(conditions) => combine(truths(conditions), false),
             Expression::Any(conditions) => combine(truths(conditions), true),
-            Expression::Compare(left, comparison, right) => {
+            Expression::Compare(left, comparison, permission) => {
                 let left = left.evaluate(message);
-                left.compare(*comparison, right.evaluate(message))
+                left.compare(*comparison, permission.evaluate(message))
             }
             Expression::Between { value, low, high } => {
                 let value = value.evaluate(message);

@@ -2,12 +2,12 @@
 //! that a publish at any broker sees it.
 //!
 //! [`storage`] plans the derived name and the topic of a new queue, [`pool`] lends partitions to
-//! temporary queues, and [`runs`] starts and ends the runs of brokers. [`freshness`] keeps a broker
+//! temporary queues, and [`broker_sessions`] starts and ends the sessions of brokers. [`freshness`] keeps a broker
 //! that was not live from routing by the catalog that it had.
 
+pub mod broker_sessions;
 pub mod freshness;
 pub mod pool;
-pub mod runs;
 pub mod storage;
 
 use super::changes::propose;

@@ -83,7 +83,10 @@ impl Store {
 }
 
 fn owner(number: u64) -> Owner {
-    Owner { run: 1, number }
+    Owner {
+        broker_session: 1,
+        number,
+    }
 }
 
 /// Every fourth change is a removal.

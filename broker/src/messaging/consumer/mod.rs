@@ -104,7 +104,7 @@ pub async fn start(
 ) -> Result<Box<dyn Consumer>> {
     let holder = Holder {
         broker: core.broker.cluster.id,
-        run: core.run().await?,
+        broker_session: core.broker_session().await?,
         number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
     };
     let partitions = partitions_of(&core.broker.cluster.metadata.load(), &queue);

@@ -133,10 +133,13 @@ async fn exclusive_queues_borrow_partitions_until_their_connection_or_broker_end
     let settings = ["messaging.broker.timeout.ms=1000"];
     let mut brokers = start(directory.path(), 3, &settings).await;
     let core = brokers[2].messaging.clone();
-    let run = core.run().await.unwrap();
+    let broker_session = core.broker_session().await.unwrap();
     let declare = async |number: u64| {
         let (mut owner, mut definition) = (client("ann"), queue(&format!("q{number}")));
-        owner.connection = Some(ConnectionId { run, number });
+        owner.connection = Some(ConnectionId {
+            broker_session,
+            number,
+        });
         (definition.owner, definition.is_temporary) = (owner.connection, true);
         core.declare_queue(&owner, definition).await.unwrap().entry
     };
@@ -152,10 +155,17 @@ async fn exclusive_queues_borrow_partitions_until_their_connection_or_broker_end
     let locked = brokers[0].messaging.readable_queue(&stranger, "q0").await;
     assert_eq!(locked, Err(Error::Locked("q0".to_owned())));
 
-    core.delete_queues_of(ConnectionId { run, number: 0 }).await;
+    core.delete_queues_of(ConnectionId {
+        broker_session,
+        number: 0,
+    })
+    .await;
     assert_eq!(brokers[0].messaging.queues(&stranger).len(), 5);
     brokers.remove(2).stop().await;
-    until(&brokers[0], |image| !image.catalog.is_running(run)).await;
+    until(&brokers[0], |image| {
+        !image.catalog.is_running(broker_session)
+    })
+    .await;
     assert_eq!(brokers[0].messaging.queues(&stranger), []);
     futures_util::future::join_all(brokers.into_iter().map(RunningBroker::stop)).await;
 }

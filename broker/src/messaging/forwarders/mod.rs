@@ -2,10 +2,10 @@
 //! queue with forwarding.
 
 mod actions;
+mod forward_result;
 mod pacer;
 mod task;
 mod vault;
-mod verdict;
 
 use super::Core;
 use crate::metadata::catalog::Catalog;

@@ -3,10 +3,10 @@
 //! Each round settles the finished messages and leases new ones, in one change of the engine. The task
 //! outlives changes of the queue's settings, so pausing or cancelling repeats no message.
 
+use super::forward_result::Assignment;
 use super::pacer::Pacer;
 use super::statuses;
 use super::vault::ClusterVault;
-use super::verdict::Assignment;
 use crate::acl::Principal;
 use crate::budget;
 use crate::controller::catalog::change;

@@ -9,7 +9,7 @@ use super::split::split;
 use super::{BatchOutcome, Completion, Offsets, Publisher, Stored};
 use crate::messaging::Core;
 use crate::messaging::target::backoff;
-use crate::queues::is_judged;
+use crate::queues::needs_admission;
 use crate::rpc::{QueueReply, QueueStatus};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
@@ -47,7 +47,7 @@ struct Batch {
     is_sealed: bool,
     /// Whether an earlier attempt may have put the batch into the log.
     is_uncertain: bool,
-    is_judged: bool,
+    needs_admission: bool,
 }
 
 struct Sender {
@@ -150,11 +150,11 @@ impl Sender {
     }
 
     fn has_room(&self) -> bool {
-        let is_judged = self.unconfirmed.iter().any(|batch| batch.is_judged);
+        let needs_admission = self.unconfirmed.iter().any(|batch| batch.needs_admission);
         let is_established = self
             .producer
             .is_some_and(|producer| producer.is_established);
-        let limit = match is_established && !is_judged {
+        let limit = match is_established && !needs_admission {
             false => 1,
             true if self.publisher.batches.lock().len() > 1 => FULL_BATCHES_MAX,
             true => PARTIAL_BATCHES_MAX,
@@ -169,8 +169,8 @@ impl Sender {
         {
             *queue = current.clone();
         }
-        let is_judged = self.sink.queue().is_some_and(is_judged);
-        if is_judged && !self.unconfirmed.is_empty() {
+        let needs_admission = self.sink.queue().is_some_and(needs_admission);
+        if needs_admission && !self.unconfirmed.is_empty() {
             return false;
         }
         let Some((builder, completion)) = self.publisher.batches.lock().pop_front() else {
@@ -180,9 +180,9 @@ impl Sender {
         self.unconfirmed.push_back(Batch {
             bytes,
             completion,
-            is_sealed: is_judged,
+            is_sealed: needs_admission,
             is_uncertain: false,
-            is_judged,
+            needs_admission,
         });
         true
     }
@@ -220,7 +220,7 @@ impl Sender {
             return;
         };
         if status == QueueStatus::Ok {
-            if let Some(producer) = self.producer.as_mut().filter(|_| !first.is_judged) {
+            if let Some(producer) = self.producer.as_mut().filter(|_| !first.needs_admission) {
                 producer.is_established = true;
             }
             self.failures = 0;
@@ -229,7 +229,7 @@ impl Sender {
                 offset,
                 append_time_ms: reply.append_time_ms,
             };
-            let judged = |offset: i64| {
+            let with_admission = |offset: i64| {
                 if offset < 0 {
                     Err(overflow())
                 } else {
@@ -238,7 +238,7 @@ impl Sender {
             };
             let offsets = match reply.offsets.is_empty() {
                 true => Offsets::From(stored(reply.next_offset)),
-                false => Offsets::Each(reply.offsets.into_iter().map(judged).collect()),
+                false => Offsets::Each(reply.offsets.into_iter().map(with_admission).collect()),
             };
             return self.complete(1, &Ok(offsets));
         }
@@ -248,7 +248,7 @@ impl Sender {
                 .queue()
                 .is_some_and(|queue| queue.settings.dedup_window_ms.is_some());
         let is_unsafe = match status {
-            QueueStatus::Unknown => first.is_judged && !is_deduplicated,
+            QueueStatus::Unknown => first.needs_admission && !is_deduplicated,
             QueueStatus::Invalid => first.is_uncertain,
             _ => false,
         };
@@ -303,9 +303,9 @@ impl Sender {
             self.unconfirmed.push_front(Batch {
                 bytes,
                 completion,
-                is_sealed: whole.is_judged,
+                is_sealed: whole.needs_admission,
                 is_uncertain: false,
-                is_judged: whole.is_judged,
+                needs_admission: whole.needs_admission,
             });
         }
     }
@@ -325,7 +325,7 @@ impl Sender {
     fn end_epoch(&mut self) {
         self.producer = None;
         for batch in &mut self.unconfirmed {
-            batch.is_sealed = batch.is_judged;
+            batch.is_sealed = batch.needs_admission;
         }
     }
 }

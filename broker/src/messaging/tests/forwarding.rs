@@ -5,7 +5,7 @@ use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use tidelog_messaging::catalog::{Forwarding, Queue};
 use tidelog_messaging::{
-    Delivery, Forwarder, Forwarders as _, MessageState, PeekOptions, Position, Verdict,
+    Delivery, ForwardResult, Forwarder, Forwarders as _, MessageState, PeekOptions, Position,
 };
 
 /// Copies messages to `jobs` in capitals. The first delivery of `b` fails.
@@ -20,14 +20,14 @@ impl Forwarder for Capitals {
         None
     }
 
-    fn forward(&self, _: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, Verdict> {
+    fn forward(&self, _: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, ForwardResult> {
         let body = delivery.message.body.to_ascii_uppercase().into();
-        let verdict = match body == "B" && delivery.failures == 0 {
-            true => Verdict::Retry {
+        let forward_result = match body == "B" && delivery.failures == 0 {
+            true => ForwardResult::Retry {
                 after: Duration::from_millis(30),
                 reason: "busy".to_owned(),
             },
-            false => Verdict::Copy {
+            false => ForwardResult::Copy {
                 queue: "jobs".to_owned(),
                 message: Box::new(Message {
                     body,
@@ -35,7 +35,7 @@ impl Forwarder for Capitals {
                 }),
             },
         };
-        Box::pin(async { verdict })
+        Box::pin(async { forward_result })
     }
 }
 

@@ -5,7 +5,7 @@
 //! be deleted. No member can join between that decision and the deletion.
 
 use bytes::{Buf as _, BufMut as _};
-use tidelog_messaging::catalog::{ConnectionId, RunId};
+use tidelog_messaging::catalog::{BrokerSessionId, ConnectionId};
 use tidelog_messaging::{SharingMember, Table, Value};
 
 const ATTRIBUTE: &str = "shared.members";
@@ -25,10 +25,17 @@ impl Members {
             return None;
         };
         let members = bytes.chunks_exact(MEMBER_BYTES).map(|mut bytes| {
-            let (session, run, number) = (bytes.get_u64(), RunId(bytes.get_u64()), bytes.get_u64());
+            let (session, broker_session, number) = (
+                bytes.get_u64(),
+                BrokerSessionId(bytes.get_u64()),
+                bytes.get_u64(),
+            );
             SharingMember {
                 session,
-                connection: (run.0 > 0).then_some(ConnectionId { run, number }),
+                connection: (broker_session.0 > 0).then_some(ConnectionId {
+                    broker_session,
+                    number,
+                }),
             }
         });
         Some(Members(members.collect()))
@@ -46,7 +53,7 @@ impl Members {
         } in &self.0
         {
             bytes.put_u64(*session);
-            bytes.put_u64(connection.map_or(0, |id| id.run.0));
+            bytes.put_u64(connection.map_or(0, |id| id.broker_session.0));
             bytes.put_u64(connection.map_or(0, |id| id.number));
         }
         attributes.push((ATTRIBUTE.to_owned(), Value::Binary(bytes.into())));
@@ -70,9 +77,12 @@ impl Members {
     }
 
     /// Removes the sessions that have ended with their brokers.
-    pub fn remove_ended(&mut self, has_ended: impl Fn(RunId) -> bool) {
-        self.0
-            .retain(|member| !member.connection.is_some_and(|id| has_ended(id.run)));
+    pub fn remove_ended(&mut self, has_ended: impl Fn(BrokerSessionId) -> bool) {
+        self.0.retain(|member| {
+            !member
+                .connection
+                .is_some_and(|id| has_ended(id.broker_session))
+        });
     }
 }
 
@@ -81,14 +91,14 @@ mod tests {
     use super::*;
     use tidelog_messaging::record::{decode_table, encode_table};
 
-    fn member(session: u64, run: u64) -> SharingMember {
+    fn member(session: u64, broker_session: u64) -> SharingMember {
         let connection = ConnectionId {
-            run: RunId(run),
+            broker_session: BrokerSessionId(broker_session),
             number: 7,
         };
         SharingMember {
             session,
-            connection: (run > 0).then_some(connection),
+            connection: (broker_session > 0).then_some(connection),
         }
     }
 
@@ -107,7 +117,7 @@ mod tests {
         members.remove(member(1, 3));
         let mut members = reloaded(&members).unwrap();
         assert_eq!(members.0, [member(2, 4), member(1, 0)]);
-        members.remove_ended(|run| run == RunId(4));
+        members.remove_ended(|broker_session| broker_session == BrokerSessionId(4));
         members.remove(member(1, 0));
         assert_eq!(reloaded(&members), Some(Members::default()));
     }

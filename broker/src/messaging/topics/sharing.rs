@@ -128,7 +128,7 @@ fn joined(
     if let Some(mut members) = Members::of(&attributes)
         && !members.contains(shared.member)
     {
-        members.remove_ended(|run| image.catalog.has_ended(run));
+        members.remove_ended(|broker_session| image.catalog.has_ended(broker_session));
         members.add(shared.member);
         members.store(&mut attributes);
     }
@@ -165,7 +165,7 @@ pub async fn leave(core: &Core, name: &str, member: SharingMember) -> Result<()>
             continue;
         }
         members.remove(member);
-        members.remove_ended(|run| image.catalog.has_ended(run));
+        members.remove_ended(|broker_session| image.catalog.has_ended(broker_session));
         members.store(&mut attributes);
         let update = CatalogChange::update(queue, &queue.definition.settings, &attributes);
         change(cluster, update, None).await?;

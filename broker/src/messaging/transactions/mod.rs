@@ -10,7 +10,7 @@ use super::Core;
 use super::access::not_found;
 use super::publish::{check_size, stored_in};
 use super::publisher::{Sink, SinkId};
-use crate::queues::is_judged;
+use crate::queues::needs_admission;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all, ready};
@@ -67,7 +67,7 @@ impl Part {
     /// Whether the partition accepts or refuses the records together, without a transaction.
     fn is_atomic(&self, core: &Core) -> bool {
         self.records.len() == 1
-            || (!self.sink.queue().is_some_and(is_judged)
+            || (!self.sink.queue().is_some_and(needs_admission)
                 && self.batches(core, usize::MAX).len() == 1)
     }
 }

@@ -2,7 +2,8 @@
 
 use super::changes::Doomed;
 use super::commands::{
-    AlterQueue, Applied, Author, CatalogChange, CatalogReply, DeleteExchange, Refusal, StartRun,
+    AlterQueue, Applied, Author, CatalogChange, CatalogReply, DeleteExchange, Refusal,
+    StartBrokerSession,
 };
 use super::policy::check_settings;
 use super::records::{ExchangeRecord, SettingsRecord};
@@ -15,8 +16,8 @@ use crate::topic_name::TEMPORARY_QUEUES;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidelog_messaging::catalog::{
-    DEFAULT_NAMESPACE, ExchangeKind, Forwarding, Queue, QueueDefinition, QueueId, QueueKind,
-    QueueSettings, RunId, Storage, is_built_in_exchange, namespace_prefix, resource_name,
+    BrokerSessionId, DEFAULT_NAMESPACE, ExchangeKind, Forwarding, Queue, QueueDefinition, QueueId,
+    QueueKind, QueueSettings, Storage, is_built_in_exchange, namespace_prefix, resource_name,
 };
 use tidelog_messaging::persistent::PersistentMap;
 use tidelog_messaging::record::{decode_table, encode_table};
@@ -159,10 +160,12 @@ fn apply(image: &mut MetadataImage, change: CatalogChange, topic: Option<&TopicR
                 catalog.delete_policy(&deletion)
             })
         }
-        CatalogChange::StartRun(command) => start_run(image, &command),
+        CatalogChange::StartBrokerSession(command) => start_broker_session(image, &command),
         CatalogChange::Restore(part) => super::backup::restore(image, &part, topic),
         CatalogChange::SetDocument(document) => image.catalog.set_document(document),
-        CatalogChange::EndRun(run) => Ok(end_run(image, RunId(run))),
+        CatalogChange::EndBrokerSession(broker_session) => {
+            Ok(end_broker_session(image, BrokerSessionId(broker_session)))
+        }
     }
 }
 
@@ -280,7 +283,7 @@ fn create_queue(
         return Ok(false);
     }
     if let Some(owner) = definition.owner
-        && !image.catalog.is_running(owner.run)
+        && !image.catalog.is_running(owner.broker_session)
     {
         let reason = "the cluster has given up on the broker of this connection";
         return Err((Refusal::Invalid, reason.to_owned()));
@@ -477,27 +480,36 @@ pub fn after_topic_deletion(image: &mut MetadataImage, topic: &Topic) {
     }
 }
 
-fn start_run(image: &mut MetadataImage, command: &StartRun) -> Applied {
-    let (broker, replaced) = (BrokerId(command.broker), command.replaces.map(RunId));
-    if image.catalog.run_of(broker) != replaced {
-        return Err(stale("the broker has another run"));
+fn start_broker_session(image: &mut MetadataImage, command: &StartBrokerSession) -> Applied {
+    let (broker, replaced) = (
+        BrokerId(command.broker),
+        command.replaces.map(BrokerSessionId),
+    );
+    if image.catalog.session_of(broker) != replaced {
+        return Err(stale("the broker has another session"));
     }
     if let Some(replaced) = replaced {
-        end_run(image, replaced);
+        end_broker_session(image, replaced);
     }
-    let run = RunId(image.catalog.next_id());
-    image.catalog.runs.insert(broker, run);
+    let broker_session = BrokerSessionId(image.catalog.next_id());
+    image.catalog.broker_sessions.insert(broker, broker_session);
     Ok(true)
 }
 
-fn end_run(image: &mut MetadataImage, run: RunId) -> bool {
+fn end_broker_session(image: &mut MetadataImage, broker_session: BrokerSessionId) -> bool {
     let catalog = &mut image.catalog;
-    let Some((broker, _)) = catalog.runs().find(|(_, other)| *other == run) else {
+    let Some((broker, _)) = catalog
+        .broker_sessions()
+        .find(|(_, other)| *other == broker_session)
+    else {
         return false;
     };
-    catalog.runs.remove(&broker);
-    let owned = catalog.by_owner.iter_from(|(owner, _)| owner.run < run);
-    let owned = owned.map_while(|((owner, id), ())| (owner.run == run).then_some(*id));
+    catalog.broker_sessions.remove(&broker);
+    let owned = catalog
+        .by_owner
+        .iter_from(|(owner, _)| owner.broker_session < broker_session);
+    let owned = owned
+        .map_while(|((owner, id), ())| (owner.broker_session == broker_session).then_some(*id));
     let owned: Vec<_> = owned.collect();
     end_owned_queues(image, &owned);
     true

@@ -39,10 +39,10 @@ pub enum CatalogChange {
     #[prost(message, tag = "13")]
     DeletePolicy(DeletePolicy),
     #[prost(message, tag = "14")]
-    StartRun(StartRun),
-    /// Also deletes the queues that the connections of the run own.
+    StartBrokerSession(StartBrokerSession),
+    /// Also deletes the queues that the connections of the session own.
     #[prost(uint64, tag = "15")]
-    EndRun(u64),
+    EndBrokerSession(u64),
     /// Adds one part of a backup.
     #[prost(message, tag = "16")]
     Restore(Box<CatalogRecord>),
@@ -160,12 +160,12 @@ pub struct DeletePolicy {
     pub is_operator: bool,
 }
 
-/// Ends the broker's run, if it has one, and starts another.
+/// Ends the broker's session, if it has one, and starts another.
 #[derive(Clone, PartialEq, Message)]
-pub struct StartRun {
+pub struct StartBrokerSession {
     #[prost(int32, tag = "1")]
     pub broker: i32,
-    /// The run that the broker must have, so that a delayed proposal ends no later run.
+    /// The session that the broker must have, so that a delayed proposal ends no later session.
     #[prost(uint64, optional, tag = "2")]
     pub replaces: Option<u64>,
 }

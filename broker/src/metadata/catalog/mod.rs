@@ -1,5 +1,5 @@
 //! The catalog of the messaging protocols: namespaces with their queues, exchanges, bindings and
-//! policies, the pool of partitions for temporary queues, and the runs of brokers. Requires
+//! policies, the pool of partitions for temporary queues, and the sessions of brokers. Requires
 //! `metadata.version` 7.
 //!
 //! Every map is persistent, so a clone takes constant time and a change copies only what it touches.
@@ -34,7 +34,7 @@ use records::BindingRecord;
 use std::sync::Arc;
 use tidelog_messaging::Message;
 use tidelog_messaging::catalog::{
-    Binding, ConnectionId, DEFAULT_NAMESPACE, Exchange, Policy, Queue, QueueId, RunId,
+    Binding, BrokerSessionId, ConnectionId, DEFAULT_NAMESPACE, Exchange, Policy, Queue, QueueId,
 };
 use tidelog_messaging::persistent::PersistentMap;
 use tidelog_messaging::routing::{self, Origin, Steps};
@@ -54,9 +54,9 @@ pub struct Catalog {
     /// Every partition of the pool is in one of these two.
     borrowed: PersistentMap<i32, QueueId>,
     free: PersistentMap<i32, ()>,
-    runs: PersistentMap<BrokerId, RunId>,
+    broker_sessions: PersistentMap<BrokerId, BrokerSessionId>,
     documents: Arc<Vec<commands::DocumentRecord>>,
-    /// The last id of a queue or a run.
+    /// The last id of a queue or a session.
     last_id: u64,
     /// Totals of all namespaces, without the built-in exchanges.
     exchange_count: usize,
@@ -79,7 +79,7 @@ impl Default for Catalog {
             by_topic: PersistentMap::default(),
             borrowed: PersistentMap::default(),
             free: PersistentMap::default(),
-            runs: PersistentMap::default(),
+            broker_sessions: PersistentMap::default(),
             documents: Arc::default(),
             last_id: 0,
             exchange_count: 0,
@@ -266,22 +266,24 @@ impl Catalog {
         Some(hop.router)
     }
 
-    /// The broker's run. Just after a restart, it may still be that of the earlier process.
-    pub fn run_of(&self, broker: BrokerId) -> Option<RunId> {
-        self.runs.get(&broker).copied()
+    /// The broker's session. Just after a restart, it may still be that of the earlier process.
+    pub fn session_of(&self, broker: BrokerId) -> Option<BrokerSessionId> {
+        self.broker_sessions.get(&broker).copied()
     }
 
-    pub fn has_same_runs(&self, other: &Catalog) -> bool {
-        self.runs == other.runs
+    pub fn has_same_broker_sessions(&self, other: &Catalog) -> bool {
+        self.broker_sessions == other.broker_sessions
     }
 
-    pub fn is_running(&self, run: RunId) -> bool {
-        self.runs.values().any(|other| *other == run)
+    pub fn is_running(&self, broker_session: BrokerSessionId) -> bool {
+        self.broker_sessions
+            .values()
+            .any(|other| *other == broker_session)
     }
 
-    /// Whether the run has ended, rather than being newer than this catalog.
-    pub fn has_ended(&self, run: RunId) -> bool {
-        run.0 <= self.last_id && !self.is_running(run)
+    /// Whether the session has ended, rather than being newer than this catalog.
+    pub fn has_ended(&self, broker_session: BrokerSessionId) -> bool {
+        broker_session.0 <= self.last_id && !self.is_running(broker_session)
     }
 
     /// Whether the queue has been deleted, rather than being newer than this catalog.
@@ -289,7 +291,9 @@ impl Catalog {
         (1..=self.last_id).contains(&queue.0) && !self.queues.contains_key(&queue)
     }
 
-    pub fn runs(&self) -> impl Iterator<Item = (BrokerId, RunId)> {
-        self.runs.iter().map(|(broker, run)| (*broker, *run))
+    pub fn broker_sessions(&self) -> impl Iterator<Item = (BrokerId, BrokerSessionId)> {
+        self.broker_sessions
+            .iter()
+            .map(|(broker, broker_session)| (*broker, *broker_session))
     }
 }

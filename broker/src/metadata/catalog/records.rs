@@ -7,9 +7,9 @@ use prost::Message;
 use std::collections::BTreeMap;
 use tidelog_messaging::User;
 use tidelog_messaging::catalog::{
-    Binding, ConnectionId, DeadLetterTopic, Destination, Exchange, ExchangeKind, Forwarding,
-    Overflow, Policy, Queue, QueueDefinition, QueueId, QueueKind, QueueSettings, RunId, Storage,
-    Subscription,
+    Binding, BrokerSessionId, ConnectionId, DeadLetterTopic, Destination, Exchange, ExchangeKind,
+    Forwarding, Overflow, Policy, Queue, QueueDefinition, QueueId, QueueKind, QueueSettings,
+    Storage, Subscription,
 };
 use tidelog_messaging::filter::Filter;
 use tidelog_messaging::record::{decode_table, encode_table};
@@ -211,7 +211,7 @@ impl SettingsRecord {
 #[derive(Clone, PartialEq, Message)]
 pub struct OwnerRecord {
     #[prost(uint64, tag = "1")]
-    pub run: u64,
+    pub broker_session: u64,
     #[prost(uint64, tag = "2")]
     pub number: u64,
 }
@@ -219,14 +219,14 @@ pub struct OwnerRecord {
 impl OwnerRecord {
     pub fn of(owner: ConnectionId) -> OwnerRecord {
         OwnerRecord {
-            run: owner.run.0,
+            broker_session: owner.broker_session.0,
             number: owner.number,
         }
     }
 
     pub fn owner(&self) -> ConnectionId {
         ConnectionId {
-            run: RunId(self.run),
+            broker_session: BrokerSessionId(self.broker_session),
             number: self.number,
         }
     }

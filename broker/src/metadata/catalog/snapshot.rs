@@ -4,7 +4,7 @@ use super::Catalog;
 use super::records::{BindingRecord, ExchangeRecord, PolicyRecord, QueueRecord};
 use prost::Message;
 use std::collections::BTreeMap;
-use tidelog_messaging::catalog::RunId;
+use tidelog_messaging::catalog::BrokerSessionId;
 use tidelog_replication::BrokerId;
 
 #[derive(Clone, PartialEq, Message)]
@@ -25,7 +25,7 @@ pub struct CatalogRecord {
     pub last_id: u64,
     /// By broker.
     #[prost(btree_map = "int32, uint64", tag = "7")]
-    pub runs: BTreeMap<i32, u64>,
+    pub broker_sessions: BTreeMap<i32, u64>,
     #[prost(message, repeated, tag = "8")]
     pub documents: Vec<super::commands::DocumentRecord>,
     /// Of the namespaces that have any, including the default one.
@@ -54,9 +54,9 @@ impl CatalogRecord {
             namespace_attributes: catalog.namespace_records().collect(),
             last_id: catalog.last_id,
             documents: catalog.documents.to_vec(),
-            runs: catalog
-                .runs()
-                .map(|(broker, run)| (broker.0, run.0))
+            broker_sessions: catalog
+                .broker_sessions()
+                .map(|(broker, broker_session)| (broker.0, broker_session.0))
                 .collect(),
         };
         (record != CatalogRecord::default()).then_some(record)
@@ -90,8 +90,10 @@ impl CatalogRecord {
         for (refusal, detail) in refused {
             tracing::error!("cannot restore an entry of the catalog: {refusal:?} {detail:?}");
         }
-        for (broker, run) in &record.runs {
-            catalog.runs.insert(BrokerId(*broker), RunId(*run));
+        for (broker, broker_session) in &record.broker_sessions {
+            catalog
+                .broker_sessions
+                .insert(BrokerId(*broker), BrokerSessionId(*broker_session));
         }
         catalog.last_id = record.last_id;
         catalog.documents = record.documents.clone().into();

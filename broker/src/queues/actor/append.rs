@@ -2,9 +2,9 @@
 
 use super::{Actor, Event, Responder};
 use crate::coordinator::transaction::verify::propose_trusted;
-use crate::queues::engine::{Fate, Forwarded, Verdict};
+use crate::queues::engine::{AdmissionResult, AdmittedBatch, Forwarded};
 use crate::queues::source::{Record, Source as _, cut};
-use crate::queues::{ForwardBatch, ForwardJob, ForwardReport, is_judged};
+use crate::queues::{ForwardBatch, ForwardJob, ForwardReport, needs_admission};
 use crate::rpc::{QueueReply, QueueStatus};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
@@ -37,9 +37,11 @@ impl Actor {
         if self.engine.has_too_many_delayed() && records().iter().any(is_delayed) {
             let reason = "the queue has too many delayed messages";
             let _ = responder.send(QueueReply::of(QueueStatus::Invalid, reason));
-        } else if header.is_some_and(|header| header.is_transactional()) && is_judged(&self.queue) {
+        } else if header.is_some_and(|header| header.is_transactional())
+            && needs_admission(&self.queue)
+        {
             let records = records();
-            self.append_judged_transaction(batch, records, responder);
+            self.admit_and_append_transaction(batch, records, responder);
         } else if header.is_some_and(|header| header.is_idempotent()) {
             let outcome = self.propose_batch(batch).map(|result| {
                 let _ = responder.send(proposal_reply(result));
@@ -47,7 +49,7 @@ impl Actor {
             });
             self.events.push(outcome.boxed());
         } else {
-            self.append_judged(&records(), responder);
+            self.admit_and_append(&records(), responder);
         }
     }
 
@@ -73,16 +75,16 @@ impl Actor {
     }
 
     /// The batch keeps its producer and sequence, because it is accepted or refused as a whole.
-    fn append_judged_transaction(
+    fn admit_and_append_transaction(
         &mut self,
         batch: Bytes,
         records: Vec<Record>,
         responder: Responder,
     ) {
         let offsets = vec![-1; records.len()];
-        match self.engine.judge(records, true) {
+        match self.engine.admit(records, true) {
             None => drop(responder.send(QueueReply::still_reading())),
-            Some(verdict) if verdict.accepted.is_empty() => {
+            Some(admitted) if admitted.accepted.is_empty() => {
                 drop(responder.send(QueueReply {
                     offsets,
                     ..QueueReply::ok()
@@ -103,28 +105,28 @@ impl Actor {
         }
     }
 
-    fn append_judged(&mut self, records: &[Record], responder: Responder) {
-        let Some(verdict) = self.engine.judge(records.to_vec(), false) else {
+    fn admit_and_append(&mut self, records: &[Record], responder: Responder) {
+        let Some(admitted) = self.engine.admit(records.to_vec(), false) else {
             let reason =
                 "the leader is still reading the queue, or cannot check for duplicates yet";
             let _ = responder.send(QueueReply::of(QueueStatus::Retry, reason));
             return;
         };
-        let proposal = if verdict.accepted.is_empty() {
+        let proposal = if admitted.accepted.is_empty() {
             // Only confirms that this broker is still the leader.
             self.partition.propose_log_start(0)
         } else {
             let mut batch = BatchBuilder::new(0, -1, 0, None);
-            for record in &verdict.accepted {
+            for record in &admitted.accepted {
                 batch.push_fields(&record.fields, 0);
             }
             self.propose_batch(batch.finish())
         };
-        let Verdict { fates, ids, .. } = verdict;
+        let AdmittedBatch { results, ids, .. } = admitted;
         let refused = records
             .iter()
-            .zip(&fates)
-            .filter(|(_, fate)| **fate == Fate::Refused);
+            .zip(&results)
+            .filter(|(_, result)| **result == AdmissionResult::Refused);
         let dead_letters = self.dead_letter(refused.map(|(record, _)| record));
         self.events.push(Box::pin(async move {
             let reply = proposal_reply(proposal.await);
@@ -136,12 +138,12 @@ impl Actor {
                 let _ = tokio::time::timeout(DEAD_LETTER_TIMEOUT, done).await;
             }
             let base_offset = reply.next_offset;
-            let offset = |fate: Fate| match fate {
-                Fate::Accepted(index) => base_offset + index as i64,
-                Fate::Duplicate(offset) => offset,
-                Fate::Refused => -1,
+            let offset = |result: AdmissionResult| match result {
+                AdmissionResult::Accepted(index) => base_offset + index as i64,
+                AdmissionResult::Duplicate(offset) => offset,
+                AdmissionResult::Refused => -1,
             };
-            let offsets = fates.into_iter().map(offset).collect();
+            let offsets = results.into_iter().map(offset).collect();
             let _ = responder.send(QueueReply { offsets, ..reply });
             Event::Appended(ids, base_offset)
         }));

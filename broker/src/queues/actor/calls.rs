@@ -5,7 +5,7 @@ use crate::queues::Holder;
 use crate::rpc::{QueueCall, QueueReply, QueueStatus, SeekCall};
 
 /// A count waits this many turns for the engine to catch up with the log.
-const COUNT_TURNS_MAX: u32 = 256;
+const COUNT_ITERATIONS_MAX: u32 = 256;
 
 impl Actor {
     pub(super) fn handle_call(&mut self, call: QueueCall, responder: Responder) {
@@ -23,7 +23,7 @@ impl Actor {
             QueueCall::Consumer(call) if call.attach.is_some() && self.has_ended(&call.holder) => {
                 QueueReply::of(
                     QueueStatus::Gone,
-                    "the run of the consumer's broker has ended",
+                    "the session of the consumer's broker has ended",
                 )
             }
             QueueCall::Consumer(call) => self.engine.handle_consumer(&call),
@@ -49,7 +49,7 @@ impl Actor {
 
     fn has_ended(&self, holder: &str) -> bool {
         let image = self.queues.cluster.metadata.load();
-        Holder::parse(holder).is_some_and(|holder| image.catalog.has_ended(holder.run))
+        Holder::parse(holder).is_some_and(|holder| image.catalog.has_ended(holder.broker_session))
     }
 
     fn seek(&mut self, call: &SeekCall) -> QueueReply {
@@ -69,12 +69,12 @@ impl Actor {
     }
 
     pub(super) fn answer_counts(&mut self) {
-        self.count_turns += 1;
-        let may_wait = self.count_turns < COUNT_TURNS_MAX && !self.engine.is_unreadable();
+        self.count_iterations += 1;
+        let may_wait = self.count_iterations < COUNT_ITERATIONS_MAX && !self.engine.is_unreadable();
         if self.engine.is_behind() && may_wait {
             return;
         }
-        self.count_turns = 0;
+        self.count_iterations = 0;
         for responder in std::mem::take(&mut self.counts) {
             let reply = QueueReply {
                 forwarder: self.engine.forwarder.clone(),

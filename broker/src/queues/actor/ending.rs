@@ -23,7 +23,7 @@ pub(super) struct Ending {
 impl Actor {
     /// The actor accepts no message and no consumer between the check and the deletion.
     pub(super) fn delete(&mut self, call: DeleteCall, responder: Responder) {
-        self.engine.end_turn();
+        self.engine.end_iteration();
         let mut counts = self.engine.counts();
         counts.consumers = counts.consumers.max(self.engine.may_be_in_use().into());
         // The dead letters that a target refuses would be lost.

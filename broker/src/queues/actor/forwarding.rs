@@ -38,7 +38,7 @@ impl Actor {
         self.engine.retry_dead_letters();
         let (mut left, mut deadline) = (self.engine.in_transit(), Instant::now() + PATIENCE);
         while left > 0 && self.end.is_none() && Instant::now() < deadline {
-            self.engine.begin_forwarding_turn(now_ms());
+            self.engine.begin_forwarding_iteration(now_ms());
             self.forward();
             self.propose();
             self.await_event(sleep(RETRY_CHECK)).await;

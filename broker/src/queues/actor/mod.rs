@@ -17,7 +17,7 @@ pub use append::proposal_reply;
 use super::engine::Budget;
 use super::outbox::LaneId;
 use super::source::LogSource;
-use super::{Engine, ForwardJob, ForwardReport, LedQueues, QueuePartition, not_leader, open};
+use super::{Engine, ForwardJob, ForwardReport, QueueManager, QueuePartition, not_leader, open};
 use crate::blocking::blocking;
 use crate::metadata::version::FIRST_WITH_QUEUE_OUTCOMES;
 use crate::partitions::find::LocalReplica;
@@ -42,7 +42,7 @@ use uuid::Uuid;
 
 /// With more steps in flight, the changes of several turns are proposed together.
 const STEPS_IN_FLIGHT_MAX: usize = 3;
-const COMMANDS_PER_TURN: usize = 1024;
+const COMMANDS_PER_ITERATION: usize = 1024;
 /// The engine counts a consumer's silence in these.
 const TICK: Duration = Duration::from_secs(5);
 /// An empty queue without consumers is closed after this many ticks without a command.
@@ -61,7 +61,7 @@ pub enum Command {
     /// Only starts a turn.
     Check,
     /// The run of a broker may have ended.
-    CheckRuns,
+    CheckBrokerSessions,
     Reopen,
 }
 
@@ -103,7 +103,7 @@ enum End {
 }
 
 struct Actor {
-    queues: Arc<LedQueues>,
+    queues: Arc<QueueManager>,
     queue: Arc<Queue>,
     partition: Arc<Partition>,
     epoch: i32,
@@ -118,20 +118,20 @@ struct Actor {
     /// Committed pushes, of which the first waits for memory.
     unsent_pushes: VecDeque<Push>,
     counts: Vec<Responder>,
-    count_turns: u32,
+    count_iterations: u32,
     purges: VecDeque<purges::Purge>,
     waiters: VecDeque<Weak<Notify>>,
     receivers: Receivers,
     ending: ending::Ending,
     /// Whether the engine may have consumers whose run has ended.
-    must_check_runs: bool,
+    must_check_broker_sessions: bool,
     last_append_ms: i64,
     idle_ticks: u32,
     end: Option<End>,
 }
 
 pub async fn run(
-    queues: Arc<LedQueues>,
+    queues: Arc<QueueManager>,
     queue: Arc<Queue>,
     replica: LocalReplica,
     mut commands: mpsc::UnboundedReceiver<Command>,
@@ -181,7 +181,7 @@ pub async fn run(
 
 /// Lets the next request open the partition again, and refuses the commands that are waiting.
 fn unregister(
-    queues: &LedQueues,
+    queues: &QueueManager,
     key: QueuePartition,
     mut commands: mpsc::UnboundedReceiver<Command>,
 ) {
@@ -191,7 +191,7 @@ fn unregister(
     }
 }
 
-fn has_version_8(queues: &LedQueues) -> bool {
+fn has_version_8(queues: &QueueManager) -> bool {
     queues.cluster.metadata.load().metadata_version() >= FIRST_WITH_QUEUE_OUTCOMES
 }
 
@@ -199,13 +199,13 @@ fn refuse(command: Command) {
     match command {
         Command::Call(_, responder) => drop(responder.send(not_leader())),
         Command::Wait(waiter) => waiter.upgrade().iter().for_each(|w| w.notify_one()),
-        Command::Change(_) | Command::Check | Command::CheckRuns | Command::Reopen => {}
+        Command::Change(_) | Command::Check | Command::CheckBrokerSessions | Command::Reopen => {}
     }
 }
 
 impl Actor {
     fn new(
-        queues: Arc<LedQueues>,
+        queues: Arc<QueueManager>,
         queue: Arc<Queue>,
         replica: LocalReplica,
         progress: ShareProgress,
@@ -243,12 +243,12 @@ impl Actor {
             events: FuturesUnordered::new(),
             unsent_pushes: VecDeque::new(),
             counts: Vec::new(),
-            count_turns: 0,
+            count_iterations: 0,
             purges: VecDeque::new(),
             waiters: VecDeque::new(),
             receivers: Receivers::default(),
             ending: ending::Ending::default(),
-            must_check_runs: true,
+            must_check_broker_sessions: true,
             last_append_ms: 0,
             idle_ticks: 0,
             end: None,
@@ -263,18 +263,18 @@ impl Actor {
         let mut received = Vec::new();
         loop {
             // The turn must see every record that was confirmed before its commands were sent.
-            while received.len() < COMMANDS_PER_TURN
+            while received.len() < COMMANDS_PER_ITERATION
                 && let Ok(command) = commands.try_recv()
             {
                 received.push(command);
             }
-            self.turn(&mut received);
+            self.iteration(&mut received);
             if let Some(end) = self.end {
                 received.into_iter().for_each(refuse);
                 return end;
             }
             self.engine.source.charge_or_clear(&self.queues.account);
-            let wait_ms = self.engine.next_turn_ms().saturating_sub(now_ms());
+            let wait_ms = self.engine.next_iteration_ms().saturating_sub(now_ms());
             if wait_ms <= 0 {
                 tokio::task::yield_now().await;
             }
@@ -298,7 +298,7 @@ impl Actor {
     }
 
     /// Leaves the commands in `received` while the engine is recovering.
-    fn turn(&mut self, received: &mut Vec<Command>) {
+    fn iteration(&mut self, received: &mut Vec<Command>) {
         self.end = self.end.or_else(|| self.check());
         if self.end.is_some() {
             return;
@@ -306,7 +306,7 @@ impl Actor {
         if !self.engine.has_version_8 {
             self.engine.has_version_8 = has_version_8(&self.queues);
         }
-        self.engine.begin_turn(now_ms());
+        self.engine.begin_iteration(now_ms());
         self.run_purges();
         let mut commands = std::mem::take(received).into_iter();
         // A seek may start another recovery.
@@ -320,12 +320,13 @@ impl Actor {
             true => commands.for_each(refuse),
             false => received.extend(commands),
         }
-        if !self.engine.is_recovering() && std::mem::take(&mut self.must_check_runs) {
+        if !self.engine.is_recovering() && std::mem::take(&mut self.must_check_broker_sessions) {
             let image = self.queues.cluster.metadata.load();
-            self.engine.remove_ended(|run| image.catalog.has_ended(run));
+            self.engine
+                .remove_ended(|broker_session| image.catalog.has_ended(broker_session));
         }
         self.serve_receivers();
-        self.engine.end_turn();
+        self.engine.end_iteration();
         self.forward();
         self.answer_counts();
         self.effects.pushes.append(&mut self.engine.take_pushes());
@@ -366,7 +367,7 @@ impl Actor {
     }
 
     fn handle(&mut self, command: Command) {
-        if !matches!(command, Command::CheckRuns) {
+        if !matches!(command, Command::CheckBrokerSessions) {
             self.idle_ticks = 0;
         }
         match command {
@@ -379,7 +380,7 @@ impl Actor {
                 self.waiters.push_back(waiter);
             }
             Command::Check => {}
-            Command::CheckRuns => self.must_check_runs = true,
+            Command::CheckBrokerSessions => self.must_check_broker_sessions = true,
             Command::Reopen => self.end = Some(End::Reopen),
         }
     }

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use tidelog_messaging::catalog::Queue;
 use tidelog_replication::Partition;
 use tidelog_storage::log::{
-    LogMode, NamedRecord, QueueInfo, QueuedPhase, Run, SessionRecord, ShareChange, ShareProgress,
-    ShareState, ShareStep, ShareTotals, ShareVersion,
+    LogMode, NamedRecord, QueueInfo, QueuedPhase, SessionRecord, ShareChange, ShareProgress,
+    ShareState, ShareStep, ShareTotals, ShareVersion, StateBatch,
 };
 
 /// [`QueueInfo::subscription`] of the queue's progress.
@@ -35,15 +35,15 @@ fn own_progress(partition: &Partition, queue: &Queue) -> Option<ShareProgress> {
     progress.filter(|progress| is_own(progress, queue))
 }
 
-fn without_lease(mut run: Run) -> Run {
-    if let ShareState::Queued(state) = &mut run.state {
+fn without_lease(mut state_batch: StateBatch) -> StateBatch {
+    if let ShareState::Queued(state) = &mut state_batch.state {
         if matches!(state.phase, QueuedPhase::Leased { .. }) {
             state.phase = QueuedPhase::Returned { not_before_ms: 0 };
         }
         // The ids are those of the source, so the standby routes the message again.
         state.pending_targets = None;
     }
-    run
+    state_batch
 }
 
 /// The step that gives a new share group the portable form of `progress`.
@@ -51,7 +51,7 @@ fn portable(progress: &ShareProgress, is_subscription: bool) -> ShareStep {
     // Runs that differ only in their leases merge, as they do on the standby.
     let mut merged = ShareProgress::begin(0, progress.start);
     merged.advance(&ShareStep {
-        runs: progress.runs().map(without_lease).collect(),
+        state_batches: progress.state_batches().map(without_lease).collect(),
         ..ShareStep::default()
     });
     let info = progress.queue.unwrap_or(QueueInfo {
@@ -67,8 +67,8 @@ fn portable(progress: &ShareProgress, is_subscription: bool) -> ShareStep {
     let named = named.filter(|(key, _)| !matches!(key.first(), Some(&(RECEIPT | SUBSCRIBER))));
     ShareStep {
         start: Some(merged.start),
-        runs: merged.runs().collect(),
-        tally: progress.tally,
+        state_batches: merged.state_batches().collect(),
+        totals: progress.totals,
         queue: Some(QueueInfo {
             generation: info.generation,
             first_offset: info.first_offset,
@@ -101,20 +101,20 @@ pub fn export(partition: &Partition, queue: &Queue, has_totals: bool) -> Bytes {
     };
     let mut step = portable(&progress, subscription_id(queue) != 0);
     if !has_totals {
-        step.tally = ShareTotals::default();
+        step.totals = ShareTotals::default();
     }
     encode(step)
 }
 
 /// The single step that turns `current` into the portable progress `wanted`.
 fn replacement(current: &ShareProgress, mut wanted: ShareStep, subscription: u64) -> ShareStep {
-    let cleared = Run {
+    let cleared = StateBatch {
         first: current.start,
         last: current.first_undelivered() - 1,
         state: ShareState::New,
     };
     wanted
-        .runs
+        .state_batches
         .splice(..0, (!current.is_empty()).then_some(cleared));
     let (named, sessions) = (&wanted.named, &wanted.sessions);
     let removed_named = current.named.keys().filter(|key| {
@@ -137,7 +137,7 @@ fn replacement(current: &ShareProgress, mut wanted: ShareStep, subscription: u64
     wanted.named.extend(removed_named);
     (wanted.sessions).retain(|record| current.sessions.get(&record.key) != Some(record));
     wanted.sessions.extend(removed_sessions);
-    wanted.tally = increase(current.tally, wanted.tally);
+    wanted.totals = increase(current.totals, wanted.totals);
     wanted.queue = wanted.queue.map(|info| QueueInfo {
         subscription,
         ..info
@@ -184,7 +184,12 @@ pub async fn import(partition: &Partition, queue: &Queue, state: &[u8]) -> Resul
     };
     let start = step.start.unwrap_or(0);
     // After a failover, new messages would get the offsets of finished ones.
-    if step.runs.last().map_or(start, |run| run.last + 1) > log.log_end_offset() {
+    if step
+        .state_batches
+        .last()
+        .map_or(start, |state_batch| state_batch.last + 1)
+        > log.log_end_offset()
+    {
         return Err("the progress is ahead of the mirror".to_owned());
     }
     let current = match current.filter(|current| is_own(current, queue)) {
@@ -211,7 +216,7 @@ pub async fn import(partition: &Partition, queue: &Queue, state: &[u8]) -> Resul
 pub fn counts(partition: &Partition, queue: &Queue) -> CountsRecord {
     let (log, progress) = (partition.log(), own_progress(partition, queue));
     let progress = progress.unwrap_or_default();
-    let (states, totals) = (progress.counts(), progress.tally);
+    let (states, totals) = (progress.counts(), progress.totals);
     let start = progress.start.max(log.log_start_offset());
     let end = log.watermarks().last_stable_offset;
     CountsRecord {

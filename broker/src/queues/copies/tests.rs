@@ -30,10 +30,12 @@ fn progress() -> impl Strategy<Value = ShareProgress> {
     (0..5_i64, vec(0..6_u8, 0..10), pairs(), pairs()).prop_map(|(start, kinds, named, sessions)| {
         let mut progress = ShareProgress::begin(1, start);
         progress.advance(&ShareStep {
-            runs: Vec::from_iter(kinds.into_iter().zip(start..).map(|(kind, offset)| Run {
-                first: offset,
-                last: offset,
-                state: state(kind),
+            state_batches: Vec::from_iter(kinds.into_iter().zip(start..).map(|(kind, offset)| {
+                StateBatch {
+                    first: offset,
+                    last: offset,
+                    state: state(kind),
+                }
             })),
             named: Vec::from_iter(named.into_iter().map(|(key, value)| NamedRecord {
                 key: vec![key],

@@ -1,7 +1,7 @@
 //! Judges published messages by the queue's length limit and its deduplication window.
 
 use super::Engine;
-use super::look_ahead::PARTITION_MAX;
+use super::read_ahead::PARTITION_MAX;
 use crate::queues::source::{Record, Source, Unreadable};
 use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasher as _;
@@ -16,7 +16,7 @@ const IDS_MAX: usize = 5_000_000;
 const IN_FLIGHT: i64 = -1;
 
 /// Whether the leader must judge each message that is published to the queue.
-pub fn is_judged(queue: &Queue) -> bool {
+pub fn needs_admission(queue: &Queue) -> bool {
     let settings = &queue.settings;
     let refuses = settings.overflow.is_some_and(|o| o != Overflow::DropOldest)
         && (settings.max_length.is_some() || settings.max_length_bytes.is_some());
@@ -45,7 +45,7 @@ impl Admission {
 
 /// What becomes of one record of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum AdmissionResult {
     /// It is, or is a duplicate of, the accepted record with this index.
     Accepted(usize),
     /// Its original is at this offset.
@@ -55,9 +55,9 @@ pub enum Fate {
 }
 
 #[derive(Debug, Default)]
-pub struct Verdict {
+pub struct AdmittedBatch {
     pub accepted: Vec<Record>,
-    pub fates: Vec<Fate>,
+    pub results: Vec<AdmissionResult>,
     /// The deduplication ids of the accepted records, with their indexes.
     pub ids: HashMap<u128, usize>,
 }
@@ -66,7 +66,7 @@ impl<S: Source> Engine<S> {
     /// The caller must propose the accepted records at once, and discard the engine if that fails.
     /// `None` means that the batch must be sent again later. The records of a transaction are accepted
     /// or refused together, and none of them counts as a duplicate.
-    pub fn judge(&mut self, records: Vec<Record>, is_transaction: bool) -> Option<Verdict> {
+    pub fn admit(&mut self, records: Vec<Record>, is_transaction: bool) -> Option<AdmittedBatch> {
         // Delivered and expired messages do not count, and a limit in bytes needs the sizes of all
         // others.
         let refuses = (self.settings().overflow).is_some_and(|o| o != Overflow::DropOldest);
@@ -105,48 +105,55 @@ impl<S: Source> Engine<S> {
             true => self.outbox.parked(),
             false => 0,
         };
-        let (mut verdict, mut bytes) = (Verdict::default(), 0);
+        let (mut admitted, mut bytes) = (AdmittedBatch::default(), 0);
         for (record, id) in records.into_iter().zip(ids) {
-            let original = id.and_then(|id| match verdict.ids.get(&id) {
-                Some(index) => Some(Fate::Accepted(*index)),
-                None => self.admission.ids.get(&id).copied().map(Fate::Duplicate),
+            let original = id.and_then(|id| match admitted.ids.get(&id) {
+                Some(index) => Some(AdmissionResult::Accepted(*index)),
+                None => self
+                    .admission
+                    .ids
+                    .get(&id)
+                    .copied()
+                    .map(AdmissionResult::Duplicate),
             });
-            if let Some(fate) = original {
+            if let Some(result) = original {
                 self.count_discards(DiscardReason::Duplicate, 1);
-                verdict.fates.push(fate);
+                admitted.results.push(result);
                 continue;
             }
             let body_bytes = scheduling(&record.fields).body_bytes as u64;
-            let ahead = in_flight + verdict.accepted.len() as u64;
+            let ahead = in_flight + admitted.accepted.len() as u64;
             let messages = parked + ahead.saturating_sub(credit) + 1;
             if refuses && self.exceeds_limit(messages, earlier_bytes + body_bytes) {
-                verdict.fates.push(Fate::Refused);
+                admitted.results.push(AdmissionResult::Refused);
                 continue;
             }
             self.remember(id, self.now_ms, IN_FLIGHT);
-            verdict.fates.push(Fate::Accepted(verdict.accepted.len()));
-            verdict
+            admitted
+                .results
+                .push(AdmissionResult::Accepted(admitted.accepted.len()));
+            admitted
                 .ids
-                .extend(id.map(|id| (id, verdict.accepted.len())));
+                .extend(id.map(|id| (id, admitted.accepted.len())));
             bytes += body_bytes;
             if ahead >= credit {
                 earlier_bytes += body_bytes;
             }
-            verdict.accepted.push(record);
+            admitted.accepted.push(record);
         }
-        if is_transaction && verdict.fates.contains(&Fate::Refused) {
-            verdict.fates.fill(Fate::Refused);
-            (verdict.accepted, bytes) = (Vec::new(), 0);
+        if is_transaction && admitted.results.contains(&AdmissionResult::Refused) {
+            admitted.results.fill(AdmissionResult::Refused);
+            (admitted.accepted, bytes) = (Vec::new(), 0);
         }
         // Only a limit in bytes needs more than the last batch, and it keeps the scan at the end.
         if self.settings().max_length_bytes.is_none() {
             self.admission.unscanned.clear();
         }
-        let end = end + verdict.accepted.len() as i64;
-        if !verdict.accepted.is_empty() || self.admission.unscanned.is_empty() {
+        let end = end + admitted.accepted.len() as i64;
+        if !admitted.accepted.is_empty() || self.admission.unscanned.is_empty() {
             self.admission.unscanned.push_back((end, bytes));
         }
-        Some(verdict)
+        Some(admitted)
     }
 
     /// Whether delayed messages fill half the look-ahead, so that no more of them are accepted.

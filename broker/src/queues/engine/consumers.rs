@@ -15,7 +15,7 @@ use std::fmt;
 use std::ops::Bound;
 use std::sync::Arc;
 use tidelog_messaging::Filter;
-use tidelog_messaging::catalog::RunId;
+use tidelog_messaging::catalog::BrokerSessionId;
 use tidelog_replication::BrokerId;
 use tidelog_storage::log::{ConsumerRecord, NamedRecord, QueueInfo};
 
@@ -31,7 +31,7 @@ pub const SUBSCRIBER: u8 = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Holder {
     pub broker: BrokerId,
-    pub run: RunId,
+    pub broker_session: BrokerSessionId,
     pub number: u64,
 }
 
@@ -40,7 +40,7 @@ impl Holder {
         let mut parts = name.strip_prefix("broker-")?.splitn(3, '/');
         Some(Holder {
             broker: BrokerId(parts.next()?.parse().ok()?),
-            run: RunId(parts.next()?.parse().ok()?),
+            broker_session: BrokerSessionId(parts.next()?.parse().ok()?),
             number: parts.next()?.parse().ok()?,
         })
     }
@@ -49,7 +49,7 @@ impl Holder {
 fn holder_of(record: ConsumerRecord) -> Arc<str> {
     let holder = Holder {
         broker: BrokerId(record.broker),
-        run: RunId(record.run),
+        broker_session: BrokerSessionId(record.broker_session),
         number: record.number,
     };
     holder.to_string().into()
@@ -59,14 +59,18 @@ fn record_of(holder: Option<&Arc<str>>) -> Option<ConsumerRecord> {
     let holder = Holder::parse(holder?)?;
     Some(ConsumerRecord {
         broker: holder.broker.0,
-        run: holder.run.0,
+        broker_session: holder.broker_session.0,
         number: holder.number,
     })
 }
 
 impl fmt::Display for Holder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "broker-{}/{}/{}", self.broker.0, self.run.0, self.number)
+        write!(
+            f,
+            "broker-{}/{}/{}",
+            self.broker.0, self.broker_session.0, self.number
+        )
     }
 }
 
@@ -455,8 +459,9 @@ impl<S: Source> Engine<S> {
 
     /// Removes the consumers whose broker's run has ended. Their clients get some time to consume again
     /// through another broker, before a queue ends with its last consumer.
-    pub fn remove_ended(&mut self, has_ended: impl Fn(RunId) -> bool) {
-        let is_gone = |holder: &&Arc<str>| Holder::parse(holder).is_some_and(|h| has_ended(h.run));
+    pub fn remove_ended(&mut self, has_ended: impl Fn(BrokerSessionId) -> bool) {
+        let is_gone =
+            |holder: &&Arc<str>| Holder::parse(holder).is_some_and(|h| has_ended(h.broker_session));
         for holder in Vec::from_iter(self.consumers.all.keys().filter(is_gone).cloned()) {
             let before = self.consumers.count();
             self.remove(&holder, Disposition::Fail);

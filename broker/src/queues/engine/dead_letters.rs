@@ -66,7 +66,7 @@ fn state_of(span: &Span, targets: Option<&[QueueId]>) -> ShareState {
 
 impl<S: Source> Engine<S> {
     /// Makes a message a dead letter, or discards it if the queue has no target for those.
-    pub(super) fn kill(&mut self, offset: i64, reason: DeadReason) {
+    pub(super) fn dead_letter(&mut self, offset: i64, reason: DeadReason) {
         self.spend(1);
         let discard = match reason {
             DeadReason::Rejected => DiscardReason::Rejected,
@@ -75,8 +75,8 @@ impl<S: Source> Engine<S> {
             DeadReason::Overflow => DiscardReason::LengthLimit,
         };
         self.dequeued += u64::from(self.index.get(offset).is_some_and(|e| e.deliveries == 0));
-        self.index.tally().rejected += u64::from(reason == DeadReason::Rejected);
-        self.index.tally().exhausted += u64::from(reason == DeadReason::Exhausted);
+        self.index.totals().rejected += u64::from(reason == DeadReason::Rejected);
+        self.index.totals().exhausted += u64::from(reason == DeadReason::Exhausted);
         let settings = self.settings();
         if settings.dead_letter_exchange.is_none()
             || (reason == DeadReason::Expired && settings.discards_expired)
@@ -95,7 +95,7 @@ impl<S: Source> Engine<S> {
     }
 
     pub(super) fn count_discards(&mut self, reason: DiscardReason, count: u64) {
-        count_discards(self.index.tally(), reason, count);
+        count_discards(self.index.totals(), reason, count);
     }
 
     fn discard_span(&mut self, span: &Span, reason: DiscardReason) {
@@ -171,7 +171,7 @@ impl<S: Source> Engine<S> {
     }
 
     /// Lets time pass for the outbox alone, in place of a turn.
-    pub fn begin_forwarding_turn(&mut self, now_ms: i64) {
+    pub fn begin_forwarding_iteration(&mut self, now_ms: i64) {
         (self.now_ms, self.is_unreadable) = (now_ms, false);
     }
 
@@ -242,8 +242,8 @@ impl<S: Source> Engine<S> {
             match outcome {
                 ForwardOutcome::Committed => {
                     match span.reason {
-                        None => self.index.tally().acknowledged += 1,
-                        Some(_) => self.index.tally().dead_letters += 1,
+                        None => self.index.totals().acknowledged += 1,
+                        Some(_) => self.index.totals().dead_letters += 1,
                     }
                     self.index.skip(span.first, span.last + 1);
                 }

@@ -1,7 +1,7 @@
 //! Derives the entry of a message from its record: when it is due, when it expires, and its rank.
 
 use super::{Engine, selectors};
-use crate::queues::index::{Entry, GroupHash, Place};
+use crate::queues::index::{DeliveryState, Entry, GroupHash};
 use crate::queues::source::{Record, Source};
 use std::hash::BuildHasher as _;
 use tidelog_messaging::Value;
@@ -52,7 +52,7 @@ impl<S: Source> Engine<S> {
                 )];
                 self.index.insert(record.offset, entry);
                 self.annotate(record.offset, &encode_table(&reason));
-                return self.kill(record.offset, DeadReason::Rejected);
+                return self.dead_letter(record.offset, DeadReason::Rejected);
             }
             ShareState::New => return self.index.insert(record.offset, entry),
             ShareState::Queued(state) => {
@@ -70,13 +70,13 @@ impl<S: Source> Engine<S> {
             ),
         };
         (entry.deliveries, entry.failures) = (deliveries, failures);
-        entry.place = match phase {
-            QueuedPhase::Returned { .. } if entry.is_deferred => Place::Deferred,
-            QueuedPhase::Returned { not_before_ms } => self.place_until(not_before_ms),
+        entry.delivery_state = match phase {
+            QueuedPhase::Returned { .. } if entry.is_deferred => DeliveryState::Deferred,
+            QueuedPhase::Returned { not_before_ms } => self.set_state_until(not_before_ms),
             QueuedPhase::Leased {
                 holder,
                 deadline_ms,
-            } => Place::Leased {
+            } => DeliveryState::Leased {
                 holder,
                 deadline_ms,
             },
@@ -98,10 +98,10 @@ impl<S: Source> Engine<S> {
         passes
     }
 
-    pub(super) fn place_until(&self, until_ms: i64) -> Place {
+    pub(super) fn set_state_until(&self, until_ms: i64) -> DeliveryState {
         match until_ms > self.now_ms {
-            true => Place::Delayed { until_ms },
-            false => Place::Ready,
+            true => DeliveryState::Delayed { until_ms },
+            false => DeliveryState::Ready,
         }
     }
 
@@ -110,7 +110,7 @@ impl<S: Source> Engine<S> {
         let (fields, settings) = (scheduling(&record.fields), &self.queue.settings);
         let after = |ms: u64| record.timestamp_ms.saturating_add_unsigned(ms);
         let due_ms = fields.due_ms.or(settings.delay_ms.map(after));
-        let place = self.place_until(due_ms.unwrap_or(0));
+        let delivery_state = self.set_state_until(due_ms.unwrap_or(0));
         let priority = match (
             fields.priority.unwrap_or(self.default_priority),
             settings.has_two_priorities,
@@ -121,7 +121,8 @@ impl<S: Source> Engine<S> {
         // A scheduled message joins the queue when it is due.
         let scheduled_ms = fields.due_ms.filter(|ms| *ms > record.timestamp_ms);
         // From now on, only reading ahead finds the next message, and the number of ready ones.
-        self.is_eager |= place != Place::Ready || priority > 0 || scheduled_ms.is_some();
+        self.is_eager |=
+            delivery_state != DeliveryState::Ready || priority > 0 || scheduled_ms.is_some();
         let (expires_ms, is_immediate) = self.expiry_of(record, fields.ttl_ms);
         let key = match settings.is_sequential {
             true => Some(&[][..]),
@@ -129,7 +130,7 @@ impl<S: Source> Engine<S> {
         };
         let group = fields.key.filter(|_| key.is_none());
         Entry {
-            place,
+            delivery_state,
             group: group.and_then(|key| GroupHash::new((self.hasher.hash_one(key) as u32).max(1))),
             priority,
             key: key.map(|key| self.hasher.hash_one(key)),

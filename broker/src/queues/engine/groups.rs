@@ -9,7 +9,7 @@
 //! not match would otherwise reach no consumer.
 
 use super::Engine;
-use crate::queues::index::{GroupHash, Place};
+use crate::queues::index::{DeliveryState, GroupHash};
 use crate::queues::source::Source;
 use crate::rpc::Attachment;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -168,7 +168,8 @@ impl<S: Source> Engine<S> {
     /// consumer reports whether it takes part when it attaches.
     pub(super) fn restore_groups(&mut self) {
         for (_, entry) in self.index.entries() {
-            if let (Some(group), Place::Leased { holder, .. }) = (entry.group, &entry.place)
+            if let (Some(group), DeliveryState::Leased { holder, .. }) =
+                (entry.group, &entry.delivery_state)
                 && self.consumers.contains(holder)
             {
                 let unattached = Member {

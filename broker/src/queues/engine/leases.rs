@@ -2,7 +2,7 @@
 
 use super::entries::RETURNED;
 use super::{Engine, LEASES_MAX};
-use crate::queues::index::{Entry, Place};
+use crate::queues::index::{DeliveryState, Entry};
 use crate::queues::source::{Record, Source, Unreadable};
 use crate::rpc::{DeliveredRecord, Disposition};
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl<S: Source> Engine<S> {
     ) -> Option<DeliveredRecord> {
         let now_ms = self.now_ms;
         if self.index.get(offset)?.expires_ms <= now_ms {
-            self.kill(offset, DeadReason::Expired);
+            self.dead_letter(offset, DeadReason::Expired);
             return None;
         }
         let record = self.read_record(offset)?;
@@ -72,14 +72,14 @@ impl<S: Source> Engine<S> {
                 entry.first_delivered_ms = now_ms;
             }
             entry.deliveries = entry.deliveries.saturating_add(1);
-            entry.place = Place::Leased {
+            entry.delivery_state = DeliveryState::Leased {
                 holder: holder.clone(),
                 deadline_ms,
             };
             delivered = delivery(record, entry);
         });
         self.dequeued += u64::from(delivered.deliveries == 1);
-        self.index.tally().redelivered += u64::from(delivered.deliveries > 1);
+        self.index.totals().redelivered += u64::from(delivered.deliveries > 1);
         Some(delivered)
     }
 
@@ -120,7 +120,7 @@ impl<S: Source> Engine<S> {
     /// The number of the message's deliveries, if `holder` holds it.
     pub fn lease_of(&self, holder: &str, offset: i64) -> Option<u16> {
         let entry = self.index.get(offset)?;
-        let is_held = matches!(&entry.place, Place::Leased { holder: by, .. } if **by == *holder);
+        let is_held = matches!(&entry.delivery_state, DeliveryState::Leased { holder: by, .. } if **by == *holder);
         is_held.then_some(entry.deliveries)
     }
 
@@ -133,7 +133,7 @@ impl<S: Source> Engine<S> {
     pub fn renew(&mut self, offset: i64, lease_ms: u64) {
         let renewed_ms = self.now_ms.saturating_add_unsigned(lease_ms);
         self.index.change(offset, |entry| {
-            if let Place::Leased { deadline_ms, .. } = &mut entry.place {
+            if let DeliveryState::Leased { deadline_ms, .. } = &mut entry.delivery_state {
                 *deadline_ms = renewed_ms;
             }
         });
@@ -155,14 +155,14 @@ impl<S: Source> Engine<S> {
             return;
         };
         let (mut deliveries, mut failures) = (entry.deliveries, entry.failures);
-        let mut place = Place::Ready;
+        let mut delivery_state = DeliveryState::Ready;
         let is_deferred = entry.is_deferred || disposition == Disposition::Defer;
         match disposition {
             Disposition::Accept => {
-                self.index.tally().acknowledged += 1;
+                self.index.totals().acknowledged += 1;
                 return self.index.finish(offset);
             }
-            Disposition::Reject => return self.kill(offset, DeadReason::Rejected),
+            Disposition::Reject => return self.dead_letter(offset, DeadReason::Rejected),
             Disposition::Defer => {}
             Disposition::Unsent => deliveries = deliveries.saturating_sub(1),
             Disposition::Fail | Disposition::Release => {
@@ -172,13 +172,14 @@ impl<S: Source> Engine<S> {
                     .delivery_limit
                     .is_some_and(|max| failures > max)
                 {
-                    return self.kill(offset, DeadReason::Exhausted);
+                    return self.dead_letter(offset, DeadReason::Exhausted);
                 }
                 if entry.is_immediate {
-                    return self.kill(offset, DeadReason::Expired);
+                    return self.dead_letter(offset, DeadReason::Expired);
                 }
                 let delay_ms = delay_ms.unwrap_or_else(|| self.retry_delay_ms(deliveries));
-                place = self.place_until(self.now_ms.saturating_add_unsigned(delay_ms));
+                delivery_state =
+                    self.set_state_until(self.now_ms.saturating_add_unsigned(delay_ms));
             }
         }
         let comes_first = self.settings().has_two_priorities && deliveries > 0;
@@ -187,7 +188,11 @@ impl<S: Source> Engine<S> {
             if comes_first {
                 entry.priority = RETURNED;
             }
-            entry.place = if is_deferred { Place::Deferred } else { place };
+            entry.delivery_state = if is_deferred {
+                DeliveryState::Deferred
+            } else {
+                delivery_state
+            };
             entry.is_deferred = is_deferred;
             if deliveries == 0 {
                 entry.first_delivered_ms = 0;
@@ -215,12 +220,16 @@ impl<S: Source> Engine<S> {
             && at_ms <= self.now_ms
         {
             self.spend(1);
-            match self.index.get(offset).map(|entry| entry.place.clone()) {
-                Some(Place::Leased { holder, .. }) if self.consumers.contains(&holder) => {
+            match self
+                .index
+                .get(offset)
+                .map(|entry| entry.delivery_state.clone())
+            {
+                Some(DeliveryState::Leased { holder, .. }) if self.consumers.contains(&holder) => {
                     self.time_out(&holder);
                 }
-                Some(Place::Leased { .. }) => self.settle(offset, Disposition::Fail),
-                _ => self.index.move_locally(offset, Place::Ready),
+                Some(DeliveryState::Leased { .. }) => self.settle(offset, Disposition::Fail),
+                _ => self.index.move_locally(offset, DeliveryState::Ready),
             }
         }
     }

@@ -5,6 +5,7 @@
 //! deliver, so its waiting messages take no memory. A queue with priorities, delays, a filter or
 //! a limit in bytes reads as far as its look-ahead allows.
 
+mod ack_history;
 mod admission;
 mod annotations;
 mod arrivals;
@@ -15,10 +16,9 @@ mod forwarding;
 mod groups;
 mod leases;
 mod lifetime;
-mod look_ahead;
 mod named;
 mod peek;
-mod receipts;
+mod read_ahead;
 mod seek;
 mod selectors;
 mod sessions;
@@ -26,26 +26,26 @@ mod sessions;
 mod tests;
 mod timed;
 
-pub use admission::{Fate, Verdict, is_judged};
+pub use admission::{AdmissionResult, AdmittedBatch, needs_admission};
 pub use consumers::{Holder, SUBSCRIBER};
 pub use dead_letters::{ForwardBatch, ForwardOutcome, ForwardReport, Forwarded};
 pub use forwarding::FORWARDER;
 pub use leases::Receive;
-pub use look_ahead::Budget;
+pub use read_ahead::Budget;
 pub use sessions::session_holder_prefix;
 pub use timed::{LeaseRefusal, TIMED_HOLDER_PREFIX};
 
-use super::index::{Entry, Index, Place};
-use super::named::{LEASES_MAX, Ledger};
+use super::index::{DeliveryState, Entry, Index};
+use super::named::{LEASES_MAX, PendingEntries};
 use super::outbox::Outbox;
 use super::outcomes::discards_of;
 use super::source::{Source, Unreadable};
 use crate::rpc::{CountsRecord, ForwarderStatus};
+use ack_history::AckHistory;
 use admission::Admission;
 use arrivals::Arrivals;
 use consumers::Consumers;
 use groups::Groups;
-use receipts::Receipts;
 use seek::unfinished_within;
 use selectors::Selectors;
 use sessions::Sessions;
@@ -64,7 +64,7 @@ use tidelog_storage::log::{
 /// The most records that one step of the scan adds.
 const SCAN_RECORDS: usize = 128;
 /// The messages that one turn may read, deliver or remove before other tasks get the thread.
-const TURN_WORK: usize = 8192;
+const ITERATION_WORK: usize = 8192;
 /// The work of applying a filter to one message, besides one for each 64 bytes of its headers.
 const FILTER_WORK: usize = 8;
 /// The pause before the next attempt to read a log that was unreadable.
@@ -113,8 +113,8 @@ pub struct Engine<S> {
     selectors: Selectors,
     groups: Groups,
     sessions: Sessions,
-    named: Option<Box<Ledger>>,
-    receipts: Receipts,
+    named: Option<Box<PendingEntries>>,
+    ack_history: AckHistory,
     pub forwarder: Option<Box<ForwarderStatus>>,
     /// The time of the turn, in milliseconds since the Unix epoch.
     now_ms: i64,
@@ -171,9 +171,9 @@ impl<S: Source> Engine<S> {
             scan: progress.start,
             end: progress.start,
             markers_end: 0,
-            totals: progress.tally,
-            named: Ledger::restore(&progress.named).map(Box::new),
-            receipts: Receipts::restore(&progress.named),
+            totals: progress.totals,
+            named: PendingEntries::restore(&progress.named).map(Box::new),
+            ack_history: AckHistory::restore(&progress.named),
             inherited: Some(progress),
             hasher: RandomState::new(),
             selectors: Selectors::default(),
@@ -204,14 +204,14 @@ impl<S: Source> Engine<S> {
     }
 
     /// Starts a turn: applies what has happened to the log, and the timers that are due.
-    pub fn begin_turn(&mut self, now_ms: i64) {
+    pub fn begin_iteration(&mut self, now_ms: i64) {
         let (start, end) = self.source.bounds();
         (self.now_ms, self.end, self.markers_end) = (now_ms, end, self.source.markers_end());
-        (self.work_left, self.is_unreadable) = (TURN_WORK, false);
-        self.budget.set(self.look_ahead_used());
+        (self.work_left, self.is_unreadable) = (ITERATION_WORK, false);
+        self.budget.set(self.read_ahead_used());
         let ttl_ms = self.settings().message_ttl_ms;
         (self.arrivals).observe(end, now_ms, ttl_ms.filter(|_| !self.has_append_time));
-        self.selectors.begin_turn();
+        self.selectors.begin_iteration();
         self.drop_below(start);
         self.recover();
         if !self.is_recovering() {
@@ -219,13 +219,13 @@ impl<S: Source> Engine<S> {
                 self.note_use();
             }
             self.expire_sessions();
-            self.receipts.expire(now_ms);
+            self.ack_history.expire(now_ms);
             self.run_timers();
         }
     }
 
     /// Ends a turn: delivers to the consumers that have credit, and enforces the length limit.
-    pub fn end_turn(&mut self) {
+    pub fn end_iteration(&mut self) {
         if self.is_recovering() {
             return;
         }
@@ -238,9 +238,9 @@ impl<S: Source> Engine<S> {
             let is_immediate = self.index.get(offset).is_some_and(|e| e.is_immediate);
             let overflow = self.settings().overflow.unwrap_or(Overflow::DropOldest);
             if is_immediate {
-                self.kill(offset, DeadReason::Expired);
+                self.dead_letter(offset, DeadReason::Expired);
             } else if overflow == Overflow::DropOldest && self.exceeds_limit(0, 0) {
-                self.kill(offset, DeadReason::Overflow);
+                self.dead_letter(offset, DeadReason::Overflow);
             } else {
                 break;
             }
@@ -262,7 +262,7 @@ impl<S: Source> Engine<S> {
     }
 
     /// When the next turn is due, even without a request or a new record.
-    pub fn next_turn_ms(&self) -> i64 {
+    pub fn next_iteration_ms(&self) -> i64 {
         if self.is_unreadable {
             return self.now_ms + READ_RETRY_MS;
         }
@@ -286,22 +286,22 @@ impl<S: Source> Engine<S> {
     /// The changes to replicate before the results of this turn leave the broker.
     pub fn take_step(&mut self) -> ShareStep {
         let mut step = self.index.take_step();
-        if let Some(ledger) = &mut self.named {
-            step.named = ledger.take_changes();
+        if let Some(pending_entries) = &mut self.named {
+            step.named = pending_entries.take_changes();
         }
-        step.named.append(&mut self.receipts.changes);
+        step.named.append(&mut self.ack_history.changes);
         // The consumers of an exclusive queue end with it.
         let lists_consumers = self.has_version_8 && self.queue.definition.owner.is_none();
         (step.named).extend(self.consumers.replicate(&mut self.info, lists_consumers));
         self.record_last_use();
-        self.totals.add(step.tally);
+        self.totals.add(step.totals);
         let mut info = self.info;
         if self.has_version_8 {
             step.named.append(&mut self.arrivals.changes);
         } else {
             info = info.in_version_7();
             self.arrivals.changes.clear();
-            step.tally.discarded = Default::default();
+            step.totals.discarded = Default::default();
         }
         if std::mem::replace(&mut self.replicated_info, info) != info {
             step.queue = Some(info);
@@ -311,16 +311,17 @@ impl<S: Source> Engine<S> {
 
     /// The discards that the next step has, whether or not it replicates them.
     pub fn pending_discards(&mut self) -> Discards {
-        discards_of(self.index.tally())
+        discards_of(self.index.totals())
     }
 
     /// Records that have not been read count as ready, and those behind an open transaction as delayed.
     pub fn counts(&mut self) -> CountsRecord {
         let (counts, mut totals) = (self.index.counts(), self.totals);
-        totals.add(*self.index.tally());
-        let ledger = self.named.as_deref();
-        let leased = counts.leased + ledger.map_or(0, |ledger| ledger.leases().len() as u64);
-        let holders = ledger.map_or(0, |ledger| ledger.holders().len());
+        totals.add(*self.index.totals());
+        let pending_entries = self.named.as_deref();
+        let leased = counts.leased
+            + pending_entries.map_or(0, |pending_entries| pending_entries.leases().len() as u64);
+        let holders = pending_entries.map_or(0, |pending_entries| pending_entries.holders().len());
         let ready = counts.ready + self.unscanned();
         let (mut delayed, mut waiting_dead_letters) = (counts.delayed + counts.deferred, 0);
         delayed += (self.source.unstable_end() - self.end.max(self.scan)).max(0) as u64;
@@ -373,8 +374,8 @@ impl<S: Source> Engine<S> {
     fn finish_waiting(&mut self) -> u64 {
         let is_waiting = |entry: &Entry| {
             matches!(
-                entry.place,
-                Place::Ready | Place::Delayed { .. } | Place::Deferred
+                entry.delivery_state,
+                DeliveryState::Ready | DeliveryState::Delayed { .. } | DeliveryState::Deferred
             )
         };
         let waiting = self.index.entries().filter(|(_, entry)| is_waiting(entry));
@@ -384,7 +385,7 @@ impl<S: Source> Engine<S> {
             self.index.finish(offset);
         }
         match &mut self.named {
-            Some(ledger) => ledger.move_to(self.end),
+            Some(pending_entries) => pending_entries.move_to(self.end),
             None => self.skip_to(self.end),
         }
         count
@@ -398,7 +399,7 @@ impl<S: Source> Engine<S> {
         let cursor = self
             .named
             .as_ref()
-            .map_or(0, |ledger| ledger.cursor().offset);
+            .map_or(0, |pending_entries| pending_entries.cursor().offset);
         (self.end - self.scan.max(cursor)).max(0) as u64
     }
 
@@ -424,7 +425,7 @@ impl<S: Source> Engine<S> {
             if entry.expires_ms > self.now_ms {
                 return Some(offset);
             }
-            self.kill(offset, DeadReason::Expired);
+            self.dead_letter(offset, DeadReason::Expired);
         }
         None
     }
@@ -455,16 +456,21 @@ impl<S: Source> Engine<S> {
             if self.work_left == 0 || self.is_unreadable {
                 return;
             }
-            let next = inherited.runs_from(self.scan).next();
+            let next = inherited.state_batches_from(self.scan).next();
             match next {
-                Some(run) if run.first <= self.scan && run.state == ShareState::Done => {
-                    self.scan = run.last + 1;
-                }
-                Some(run)
-                    if run.first <= self.scan
-                        && self.restore_to_outbox((self.scan, run.last), &run.state) =>
+                Some(state_batch)
+                    if state_batch.first <= self.scan && state_batch.state == ShareState::Done =>
                 {
-                    self.scan = run.last + 1;
+                    self.scan = state_batch.last + 1;
+                }
+                Some(state_batch)
+                    if state_batch.first <= self.scan
+                        && self.restore_to_outbox(
+                            (self.scan, state_batch.last),
+                            &state_batch.state,
+                        ) =>
+                {
+                    self.scan = state_batch.last + 1;
                 }
                 Some(_) if self.scan < self.end => self.scan_more(),
                 _ if self.restore_duplicates() => {

@@ -2,7 +2,7 @@
 //! retention and monitoring. Such a subscription delivers in no other way.
 
 use super::Engine;
-use crate::queues::named::{self, Ledger, Refusal};
+use crate::queues::named::{self, PendingEntries, Refusal};
 use crate::queues::source::Source;
 use crate::rpc::{NamedRequest, QueueReply, QueueStatus};
 use tidelog_messaging::NamedCall;
@@ -12,21 +12,21 @@ impl<S: Source> Engine<S> {
     pub fn handle_named(&mut self, request: &NamedRequest) -> QueueReply {
         self.note_use();
         let (start, end) = self.source.bounds();
-        let ledger = self.named.get_or_insert_with(|| {
-            let mut ledger = Box::<Ledger>::default();
+        let pending_entries = self.named.get_or_insert_with(|| {
+            let mut pending_entries = Box::<PendingEntries>::default();
             let first = self
                 .index
                 .first_from(0)
                 .map_or(self.scan, |(offset, _)| offset);
             // A restored subscription has only its share group, and may have other offsets.
             match first.max(start) == request.first_cursor.offset.max(start) {
-                true => ledger.set_cursor(request.first_cursor),
-                false => ledger.move_to(first),
+                true => pending_entries.set_cursor(request.first_cursor),
+                false => pending_entries.move_to(first),
             }
-            ledger
+            pending_entries
         });
-        let result = named::handle(ledger, &mut self.source, request, self.now_ms);
-        let first = ledger.first_unfinished(start).min(end);
+        let result = named::handle(pending_entries, &mut self.source, request, self.now_ms);
+        let first = pending_entries.first_unfinished(start).min(end);
         match first < self.scan || self.index.size() > 0 {
             true => self.restart_at(&ShareProgress::begin(0, first)),
             false => self.skip_to(first),
@@ -37,12 +37,12 @@ impl<S: Source> Engine<S> {
             Err(refusal) => return QueueReply::of(QueueStatus::Invalid, refusal),
         };
         let delivered = reply.leases.iter().filter(|lease| lease.fields.is_some());
-        let (delivered, tally) = (delivered.count() as u64, self.index.tally());
+        let (delivered, totals) = (delivered.count() as u64, self.index.totals());
         match &request.call {
-            Some(NamedCall::Acknowledge(_)) => tally.acknowledged += reply.count as u64,
-            Some(NamedCall::Deliver(call)) if call.is_settled => tally.acknowledged += delivered,
+            Some(NamedCall::Acknowledge(_)) => totals.acknowledged += reply.count as u64,
+            Some(NamedCall::Deliver(call)) if call.is_settled => totals.acknowledged += delivered,
             Some(NamedCall::Redeliver(_) | NamedCall::Transfer(_)) => {
-                tally.redelivered += delivered
+                totals.redelivered += delivered
             }
             _ => {}
         }

@@ -2,7 +2,7 @@
 
 use super::Engine;
 use super::leases::delivery;
-use crate::queues::index::{Entry, Place};
+use crate::queues::index::{DeliveryState, Entry};
 use crate::queues::source::{Record, Source};
 use crate::rpc::{PeekCall, PeekedState, QueueReply};
 use tidelog_messaging::record::scheduling;
@@ -21,13 +21,13 @@ impl<S: Source> Engine<S> {
             let Some((record, entry)) = self.peek_next(&mut next) else {
                 continue;
             };
-            let state = match entry.place {
-                Place::Leased { .. } => PeekedState::Leased,
+            let state = match entry.delivery_state {
+                DeliveryState::Leased { .. } => PeekedState::Leased,
                 // Only a peek finds a deferred message, which expires when a receive names it.
-                Place::Deferred => PeekedState::Deferred,
+                DeliveryState::Deferred => PeekedState::Deferred,
                 _ if entry.expires_ms <= self.now_ms => continue,
-                Place::Ready => PeekedState::Ready,
-                Place::Delayed { .. } => PeekedState::Delayed,
+                DeliveryState::Ready => PeekedState::Ready,
+                DeliveryState::Delayed { .. } => PeekedState::Delayed,
             };
             if call.key.is_none() || call.key.as_deref() == scheduling(&record.fields).key {
                 bytes += record.fields.len();

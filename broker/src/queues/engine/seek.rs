@@ -6,7 +6,7 @@ use crate::queues::source::Source;
 use crate::rpc::SeekCall;
 use std::ops::Range;
 use tidelog_messaging::DiscardReason;
-use tidelog_storage::log::{Run, ShareProgress, ShareState, ShareStep};
+use tidelog_storage::log::{ShareProgress, ShareState, ShareStep, StateBatch};
 
 /// The number of these offsets that `progress` has not finished.
 pub(super) fn unfinished_within(progress: &ShareProgress, offsets: Range<i64>) -> u64 {
@@ -37,11 +37,12 @@ impl<S: Source> Engine<S> {
                 .chain([self.scan])
                 .filter(|at| *at >= target.start)
             {
-                step.runs.extend((next < offset).then_some(Run {
-                    first: next,
-                    last: offset - 1,
-                    state: ShareState::Done,
-                }));
+                step.state_batches
+                    .extend((next < offset).then_some(StateBatch {
+                        first: next,
+                        last: offset - 1,
+                        state: ShareState::Done,
+                    }));
                 next = offset + 1;
             }
             target.amend(&step);
@@ -66,29 +67,31 @@ impl<S: Source> Engine<S> {
         self.count_discards(DiscardReason::Skipped, skipped);
         self.note_use();
         self.restart_at(target);
-        if let Some(ledger) = &mut self.named {
-            ledger.finish_all();
-            ledger.move_to(self.scan);
+        if let Some(pending_entries) = &mut self.named {
+            pending_entries.finish_all();
+            pending_entries.move_to(self.scan);
         }
     }
 
     pub(super) fn restart_at(&mut self, target: &ShareProgress) {
         let (log_start, log_end) = self.source.bounds();
         let start = target.start.min(log_end).max(log_start);
-        let forgotten = Run {
+        let forgotten = StateBatch {
             first: start,
             last: log_end.max(self.scan).max(start),
             state: ShareState::New,
         };
-        let finished = target.runs().filter(|run| run.state == ShareState::Done);
+        let finished = target
+            .state_batches()
+            .filter(|state_batch| state_batch.state == ShareState::Done);
         self.info.generation += 1;
         // A seek resets the delivery counts, which invalidates the receipts.
-        self.receipts.expire(i64::MAX);
+        self.ack_history.expire(i64::MAX);
         let pending = self.index.take_step();
         let step = ShareStep {
             start: Some(start),
-            runs: [forgotten].into_iter().chain(finished).collect(),
-            tally: pending.tally,
+            state_batches: [forgotten].into_iter().chain(finished).collect(),
+            totals: pending.totals,
             sessions: pending.sessions,
             ..ShareStep::default()
         };

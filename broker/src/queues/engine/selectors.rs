@@ -5,7 +5,7 @@
 //! deliverable behind it. The selectors of a partition share a part of each turn, so that a costly
 //! one delays no other consumer.
 
-use super::{Engine, FILTER_WORK, TURN_WORK};
+use super::{Engine, FILTER_WORK, ITERATION_WORK};
 use crate::blocking::blocking;
 use crate::queues::index::Rank;
 use crate::queues::source::Source;
@@ -66,7 +66,7 @@ impl Selectors {
             position: 0,
             revisits: BTreeSet::new(),
             matches: BTreeSet::new(),
-            work_left: TURN_WORK / 8,
+            work_left: ITERATION_WORK / 8,
         });
     }
 
@@ -83,8 +83,8 @@ impl Selectors {
         self.0.get(holder).is_some_and(|s| s.work_left == 0)
     }
 
-    pub fn begin_turn(&mut self) {
-        let share = TURN_WORK / self.0.len().max(1) + FILTER_WORK + 2;
+    pub fn begin_iteration(&mut self) {
+        let share = ITERATION_WORK / self.0.len().max(1) + FILTER_WORK + 2;
         self.0.values_mut().for_each(|s| s.work_left = share);
     }
 

@@ -1,7 +1,7 @@
 //! Timed leases that are named by tokens, so that any broker may change them.
 
 use super::{Engine, FORWARDER};
-use crate::queues::index::Place;
+use crate::queues::index::DeliveryState;
 use crate::queues::source::Source;
 use crate::rpc::{DeliveredRecord, Disposition, LeaseChangeRecord, ReceiveCall};
 use std::sync::Arc;
@@ -71,7 +71,7 @@ impl<S: Source> Engine<S> {
         let deferred = self
             .index
             .get(offset)
-            .filter(|e| e.place == Place::Deferred);
+            .filter(|e| e.delivery_state == DeliveryState::Deferred);
         deferred.is_some_and(|entry| match session {
             Some(_) => entry.key == session,
             None => entry.key.is_none_or(|key| !self.sessions.is_locked(key)),
@@ -90,19 +90,19 @@ impl<S: Source> Engine<S> {
         }
         let Some(entry) = self.index.get(offset) else {
             let is_superseded =
-                !is_lenient && self.receipts.is_superseded(offset, change.deliveries);
+                !is_lenient && self.ack_history.is_superseded(offset, change.deliveries);
             return (accepts && !is_superseded && self.is_finished(offset))
                 .then_some(())
                 .ok_or(LeaseRefusal::Stale);
         };
         let deliveries = u32::from(entry.deliveries);
-        let is_valid = match &entry.place {
+        let is_valid = match &entry.delivery_state {
             _ if accepts && is_lenient => deliveries >= change.deliveries,
-            Place::Leased { holder, .. } => {
+            DeliveryState::Leased { holder, .. } => {
                 (holder.starts_with(TIMED_HOLDER_PREFIX) || &**holder == FORWARDER)
                     && deliveries == change.deliveries
             }
-            Place::Ready | Place::Delayed { .. } | Place::Deferred => false,
+            DeliveryState::Ready | DeliveryState::Delayed { .. } | DeliveryState::Deferred => false,
         };
         match (&change.annotations, change.extend_ms) {
             _ if !is_valid => return Err(LeaseRefusal::Stale),
@@ -119,7 +119,7 @@ impl<S: Source> Engine<S> {
                     self.note_use();
                 }
                 if accepts && !is_lenient && deliveries > 1 {
-                    self.receipts.add(offset, deliveries, self.now_ms);
+                    self.ack_history.add(offset, deliveries, self.now_ms);
                 }
                 self.settle_with_delay(offset, change.disposition(), change.delay_ms);
             }
@@ -133,7 +133,9 @@ impl<S: Source> Engine<S> {
         self.index_ahead();
         for offset in offsets {
             let entry = self.index.get(*offset).filter(|e| e.deliveries == 0);
-            if entry.is_some_and(|entry| matches!(entry.place, Place::Delayed { .. })) {
+            if entry
+                .is_some_and(|entry| matches!(entry.delivery_state, DeliveryState::Delayed { .. }))
+            {
                 self.discard(*offset, DiscardReason::Cancelled);
             }
         }

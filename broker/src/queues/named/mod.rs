@@ -1,16 +1,16 @@
 //! Serves [`NamedCall`]s. Named leases are kept apart from the engine's index, because they outlive
 //! their records and stay when the cursor moves.
 
-mod ledger;
+mod pending_entries;
 #[cfg(test)]
 mod tests;
 
-pub use ledger::{Ledger, RECEIPT};
+pub use pending_entries::{PendingEntries, RECEIPT};
 
 use super::source::{Source, Undeleted, Unreadable};
 use crate::rpc::NamedRequest;
 use bytes::Bytes;
-use ledger::Lease;
+use pending_entries::Lease;
 use tidelog_messaging::{
     EntryId, HOLDER_NAME_BYTES_MAX, LeaseRange, NamedCall, NamedDelivery, NamedReply, Transfer,
 };
@@ -43,7 +43,7 @@ impl From<Unreadable> for Refusal {
 }
 
 struct Call<'a> {
-    ledger: &'a mut Ledger,
+    pending_entries: &'a mut PendingEntries,
     source: &'a mut dyn Source,
     request: &'a NamedRequest,
     now_ms: i64,
@@ -54,13 +54,13 @@ struct Call<'a> {
 /// A request that is repeated, also after [`Refusal::Unreadable`], gets the leases of its earlier
 /// attempts and does not count their deliveries again.
 pub fn handle(
-    ledger: &mut Ledger,
+    pending_entries: &mut PendingEntries,
     source: &mut dyn Source,
     request: &NamedRequest,
     now_ms: i64,
 ) -> Result<NamedReply, Refusal> {
     let mut call = Call {
-        ledger,
+        pending_entries,
         source: &mut Undeleted(source),
         request,
         now_ms,
@@ -72,21 +72,26 @@ pub fn handle(
         Some(NamedCall::Redeliver(range)) => call.redeliver(range)?,
         Some(NamedCall::Transfer(transfer)) => call.transfer(transfer)?,
         Some(NamedCall::Acknowledge(list)) => {
-            let ended = list.ids.iter().filter(|id| call.ledger.finish(**id));
+            let ended = list
+                .ids
+                .iter()
+                .filter(|id| call.pending_entries.finish(**id));
             call.reply.count = ended.count() as i64;
         }
         Some(NamedCall::List(range)) => call
             .select(range)
             .into_iter()
             .for_each(|id| call.add(id, None)),
-        Some(NamedCall::AddHolder(name)) if call.ledger.has_holder(name) => {}
+        Some(NamedCall::AddHolder(name)) if call.pending_entries.has_holder(name) => {}
         Some(NamedCall::AddHolder(name)) => call.reply.count = call.holder(name).map(|_| 1)?,
-        Some(NamedCall::RemoveHolder(name)) => call.reply.count = call.ledger.remove_holder(name),
-        Some(NamedCall::Move(cursor)) => call.ledger.set_cursor(*cursor),
+        Some(NamedCall::RemoveHolder(name)) => {
+            call.reply.count = call.pending_entries.remove_holder(name)
+        }
+        Some(NamedCall::Move(cursor)) => call.pending_entries.set_cursor(*cursor),
         Some(NamedCall::Describe(())) | None => call.describe(),
     }
     Ok(NamedReply {
-        cursor: call.ledger.cursor(),
+        cursor: call.pending_entries.cursor(),
         now_ms,
         ..call.reply
     })
@@ -94,15 +99,16 @@ pub fn handle(
 
 impl Call<'_> {
     fn holder(&mut self, name: &[u8]) -> Result<u64, Refusal> {
-        let has_room = self.ledger.holders().len() < HOLDERS_MAX || self.ledger.has_holder(name);
+        let has_room = self.pending_entries.holders().len() < HOLDERS_MAX
+            || self.pending_entries.has_holder(name);
         match has_room && name.len() <= HOLDER_NAME_BYTES_MAX {
-            true => Ok(self.ledger.touch(name, self.now_ms, false)),
+            true => Ok(self.pending_entries.touch(name, self.now_ms, false)),
             false => Err(Refusal::Holders),
         }
     }
 
     fn add(&mut self, id: EntryId, fields: Option<Bytes>) {
-        let lease = self.ledger.describe(id, fields);
+        let lease = self.pending_entries.describe(id, fields);
         self.bytes += lease.holder.len() + lease.fields.as_ref().map_or(0, Bytes::len);
         self.reply.leases.push(lease);
     }
@@ -113,7 +119,7 @@ impl Call<'_> {
     }
 
     fn may_lease(&self, id: EntryId) -> bool {
-        let leases = self.ledger.leases();
+        let leases = self.pending_entries.leases();
         (leases.len() as u64) < LEASES_MAX || leases.contains_key(&id)
     }
 
@@ -142,7 +148,7 @@ impl Call<'_> {
         if !(start..end).contains(&id.offset()) {
             return Ok(None);
         }
-        let is_leased = self.ledger.leases().contains_key(&id);
+        let is_leased = self.pending_entries.leases().contains_key(&id);
         let record = self.source.record(id.offset())?.filter(|record| {
             is_leased
                 || EntryId::of(
@@ -157,8 +163,11 @@ impl Call<'_> {
     fn deliver(&mut self, delivery: &NamedDelivery) -> Result<(), Refusal> {
         let holder = self.holder(&delivery.holder)?;
         if self.request.is_repeated {
-            let held = self.ledger.ids_from(EntryId::MIN, Some(&delivery.holder));
-            let own = held.filter(|id| self.ledger.leases()[id].attempt == self.request.attempt);
+            let held = self
+                .pending_entries
+                .ids_from(EntryId::MIN, Some(&delivery.holder));
+            let own =
+                held.filter(|id| self.pending_entries.leases()[id].attempt == self.request.attempt);
             for id in own.collect::<Vec<_>>() {
                 let fields = self.read(id)?;
                 self.add(id, fields);
@@ -168,13 +177,13 @@ impl Call<'_> {
         if self.reply.leases.is_empty() {
             return result;
         }
-        self.ledger
+        self.pending_entries
             .touch(&delivery.holder, self.now_ms, !delivery.is_settled);
         Ok(())
     }
 
     fn deliver_new(&mut self, delivery: &NamedDelivery, holder: u64) -> Result<(), Refusal> {
-        let ((start, end), mut cursor) = (self.source.bounds(), self.ledger.cursor());
+        let ((start, end), mut cursor) = (self.source.bounds(), self.pending_entries.cursor());
         let (mut result, mut empty_reads) = (Ok(()), 0);
         if cursor.offset < start {
             // A reader waits at the cursor, which must therefore pass the trimmed records.
@@ -201,7 +210,7 @@ impl Call<'_> {
                     result = Err(Refusal::Leases);
                     break;
                 }
-                self.ledger.put(id, self.lease(holder, 1));
+                self.pending_entries.put(id, self.lease(holder, 1));
             }
             let next = record.offset + 1;
             let read = cursor.entries_read.unwrap_or(cursor.offset);
@@ -209,17 +218,19 @@ impl Call<'_> {
             (cursor.offset, cursor.last_delivered) = (next, id);
             self.add(id, Some(record.fields));
         }
-        if cursor != self.ledger.cursor() {
-            self.ledger.set_cursor(cursor);
+        if cursor != self.pending_entries.cursor() {
+            self.pending_entries.set_cursor(cursor);
         }
         result
     }
 
     fn select(&mut self, range: &LeaseRange) -> Vec<EntryId> {
-        let ids = self.ledger.ids_from(range.first, range.holder.as_deref());
+        let ids = self
+            .pending_entries
+            .ids_from(range.first, range.holder.as_deref());
         let mut ids = ids
             .take_while(|id| *id <= range.last)
-            .filter(|id| self.is_idle(&self.ledger.leases()[id], range.idle_min_ms));
+            .filter(|id| self.is_idle(&self.pending_entries.leases()[id], range.idle_min_ms));
         let selected = ids
             .by_ref()
             .take(range.count.min(REPLY_LEASES_MAX) as usize)
@@ -236,9 +247,9 @@ impl Call<'_> {
             if !self.has_room(range.count) {
                 break;
             }
-            let (fields, old) = (self.read(id)?, self.ledger.leases()[&id]);
+            let (fields, old) = (self.read(id)?, self.pending_entries.leases()[&id]);
             if fields.is_some() && old.attempt != self.request.attempt {
-                self.ledger
+                self.pending_entries
                     .put(id, self.lease(old.holder, old.deliveries.saturating_add(1)));
             }
             self.add(id, fields);
@@ -250,7 +261,7 @@ impl Call<'_> {
         let holder = self.holder(&transfer.holder)?;
         let mut ids = transfer.ids.clone();
         if let Some(from) = transfer.from {
-            let mut all = self.ledger.ids_from(from, None);
+            let mut all = self.pending_entries.ids_from(from, None);
             ids.extend(
                 all.by_ref()
                     .take(10 * transfer.count.min(REPLY_LEASES_MAX) as usize),
@@ -264,7 +275,7 @@ impl Call<'_> {
             }
             self.transfer_one(transfer, holder, id)?;
         }
-        self.ledger
+        self.pending_entries
             .touch(&transfer.holder, self.now_ms, !self.reply.leases.is_empty());
         Ok(())
     }
@@ -275,7 +286,7 @@ impl Call<'_> {
         holder: u64,
         id: EntryId,
     ) -> Result<(), Refusal> {
-        let old = self.ledger.leases().get(&id).copied();
+        let old = self.pending_entries.leases().get(&id).copied();
         let is_own =
             self.request.is_repeated && old.is_some_and(|old| old.attempt == self.request.attempt);
         let is_due = match &old {
@@ -288,7 +299,9 @@ impl Call<'_> {
             return Ok(());
         }
         let Some(fields) = self.read(id)? else {
-            self.reply.gone.extend(self.ledger.finish(id).then_some(id));
+            self.reply
+                .gone
+                .extend(self.pending_entries.finish(id).then_some(id));
             return Ok(());
         };
         if !is_own {
@@ -302,16 +315,16 @@ impl Call<'_> {
             if (0..self.now_ms).contains(&delivered_ms) {
                 lease.delivered_ms = delivered_ms;
             }
-            self.ledger.put(id, lease);
+            self.pending_entries.put(id, lease);
         }
         self.add(id, (!transfer.omits_records).then_some(fields));
         Ok(())
     }
 
     fn describe(&mut self) {
-        let leases = self.ledger.leases();
+        let leases = self.pending_entries.leases();
         self.reply.count = leases.len() as i64;
-        self.reply.holders = self.ledger.holders().collect();
+        self.reply.holders = self.pending_entries.holders().collect();
         let ends = [
             leases.keys().next().copied(),
             leases.keys().next_back().copied(),

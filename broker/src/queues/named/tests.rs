@@ -31,7 +31,7 @@ impl Source for Log {
 }
 
 struct Leader {
-    ledger: Ledger,
+    pending_entries: PendingEntries,
     log: Log,
     progress: ShareProgress,
     request: NamedRequest,
@@ -48,7 +48,7 @@ impl Leader {
             ..NamedRequest::default()
         };
         Leader {
-            ledger: Ledger::default(),
+            pending_entries: PendingEntries::default(),
             log,
             progress: ShareProgress::default(),
             request,
@@ -59,17 +59,17 @@ impl Leader {
     fn call(&mut self, call: NamedCall, fails_over: bool) -> Result<NamedReply, Refusal> {
         self.request.attempt += 1;
         (self.request.call, self.request.is_repeated) = (Some(call), false);
-        let reply = handle(&mut self.ledger, &mut self.log, &self.request, 100);
+        let reply = handle(&mut self.pending_entries, &mut self.log, &self.request, 100);
         if !fails_over {
             return reply;
         }
         self.progress.advance(&ShareStep {
-            named: self.ledger.take_changes(),
+            named: self.pending_entries.take_changes(),
             ..ShareStep::default()
         });
-        self.ledger = Ledger::restore(&self.progress.named).unwrap_or_default();
+        self.pending_entries = PendingEntries::restore(&self.progress.named).unwrap_or_default();
         self.request.is_repeated = true;
-        handle(&mut self.ledger, &mut self.log, &self.request, 100)
+        handle(&mut self.pending_entries, &mut self.log, &self.request, 100)
     }
 }
 
@@ -179,7 +179,7 @@ proptest! {
             let listed = listed.map(|lease| (lease.id.offset(), (lease.holder, lease.deliveries)));
             prop_assert_eq!(&BTreeMap::from_iter(listed), &model.leases);
             let first = (model.start..).find(|at| *at >= model.cursor || model.leases.contains_key(at));
-            prop_assert_eq!(Some(leader.ledger.first_unfinished(model.start)), first);
+            prop_assert_eq!(Some(leader.pending_entries.first_unfinished(model.start)), first);
         }
     }
 }

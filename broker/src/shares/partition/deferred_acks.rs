@@ -35,7 +35,7 @@ struct PendingAcks {
     /// The acknowledgements as a single change, based on version `follows`.
     step: ShareStep,
     follows: ShareVersion,
-    /// The flush deadline, in [`super::Moment::run_ms`].
+    /// The flush deadline, in [`super::Moment::monotonic_ms`].
     deadline_ms: u64,
     responders: Responders,
 }
@@ -134,14 +134,17 @@ impl SharePartition {
             Ok(prepared) => prepared,
             Err(error) => return (Box::pin(std::future::ready(Err(error))), None),
         };
-        let is_done = step.runs.iter().all(|run| run.state == ShareState::Done);
+        let is_done = step
+            .state_batches
+            .iter()
+            .all(|state_batch| state_batch.state == ShareState::Done);
         if step.is_empty() || !is_done {
             return (self.propose_if_needed(&mut state, step, &config), None);
         }
         let follows = state.version();
         self.apply(&mut state, &step, &config);
         let now = self.now();
-        let (generation, outcome) = self.deferred_acks.add(follows, step, now.run_ms);
+        let (generation, outcome) = self.deferred_acks.add(follows, step, now.monotonic_ms);
         self.reschedule_timer(&state, now);
         let deferred = DeferredAck {
             queue: self.clone(),

@@ -27,8 +27,8 @@ pub use committed::Committed;
 pub use deferred_acks::DeferredAck;
 pub use early_acquire::EarlyAcquisition;
 pub use types::{
-    AcknowledgeType, Acknowledgement, Acquired, AcquiredRange, DeadRecord, FetchLimits, OffsetRun,
-    SharePartitionStatus,
+    AcknowledgeType, Acknowledgement, Acquired, AcquiredRange, DeadRecord, FetchLimits,
+    OffsetRange, SharePartitionStatus,
 };
 pub use waiters::{WaitRegistration, WaitingMember};
 
@@ -50,7 +50,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use tidelog_replication::{GroupId, Partition, Role, Waiters};
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{Run, ShareChange, ShareProgress, ShareState, ShareStep};
+use tidelog_storage::log::{ShareChange, ShareProgress, ShareState, ShareStep, StateBatch};
 use tidelog_values::clock::now_ms;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -87,7 +87,7 @@ pub struct SharePartition {
     /// Wakes the timer task when something is due before its next scheduled run.
     timer_wakeup: Arc<Notify>,
     created: Instant,
-    /// When the timer task runs next, in [`Moment::run_ms`].
+    /// When the timer task runs next, in [`Moment::monotonic_ms`].
     next_timer_ms: AtomicU64,
     /// When the share partition was last used, on the same clock.
     last_used_ms: AtomicU64,
@@ -117,7 +117,7 @@ impl SharePartition {
     fn new(context: ShareContext, progress: ShareProgress, is_discarded: bool) -> SharePartition {
         let created = Instant::now();
         let now = Moment {
-            run_ms: 0,
+            monotonic_ms: 0,
             wall_ms: now_ms(),
         };
         let config = config(&context);
@@ -290,20 +290,22 @@ impl SharePartition {
             return Vec::new();
         };
         let state = self.state.lock();
-        let dead = committed.runs().flat_map(|run| match run.state {
-            ShareState::Dead {
-                delivery_count: deliveries,
-                reason,
-            } => {
-                let dead = move |offset| DeadRecord {
-                    offset,
-                    deliveries,
+        let dead = committed
+            .state_batches()
+            .flat_map(|state_batch| match state_batch.state {
+                ShareState::Dead {
+                    delivery_count: deliveries,
                     reason,
-                };
-                Some((run.first..=run.last).map(dead))
-            }
-            _ => None,
-        });
+                } => {
+                    let dead = move |offset| DeadRecord {
+                        offset,
+                        deliveries,
+                        reason,
+                    };
+                    Some((state_batch.first..=state_batch.last).map(dead))
+                }
+                _ => None,
+            });
         let is_dead = |dead: &DeadRecord| {
             let now = state.progress().state_of(dead.offset);
             matches!(now, ShareState::Dead { .. })
@@ -387,8 +389,9 @@ impl SharePartition {
         step: ShareStep,
         config: &SharePartitionConfig,
     ) -> Committed {
-        let has_dead_letters = |run: &Run| matches!(run.state, ShareState::Dead { .. });
-        let has_dead_letters = step.runs.iter().any(has_dead_letters);
+        let has_dead_letters =
+            |state_batch: &StateBatch| matches!(state_batch.state, ShareState::Dead { .. });
+        let has_dead_letters = step.state_batches.iter().any(has_dead_letters);
         let version = state.version();
         self.apply(state, &step, config);
         let (follows, step, responders) = self.deferred_acks.merge_with(version, step);
@@ -411,8 +414,9 @@ impl SharePartition {
         } else {
             state.amend(step, config, now);
         }
-        let releases = |run: &Run| matches!(run.state, ShareState::Available { .. });
-        if step.runs.iter().any(releases) || (was_full && !is_full(state)) {
+        let releases =
+            |state_batch: &StateBatch| matches!(state_batch.state, ShareState::Available { .. });
+        if step.state_batches.iter().any(releases) || (was_full && !is_full(state)) {
             self.waiters.wake();
         }
         self.wake_if_available_in(state, config);
@@ -444,7 +448,7 @@ impl SharePartition {
             return Err(ShareError::Lost);
         }
         self.last_used_ms
-            .store(self.now().run_ms, Ordering::Relaxed);
+            .store(self.now().monotonic_ms, Ordering::Relaxed);
         Ok(self.config())
     }
 
@@ -518,7 +522,7 @@ impl SharePartition {
 
     fn now(&self) -> Moment {
         Moment {
-            run_ms: self.created.elapsed().as_millis() as u64,
+            monotonic_ms: self.created.elapsed().as_millis() as u64,
             wall_ms: now_ms(),
         }
     }

@@ -1,12 +1,12 @@
 //! The status report of a share partition.
 
-use super::{OffsetRun, SharePartition, SharePartitionStatus};
+use super::{OffsetRange, SharePartition, SharePartitionStatus};
 use crate::partitions::reader::{LogReader, ReadRange};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::log::ShareState;
 
-/// Maximum number of runs in a status.
-const MAX_RUNS: usize = 100;
+/// Maximum number of offset ranges in a status.
+const MAX_RANGES: usize = 100;
 
 impl SharePartition {
     /// The complete status. Reads the start of the backlog from the log.
@@ -42,29 +42,29 @@ impl SharePartition {
     fn memory_status_at(&self, log_end: i64) -> SharePartitionStatus {
         let state = self.state.lock();
         let (now, progress) = (self.now(), state.progress());
-        let wall_ms = |end: u64| now.wall_ms + end.saturating_sub(now.run_ms) as i64;
-        let runs = progress.runs().filter_map(|run| {
-            let (deliveries, member, until_ms) = match run.state {
+        let wall_ms = |end: u64| now.wall_ms + end.saturating_sub(now.monotonic_ms) as i64;
+        let ranges = progress.state_batches().filter_map(|state_batch| {
+            let (deliveries, member, until_ms) = match state_batch.state {
                 ShareState::Acquired {
                     delivery_count: deliveries,
                     member,
                 } => {
-                    let end = state.lock_end(run.first);
+                    let end = state.lock_end(state_batch.first);
                     (deliveries, Some(member), end.map(wall_ms))
                 }
                 ShareState::Available {
                     delivery_count: deliveries,
                     ..
                 } => {
-                    let end = state.backoff_end(run.first);
-                    let end = end.filter(|end| *end > now.run_ms);
+                    let end = state.backoff_end(state_batch.first);
+                    let end = end.filter(|end| *end > now.monotonic_ms);
                     (deliveries, None, end.map(wall_ms))
                 }
                 _ => return None,
             };
-            Some(OffsetRun {
-                first: run.first,
-                last: run.last,
+            Some(OffsetRange {
+                first: state_batch.first,
+                last: state_batch.last,
                 deliveries,
                 member,
                 until_ms,
@@ -81,8 +81,8 @@ impl SharePartition {
             oldest_ms: None,
             lock_end_ms: state.first_lock_end().map(wall_ms),
             next: progress.first_undelivered(),
-            tally: progress.tally,
-            runs: runs.take(MAX_RUNS).collect(),
+            totals: progress.totals,
+            ranges: ranges.take(MAX_RANGES).collect(),
         }
     }
 

@@ -64,7 +64,7 @@ impl SharePartition {
         if !released.is_empty() {
             drop(self.propose(&mut state, released, &config));
         }
-        if self.deferred_acks.deadline_ms() <= now.run_ms {
+        if self.deferred_acks.deadline_ms() <= now.monotonic_ms {
             drop(self.propose(&mut state, ShareStep::default(), &config));
         }
         if state.expire_backoffs(now) {
@@ -74,13 +74,13 @@ impl SharePartition {
             .next_deadline_in(&state, now)
             .clamp(1, CHECK_INTERVAL_MS);
         self.next_timer_ms
-            .store(now.run_ms + delay, Ordering::Relaxed);
+            .store(now.monotonic_ms + delay, Ordering::Relaxed);
         Some(Duration::from_millis(delay))
     }
 
     /// Wakes the timer task if something is due before its next scheduled run.
     pub(super) fn reschedule_timer(&self, state: &State, now: Moment) {
-        if now.run_ms + self.next_deadline_in(state, now)
+        if now.monotonic_ms + self.next_deadline_in(state, now)
             < self.next_timer_ms.load(Ordering::Relaxed)
         {
             self.timer_wakeup.notify_one();
@@ -89,12 +89,18 @@ impl SharePartition {
 
     /// Milliseconds until the next deadline.
     fn next_deadline_in(&self, state: &State, now: Moment) -> u64 {
-        let deferred = self.deferred_acks.deadline_ms().saturating_sub(now.run_ms);
+        let deferred = self
+            .deferred_acks
+            .deadline_ms()
+            .saturating_sub(now.monotonic_ms);
         deferred.min(state.next_deadline_in(now))
     }
 
     fn is_idle(&self) -> bool {
-        let is_unused = is_unused(self.now().run_ms, self.last_used_ms.load(Ordering::Relaxed));
+        let is_unused = is_unused(
+            self.now().monotonic_ms,
+            self.last_used_ms.load(Ordering::Relaxed),
+        );
         let state = self.state.lock();
         let counts = state.progress().counts();
         is_unused && counts.acquired == 0 && counts.dead == 0

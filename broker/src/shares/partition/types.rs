@@ -71,14 +71,14 @@ pub struct SharePartitionStatus {
     pub lock_end_ms: Option<i64>,
     /// The first offset that has never been acquired. No later offset has been either.
     pub next: i64,
-    pub tally: ShareTotals,
-    /// The first runs of acquired or released records, in offset order.
-    pub runs: Vec<OffsetRun>,
+    pub totals: ShareTotals,
+    /// The first ranges of acquired or released records, in offset order.
+    pub ranges: Vec<OffsetRange>,
 }
 
 /// Consecutive offsets in the same state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OffsetRun {
+pub struct OffsetRange {
     pub first: i64,
     pub last: i64,
     pub deliveries: u16,

@@ -145,13 +145,19 @@ async fn a_record_belongs_to_one_member_until_it_is_acknowledged() {
         (status.in_flight, status.released, status.oldest_ms),
         (3, 0, Some(1000))
     );
-    let tally = status.tally;
-    assert_eq!((tally.acknowledged, tally.redelivered), (2, 1));
-    let runs = status.runs.iter();
-    let runs = runs.map(|run| (run.first, run.deliveries, run.member.as_deref()));
+    let totals = status.totals;
+    assert_eq!((totals.acknowledged, totals.redelivered), (2, 1));
+    let state_batches = status.ranges.iter();
+    let state_batches = state_batches.map(|state_batch| {
+        (
+            state_batch.first,
+            state_batch.deliveries,
+            state_batch.member.as_deref(),
+        )
+    });
     let (ann, ben) = (Some("ann"), Some("ben"));
     assert_eq!(
-        runs.collect::<Vec<_>>(),
+        state_batches.collect::<Vec<_>>(),
         [(5, 1, ann), (6, 2, ben), (7, 1, ann)]
     );
     assert_eq!(queue.release("ann").await, Ok(()));
@@ -304,7 +310,7 @@ async fn a_group_can_be_reset_and_records_redelivered() {
     assert_eq!((view().status().start, view().status().lag), (2, 4));
     let moved = fixture.partition().propose_log_start(3).await;
     moved.expect("moved");
-    assert_eq!((view().status().start, view().status().tally.lost), (3, 1));
+    assert_eq!((view().status().start, view().status().totals.lost), (3, 1));
     let view = view();
 
     let queue = fixture.queue().await;
@@ -365,7 +371,7 @@ async fn concurrent_members_get_each_record_once() {
     let progress = fixture.partition().log().share_progress(GROUP);
     let progress = progress.expect("the group is initialized");
     assert_eq!(
-        (progress.start, progress.len(), progress.tally.acknowledged),
+        (progress.start, progress.len(), progress.totals.acknowledged),
         (140, 0, 140)
     );
     fixture.running.stop().await;

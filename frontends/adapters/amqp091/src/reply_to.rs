@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidelog_messaging::budget::Account;
-use tidelog_messaging::catalog::{ConnectionId, RunId};
+use tidelog_messaging::catalog::{BrokerSessionId, ConnectionId};
 use tidelog_messaging::{Messaging, table_bytes};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
@@ -43,7 +43,7 @@ impl Address {
         let mut bytes = bytes.as_slice();
         let address = Address {
             connection: ConnectionId {
-                run: RunId(bytes.try_get_u64().ok()?),
+                broker_session: BrokerSessionId(bytes.try_get_u64().ok()?),
                 number: bytes.try_get_u64().ok()?,
             },
             secret: bytes.try_get_u128().ok()?,
@@ -53,7 +53,7 @@ impl Address {
 
     pub fn name(self) -> String {
         let mut bytes = Vec::new();
-        bytes.put_u64(self.connection.run.0);
+        bytes.put_u64(self.connection.broker_session.0);
         bytes.put_u64(self.connection.number);
         bytes.put_u128(self.secret);
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
@@ -148,9 +148,15 @@ mod tests {
     #[test]
     fn a_reply_needs_the_secret_and_room() {
         let (inbox, mut events) = mpsc::unbounded_channel();
-        let (run, number) = (RunId(7), 9);
+        let (broker_session, number) = (BrokerSessionId(7), 9);
         let requesters = Requesters::new(Account::default());
-        let address = requesters.add(ConnectionId { run, number }, inbox);
+        let address = requesters.add(
+            ConnectionId {
+                broker_session,
+                number,
+            },
+            inbox,
+        );
         assert_eq!(Address::parse(&address.name()), Some(address));
         assert_eq!(Address::parse("amq.rabbitmq.reply-to.AAAA"), None);
         let reply = Content {

@@ -68,7 +68,7 @@ impl Login {
             .connection
             .http
             .session()
-            .log_in_as(name, password)
+            .authenticate_as(name, password)
             .await;
         let user = user.ok_or_else(|| {
             Code::Unauthenticated

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::{Forwarding, Queue, QueueSettings};
 use tidelog_messaging::{
-    Delivery, FORWARD_TIMEOUT, Forwarder, Messaging, Table, Vault, Verdict, masked_url,
+    Delivery, FORWARD_TIMEOUT, ForwardResult, Forwarder, Messaging, Table, Vault, masked_url,
 };
 use tidelog_push::{Request, Sender};
 use tidelog_values::date_time::rfc3339;
@@ -71,7 +71,7 @@ impl Pusher {
 }
 
 impl Forwarder for Pusher {
-    fn forward(&self, entry: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, Verdict> {
+    fn forward(&self, entry: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, ForwardResult> {
         Box::pin(async move {
             let subscription: Subscription = stored(&entry, Subscriptions).unwrap_or_default();
             let url = subscription.push_endpoint().unwrap_or_default();
@@ -90,7 +90,7 @@ impl Forwarder for Pusher {
                 }
                 Ok(None) => {}
                 Err(status) => {
-                    return Verdict::Retry {
+                    return ForwardResult::Retry {
                         after,
                         reason: status.message,
                     };
@@ -98,12 +98,12 @@ impl Forwarder for Pusher {
             }
             let reason = match self.sender.send(request.until_processing()).await {
                 Ok(response) if matches!(response.status, 102 | 200 | 201 | 202 | 204) => {
-                    return Verdict::Done;
+                    return ForwardResult::Done;
                 }
                 Ok(response) => format!("HTTP status {}", response.status),
                 Err(error) => error.to_string(),
             };
-            Verdict::Retry { after, reason }
+            ForwardResult::Retry { after, reason }
         })
     }
 

@@ -75,7 +75,7 @@ struct Connection {
 impl Connection {
     async fn run(&mut self) {
         if !self.session.transport.has_sasl()
-            && let Err(failure) = self.session.log_in(b"", b"").boxed().await
+            && let Err(failure) = self.session.authenticate(b"", b"").boxed().await
         {
             return self.send(&[Reply::Error(failure)]);
         }

@@ -57,12 +57,12 @@ impl ClientSession {
         context.ok_or_else(|| Failure("NOAUTH Authentication required.".to_owned()))
     }
 
-    pub async fn log_in(&mut self, name: &[u8], password: &[u8]) -> Result<()> {
+    pub async fn authenticate(&mut self, name: &[u8], password: &[u8]) -> Result<()> {
         let (name, password) = (
             &*String::from_utf8_lossy(name),
             &*String::from_utf8_lossy(password),
         );
-        let user = self.transport.log_in_as(name, password).await;
+        let user = self.transport.authenticate_as(name, password).await;
         let user = user.ok_or_else(|| {
             Failure("WRONGPASS invalid username-password pair or user is disabled.".to_owned())
         })?;
@@ -93,8 +93,8 @@ impl ClientSession {
     pub async fn execute(&mut self, command: &str, mut arguments: Arguments<'_>) -> Result<Reply> {
         match (command, arguments.0) {
             ("hello", _) => return self.hello(arguments).await,
-            ("auth", [password]) => self.log_in(DEFAULT_USER, password).await?,
-            ("auth", [user, password]) => self.log_in(user, password).await?,
+            ("auth", [password]) => self.authenticate(DEFAULT_USER, password).await?,
+            ("auth", [user, password]) => self.authenticate(user, password).await?,
             ("quit", _) => self.is_closing = true,
             _ if !self.is_authenticated() => return self.context().map(|_| OK),
             ("client|id", _) => return self.id(),
@@ -157,7 +157,7 @@ impl ClientSession {
             }
         }
         if let Some((user, password)) = login {
-            self.log_in(user, password).await?;
+            self.authenticate(user, password).await?;
         }
         let id = self.id()?;
         name.map(|name| self.set_name(name)).transpose()?;

@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use std::sync::Arc;
 use tidelog_messaging::budget::Account;
 use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Queue, QueueSettings};
-use tidelog_messaging::{Client, Messaging, Right, Throttles, User};
+use tidelog_messaging::{Client, Messaging, Permission, Throttles, User};
 
 /// How often a change is tried while others change the same entry.
 const UPDATE_ATTEMPTS_MAX: usize = 32;
@@ -126,12 +126,15 @@ impl Call<'_> {
     }
 
     /// Checks a right that the broker will later use in the client's place.
-    pub fn require(&self, right: Right, resource: &str) -> Result<()> {
-        match self.core.has_right(&self.client.user, right, resource) {
+    pub fn require(&self, permission: Permission, resource: &str) -> Result<()> {
+        match self
+            .core
+            .has_permission(&self.client.user, permission, resource)
+        {
             true => Ok(()),
             false => Err(Error::new(
                 "AccessDenied",
-                format!("{right:?} access to '{resource}' is refused"),
+                format!("{permission:?} access to '{resource}' is refused"),
             )),
         }
     }

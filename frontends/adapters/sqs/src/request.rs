@@ -72,7 +72,7 @@ async fn authenticate(
                 .is_ok_and(|signature| signature.is_made_with(secret, body))
         },
     };
-    let user = session.log_in(credentials).await;
+    let user = session.authenticate(credentials).await;
     let wrong = || {
         Error::new(
             "SignatureDoesNotMatch",

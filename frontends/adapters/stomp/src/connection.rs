@@ -160,7 +160,7 @@ impl Connection {
         let text = |name| frame.get(name).unwrap_or_default();
         let user = self
             .session
-            .log_in_as(text("login"), text("passcode"))
+            .authenticate_as(text("login"), text("passcode"))
             .await;
         let user =
             user.ok_or_else(|| failure("access refused: the login or the passcode is wrong"))?;
@@ -189,7 +189,10 @@ impl Connection {
             &Frame::new("CONNECTED")
                 .with("version", name)
                 .with("server", concat!("Tidelog/", env!("CARGO_PKG_VERSION")))
-                .with("session", format!("session-{}-{}", id.run.0, id.number))
+                .with(
+                    "session",
+                    format!("session-{}-{}", id.broker_session.0, id.number),
+                )
                 .with("heart-beat", format!("{expects_ms},{sends_ms}")),
         );
         if expects_ms > 0 {

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use tidelog_broker_api::RestStats;
 use tidelog_messaging::catalog::{Forwarding, Queue, QueueSettings};
 use tidelog_messaging::{
-    Delivery, DeliveryId, Error, Forwarder, Messaging, Table, Value, Vault, Verdict,
+    Delivery, DeliveryId, Error, ForwardResult, Forwarder, Messaging, Table, Value, Vault,
 };
 use tidelog_push::Sender;
 use tidelog_values::clock::now_ms;
@@ -25,11 +25,11 @@ pub struct WebhookForwarder {
 }
 
 impl Forwarder for WebhookForwarder {
-    fn forward(&self, queue: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, Verdict> {
+    fn forward(&self, queue: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, ForwardResult> {
         Box::pin(async move {
             match Webhook::of(&queue, &*self.vault) {
                 Some(webhook) => self.attempt(&webhook, &queue, delivery).await,
-                None => Verdict::Pause {
+                None => ForwardResult::Pause {
                     reason: "this broker cannot read the webhook's settings".to_owned(),
                 },
             }
@@ -54,7 +54,12 @@ impl Forwarder for WebhookForwarder {
 }
 
 impl WebhookForwarder {
-    async fn attempt(&self, webhook: &Webhook, queue: &Arc<Queue>, delivery: Delivery) -> Verdict {
+    async fn attempt(
+        &self,
+        webhook: &Webhook,
+        queue: &Arc<Queue>,
+        delivery: Delivery,
+    ) -> ForwardResult {
         let DeliveryId {
             partition, offset, ..
         } = delivery.id;
@@ -65,7 +70,7 @@ impl WebhookForwarder {
         );
         let outgoing = Outgoing::new(webhook, id, delivery.appended_ms, delivery.message);
         if !webhook.settings().matches(&outgoing.event) {
-            return Verdict::Done;
+            return ForwardResult::Done;
         }
         let (sender, failures) = (&self.sender, delivery.failures);
         let outcome = match webhook.settings().batch_size {
@@ -80,8 +85,9 @@ impl WebhookForwarder {
             0 => 0,
             first_ms => now_ms() - first_ms,
         };
-        let mut verdict = retries::verdict(webhook.settings(), &outcome, failures, age_ms);
-        if let Verdict::Reject { annotations, .. } = &mut verdict {
+        let mut forward_result =
+            retries::forward_result(webhook.settings(), &outcome, failures, age_ms);
+        if let ForwardResult::Reject { annotations, .. } = &mut forward_result {
             let origin = [
                 ("name", webhook.name.clone()),
                 ("partition", partition.to_string()),
@@ -90,16 +96,17 @@ impl WebhookForwarder {
             annotations
                 .extend(origin.map(|(name, text)| (format!("webhook.{name}"), Value::text(text))));
             if let Some(topic) = self.missing_dead_letter_topic(webhook).await {
-                verdict = Verdict::Pause {
+                forward_result = ForwardResult::Pause {
                     reason: format!("the topic {topic} was deleted; resuming creates it again"),
                 };
             }
         }
         let mut stats = self.stats.lock();
         stats.webhook_attempts += 1;
-        stats.webhook_failures += u64::from(verdict != Verdict::Done);
-        stats.webhook_dead_letters += u64::from(matches!(verdict, Verdict::Reject { .. }));
-        verdict
+        stats.webhook_failures += u64::from(forward_result != ForwardResult::Done);
+        stats.webhook_dead_letters +=
+            u64::from(matches!(forward_result, ForwardResult::Reject { .. }));
+        forward_result
     }
 
     /// The core would drop a dead letter that has no target.

@@ -2,7 +2,7 @@
 
 use super::settings::{OnFailure, Settings};
 use std::time::Duration;
-use tidelog_messaging::{Value, Verdict};
+use tidelog_messaging::{ForwardResult, Value};
 use tidelog_push::{Backoff, PushError, Response};
 
 const DELAYS_MS: [u64; 6] = [5_000, 30_000, 120_000, 600_000, 1_800_000, 3_600_000];
@@ -24,14 +24,14 @@ pub fn summary(outcome: &Result<Response, PushError>) -> String {
 }
 
 /// `age_ms` is the time since the first attempt.
-pub fn verdict(
+pub fn forward_result(
     settings: &Settings,
     outcome: &Result<Response, PushError>,
     earlier_failures: u16,
     age_ms: i64,
-) -> Verdict {
+) -> ForwardResult {
     let (status, retry_after) = match outcome {
-        Ok(response) if response.is_success() => return Verdict::Done,
+        Ok(response) if response.is_success() => return ForwardResult::Done,
         Ok(response) => (response.status, response.retry_after),
         Err(_) => (0, None),
     };
@@ -42,7 +42,7 @@ pub fn verdict(
             &EVENT_GRID_FINAL_STATUSES[..],
         ),
         false if status == GONE => {
-            return Verdict::Pause {
+            return ForwardResult::Pause {
                 reason: "the receiver responded with 410 Gone".to_owned(),
             };
         }
@@ -64,7 +64,7 @@ pub fn verdict(
                 Value::text(attempts.to_string()),
             ),
         ];
-        return Verdict::Reject {
+        return ForwardResult::Reject {
             reason,
             annotations,
         };
@@ -79,7 +79,7 @@ pub fn verdict(
         .map(Duration::from_millis)
         .collect();
     let after = Backoff::new(&delays).delay(earlier_failures.into(), retry_after);
-    Verdict::Retry { after, reason }
+    ForwardResult::Retry { after, reason }
 }
 
 #[cfg(test)]
@@ -97,10 +97,10 @@ mod tests {
                 headers: axum::http::HeaderMap::new(),
                 body: "private".into(),
             };
-            let verdict = verdict(&settings, &Ok(response), failures, days * DAY_MS);
-            let text = format!("{verdict:?}").to_lowercase();
-            let is_expected = match (&verdict, expected.strip_prefix("retry ")) {
-                (Verdict::Retry { after, .. }, Some(seconds)) => {
+            let forward_result = forward_result(&settings, &Ok(response), failures, days * DAY_MS);
+            let text = format!("{forward_result:?}").to_lowercase();
+            let is_expected = match (&forward_result, expected.strip_prefix("retry ")) {
+                (ForwardResult::Retry { after, .. }, Some(seconds)) => {
                     (0.8..=1.2).contains(&(after.as_secs_f64() / seconds.parse::<f64>().unwrap()))
                 }
                 _ => text.starts_with(expected),

@@ -37,8 +37,8 @@ impl PartitionLog {
     pub fn finished_offsets(&self) -> OffsetSet {
         let log_start = self.log_start_offset();
         let of_group = |progress: &ShareProgress| {
-            let runs = progress.within(progress.start, Offset::MAX);
-            let done = runs.filter(|(_, _, state)| **state == ShareState::Done);
+            let state_batches = progress.within(progress.start, Offset::MAX);
+            let done = state_batches.filter(|(_, _, state)| **state == ShareState::Done);
             let before = std::iter::once(0..progress.start.max(log_start));
             OffsetSet::new(before.chain(done.map(|(first, last, _)| first..last + 1)))
         };

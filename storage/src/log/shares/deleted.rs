@@ -4,7 +4,7 @@
 //! for this set skip it. The set is replicated and stored with the progress of the share groups, and
 //! requires `metadata.version` 8.
 
-use super::runs::Spans;
+use super::spans::Spans;
 use crate::ids::Offset;
 use std::ops::Range;
 

@@ -5,13 +5,13 @@
 //! new states of some records and the [`ShareVersion`] that it is based on. A change based on any
 //! other version has no effect.
 //!
-//! Records that were never delivered take no memory, nor do those below the start offset. [`Run`]s
+//! Records that were never delivered take no memory, nor do those below the start offset. [`StateBatch`]s
 //! exist only for the records in between.
 
 mod deleted;
 mod queued;
 mod record;
-mod runs;
+mod spans;
 #[cfg(test)]
 mod tests;
 
@@ -20,7 +20,7 @@ pub use queued::{
     ConsumerRecord, DeadReason, NamedRecord, QueueInfo, QueuedPhase, QueuedState, SessionRecord,
 };
 pub use record::{ProgressRecord, ShareChange, ShareStep};
-pub use runs::{Span, Spans};
+pub use spans::{Span, Spans};
 
 use crate::ids::Offset;
 use bytes::Bytes;
@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 /// Consecutive records in the same state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Run {
+pub struct StateBatch {
     pub first: Offset,
     pub last: Offset,
     pub state: ShareState,
@@ -163,9 +163,9 @@ pub struct ShareProgress {
     pub version: ShareVersion,
     /// The start offset. All earlier records are finished.
     pub start: Offset,
-    runs: Spans<ShareState>,
+    state_batches: Spans<ShareState>,
     counts: StateCounts,
-    pub tally: ShareTotals,
+    pub totals: ShareTotals,
     pub queue: Option<QueueInfo>,
     /// By key.
     pub sessions: BTreeMap<Bytes, SessionRecord>,
@@ -196,28 +196,28 @@ impl ShareProgress {
 
     /// Applies one of the steps that are [joined](ShareStep::join) into the last change.
     pub fn amend(&mut self, step: &ShareStep) {
-        self.tally.add(step.tally);
+        self.totals.add(step.totals);
         self.queue = step.queue.or(self.queue);
         self.set_sessions(&step.sessions);
         self.set_named(&step.named);
         if let Some(start) = step.start {
             self.start = start;
         }
-        for run in &step.runs {
-            self.set(run);
+        for state_batch in &step.state_batches {
+            self.set(state_batch);
         }
-        if let Some((first, _, _)) = self.runs.first()
+        if let Some((first, _, _)) = self.state_batches.first()
             && first < self.start
         {
             self.uncount(first, self.start - 1);
-            self.runs.remove_below(self.start);
+            self.state_batches.remove_below(self.start);
         }
-        if let Some((first, last, ShareState::Done)) = self.runs.first()
+        if let Some((first, last, ShareState::Done)) = self.state_batches.first()
             && first == self.start
         {
             self.uncount(first, last);
             self.start = last + 1;
-            self.runs.remove_below(self.start);
+            self.state_batches.remove_below(self.start);
         }
     }
 
@@ -240,36 +240,37 @@ impl ShareProgress {
         }
     }
 
-    fn set(&mut self, run: &Run) {
-        if run.last < run.first {
+    fn set(&mut self, state_batch: &StateBatch) {
+        if state_batch.last < state_batch.first {
             return;
         }
-        self.uncount(run.first, run.last);
-        let count = self.counts.of(&run.state);
+        self.uncount(state_batch.first, state_batch.last);
+        let count = self.counts.of(&state_batch.state);
         let is_known = count.is_some();
         if let Some(count) = count {
-            *count += (run.last - run.first + 1) as u64;
+            *count += (state_batch.last - state_batch.first + 1) as u64;
         }
-        let state = is_known.then(|| run.state.clone());
-        self.runs.set(run.first, run.last, state);
+        let state = is_known.then(|| state_batch.state.clone());
+        self.state_batches
+            .set(state_batch.first, state_batch.last, state);
     }
 
     fn uncount(&mut self, first: Offset, last: Offset) {
-        for (first, last, state) in self.runs.within(first, last) {
+        for (first, last, state) in self.state_batches.within(first, last) {
             if let Some(count) = self.counts.of(state) {
                 *count -= (last - first + 1) as u64;
             }
         }
     }
 
-    /// The runs that are not [`ShareState::New`], from the start offset on.
-    pub fn runs(&self) -> impl DoubleEndedIterator<Item = Run> + '_ {
-        self.runs.iter().map(run)
+    /// The state batches that are not [`ShareState::New`], from the start offset on.
+    pub fn state_batches(&self) -> impl DoubleEndedIterator<Item = StateBatch> + '_ {
+        self.state_batches.iter().map(state_batch)
     }
 
-    /// The runs from the one that contains or follows `offset`.
-    pub fn runs_from(&self, offset: Offset) -> impl Iterator<Item = Run> + '_ {
-        self.runs.from(offset).map(run)
+    /// The state batches from the one that contains or follows `offset`.
+    pub fn state_batches_from(&self, offset: Offset) -> impl Iterator<Item = StateBatch> + '_ {
+        self.state_batches.from(offset).map(state_batch)
     }
 
     /// The states of `[first, last]`, excluding [`ShareState::New`].
@@ -278,7 +279,7 @@ impl ShareProgress {
         first: Offset,
         last: Offset,
     ) -> impl Iterator<Item = Span<'_, ShareState>> {
-        self.runs.within(first, last)
+        self.state_batches.within(first, last)
     }
 
     /// The state of the record at `offset`.
@@ -286,13 +287,15 @@ impl ShareProgress {
         if offset < self.start {
             return ShareState::Done;
         }
-        let mut spans = self.runs.within(offset, offset);
-        spans.next().map_or(ShareState::New, |run| run.2.clone())
+        let mut spans = self.state_batches.within(offset, offset);
+        spans
+            .next()
+            .map_or(ShareState::New, |state_batch| state_batch.2.clone())
     }
 
     /// The offset from which no record has been delivered.
     pub fn first_undelivered(&self) -> Offset {
-        let last = self.runs.iter().next_back();
+        let last = self.state_batches.iter().next_back();
         last.map_or(self.start, |(_, last, _)| last + 1)
     }
 
@@ -300,9 +303,9 @@ impl ShareProgress {
         self.counts
     }
 
-    /// The number of runs.
+    /// The number of state batches.
     pub fn len(&self) -> usize {
-        self.runs.len()
+        self.state_batches.len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -310,8 +313,8 @@ impl ShareProgress {
     }
 }
 
-fn run((first, last, state): (Offset, Offset, &ShareState)) -> Run {
-    Run {
+fn state_batch((first, last, state): (Offset, Offset, &ShareState)) -> StateBatch {
+    StateBatch {
         first,
         last,
         state: state.clone(),

@@ -107,7 +107,7 @@ pub struct ConsumerRecord {
     #[prost(int32, tag = "1")]
     pub broker: i32,
     #[prost(uint64, tag = "2")]
-    pub run: u64,
+    pub broker_session: u64,
     #[prost(uint64, tag = "3")]
     pub number: u64,
 }

@@ -1,8 +1,8 @@
 //! The stored and replicated encoding of share group progress and its changes.
 
 use super::{
-    ArchiveReason, DeadReason, Deletion, NamedRecord, QueueInfo, QueuedPhase, QueuedState, Run,
-    SessionRecord, ShareProgress, ShareState, ShareTotals, ShareVersion, Shares,
+    ArchiveReason, DeadReason, Deletion, NamedRecord, QueueInfo, QueuedPhase, QueuedState,
+    SessionRecord, ShareProgress, ShareState, ShareTotals, ShareVersion, Shares, StateBatch,
 };
 use crate::ids::Offset;
 use bytes::Bytes;
@@ -42,12 +42,12 @@ pub enum ShareChange {
 /// State transitions for some records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShareStep {
-    /// The new start offset. If it moves back, `runs` gives the states of the records up to the old
+    /// The new start offset. If it moves back, `state_batches` gives the states of the records up to the old
     /// start offset.
     pub start: Option<Offset>,
-    pub runs: Vec<Run>,
+    pub state_batches: Vec<StateBatch>,
     /// Increments to the group's totals.
-    pub tally: ShareTotals,
+    pub totals: ShareTotals,
     /// Replaces [`ShareProgress::queue`].
     pub queue: Option<QueueInfo>,
     /// Each replaces the session with its key.
@@ -63,8 +63,8 @@ impl ShareStep {
     /// Merges a later step into this one, so that both form one change.
     pub fn join(&mut self, next: ShareStep) {
         self.start = next.start.or(self.start);
-        self.runs.extend(next.runs);
-        self.tally.add(next.tally);
+        self.state_batches.extend(next.state_batches);
+        self.totals.add(next.totals);
         self.queue = next.queue.or(self.queue);
         self.sessions.extend(next.sessions);
         self.named.extend(next.named);
@@ -108,8 +108,9 @@ impl ShareChange {
             ShareChange::Advance { step, .. } => {
                 record.kind = ADVANCE;
                 record.start = step.start;
-                record.runs = Some(RunsRecord::of(step.runs.iter().cloned()));
-                record.tally = Some(TallyRecord::of(step.tally));
+                record.state_batches =
+                    Some(StateBatchesRecord::of(step.state_batches.iter().cloned()));
+                record.totals = Some(TotalsRecord::of(step.totals));
                 record.queue = step.queue;
                 record.sessions.clone_from(&step.sessions);
                 record.named.clone_from(&step.named);
@@ -146,8 +147,8 @@ impl ShareChange {
                 follows,
                 step: ShareStep {
                     start: record.start,
-                    runs: record.runs.unwrap_or_default().runs()?,
-                    tally: record.tally.unwrap_or_default().tally(),
+                    state_batches: record.state_batches.unwrap_or_default().state_batches()?,
+                    totals: record.totals.unwrap_or_default().totals(),
                     queue: record.queue,
                     sessions: record.sessions,
                     named: record.named,
@@ -182,9 +183,9 @@ struct ChangeRecord {
     #[prost(int64, optional, tag = "4")]
     start: Option<i64>,
     #[prost(message, optional, tag = "5")]
-    runs: Option<RunsRecord>,
+    state_batches: Option<StateBatchesRecord>,
     #[prost(message, optional, tag = "6")]
-    tally: Option<TallyRecord>,
+    totals: Option<TotalsRecord>,
     #[prost(message, optional, tag = "8")]
     queue: Option<QueueInfo>,
     #[prost(message, repeated, tag = "9")]
@@ -208,9 +209,9 @@ pub struct ProgressRecord {
     #[prost(int64, tag = "3")]
     start: i64,
     #[prost(message, optional, tag = "4")]
-    runs: Option<RunsRecord>,
+    state_batches: Option<StateBatchesRecord>,
     #[prost(message, optional, tag = "5")]
-    tally: Option<TallyRecord>,
+    totals: Option<TotalsRecord>,
     #[prost(message, optional, tag = "7")]
     queue: Option<QueueInfo>,
     #[prost(message, repeated, tag = "8")]
@@ -223,16 +224,16 @@ pub struct ProgressRecord {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct RunsRecord {
-    /// Distinct member IDs, which runs reference by index.
+struct StateBatchesRecord {
+    /// Distinct member IDs, which state batches reference by index.
     #[prost(string, repeated, tag = "1")]
     members: Vec<String>,
     #[prost(message, repeated, tag = "2")]
-    runs: Vec<RunRecord>,
+    state_batches: Vec<StateBatchRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct RunRecord {
+struct StateBatchRecord {
     #[prost(int64, tag = "1")]
     first: i64,
     /// Number of records after the first.
@@ -262,7 +263,7 @@ struct RunRecord {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct TallyRecord {
+struct TotalsRecord {
     #[prost(uint64, tag = "1")]
     acknowledged: u64,
     #[prost(uint64, tag = "2")]
@@ -292,9 +293,9 @@ const QUEUED_DEAD: u32 = 7;
 const REJECTED: i64 = 1;
 const EXHAUSTED: i64 = 2;
 
-impl RunsRecord {
-    fn of(runs: impl Iterator<Item = Run>) -> RunsRecord {
-        let mut record = RunsRecord::default();
+impl StateBatchesRecord {
+    fn of(state_batches: impl Iterator<Item = StateBatch>) -> StateBatchesRecord {
+        let mut record = StateBatchesRecord::default();
         let mut member_indexes: HashMap<Arc<str>, i64> = HashMap::new();
         let mut index_of = |member: Arc<str>| {
             *member_indexes.entry(member).or_insert_with_key(|member| {
@@ -302,9 +303,9 @@ impl RunsRecord {
                 record.members.len() as i64 - 1
             })
         };
-        for run in runs {
-            let mut queued = RunRecord::default();
-            let (state, deliveries, detail) = match run.state {
+        for state_batch in state_batches {
+            let mut queued = StateBatchRecord::default();
+            let (state, deliveries, detail) = match state_batch.state {
                 ShareState::New => (NEW, 0, 0),
                 ShareState::Available {
                     delivery_count: deliveries,
@@ -346,9 +347,9 @@ impl RunsRecord {
                 }
                 ShareState::Done => (DONE, 0, 0),
             };
-            record.runs.push(RunRecord {
-                first: run.first,
-                more: run.last - run.first,
+            record.state_batches.push(StateBatchRecord {
+                first: state_batch.first,
+                more: state_batch.last - state_batch.first,
                 state,
                 deliveries: deliveries.into(),
                 detail,
@@ -358,11 +359,11 @@ impl RunsRecord {
         record
     }
 
-    fn runs(self) -> Result<Vec<Run>, String> {
+    fn state_batches(self) -> Result<Vec<StateBatch>, String> {
         let members: Vec<Arc<str>> = self.members.into_iter().map(Arc::from).collect();
-        let each = self.runs.into_iter().map(|run| {
-            let unknown = || format!("unknown share record state {run:?}");
-            let deliveries = run.deliveries.try_into().unwrap_or(u16::MAX);
+        let each = self.state_batches.into_iter().map(|state_batch| {
+            let unknown = || format!("unknown share record state {state_batch:?}");
+            let deliveries = state_batch.deliveries.try_into().unwrap_or(u16::MAX);
             let member = |index: i64| {
                 let member = usize::try_from(index)
                     .ok()
@@ -372,16 +373,16 @@ impl RunsRecord {
             let queued = |phase| {
                 ShareState::Queued(QueuedState {
                     deliveries,
-                    failures: run.failures.try_into().unwrap_or(u16::MAX),
+                    failures: state_batch.failures.try_into().unwrap_or(u16::MAX),
                     phase,
-                    first_delivered_ms: run.first_delivered_ms,
-                    is_deferred: run.is_deferred,
-                    annotations: run.annotations.clone().map(Arc::new),
-                    pending_targets: (!run.pending_targets.is_empty())
-                        .then(|| Arc::new(run.pending_targets.clone())),
+                    first_delivered_ms: state_batch.first_delivered_ms,
+                    is_deferred: state_batch.is_deferred,
+                    annotations: state_batch.annotations.clone().map(Arc::new),
+                    pending_targets: (!state_batch.pending_targets.is_empty())
+                        .then(|| Arc::new(state_batch.pending_targets.clone())),
                 })
             };
-            let state = match (run.state, run.detail) {
+            let state = match (state_batch.state, state_batch.detail) {
                 (NEW, _) => ShareState::New,
                 (AVAILABLE, not_before_ms) => ShareState::Available {
                     delivery_count: deliveries,
@@ -394,7 +395,7 @@ impl RunsRecord {
                 (QUEUED_RETURNED, not_before_ms) => queued(QueuedPhase::Returned { not_before_ms }),
                 (QUEUED_LEASED, index) => queued(QueuedPhase::Leased {
                     holder: member(index)?,
-                    deadline_ms: run.deadline_ms,
+                    deadline_ms: state_batch.deadline_ms,
                 }),
                 (QUEUED_DEAD, code) => {
                     let reason = DeadReason::ALL.into_iter().find(|r| *r as i64 == code);
@@ -411,9 +412,9 @@ impl RunsRecord {
                 (DONE, _) => ShareState::Done,
                 _ => return Err(unknown()),
             };
-            Ok(Run {
-                first: run.first,
-                last: run.first.saturating_add(run.more),
+            Ok(StateBatch {
+                first: state_batch.first,
+                last: state_batch.first.saturating_add(state_batch.more),
                 state,
             })
         });
@@ -421,21 +422,21 @@ impl RunsRecord {
     }
 }
 
-impl TallyRecord {
-    fn of(tally: ShareTotals) -> TallyRecord {
-        let last_reason = tally.discarded.iter().rposition(|count| *count != 0);
-        TallyRecord {
-            discarded: tally.discarded[..last_reason.map_or(0, |last| last + 1)].to_vec(),
-            acknowledged: tally.acknowledged,
-            rejected: tally.rejected,
-            exhausted: tally.exhausted,
-            lost: tally.lost,
-            dead_letters: tally.dead_letters,
-            redelivered: tally.redelivered,
+impl TotalsRecord {
+    fn of(totals: ShareTotals) -> TotalsRecord {
+        let last_reason = totals.discarded.iter().rposition(|count| *count != 0);
+        TotalsRecord {
+            discarded: totals.discarded[..last_reason.map_or(0, |last| last + 1)].to_vec(),
+            acknowledged: totals.acknowledged,
+            rejected: totals.rejected,
+            exhausted: totals.exhausted,
+            lost: totals.lost,
+            dead_letters: totals.dead_letters,
+            redelivered: totals.redelivered,
         }
     }
 
-    fn tally(&self) -> ShareTotals {
+    fn totals(&self) -> ShareTotals {
         ShareTotals {
             acknowledged: self.acknowledged,
             rejected: self.rejected,
@@ -459,8 +460,8 @@ impl Shares {
             since: progress.version.since,
             changes: progress.version.changes,
             start: progress.start,
-            runs: Some(RunsRecord::of(progress.runs())),
-            tally: Some(TallyRecord::of(progress.tally)),
+            state_batches: Some(StateBatchesRecord::of(progress.state_batches())),
+            totals: Some(TotalsRecord::of(progress.totals)),
             queue: progress.queue,
             sessions: progress.sessions.values().cloned().collect(),
             named: progress.named.iter().map(named).collect(),
@@ -490,12 +491,17 @@ impl Shares {
                     changes: record.changes,
                 },
                 start: record.start,
-                tally: record.tally.clone().unwrap_or_default().tally(),
+                totals: record.totals.clone().unwrap_or_default().totals(),
                 queue: record.queue,
                 ..ShareProgress::default()
             };
-            for run in record.runs.clone().unwrap_or_default().runs()? {
-                progress.set(&run);
+            for state_batch in record
+                .state_batches
+                .clone()
+                .unwrap_or_default()
+                .state_batches()?
+            {
+                progress.set(&state_batch);
             }
             progress.set_sessions(&record.sessions);
             progress.set_named(&record.named);

@@ -56,22 +56,22 @@ fn any_state() -> impl Strategy<Value = ShareState> {
     ]
 }
 
-fn any_run() -> impl Strategy<Value = Run> {
-    let run = |(first, more, state)| Run {
+fn any_state_batch() -> impl Strategy<Value = StateBatch> {
+    let state_batch = |(first, more, state)| StateBatch {
         first,
         last: Offset::min(first + more, OFFSETS - 1),
         state,
     };
-    (0..OFFSETS, 0..6i64, any_state()).prop_map(run)
+    (0..OFFSETS, 0..6i64, any_state()).prop_map(state_batch)
 }
 
 fn any_step() -> impl Strategy<Value = ShareStep> {
     let start = proptest::option::weighted(0.2, 0..OFFSETS);
-    let runs = proptest::collection::vec(any_run(), 0..4);
-    (start, runs, 0..3u64).prop_map(|(start, runs, acknowledged)| ShareStep {
+    let state_batches = proptest::collection::vec(any_state_batch(), 0..4);
+    (start, state_batches, 0..3u64).prop_map(|(start, state_batches, acknowledged)| ShareStep {
         start,
-        runs,
-        tally: ShareTotals {
+        state_batches,
+        totals: ShareTotals {
             acknowledged,
             discarded: std::array::from_fn(|reason| u64::from(reason as u64 + 1 == acknowledged)),
             ..ShareTotals::default()
@@ -115,8 +115,8 @@ proptest! {
         for step in &steps {
             progress.advance(step);
             start = step.start.unwrap_or(start);
-            for run in &step.runs {
-                model[run.first as usize..=run.last as usize].fill(run.state.clone());
+            for state_batch in &step.state_batches {
+                model[state_batch.first as usize..=state_batch.last as usize].fill(state_batch.state.clone());
             }
             // States below the start offset are discarded, even if the start later moves back.
             model[..start as usize].fill(ShareState::New);
@@ -127,9 +127,9 @@ proptest! {
             prop_assert_eq!(progress.start, start);
             for offset in start..OFFSETS {
                 prop_assert_eq!(progress.state_of(offset), model[offset as usize].clone());
-                let next = progress.runs_from(offset).next();
+                let next = progress.state_batches_from(offset).next();
                 let known = (offset..OFFSETS).find(|o| model[*o as usize] != ShareState::New);
-                prop_assert_eq!(next.map(|run| run.first.max(offset)), known);
+                prop_assert_eq!(next.map(|state_batch| state_batch.first.max(offset)), known);
             }
             let mut counts = StateCounts::default();
             for state in &model[start as usize..] {
@@ -140,8 +140,8 @@ proptest! {
             prop_assert_eq!(progress.counts(), counts);
             let had = (0..OFFSETS).rfind(|o| model[*o as usize] != ShareState::New);
             prop_assert_eq!(progress.first_undelivered(), had.map_or(start, |last| last + 1));
-            let runs: Vec<Run> = progress.runs().collect();
-            for pair in runs.windows(2) {
+            let state_batches: Vec<StateBatch> = progress.state_batches().collect();
+            for pair in state_batches.windows(2) {
                 let meet = pair[0].last + 1 == pair[1].first;
                 prop_assert!(pair[0].last < pair[1].first && !(meet && pair[0].state == pair[1].state));
             }
@@ -210,9 +210,9 @@ fn a_change_based_on_another_version_is_ignored() {
 fn a_takeover_fences_the_previous_writer() {
     let done = |first, last| {
         let state = ShareState::Done;
-        let runs = vec![Run { first, last, state }];
+        let state_batches = vec![StateBatch { first, last, state }];
         let step = ShareStep {
-            runs,
+            state_batches,
             ..ShareStep::default()
         };
         move |follows| advance(follows, step.clone())

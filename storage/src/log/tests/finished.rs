@@ -1,6 +1,6 @@
 //! Removing the batches that share groups have finished.
 
-use super::super::{Run, ShareChange, ShareState, ShareStep};
+use super::super::{ShareChange, ShareState, ShareStep, StateBatch};
 use super::*;
 use crate::batch::for_each_record;
 use crate::log::{CompactionReport, CompactionRun, OffsetSet, Throttle};
@@ -20,7 +20,7 @@ fn begin(log: &PartitionLog, group: &str, start: Offset) {
 fn finish(log: &PartitionLog, group: &str, unfinished: &BTreeSet<Offset>) {
     let start = log.share_progress(group).expect("a started group").start;
     let offsets = (start..log.log_end_offset()).filter(|offset| !unfinished.contains(offset));
-    let runs = offsets.map(|offset| Run {
+    let state_batches = offsets.map(|offset| StateBatch {
         first: offset,
         last: offset,
         state: ShareState::Done,
@@ -29,7 +29,7 @@ fn finish(log: &PartitionLog, group: &str, unfinished: &BTreeSet<Offset>) {
         group: group.to_owned(),
         follows: log.share_version(group).expect("a started group"),
         step: ShareStep {
-            runs: runs.collect(),
+            state_batches: state_batches.collect(),
             ..ShareStep::default()
         },
     };

@@ -1,6 +1,6 @@
 //! Share group progress is part of the log's state, like producer state.
 
-use super::super::{Run, ShareChange, ShareProgress, ShareState, ShareStep, ShareVersion};
+use super::super::{ShareChange, ShareProgress, ShareState, ShareStep, ShareVersion, StateBatch};
 use super::*;
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ fn set(log: &PartitionLog, first: Offset, last: Offset, member: Option<&str>) {
         group: GROUP.to_owned(),
         follows: progress(log).version,
         step: ShareStep {
-            runs: vec![Run { first, last, state }],
+            state_batches: vec![StateBatch { first, last, state }],
             ..ShareStep::default()
         },
     };

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use tidelog_messaging::catalog::RunId;
+use tidelog_messaging::catalog::BrokerSessionId;
 use tokio::sync::mpsc;
 
 /// The interval at which a due entry is reported.
@@ -163,7 +163,12 @@ fn set_timer(timers: &mut Timers<Address>, turn: &Turn, address: Address, at_ms:
 
 impl Head {
     fn next_report_ms(&self, turn: &Turn) -> Option<i64> {
-        let has_ended = |owner: Owner| !turn.image.catalog.is_running(RunId(owner.run));
+        let has_ended = |owner: Owner| {
+            !turn
+                .image
+                .catalog
+                .is_running(BrokerSessionId(owner.broker_session))
+        };
         (self.owner.is_some_and(has_ended) || self.is_orphan(turn))
             .then_some(turn.now_ms)
             .or(self.due_ms)
@@ -173,7 +178,7 @@ impl Head {
 pub struct KeyedShard {
     entries: BTreeMap<String, Entry>,
     timers: Timers<Address>,
-    runs: BTreeSet<RunId>,
+    broker_sessions: BTreeSet<BrokerSessionId>,
     removed_users: Arc<BTreeMap<String, i64>>,
     listeners: Listeners,
     deletions: Deletions,
@@ -189,7 +194,7 @@ impl KeyedShard {
         KeyedShard {
             entries: BTreeMap::new(),
             timers: Timers::default(),
-            runs: BTreeSet::new(),
+            broker_sessions: BTreeSet::new(),
             removed_users: Arc::default(),
             listeners,
             deletions,
@@ -499,7 +504,12 @@ impl Shard for KeyedShard {
 
     fn loaded(&mut self, turn: &Turn, _: &mut Output) {
         self.is_passive = copies::is_passive(&turn.image);
-        self.runs = turn.image.catalog.runs().map(|(_, run)| run).collect();
+        self.broker_sessions = turn
+            .image
+            .catalog
+            .broker_sessions()
+            .map(|(_, broker_session)| broker_session)
+            .collect();
         self.schedule_reports(turn);
         for (key, entry) in &self.entries {
             entry.count(key, &mut self.bytes_by_user);
@@ -576,10 +586,15 @@ impl Shard for KeyedShard {
         if self.is_passive || turn.image.passive_reason().is_some() {
             self.is_passive = copies::is_passive(&turn.image);
         }
-        let runs = turn.image.catalog.runs().map(|(_, run)| run).collect();
+        let broker_sessions = turn
+            .image
+            .catalog
+            .broker_sessions()
+            .map(|(_, broker_session)| broker_session)
+            .collect();
         let removed_users = &turn.image.access.removed_ms;
-        if self.runs != runs || self.removed_users != *removed_users {
-            (self.runs, self.removed_users) = (runs, removed_users.clone());
+        if self.broker_sessions != broker_sessions || self.removed_users != *removed_users {
+            (self.broker_sessions, self.removed_users) = (broker_sessions, removed_users.clone());
             self.schedule_reports(turn);
         }
     }

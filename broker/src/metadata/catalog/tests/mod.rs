@@ -1,6 +1,8 @@
 mod rabbitmq;
 
-use super::commands::{AlterQueue, CatalogChange, DeleteExchange, DeletePolicy, Refusal, StartRun};
+use super::commands::{
+    AlterQueue, CatalogChange, DeleteExchange, DeletePolicy, Refusal, StartBrokerSession,
+};
 use super::records::{ExchangeRecord, OwnerRecord, PolicyRecord, QueueRecord, SettingsRecord};
 use super::*;
 use crate::metadata::MetadataImage;
@@ -147,13 +149,16 @@ fn delete_policy(namespace: &str, name: &str) -> CatalogChange {
     })
 }
 
-fn start_run(image: &mut MetadataImage, broker: i32) -> RunId {
-    let replaces = image.catalog.run_of(BrokerId(broker)).map(|run| run.0);
+fn start_broker_session(image: &mut MetadataImage, broker: i32) -> BrokerSessionId {
+    let replaces = image
+        .catalog
+        .session_of(BrokerId(broker))
+        .map(|broker_session| broker_session.0);
     change(
         image,
-        CatalogChange::StartRun(StartRun { broker, replaces }),
+        CatalogChange::StartBrokerSession(StartBrokerSession { broker, replaces }),
     );
-    image.catalog.run_of(BrokerId(broker)).unwrap()
+    image.catalog.session_of(BrokerId(broker)).unwrap()
 }
 
 fn delete_topic(image: &mut MetadataImage, name: &str) {
@@ -177,8 +182,11 @@ fn grow(image: &mut MetadataImage, name: &str) -> Rejection {
 /// Applies one of all kinds of changes, whether or not it can succeed.
 fn step(image: &mut MetadataImage, (kind, namespace, a, b, n): (u8, &str, &str, &str, u8)) {
     let resource = resource_name(namespace, a);
-    let run = image.catalog.run_of(BrokerId(i32::from(n % 2)));
-    let owner = run.map(|run| ConnectionId { run, number: 0 });
+    let broker_session = image.catalog.session_of(BrokerId(i32::from(n % 2)));
+    let owner = broker_session.map(|broker_session| ConnectionId {
+        broker_session,
+        number: 0,
+    });
     let id = image.catalog.queue(namespace, a).map_or(0, |q| q.id.0);
     let mut queue = definition(namespace, a);
     let to = match n % 2 {
@@ -219,9 +227,9 @@ fn step(image: &mut MetadataImage, (kind, namespace, a, b, n): (u8, &str, &str, 
         })),
         18 => match owner.filter(|_| a == b) {
             Some(owner) if n > 1 => CatalogChange::DeleteOwnedQueues(OwnerRecord::of(owner)),
-            Some(owner) => CatalogChange::EndRun(owner.run.0),
+            Some(owner) => CatalogChange::EndBrokerSession(owner.broker_session.0),
             None => {
-                start_run(image, i32::from(n % 2));
+                start_broker_session(image, i32::from(n % 2));
                 return;
             }
         },
@@ -263,7 +271,11 @@ fn check_queues(image: &MetadataImage) {
             ),
         }
         assert!(queue.settings.max_length.is_none() || definition.partitions <= 1);
-        assert!(definition.owner.is_none_or(|o| catalog.is_running(o.run)));
+        assert!(
+            definition
+                .owner
+                .is_none_or(|o| catalog.is_running(o.broker_session))
+        );
         if let QueueKind::Forwarder { exchange } = &definition.kind {
             let routed = route(catalog, &definition.namespace, exchange);
             assert_eq!(routed, std::slice::from_ref(queue));
@@ -417,19 +429,22 @@ fn a_namespace_has_its_prefix_to_itself() {
 }
 
 #[test]
-fn a_new_run_returns_the_partitions_of_the_earlier_one() {
+fn a_new_broker_session_returns_the_partitions_of_the_earlier_one() {
     let mut image = image_at(7);
     grow(&mut image, TEMPORARY_QUEUES);
-    let run = start_run(&mut image, 1);
+    let broker_session = start_broker_session(&mut image, 1);
     let owned = |name| QueueDefinition {
-        owner: Some(ConnectionId { run, number: 1 }),
+        owner: Some(ConnectionId {
+            broker_session,
+            number: 1,
+        }),
         ..definition("/", name)
     };
     let pooled = Storage::Pooled { partition: 0 };
     assert_eq!(declare(&mut image, owned("a"), pooled), Refusal::None);
     assert_eq!(declare(&mut image, owned("b"), pooled), Refusal::Stale);
     assert_eq!(grow(&mut image, "a"), Rejection::InvalidTopic);
-    assert!(start_run(&mut image, 1) > run);
+    assert!(start_broker_session(&mut image, 1) > broker_session);
     assert!(image.catalog.free_partitions(0).eq([0]));
     assert_eq!(declare(&mut image, owned("b"), pooled), Refusal::Invalid);
 }
@@ -499,18 +514,24 @@ fn a_queue_with_dead_letters_is_retired_when_its_connection_ends() {
         let mut image = image_at(version);
         change(
             &mut image,
-            CatalogChange::StartRun(StartRun {
+            CatalogChange::StartBrokerSession(StartBrokerSession {
                 broker: 1,
                 replaces: None,
             }),
         );
         grow(&mut image, TEMPORARY_QUEUES);
-        let run = image.catalog.run_of(BrokerId(1)).unwrap();
+        let broker_session = image.catalog.session_of(BrokerId(1)).unwrap();
         let mut owned = definition("/", "reply");
-        owned.owner = Some(ConnectionId { run, number: 1 });
+        owned.owner = Some(ConnectionId {
+            broker_session,
+            number: 1,
+        });
         owned.settings.dead_letter_exchange = Some("dead".to_owned());
         declare(&mut image, owned, Storage::Pooled { partition: 0 });
-        change(&mut image, CatalogChange::EndRun(run.0));
+        change(
+            &mut image,
+            CatalogChange::EndBrokerSession(broker_session.0),
+        );
         assert_eq!(image.catalog.queues().count(), remaining);
         assert_eq!(
             declare(&mut image, definition("/", "reply"), Storage::Own),

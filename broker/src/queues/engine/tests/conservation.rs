@@ -111,9 +111,9 @@ impl Witness {
             }
             Action::Receive => drop(leader.receive()),
             Action::Settle(choice, how) => {
-                let leased = leader.turn(|engine| engine.index.held_by(&holder));
+                let leased = leader.iteration(|engine| engine.index.held_by(&holder));
                 if let Some(&offset) = (!leased.is_empty()).then(|| choice.get(&leased)) {
-                    leader.turn(|engine| engine.settle(offset, how));
+                    leader.iteration(|engine| engine.settle(offset, how));
                     assert!(how != Disposition::Accept || self.acknowledged.insert(offset));
                     if how == Disposition::Reject
                         && leader.engine.settings().dead_letter_exchange.is_none()
@@ -122,19 +122,19 @@ impl Witness {
                     }
                 }
             }
-            Action::Forward => self.running.extend(leader.turn(Engine::take_batch)),
+            Action::Forward => self.running.extend(leader.iteration(Engine::take_batch)),
             Action::Report(choice, outcomes) if !self.running.is_empty() => {
                 let batch = self.running.remove(choice.index(self.running.len()));
                 self.report(leader, &batch, &outcomes);
             }
             Action::Cancel(choice) if published > 0 => {
                 self.possible.push(DiscardReason::Cancelled);
-                leader.turn(|engine| engine.cancel_delayed(&[choice.index(published) as i64]));
+                leader.iteration(|engine| engine.cancel_delayed(&[choice.index(published) as i64]));
             }
             Action::Purge => {
                 // The dead letters of a running batch follow later.
                 self.possible.push(DiscardReason::Purged);
-                leader.turn(Engine::purge);
+                leader.iteration(Engine::purge);
             }
             Action::SkipAll => {
                 self.possible.push(DiscardReason::Skipped);
@@ -142,7 +142,7 @@ impl Witness {
                     offset: published as i64,
                     ..SeekCall::default()
                 };
-                leader.turn(|engine| {
+                leader.iteration(|engine| {
                     (!engine.has_dead_letters()).then(|| engine.seek_to_offset(&call))
                 });
             }
@@ -170,8 +170,8 @@ impl Witness {
     }
 
     fn check(&self, leader: &mut Leader) {
-        leader.turn(|_| ());
-        let counts = leader.turn(Engine::counts);
+        leader.iteration(|_| ());
+        let counts = leader.iteration(Engine::counts);
         let discards = Discards::from_counts(&counts.discarded);
         let kept = counts.ready + counts.leased + counts.delayed + counts.waiting_dead_letters;
         let finished = counts.acknowledged + counts.dead_lettered + discards.total();
@@ -221,7 +221,7 @@ proptest! {
             if !batch.messages.is_empty() {
                 witness.report(&mut leader, &batch, &[ForwardOutcome::Committed]);
             } else if let Some((offset, _)) = leader.receive() {
-                leader.turn(|engine| engine.settle(offset, Disposition::Accept));
+                leader.iteration(|engine| engine.settle(offset, Disposition::Accept));
                 witness.acknowledged.insert(offset);
             } else if !leader.engine.has_dead_letters() {
                 break;

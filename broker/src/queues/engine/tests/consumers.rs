@@ -19,7 +19,7 @@ fn call(leader: &mut Leader, (number, session): (i64, u64), action: ConsumerActi
         action: action.into(),
         ..ConsumerCall::default()
     };
-    let reply = leader.turn(|engine| engine.handle_consumer(&call));
+    let reply = leader.iteration(|engine| engine.handle_consumer(&call));
     assert_eq!(reply.status(), QueueStatus::Ok);
 }
 
@@ -41,7 +41,7 @@ fn auto_delete() -> Leader {
 }
 
 #[test]
-fn the_active_consumer_keeps_its_role_until_its_run_ends() {
+fn the_active_consumer_keeps_its_role_until_its_broker_session_ends() {
     for has_ended in [false, true] {
         let mut leader = Leader::new(QueueSettings {
             single_active_consumer: true,
@@ -54,7 +54,8 @@ fn the_active_consumer_keeps_its_role_until_its_run_ends() {
         attach(&mut leader, (2, 2));
         assert!(receivers(&mut leader).is_empty());
         match has_ended {
-            true => leader.turn(|engine| engine.remove_ended(|run| run.0 == 1)),
+            true => leader
+                .iteration(|engine| engine.remove_ended(|broker_session| broker_session.0 == 1)),
             false => attach(&mut leader, (1, 2)),
         }
         let expected = if has_ended {
@@ -73,7 +74,7 @@ fn a_new_leader_counts_idle_consumers_that_have_not_attached() {
     attach(&mut leader, (2, 1));
     call(&mut leader, (2, 1), ConsumerAction::Cancel);
     leader.fail_over();
-    assert_eq!(leader.turn(Engine::counts).consumers, 1);
+    assert_eq!(leader.iteration(Engine::counts).consumers, 1);
     assert!(leader.engine.may_be_in_use());
 }
 
@@ -92,11 +93,11 @@ fn an_auto_delete_queue_ends_at_once_when_all_earlier_consumers_have_attached_an
 fn a_declaration_keeps_an_auto_delete_queue_whose_consumer_has_died() {
     let mut leader = auto_delete();
     attach(&mut leader, (1, 1));
-    leader.turn(|engine| engine.remove_ended(|_| true));
+    leader.iteration(|engine| engine.remove_ended(|_| true));
     assert!(!leader.engine.is_abandoned());
-    leader.turn(Engine::note_declaration);
+    leader.iteration(Engine::note_declaration);
     leader.fail_over();
-    (0..99).for_each(|_| leader.turn(Engine::tick));
+    (0..99).for_each(|_| leader.iteration(Engine::tick));
     assert!(!leader.engine.is_abandoned());
 }
 
@@ -114,15 +115,15 @@ fn a_long_idle_expiry_survives_changes_of_the_leader_and_a_push_postpones_it() {
         disposition: Disposition::Accept.into(),
         ..LeaseChangeRecord::default()
     };
-    leader.turn(|engine| engine.lease_to_forwarder((1, 1), i64::MAX, false));
+    leader.iteration(|engine| engine.lease_to_forwarder((1, 1), i64::MAX, false));
     assert_eq!(
-        leader.turn(|engine| engine.change_lease(&accept, true)),
+        leader.iteration(|engine| engine.change_lease(&accept, true)),
         Ok(())
     );
     for (days, is_abandoned) in [(15, false), (16, false), (4, true)] {
         leader.fail_over();
         leader.now_ms += days * DAY_MS;
-        leader.turn(|_| ());
+        leader.iteration(|_| ());
         assert_eq!(
             leader.engine.is_abandoned(),
             is_abandoned,
@@ -131,7 +132,7 @@ fn a_long_idle_expiry_survives_changes_of_the_leader_and_a_push_postpones_it() {
     }
     // The clients of a cluster that was down get time to return.
     leader.fail_over();
-    leader.turn(|_| ());
+    leader.iteration(|_| ());
     assert!(!leader.engine.is_abandoned());
 }
 
@@ -151,7 +152,7 @@ fn a_new_leader_does_not_take_the_holder_of_a_get_for_the_active_consumer() {
     };
     assert_eq!(
         leader
-            .turn(|engine| engine.handle_consumer(&get))
+            .iteration(|engine| engine.handle_consumer(&get))
             .records
             .len(),
         1

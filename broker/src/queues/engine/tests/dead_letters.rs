@@ -23,23 +23,23 @@ fn limited(max_length: u64, overflow: Overflow) -> Leader {
 }
 
 #[test]
-fn a_backlog_of_dead_letters_is_counted_takes_no_look_ahead_and_can_be_purged() {
+fn a_backlog_of_dead_letters_is_counted_takes_no_read_ahead_and_can_be_purged() {
     let mut leader = limited(2, Overflow::DropOldest);
     for _ in 0..50 {
         leader.publish_keys(&[0; 1000]);
-        leader.turn(|_| ());
+        leader.iteration(|_| ());
         let batch = leader.take_batch();
         leader.report(&batch.lane, vec![blocked(); batch.messages.len()]);
     }
     for _ in 0..2 {
-        let counts = leader.turn(Engine::counts);
+        let counts = leader.iteration(Engine::counts);
         assert_eq!((counts.ready, counts.waiting_dead_letters), (2, 49_998));
-        assert!(leader.engine.look_ahead_used() <= 3 && leader.progress.len() == 1);
+        assert!(leader.engine.read_ahead_used() <= 3 && leader.progress.len() == 1);
         leader.fail_over();
-        while leader.turn(|engine| engine.is_recovering()) {}
+        while leader.iteration(|engine| engine.is_recovering()) {}
     }
     assert_eq!(leader.receive(), Some((49_998, 1)));
-    assert_eq!(leader.turn(Engine::purge), 49_999);
+    assert_eq!(leader.iteration(Engine::purge), 49_999);
     assert_eq!(leader.discards(), [(DiscardReason::Purged, 49_999)]);
 }
 
@@ -47,14 +47,14 @@ fn a_backlog_of_dead_letters_is_counted_takes_no_look_ahead_and_can_be_purged() 
 fn a_full_target_holds_up_only_its_own_dead_letters_and_gets_them_in_order() {
     let mut leader = limited(0, Overflow::DropOldest);
     leader.publish_keys(b"abc");
-    leader.turn(|_| ());
+    leader.iteration(|_| ());
     let first = leader.take_batch();
     leader.report(
         &first.lane,
         vec![blocked(), ForwardOutcome::Committed, blocked()],
     );
     leader.publish_keys(b"de");
-    leader.turn(|_| ());
+    leader.iteration(|_| ());
     let second = leader.take_batch();
     assert_eq!(
         (offsets(&second), Vec::from_iter(second.blocked.clone())),
@@ -75,7 +75,7 @@ fn a_full_target_holds_up_only_its_own_dead_letters_and_gets_them_in_order() {
         (leader.engine.in_transit(), offsets(&leader.take_batch())),
         (0, vec![])
     );
-    leader.now_ms = leader.engine.next_turn_ms();
+    leader.now_ms = leader.engine.next_iteration_ms();
     for expected in [vec![0], vec![2, 4]] {
         let batch = leader.take_batch();
         assert_eq!(offsets(&batch), expected);
@@ -89,7 +89,7 @@ fn dead_letters_leave_in_the_order_of_their_deaths() {
     let mut leader = limited(9, Overflow::DropOldest);
     leader.publish_keys(b"abc");
     leader.receive_up_to(3, 0, &[]);
-    leader.turn(|engine| [2, 0, 1].map(|offset| engine.settle(offset, Disposition::Reject)));
+    leader.iteration(|engine| [2, 0, 1].map(|offset| engine.settle(offset, Disposition::Reject)));
     assert_eq!(offsets(&leader.take_batch()), [2, 0, 1]);
 }
 
@@ -98,16 +98,22 @@ fn waiting_dead_letters_count_towards_a_limit_that_refuses() {
     let mut leader = limited(2, Overflow::Refuse);
     leader.publish_keys(b"a");
     leader.receive();
-    leader.turn(|engine| engine.settle(0, Disposition::Reject));
+    leader.iteration(|engine| engine.settle(0, Disposition::Reject));
     let batch = leader.take_batch();
     leader.report(
         &batch.lane,
         vec![ForwardOutcome::Waiting(Obstacle::Unrouted)],
     );
     let two = vec![leader.record(&Message::default()); 2];
-    for (is_transaction, first) in [(true, Fate::Refused), (false, Fate::Accepted(0))] {
-        let verdict = leader.turn(|engine| engine.judge(two.clone(), is_transaction));
-        assert_eq!(verdict.expect("a verdict").fates, [first, Fate::Refused]);
+    for (is_transaction, first) in [
+        (true, AdmissionResult::Refused),
+        (false, AdmissionResult::Accepted(0)),
+    ] {
+        let admitted = leader.iteration(|engine| engine.admit(two.clone(), is_transaction));
+        assert_eq!(
+            admitted.expect("a verdict").results,
+            [first, AdmissionResult::Refused]
+        );
     }
 }
 
@@ -117,13 +123,13 @@ fn version_7_replicates_nothing_of_version_8() {
     leader.engine.has_version_8 = false;
     leader.attach(1, &[], 0);
     leader.publish_keys(b"ab");
-    leader.turn(|_| ());
+    leader.iteration(|_| ());
     let batch = leader.take_batch();
     let discarded = ForwardOutcome::Discarded(DiscardReason::Cycle);
     leader.report(&batch.lane, vec![blocked(), discarded]);
     assert_eq!(leader.discards(), [(DiscardReason::Cycle, 1)]);
     let progress = &leader.progress;
-    assert!(progress.named.is_empty() && discards_of(&progress.tally).total() == 0);
+    assert!(progress.named.is_empty() && discards_of(&progress.totals).total() == 0);
     assert_eq!(progress.queue, progress.queue.map(QueueInfo::in_version_7));
     assert!(matches!(progress.state_of(0), ShareState::Queued(s) if s.pending_targets.is_none()));
 }
@@ -138,6 +144,9 @@ fn a_queue_does_not_expire_while_a_transaction_hides_messages() {
     leader.now_ms += 100;
     for (hidden, is_abandoned) in [(1, false), (0, true)] {
         leader.engine.source.1 = hidden;
-        assert_eq!(leader.turn(|engine| engine.is_abandoned()), is_abandoned);
+        assert_eq!(
+            leader.iteration(|engine| engine.is_abandoned()),
+            is_abandoned
+        );
     }
 }

@@ -33,13 +33,15 @@ impl Workers {
             byte_credit: 1 << 30,
             ..call
         };
-        let reply = self.leader.turn(|engine| engine.handle_consumer(&call));
+        let reply = self
+            .leader
+            .iteration(|engine| engine.handle_consumer(&call));
         assert_eq!(reply.status(), QueueStatus::Ok);
         self.deliveries()
     }
 
     fn deliveries(&mut self) -> Vec<(u8, i64)> {
-        self.leader.turn(|_| ());
+        self.leader.iteration(|_| ());
         let mut all = Vec::new();
         for push in self.leader.engine.take_pushes() {
             let worker = Holder::parse(&push.holder).unwrap().number as u8;

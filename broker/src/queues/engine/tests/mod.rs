@@ -1,10 +1,10 @@
 //! Tests the engine against a model that keeps one state for each message.
 
+mod ack_history;
 mod conservation;
 mod consumers;
 mod dead_letters;
 mod groups;
-mod receipts;
 mod scheduling;
 mod selectors;
 mod sessions;
@@ -98,10 +98,10 @@ impl Leader {
         self.engine.source.0.push(record);
     }
 
-    fn turn<T>(&mut self, work: impl FnOnce(&mut Engine<MemoryLog>) -> T) -> T {
-        self.engine.begin_turn(self.now_ms);
+    fn iteration<T>(&mut self, work: impl FnOnce(&mut Engine<MemoryLog>) -> T) -> T {
+        self.engine.begin_iteration(self.now_ms);
         let result = work(&mut self.engine);
-        self.engine.end_turn();
+        self.engine.end_iteration();
         self.progress.advance(&self.engine.take_step());
         result
     }
@@ -121,13 +121,13 @@ impl Leader {
             bytes: 1,
             lease_ms: LEASE_MS,
         };
-        let record = self.turn(|engine| engine.receive(&request)).pop()?;
+        let record = self.iteration(|engine| engine.receive(&request)).pop()?;
         Some((record.offset, record.deliveries))
     }
 
     /// The next batch of the outbox, which is empty if none is due.
     fn take_batch(&mut self) -> ForwardBatch {
-        self.turn(Engine::take_batch).unwrap_or_default()
+        self.iteration(Engine::take_batch).unwrap_or_default()
     }
 
     fn report(&mut self, lane: &LaneId, outcomes: Vec<ForwardOutcome>) {
@@ -136,11 +136,11 @@ impl Leader {
             outcomes,
             is_unavailable,
         };
-        self.turn(|engine| engine.forwarded(lane, report));
+        self.iteration(|engine| engine.forwarded(lane, report));
     }
 
     fn discards(&mut self) -> Vec<(DiscardReason, u64)> {
-        let counts = self.turn(Engine::counts);
+        let counts = self.iteration(Engine::counts);
         Discards::from_counts(&counts.discarded).iter().collect()
     }
 
@@ -171,7 +171,7 @@ impl Leader {
             deferred: deferred.to_vec(),
             waits: false,
         };
-        let records = self.turn(|engine| engine.receive_timed(&call));
+        let records = self.iteration(|engine| engine.receive_timed(&call));
         records.iter().map(|record| record.offset).collect()
     }
 
@@ -190,7 +190,8 @@ impl Leader {
             ..ConsumerCall::default()
         };
         assert_eq!(
-            self.turn(|engine| engine.handle_consumer(&call)).status(),
+            self.iteration(|engine| engine.handle_consumer(&call))
+                .status(),
             QueueStatus::Ok
         );
         let records = self
@@ -256,8 +257,8 @@ fn expected_next(model: &[Modelled], now_ms: i64) -> Option<usize> {
     let is_ready = |m: &Modelled| !m.is_finished && m.lease_end_ms.is_none() && m.due_ms <= now_ms;
     let is_blocked = |at: usize| {
         let same_key = |(_, m): &(usize, &Modelled)| m.key.is_some() && m.key == model[at].key;
-        let mut line = model.iter().enumerate().filter(same_key);
-        line.any(|(other, m)| {
+        let mut group = model.iter().enumerate().filter(same_key);
+        group.any(|(other, m)| {
             m.lease_end_ms.is_some() || ((m.due_ms, other) < (model[at].due_ms, at) && is_ready(m))
         })
     };
@@ -314,17 +315,17 @@ proptest! {
                     if !leased.is_empty() {
                         let at = *choice.get(&leased);
                         model[at].settle(disposition);
-                        leader.turn(|engine| engine.settle(at as i64, disposition));
+                        leader.iteration(|engine| engine.settle(at as i64, disposition));
                     }
                 }
                 Step::Wait(ms) => leader.now_ms += ms,
                 Step::FailOver => leader.fail_over(),
                 Step::Snapshot => {
-                    leader.turn(|_| ());
+                    leader.iteration(|_| ());
                     snapshot = (leader.progress.clone(), model.iter().map(|m| m.is_finished).collect());
                 }
                 Step::SeekToSnapshot => {
-                    leader.turn(|engine| engine.seek(&snapshot.0));
+                    leader.iteration(|engine| engine.seek(&snapshot.0));
                     for (at, m) in model.iter_mut().enumerate() {
                         let is_finished = snapshot.1.get(at) == Some(&true);
                         *m = Modelled { priority: m.priority, key: m.key, due_ms: m.due_ms, is_finished, ..Modelled::default() };
@@ -335,7 +336,7 @@ proptest! {
         leader.now_ms += 1000;
         model.iter_mut().filter(|m| m.lease_end_ms.is_some()).for_each(|m| m.settle(Disposition::Fail));
         let waiting = model.iter().filter(|m| !m.is_finished).count() as u64;
-        prop_assert_eq!(leader.turn(Engine::purge), waiting);
+        prop_assert_eq!(leader.iteration(Engine::purge), waiting);
         prop_assert_eq!((leader.progress.start, leader.progress.len()), (model.len() as i64, 0));
     }
 }
@@ -350,7 +351,7 @@ fn waiting_messages_take_no_memory_until_one_has_a_priority() {
         (0..5_000).for_each(|_| leader.publish(&Message::default()));
         assert_eq!(leader.receive(), Some((0, 1)));
         assert!(leader.engine.index.size() <= 3);
-        assert_eq!(leader.turn(Engine::counts).ready, 4_999);
+        assert_eq!(leader.iteration(Engine::counts).ready, 4_999);
         leader.publish(&Message {
             priority: Some(1),
             ..Message::default()
@@ -369,7 +370,7 @@ fn only_a_lenient_token_accepts_after_its_lease_and_none_after_a_seek() {
         ..LeaseChangeRecord::default()
     };
     let change = |leader: &mut Leader, record: &LeaseChangeRecord, is_lenient| {
-        leader.turn(|engine| engine.change_lease(record, is_lenient).is_ok())
+        leader.iteration(|engine| engine.change_lease(record, is_lenient).is_ok())
     };
     assert!(!change(&mut leader, &accept, true), "never delivered");
     assert_eq!(leader.receive(), Some((0, 1)));
@@ -385,7 +386,7 @@ fn only_a_lenient_token_accepts_after_its_lease_and_none_after_a_seek() {
     assert!(!change(&mut leader, &accept, false) && !change(&mut leader, &extend, true));
     assert!(change(&mut leader, &accept, true) && change(&mut leader, &accept, false));
 
-    leader.turn(|engine| engine.seek(&ShareProgress::begin(0, 0)));
+    leader.iteration(|engine| engine.seek(&ShareProgress::begin(0, 0)));
     assert_eq!(leader.receive(), Some((0, 1)));
     leader.fail_over();
     assert!(!change(&mut leader, &accept, true));
@@ -422,9 +423,9 @@ fn a_filter_finishes_the_messages_that_do_not_match() {
             ..Message::default()
         });
     }
-    leader.turn(|_| ());
+    leader.iteration(|_| ());
     assert_eq!((leader.progress.start, leader.progress.len()), (5, 1));
-    assert_eq!(leader.turn(Engine::counts).ready, 1);
+    assert_eq!(leader.iteration(Engine::counts).ready, 1);
     leader.fail_over();
     assert_eq!((leader.receive(), leader.receive()), (Some((5, 1)), None));
 }
@@ -440,7 +441,7 @@ fn a_new_leader_abandons_an_auto_delete_queue_whose_consumer_does_not_return() {
     leader.fail_over();
     for _ in 0..=super::consumers::SILENT_TICKS_MAX {
         assert!(!leader.engine.is_abandoned());
-        leader.turn(|engine| engine.tick());
+        leader.iteration(|engine| engine.tick());
     }
     assert!(leader.engine.is_abandoned());
 }
@@ -463,7 +464,7 @@ fn a_silent_consumer_loses_its_messages() {
     leader.fail_over();
     for _ in 0..=super::consumers::SILENT_TICKS_MAX {
         assert_eq!(leader.receive(), None);
-        leader.turn(|engine| engine.tick());
+        leader.iteration(|engine| engine.tick());
     }
     assert_eq!(leader.receive(), Some((0, 2)));
 }
@@ -477,7 +478,7 @@ fn dead_letters_survive_a_leader_until_they_are_forwarded() {
         ..QueueSettings::default()
     });
     (0..2).for_each(|_| leader.publish(&Message::default()));
-    leader.turn(|_| ());
+    leader.iteration(|_| ());
     leader.now_ms += 10;
     assert_eq!(leader.receive(), None);
     for _ in 0..2 {
@@ -499,15 +500,21 @@ fn a_length_limit_counts_the_publishes_in_flight() {
         ..QueueSettings::default()
     });
     let two = vec![leader.record(&Message::default()); 2];
-    let mut fates = || {
+    let mut results = || {
         leader
-            .turn(|engine| engine.judge(two.clone(), false))
+            .iteration(|engine| engine.admit(two.clone(), false))
             .expect("a verdict")
-            .fates
+            .results
     };
-    assert_eq!(fates(), [Fate::Accepted(0), Fate::Accepted(1)]);
-    assert_eq!(fates(), [Fate::Accepted(0), Fate::Refused]);
-    assert_eq!(fates(), [Fate::Refused; 2]);
+    assert_eq!(
+        results(),
+        [AdmissionResult::Accepted(0), AdmissionResult::Accepted(1)]
+    );
+    assert_eq!(
+        results(),
+        [AdmissionResult::Accepted(0), AdmissionResult::Refused]
+    );
+    assert_eq!(results(), [AdmissionResult::Refused; 2]);
 }
 
 #[test]
@@ -522,12 +529,15 @@ fn a_new_leader_drops_duplicates_until_the_window_ends() {
     };
     leader.publish(&message);
     leader.fail_over();
-    for (wait_ms, expected) in [(100, Fate::Duplicate(0)), (1, Fate::Accepted(0))] {
+    for (wait_ms, expected) in [
+        (100, AdmissionResult::Duplicate(0)),
+        (1, AdmissionResult::Accepted(0)),
+    ] {
         leader.now_ms += wait_ms;
         let twice = vec![leader.record(&message); 2];
-        let verdict = leader
-            .turn(|engine| engine.judge(twice, false))
+        let admitted = leader
+            .iteration(|engine| engine.admit(twice, false))
             .expect("a verdict");
-        assert_eq!(verdict.fates, [expected; 2]);
+        assert_eq!(admitted.results, [expected; 2]);
     }
 }

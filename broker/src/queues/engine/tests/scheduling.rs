@@ -8,7 +8,7 @@ const HOUR_MS: i64 = 3_600_000;
 fn all(leader: &mut Leader) -> Vec<i64> {
     let mut offsets = Vec::new();
     while let Some((offset, _)) = leader.receive() {
-        leader.turn(|engine| engine.settle(offset, Disposition::Accept));
+        leader.iteration(|engine| engine.settle(offset, Disposition::Accept));
         offsets.push(offset);
     }
     offsets
@@ -84,7 +84,7 @@ fn a_record_with_an_old_timestamp_lives_from_its_append() {
     let mut leader = with_ttl(16 * HOUR_MS);
     (leader.engine.has_append_time, leader.now_ms) = (false, 1000 * HOUR_MS);
     for timestamp_ms in [1, leader.now_ms] {
-        leader.turn(|_| ());
+        leader.iteration(|_| ());
         let record = leader.record(&Message::default());
         leader.engine.source.0.push(Record {
             timestamp_ms,
@@ -93,11 +93,11 @@ fn a_record_with_an_old_timestamp_lives_from_its_append() {
     }
     for (hours, ready) in [(0, 2), (15, 2), (3, 0)] {
         leader.now_ms += hours * HOUR_MS;
-        leader.turn(|_| ());
+        leader.iteration(|_| ());
         leader.fail_over();
-        leader.turn(|_| ());
+        leader.iteration(|_| ());
         assert_eq!(
-            leader.turn(Engine::counts).ready,
+            leader.iteration(Engine::counts).ready,
             ready,
             "after {hours} more hours"
         );
@@ -112,9 +112,9 @@ fn the_messages_of_a_snapshot_get_the_time_to_live_again() {
     leader.publish_keys(b"ab");
     assert_eq!(all(&mut leader), [0, 1]);
     leader.now_ms += HOUR_MS;
-    leader.turn(|engine| engine.seek_to_snapshot(&snapshot));
+    leader.iteration(|engine| engine.seek_to_snapshot(&snapshot));
     // A later seek to an earlier time does not take that time away.
-    leader.turn(|engine| engine.seek_to_offset(&SeekCall::default()));
+    leader.iteration(|engine| engine.seek_to_offset(&SeekCall::default()));
     leader.fail_over();
     assert_eq!(leader.receive(), Some((0, 1)));
     leader.now_ms += 100;
@@ -126,13 +126,13 @@ fn a_seek_can_leave_finished_messages_finished() {
     let mut leader = Leader::new(QueueSettings::default());
     leader.publish_keys(b"abcde");
     leader.receive_up_to(4, 0, &[]);
-    leader.turn(|engine| engine.settle(2, Disposition::Accept));
+    leader.iteration(|engine| engine.settle(2, Disposition::Accept));
     let call = SeekCall {
         offset: 1,
         keeps_finished: true,
         ..SeekCall::default()
     };
-    leader.turn(|engine| engine.seek_to_offset(&call));
+    leader.iteration(|engine| engine.seek_to_offset(&call));
     assert_eq!(all(&mut leader), [1, 3, 4]);
     assert_eq!(leader.discards(), [(DiscardReason::Skipped, 1)]);
 }
@@ -142,7 +142,7 @@ fn a_forwarder_that_keeps_the_order_gets_the_messages_of_a_key_together() {
     for (keeps_order, expected) in [(false, &[0, 2][..]), (true, &[0, 1, 3, 2])] {
         let mut leader = Leader::ordered();
         leader.publish_keys(b"aaba");
-        let leased = leader.turn(|engine| {
+        let leased = leader.iteration(|engine| {
             engine.index_ahead();
             engine.lease_to_forwarder((9, 1 << 20), i64::MAX, keeps_order)
         });

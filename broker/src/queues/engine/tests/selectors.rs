@@ -27,7 +27,7 @@ fn call(
         action: action.into(),
         ..ConsumerCall::default()
     };
-    leader.turn(|engine| engine.handle_consumer(&call))
+    leader.iteration(|engine| engine.handle_consumer(&call))
 }
 
 fn subscribe(leader: &mut Leader, number: i64, selector: Option<String>, credit: u64) {
@@ -72,7 +72,7 @@ proptest! {
                 leased.extend(taken);
             } else if !leased.is_empty() {
                 let message = leased.remove(n as usize % leased.len());
-                leader.turn(|engine| engine.settle(message.0, Disposition::Release));
+                leader.iteration(|engine| engine.settle(message.0, Disposition::Release));
                 ready.insert(message);
             }
         }
@@ -86,8 +86,8 @@ fn a_selector_that_searches_a_backlog_delays_no_other_consumer() {
     subscribe(&mut leader, 1, Some("n = 4999".to_owned()), 1);
     subscribe(&mut leader, 2, None, 1);
     assert_eq!(pushed(&mut leader), [0]);
-    while leader.engine.next_turn_ms() < i64::MAX {
-        leader.turn(|_| ());
+    while leader.engine.next_iteration_ms() < i64::MAX {
+        leader.iteration(|_| ());
     }
     assert_eq!(pushed(&mut leader), [4999]);
 }
@@ -108,6 +108,6 @@ fn a_new_leader_keeps_the_queue_for_its_exclusive_consumer() {
         leader.fail_over();
         assert_eq!(attach(&mut leader, 2), QueueStatus::ExclusiveUse);
     }
-    leader.turn(|engine| engine.remove_ended(|_| true));
+    leader.iteration(|engine| engine.remove_ended(|_| true));
     assert_eq!(attach(&mut leader, 2), QueueStatus::Ok);
 }

@@ -15,7 +15,7 @@ fn call(
         value: value.map(Into::into),
         lock_ms: LEASE_MS,
     };
-    leader.turn(|engine| engine.handle_session(&call))
+    leader.iteration(|engine| engine.handle_session(&call))
 }
 
 #[derive(Debug, Default)]
@@ -71,7 +71,7 @@ fn step(leader: &mut Leader, keys: &mut [Key; 3], (number, name): (u8, u8), id: 
         }
         5 if is_locked && key.leased > 0 => {
             key.leased -= 1;
-            leader.turn(|engine| engine.settle(key.unfinished.remove(0), Disposition::Accept));
+            leader.iteration(|engine| engine.settle(key.unfinished.remove(0), Disposition::Accept));
         }
         6 => {
             for action in [SessionAction::SetState, SessionAction::Renew] {
@@ -91,7 +91,9 @@ fn step(leader: &mut Leader, keys: &mut [Key; 3], (number, name): (u8, u8), id: 
         _ => {
             let received = leader.receive_up_to(1, 0, &[]).pop();
             assert_eq!(received, next.map(|(offset, _)| offset));
-            leader.turn(|engine| engine.settle_all(&session_holder_prefix(0), Disposition::Unsent));
+            leader.iteration(|engine| {
+                engine.settle_all(&session_holder_prefix(0), Disposition::Unsent)
+            });
         }
     }
 }
@@ -111,9 +113,9 @@ fn a_receive_gets_several_messages_of_a_key_and_blocks_the_others() {
     let mut leader = Leader::ordered();
     leader.publish_keys(b"abaab");
     assert_eq!(leader.receive_up_to(2, 0, &[]), [0, 2]);
-    leader.turn(|engine| engine.settle(0, Disposition::Fail));
+    leader.iteration(|engine| engine.settle(0, Disposition::Fail));
     assert_eq!(leader.receive_up_to(9, 0, &[]), [1, 4]);
-    leader.turn(|engine| engine.settle(2, Disposition::Accept));
+    leader.iteration(|engine| engine.settle(2, Disposition::Accept));
     assert_eq!(leader.receive_up_to(9, 0, &[]), [0, 3]);
 }
 
@@ -138,7 +140,7 @@ fn the_states_of_a_partition_are_bounded_and_survive_a_seek() {
     });
     assert_eq!(stored.count(), 47);
     leader.publish_keys(&[1, 200]);
-    leader.turn(|engine| engine.seek(&ShareProgress::begin(0, 0)));
+    leader.iteration(|engine| engine.seek(&ShareProgress::begin(0, 0)));
     assert_eq!(
         call(&mut leader, SessionAction::List, 0, None).values.len(),
         48 + 2

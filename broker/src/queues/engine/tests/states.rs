@@ -5,7 +5,7 @@ use crate::rpc::{PeekCall, PeekedState};
 use tidelog_messaging::{ANNOTATION_BYTES_MAX, Value};
 
 fn peek(leader: &mut Leader, from: i64) -> Vec<(i64, PeekedState)> {
-    let reply = leader.turn(|engine| {
+    let reply = leader.iteration(|engine| {
         engine.peek(&PeekCall {
             from,
             messages: 4,
@@ -24,7 +24,7 @@ fn a_deferred_message_is_delivered_only_by_its_offset() {
     let mut leader = Leader::new(QueueSettings::default());
     leader.publish_keys(b"ab");
     leader.receive();
-    leader.turn(|engine| engine.settle(0, Disposition::Defer));
+    leader.iteration(|engine| engine.settle(0, Disposition::Defer));
     for _ in 0..2 {
         leader.fail_over();
         assert_eq!(leader.receive_up_to(9, 0, &[]), [1]);
@@ -58,10 +58,10 @@ fn annotations_reach_the_dead_letter_and_expired_messages_may_have_none() {
         (&"x".repeat(ANNOTATION_BYTES_MAX), false),
     ] {
         let added = record::encode_table(&reason(text));
-        assert_eq!(leader.turn(|engine| engine.annotate(0, &added)), fits);
+        assert_eq!(leader.iteration(|engine| engine.annotate(0, &added)), fits);
     }
     leader.now_ms += 9;
-    leader.turn(|engine| engine.settle(0, Disposition::Reject));
+    leader.iteration(|engine| engine.settle(0, Disposition::Reject));
     leader.fail_over();
     let dead = leader.take_batch().messages.into_iter();
     let properties =
@@ -80,7 +80,7 @@ fn peeking_indexes_nothing_and_only_delayed_messages_can_be_cancelled() {
         ..Message::default()
     });
     assert_eq!(peek(&mut leader, 100), [(100, PeekedState::Delayed)]);
-    assert!(leader.turn(|engine| engine.cancel_delayed(&[99, 100])));
+    assert!(leader.iteration(|engine| engine.cancel_delayed(&[99, 100])));
     assert_eq!(peek(&mut leader, 99), [(99, PeekedState::Ready)]);
 }
 
@@ -92,7 +92,7 @@ fn a_peek_finds_a_deferred_message_after_its_expiry() {
     });
     leader.publish_keys(b"a");
     leader.receive();
-    leader.turn(|engine| engine.settle(0, Disposition::Defer));
+    leader.iteration(|engine| engine.settle(0, Disposition::Defer));
     leader.now_ms += 10;
     assert_eq!(peek(&mut leader, 0), [(0, PeekedState::Deferred)]);
     assert!(leader.receive_up_to(1, 0, &[0]).is_empty());

@@ -148,17 +148,22 @@ impl State {
                 break;
             }
         }
-        let acquired = builder.0.runs.iter().filter_map(|run| match run.state {
-            ShareState::Acquired {
-                delivery_count: deliveries,
-                ..
-            } => Some(AcquiredRange {
-                first: run.first,
-                last: run.last,
-                deliveries,
-            }),
-            _ => None,
-        });
+        let acquired =
+            builder
+                .0
+                .state_batches
+                .iter()
+                .filter_map(|state_batch| match state_batch.state {
+                    ShareState::Acquired {
+                        delivery_count: deliveries,
+                        ..
+                    } => Some(AcquiredRange {
+                        first: state_batch.first,
+                        last: state_batch.last,
+                        deliveries,
+                    }),
+                    _ => None,
+                });
         Acquisition {
             ranges: acquired.collect(),
             step: builder.0,
@@ -181,7 +186,7 @@ impl State {
             let Some(batch) = part.batch else {
                 builder.push((first, last), ShareState::Done);
                 // Records that were delivered but never finished count as lost.
-                builder.0.tally.lost += if *deliveries > 0 { count } else { 0 };
+                builder.0.totals.lost += if *deliveries > 0 { count } else { 0 };
                 continue;
             };
             let deliveries = deliveries.saturating_add(1);
@@ -197,7 +202,7 @@ impl State {
             };
             if taken > 0 {
                 builder.push((first, first + taken as i64 - 1), acquired);
-                builder.0.tally.redelivered += if deliveries > 1 { taken } else { 0 };
+                builder.0.totals.redelivered += if deliveries > 1 { taken } else { 0 };
                 budget.taken += taken;
                 budget.is_isolated = size_limit.is_some();
             }

@@ -9,7 +9,7 @@ use super::{AcknowledgeType, Acknowledgement};
 use crate::shares::ShareError;
 use crate::shares::delay::Delay;
 use tidelog_storage::log::{
-    ArchiveReason, Run, ShareProgress, ShareState, ShareStep, ShareVersion, Spans,
+    ArchiveReason, ShareProgress, ShareState, ShareStep, ShareVersion, Spans, StateBatch,
 };
 
 mod acquire;
@@ -23,7 +23,7 @@ pub use acquire::{AcquireRequest, FoundRange};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Moment {
     /// Monotonic time since an arbitrary instant in this process. Locks and backoffs expire by it.
-    pub run_ms: u64,
+    pub monotonic_ms: u64,
     /// Time since the Unix epoch, which tells the next leader when a backoff ends. It may jump in
     /// either direction.
     pub wall_ms: i64,
@@ -76,8 +76,8 @@ impl State {
             delay: Delay::default(),
             delayed: None,
         };
-        for run in progress.runs() {
-            state.track_run(&run, config, now);
+        for state_batch in progress.state_batches() {
+            state.track_state_batch(&state_batch, config, now);
         }
         state.progress = progress;
         state
@@ -99,8 +99,8 @@ impl State {
 
     /// Applies a step that is replicated as part of the previous change.
     pub fn amend(&mut self, step: &ShareStep, config: &SharePartitionConfig, now: Moment) {
-        for run in &step.runs {
-            self.track_run(run, config, now);
+        for state_batch in &step.state_batches {
+            self.track_state_batch(state_batch, config, now);
         }
         self.progress.amend(step);
         let start = self.progress.start;
@@ -110,11 +110,16 @@ impl State {
         self.abandoned.remove_below(start);
     }
 
-    fn track_run(&mut self, run: &Run, config: &SharePartitionConfig, now: Moment) {
+    fn track_state_batch(
+        &mut self,
+        state_batch: &StateBatch,
+        config: &SharePartitionConfig,
+        now: Moment,
+    ) {
         let (mut lock, mut ready, mut backoff) = (None, None, None);
-        match run.state {
+        match state_batch.state {
             ShareState::Acquired { .. } => {
-                let lock_end = now.run_ms + config.lock_ms;
+                let lock_end = now.monotonic_ms + config.lock_ms;
                 lock = Some(lock_end);
                 self.earliest_lock_end = self.earliest_lock_end.min(lock_end);
             }
@@ -127,27 +132,30 @@ impl State {
                 // adjusted.
                 let left = not_before_ms.saturating_sub(now.wall_ms);
                 let max_backoff = config.backoff_cap_ms().saturating_add(config.stagger_ms);
-                let backoff_end = now.run_ms + left.clamp(0, max_backoff) as u64;
+                let backoff_end = now.monotonic_ms + left.clamp(0, max_backoff) as u64;
                 backoff = Some(backoff_end);
                 self.earliest_backoff_end = self.earliest_backoff_end.min(backoff_end);
             }
-            _ => self.abandoned.set(run.first, run.last, None),
+            _ => self
+                .abandoned
+                .set(state_batch.first, state_batch.last, None),
         }
-        self.locks.set(run.first, run.last, lock);
-        self.ready.set(run.first, run.last, ready);
-        self.backoffs.set(run.first, run.last, backoff);
+        self.locks.set(state_batch.first, state_batch.last, lock);
+        self.ready.set(state_batch.first, state_batch.last, ready);
+        self.backoffs
+            .set(state_batch.first, state_batch.last, backoff);
     }
 
     /// Makes records available whose backoff or delay has expired. Returns whether there were any.
     pub fn expire_backoffs(&mut self, now: Moment) -> bool {
         let was_delayed = self.delayed.take_if(|until| *until <= now.wall_ms);
-        if self.earliest_backoff_end > now.run_ms {
+        if self.earliest_backoff_end > now.monotonic_ms {
             return was_delayed.is_some();
         }
         self.earliest_backoff_end = u64::MAX;
         let mut expired = Vec::new();
         for (first, last, until) in self.backoffs.iter() {
-            if *until > now.run_ms {
+            if *until > now.monotonic_ms {
                 self.earliest_backoff_end = self.earliest_backoff_end.min(*until);
                 continue;
             }
@@ -181,7 +189,7 @@ impl State {
         let delayed = self.delayed.unwrap_or(i64::MAX);
         let delayed = delayed.saturating_sub(now.wall_ms).max(0) as u64;
         let earliest = self.earliest_backoff_end.min(self.earliest_lock_end);
-        delayed.min(earliest.saturating_sub(now.run_ms))
+        delayed.min(earliest.saturating_sub(now.monotonic_ms))
     }
 
     /// Advances the log start offset and archives the records below it. Pending dead letters are
@@ -196,7 +204,7 @@ impl State {
         let mut lose = |first: i64, last: i64| {
             if first <= last {
                 builder.push((first, last), ShareState::Done);
-                builder.0.tally.lost += count(first, last);
+                builder.0.totals.lost += count(first, last);
             }
         };
         for (first, last, state) in self.progress.within(at, end) {
@@ -281,9 +289,10 @@ impl State {
         now: Moment,
     ) -> Result<ShareStep, ShareError> {
         let result = self.acknowledge(member, all, config, now)?;
-        self.renew(&result.renewed, now.run_ms + config.lock_ms);
-        for run in &result.step.runs {
-            self.abandoned.set(run.first, run.last, None);
+        self.renew(&result.renewed, now.monotonic_ms + config.lock_ms);
+        for state_batch in &result.step.state_batches {
+            self.abandoned
+                .set(state_batch.first, state_batch.last, None);
         }
         Ok(result.step)
     }
@@ -331,7 +340,7 @@ impl State {
             let state = self.progress.state_of(*offset);
             if matches!(state, ShareState::Dead { .. }) {
                 builder.push((*offset, *offset), ShareState::Done);
-                builder.0.tally.dead_letters += u64::from(written);
+                builder.0.totals.dead_letters += u64::from(written);
             }
         }
         builder.0
@@ -368,18 +377,18 @@ impl State {
         builder.0
     }
 
-    /// When the earliest lock expires, in [`Moment::run_ms`].
+    /// When the earliest lock expires, in [`Moment::monotonic_ms`].
     pub fn first_lock_end(&self) -> Option<u64> {
         self.locks.iter().map(|(_, _, end)| *end).min()
     }
 
-    /// When the lock on `offset` expires, in [`Moment::run_ms`].
+    /// When the lock on `offset` expires, in [`Moment::monotonic_ms`].
     pub fn lock_end(&self, offset: i64) -> Option<u64> {
         let lock = self.locks.within(offset, offset).next();
         lock.map(|(_, _, end)| *end)
     }
 
-    /// When the backoff of `offset` ends, in [`Moment::run_ms`].
+    /// When the backoff of `offset` ends, in [`Moment::monotonic_ms`].
     pub fn backoff_end(&self, offset: i64) -> Option<u64> {
         let backoff = self.backoffs.within(offset, offset).next();
         backoff.map(|(_, _, end)| *end)
@@ -396,9 +405,9 @@ struct StepBuilder(ShareStep);
 
 impl StepBuilder {
     fn push(&mut self, (first, last): (i64, i64), state: ShareState) {
-        match self.0.runs.last_mut() {
+        match self.0.state_batches.last_mut() {
             Some(before) if before.last + 1 == first && before.state == state => before.last = last,
-            _ => self.0.runs.push(Run { first, last, state }),
+            _ => self.0.state_batches.push(StateBatch { first, last, state }),
         }
     }
 
@@ -429,8 +438,8 @@ impl StepBuilder {
     ) {
         let more = count(range.0, range.1);
         match reason {
-            ArchiveReason::Rejected => self.0.tally.rejected += more,
-            ArchiveReason::Exhausted => self.0.tally.exhausted += more,
+            ArchiveReason::Rejected => self.0.totals.rejected += more,
+            ArchiveReason::Exhausted => self.0.totals.exhausted += more,
         }
         let state = match config.dead_letters {
             true => ShareState::Dead {
@@ -452,7 +461,7 @@ impl StepBuilder {
     ) {
         match kind {
             AcknowledgeType::Accept => {
-                self.0.tally.acknowledged += count(range.0, range.1);
+                self.0.totals.acknowledged += count(range.0, range.1);
                 self.push(range, ShareState::Done);
             }
             AcknowledgeType::Gap => self.push(range, ShareState::Done),

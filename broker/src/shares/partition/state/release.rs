@@ -11,13 +11,13 @@ type Lock = ((i64, i64), u16);
 impl State {
     /// Releases the records whose locks have expired.
     pub fn expire_locks(&mut self, config: &SharePartitionConfig, now: Moment) -> ShareStep {
-        if self.earliest_lock_end > now.run_ms {
+        if self.earliest_lock_end > now.monotonic_ms {
             return ShareStep::default();
         }
         let ends = self.locks.iter().map(|(_, _, end)| *end);
-        let running = ends.filter(|end| *end > now.run_ms);
+        let running = ends.filter(|end| *end > now.monotonic_ms);
         self.earliest_lock_end = running.min().unwrap_or(u64::MAX);
-        let expired = self.locks_where(|_, end| end <= now.run_ms);
+        let expired = self.locks_where(|_, end| end <= now.monotonic_ms);
         self.abandon(&expired, config, now).0
     }
 
@@ -67,8 +67,9 @@ impl State {
         }
         let config = config();
         let abandoned = self.abandoned.iter();
-        let runs = abandoned.flat_map(|(first, last, ())| self.progress.within(first, last));
-        let each = runs.map(|(_, _, state)| match state {
+        let state_batches =
+            abandoned.flat_map(|(first, last, ())| self.progress.within(first, last));
+        let each = state_batches.map(|(_, _, state)| match state {
             ShareState::Acquired {
                 delivery_count: deliveries,
                 member: holder,
@@ -111,11 +112,11 @@ impl State {
             self.abandoned.set(range.0, range.1, Some(()));
             builder.release(range, deliveries, config, now);
         }
-        for run in &mut builder.0.runs {
+        for state_batch in &mut builder.0.state_batches {
             if let ShareState::Available {
                 delivery_count: deliveries,
                 not_before_ms,
-            } = &mut run.state
+            } = &mut state_batch.state
                 && config.stagger_ms > 0
                 && config.is_final_retry(deliveries.saturating_add(1))
             {

@@ -70,7 +70,7 @@ impl Handshake<'_> {
             return Err(unexpected("start-ok"));
         };
         start_ok.properties = abridged(start_ok.properties);
-        let user = log_in(self.session, &start_ok).await?;
+        let user = authenticate(self.session, &start_ok).await?;
         self.send(OFFER.into()).await?;
         let Method::ConnectionTuneOk(tuned) = self.receive().await? else {
             return Err(unexpected("tune-ok"));
@@ -141,11 +141,14 @@ fn start(has_certificate: bool) -> ConnectionStart {
     }
 }
 
-async fn log_in(session: &dyn Session, start_ok: &ConnectionStartOk) -> Result<User, Refusal> {
+async fn authenticate(
+    session: &dyn Session,
+    start_ok: &ConnectionStartOk,
+) -> Result<User, Refusal> {
     let mechanism = &*start_ok.mechanism;
     let user = match (mechanism, password(mechanism, &start_ok.response)) {
-        ("EXTERNAL", _) => session.log_in(Credentials::Certificate).await,
-        (_, Some((name, password))) => session.log_in_as(&name, &password).await,
+        ("EXTERNAL", _) => session.authenticate(Credentials::Certificate).await,
+        (_, Some((name, password))) => session.authenticate_as(&name, &password).await,
         (_, None) => None,
     };
     user.ok_or_else(|| {

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::cell::LazyCell;
 use tidelog_messaging::catalog::namespace_prefix;
-use tidelog_messaging::{Expressions, OtherAcls, Right};
+use tidelog_messaging::{Expressions, OtherAcls, Permission};
 
 #[derive(Deserialize)]
 pub struct PermissionBody {
@@ -102,7 +102,7 @@ pub fn listed(
                         let derived = || of_acls.get(&(user.clone(), vhost.clone()));
                         record.permissions.get(vhost).or_else(derived).cloned()
                     }
-                    None => rights_on(call, user, &any_name),
+                    None => permissions_on(call, user, &any_name),
                 };
             found.extend(expressions.map(|expressions| describe(user, vhost, &expressions)));
         }
@@ -111,10 +111,11 @@ pub fn listed(
 }
 
 /// `.*` for each right that the user has on a name that stands for a whole virtual host.
-fn rights_on(call: &Call, user: &str, any_name: &str) -> Option<Expressions> {
+fn permissions_on(call: &Call, user: &str, any_name: &str) -> Option<Expressions> {
     let user = at_caller(call, user);
-    let rights = [Right::Configure, Right::Write, Right::Read];
-    let rights = rights.map(|right| call.core().has_right(&user, right, any_name));
-    let expressions = rights.map(|has| if has { ".*" } else { "" }.to_owned());
-    rights.contains(&true).then_some(expressions)
+    let permissions = [Permission::Configure, Permission::Write, Permission::Read];
+    let permissions =
+        permissions.map(|permission| call.core().has_permission(&user, permission, any_name));
+    let expressions = permissions.map(|has| if has { ".*" } else { "" }.to_owned());
+    permissions.contains(&true).then_some(expressions)
 }

@@ -53,7 +53,7 @@ impl Call {
         let session = session.ok_or_else(ApiError::unauthenticated)?;
         let credentials = basic_credentials(&parts.headers);
         let (name, password) = credentials.ok_or_else(ApiError::unauthenticated)?;
-        let user = session.log_in_as(&name, &password);
+        let user = session.authenticate_as(&name, &password);
         let user = user.await.ok_or_else(ApiError::unauthenticated)?;
 
         let query = Query::<HashMap<String, String>>::try_from_uri(&parts.uri);

@@ -11,7 +11,7 @@ use tidelog_messaging::catalog::{
     Forwarding, Kind, NO_SESSION_REASON, Queue, QueueId, SERVICE_BUS_SESSIONS,
 };
 use tidelog_messaging::{
-    Client, Delivery, Error, Forwarder, Message, Messaging, Table, Value, Verdict,
+    Client, Delivery, Error, ForwardResult, Forwarder, Message, Messaging, Table, Value,
 };
 use tidelog_values::clock::now_ms;
 use tokio::task::unconstrained;
@@ -59,7 +59,7 @@ impl ServiceBus {
         queue: &Queue,
         mut message: Message,
         target: Option<&str>,
-    ) -> Result<Verdict, Error> {
+    ) -> Result<ForwardResult, Error> {
         let owner = queue
             .settings
             .forwarding
@@ -95,7 +95,7 @@ impl ServiceBus {
                 kind: Kind::Queue,
                 name,
             }),
-            None => Ok(Verdict::Done),
+            None => Ok(ForwardResult::Done),
         }
     }
 }
@@ -112,10 +112,10 @@ fn identify(message: &mut Message, target: &Queue) {
     }
 }
 
-fn dead_letter(reason: &str) -> Verdict {
+fn dead_letter(reason: &str) -> ForwardResult {
     let annotations = vec![(DEAD_LETTER_REASON.to_owned(), Value::text(reason))];
     let reason = reason.to_owned();
-    Verdict::Reject {
+    ForwardResult::Reject {
         reason,
         annotations,
     }
@@ -131,7 +131,7 @@ impl Forwarder for ServiceBus {
         Some(forwarding.parameters.clone()).filter(|queue| !queue.is_empty())
     }
 
-    fn forward(&self, queue: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, Verdict> {
+    fn forward(&self, queue: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, ForwardResult> {
         Box::pin(async move {
             let (mut message, age_ms) =
                 (delivery.message, (now_ms() - delivery.appended_ms).max(0));
@@ -166,18 +166,18 @@ impl Forwarder for ServiceBus {
                 self.publish(&queue, message, target.as_deref()).await,
                 target,
             ) {
-                (Ok(verdict), _) => return verdict,
+                (Ok(forward_result), _) => return forward_result,
                 // A full subscription does not hold up the others. The topic counts the discard.
                 (Err(error @ Error::Overflow(_)), None) => {
                     let (reason, annotations) = (error.to_string(), Vec::new());
-                    return Verdict::Reject {
+                    return ForwardResult::Reject {
                         reason,
                         annotations,
                     };
                 }
                 (Err(error), _) => error,
             };
-            Verdict::Retry {
+            ForwardResult::Retry {
                 after: RETRY_PAUSE * (1 << delivery.failures.min(12)),
                 reason: error.to_string(),
             }

@@ -95,7 +95,7 @@ impl Grants {
                 password: token,
             },
         };
-        let user = session.log_in(credentials).await;
+        let user = session.authenticate(credentials).await;
         let user =
             user.ok_or_else(|| fault(UNAUTHORIZED, "the token is invalid or has expired"))?;
         self.key_id = Some(key_id.to_owned());

@@ -62,7 +62,7 @@ impl Handshake<'_> {
         self.output.send(|out| out.extend_from_slice(AMQP_HEADER));
         (header == AMQP_HEADER).then_some(())?;
         if user.is_none() && !self.session.has_sasl() {
-            user = self.session.log_in_as("", "").await;
+            user = self.session.authenticate_as("", "").await;
         }
         let open = self.receive(FrameKind::Amqp, OPEN).await?;
         let idle_ms = open.at(4).uint().unwrap_or(0);
@@ -115,11 +115,11 @@ impl Handshake<'_> {
         let parts: Vec<&str> = response.splitn(3, '\0').collect();
         let user = match (&*mechanism, &parts[..]) {
             ("PLAIN", &[role, name, password]) if role.is_empty() || role == name => {
-                self.session.log_in_as(name, password).await.map(Some)
+                self.session.authenticate_as(name, password).await.map(Some)
             }
             ("EXTERNAL", _) => self
                 .session
-                .log_in(Credentials::Certificate)
+                .authenticate(Credentials::Certificate)
                 .await
                 .map(Some),
             ("ANONYMOUS" | "MSSBCBS", _) => Some(None),

@@ -204,7 +204,7 @@ async fn admit(
         password: str::from_utf8(connect.password.as_deref().unwrap_or_default())
             .unwrap_or_default(),
     };
-    let user = transport.log_in(credentials).await;
+    let user = transport.authenticate(credentials).await;
     let user =
         user.ok_or_else(|| Failure::new(Reason::BAD_CREDENTIALS, "authentication failed"))?;
     if let Some(reason) = transport.account().close_reason() {

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::{ConnectionId, DEFAULT_NAMESPACE};
 use tidelog_messaging::{
-    Client, EntryKey, MQTT_SESSIONS, MqttDiscard, OwnedWrite, SharingMember, Tenure, TopicAccess,
-    UniqueMessages, User, record,
+    Client, EntryKey, MQTT_SESSIONS, MqttDiscard, OwnedWrite, OwnershipChange, SharingMember,
+    TopicAccess, UniqueMessages, User, record,
 };
 use tidelog_values::clock::now_ms;
 
@@ -109,21 +109,24 @@ impl Session {
             self.unsaved = HashSet::new();
         }
         match self.has_unsaved() {
-            true => self.write(Tenure::Keep).await,
+            true => self.write(OwnershipChange::Keep).await,
             false => Ok(()),
         }
     }
 
-    async fn write(&mut self, tenure: Tenure) -> Result<()> {
+    async fn write(&mut self, ownership: OwnershipChange) -> Result<()> {
         self.sequence += 1;
         self.is_blank = false;
-        let parts = self.unsaved.iter().filter(|_| tenure != Tenure::Delete);
+        let parts = self
+            .unsaved
+            .iter()
+            .filter(|_| ownership != OwnershipChange::Delete);
         let changes = parts.map(|part| self.state.encode(part)).collect();
         let write = OwnedWrite {
             owner: self.owner,
             sequence: self.sequence,
             changes,
-            tenure,
+            ownership,
         };
         if !self
             .server
@@ -279,14 +282,14 @@ impl Session {
             .get_or_insert_with(now_ms);
         self.touch(Part::Lifetime);
         loop {
-            let tenure = match self.settle().await {
-                Ok(()) if !self.is_persistent() => Tenure::Delete,
-                Ok(()) => Tenure::ReleaseUntil(
+            let ownership = match self.settle().await {
+                Ok(()) if !self.is_persistent() => OwnershipChange::Delete,
+                Ok(()) => OwnershipChange::ReleaseUntil(
                     self.state.will_due_ms().unwrap_or(self.state.expires_ms()),
                 ),
-                Err(_) => Tenure::ReleaseUntil(now_ms() + RETRY_DELAY.as_millis() as i64),
+                Err(_) => OwnershipChange::ReleaseUntil(now_ms() + RETRY_DELAY.as_millis() as i64),
             };
-            match self.write(tenure).await {
+            match self.write(ownership).await {
                 Err(failure) if failure.reason == Reason::UNAVAILABLE => {
                     tokio::time::sleep(RETRY_DELAY).await
                 }

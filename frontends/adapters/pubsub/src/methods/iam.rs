@@ -12,7 +12,7 @@ use crate::wire::{
 use prost::Message as _;
 use std::sync::Arc;
 use tidelog_messaging::catalog::Queue;
-use tidelog_messaging::{Right, TopicAccess, Value};
+use tidelog_messaging::{Permission, TopicAccess, Value};
 
 const POLICY_ATTRIBUTE: &str = "pubsub.iam-policy";
 
@@ -147,7 +147,9 @@ pub async fn test_permissions(
         call.client(name.project),
     );
     let resource = resource.as_deref();
-    let has = |right| resource.is_some_and(|resource| core.has_right(&call.user, right, resource));
+    let has = |permission| {
+        resource.is_some_and(|resource| core.has_permission(&call.user, permission, resource))
+    };
     let may_read = match name.collection {
         Collection::Topics => resource.is_some_and(|topic| {
             core.authorize_topic(&client, topic, TopicAccess::Read)
@@ -163,12 +165,12 @@ pub async fn test_permissions(
         Some("get" | "getIamPolicy" | "attach" | "listRevisions" | "validate") => {
             resource.is_some()
         }
-        Some("publish") => has(Right::Write),
+        Some("publish") => has(Permission::Write),
         Some("attachSubscription" | "consume" | "seek") => may_read,
         Some("update" | "setIamPolicy" | "commit" | "rollback") => {
             resource.is_some_and(|resource| core.may_alter(&call.user, resource))
         }
-        Some("create" | "delete") => has(Right::Configure),
+        Some("create" | "delete") => has(Permission::Configure),
         _ => false,
     });
     Ok(PermissionsResponse { permissions })

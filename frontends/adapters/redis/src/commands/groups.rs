@@ -8,7 +8,7 @@ use crate::reply::{OK, Reply};
 use bytes::Bytes;
 use tidelog_messaging::catalog::{QueueDefinition, Subscription};
 use tidelog_messaging::{
-    Cursor, DeleteConditions, EntryId, Error, NamedCall, NamedLease, NamedReply, Stream,
+    Cursor, DeleteConditions, EntryId, Error, NamedCall, NamedReply, PendingEntry, Stream,
     StreamAccess, Value,
 };
 
@@ -119,7 +119,7 @@ impl<'a> Group<'a> {
             .ok_or_else(|| self.missing.clone())
     }
 
-    pub fn entries(&self, leases: &[NamedLease]) -> Result<Reply> {
+    pub fn entries(&self, leases: &[PendingEntry]) -> Result<Reply> {
         let entries = leases.iter().map(|lease| match &lease.fields {
             Some(record) => self.context.entry(&self.stream, lease.id, record),
             None => self

@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::reply::Reply::{self, Array, Bulk, Id, Integer, Map, Null};
 use std::ops::Range;
 use tidelog_messaging::{
-    Cursor, EntryId, Error, LeaseRange, NamedCall, NamedLease, NamedReply, Stream, StreamAccess,
+    Cursor, EntryId, Error, LeaseRange, NamedCall, NamedReply, PendingEntry, Stream, StreamAccess,
 };
 
 /// The size of the description of a group or a consumer, at most.
@@ -49,7 +49,7 @@ async fn details(
     let mut consumers = Vec::new();
     for holder in state.holders {
         context.spend(DESCRIPTION_BYTES)?;
-        let render = |lease: NamedLease, _| {
+        let render = |lease: PendingEntry, _| {
             Reply::array([
                 Id(lease.id),
                 Integer(lease.delivered_ms),
@@ -65,7 +65,7 @@ async fn details(
             ("pending", pending),
         ]));
     }
-    let render = |lease: NamedLease, _| {
+    let render = |lease: PendingEntry, _| {
         Reply::array([
             Id(lease.id),
             Bulk(lease.holder),

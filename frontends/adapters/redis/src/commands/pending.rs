@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::error::{Result, failure, quoted};
 use crate::reply::Reply;
 use tidelog_messaging::{
-    EntryId, EntryIds, LeaseRange, NamedCall, NamedLease, NamedReply, StreamAccess, Transfer,
+    EntryId, EntryIds, LeaseRange, NamedCall, NamedReply, PendingEntry, StreamAccess, Transfer,
 };
 
 pub async fn acknowledge(context: &Context, mut arguments: Arguments<'_>) -> Result<Reply> {
@@ -30,7 +30,7 @@ pub(super) async fn list(
     context: &Context,
     group: &Group<'_>,
     mut range: LeaseRange,
-    render: fn(NamedLease, i64) -> Reply,
+    render: fn(PendingEntry, i64) -> Reply,
 ) -> Result<Reply> {
     let mut all = Vec::new();
     loop {
@@ -89,7 +89,7 @@ pub async fn pending(context: &Context, mut arguments: Arguments<'_>) -> Result<
         holder: arguments.take().ok().cloned(),
     };
     arguments.finish()?;
-    let render = |lease: NamedLease, now_ms: i64| {
+    let render = |lease: PendingEntry, now_ms: i64| {
         let idle_ms = (now_ms - lease.delivered_ms).max(0);
         Reply::array([
             Reply::Id(lease.id),

@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::wire::{Input, from_hex, hex, sha256_hex};
 use serde_json::{Value as Json, json};
 use tidelog_messaging::catalog::Queue;
-use tidelog_messaging::{Right, User};
+use tidelog_messaging::{Permission, User};
 use uuid::Uuid;
 
 const TOKEN_BYTES_MAX: usize = 4096;
@@ -58,7 +58,7 @@ pub async fn confirm(call: &Call<'_>) -> Result<Json> {
         .resource("sns", call.input.required("TopicArn")?);
     let name = address::subscription_entry(topic.ok_or_else(invalid)?, &id);
     // A forged claim reveals nothing, and leaves no entry under its user in the audit log.
-    call.require(Right::Configure, &name)
+    call.require(Permission::Configure, &name)
         .map_err(|_| invalid())?;
     let found = call
         .core

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::{Forwarding, Queue, QueueSettings};
 use tidelog_messaging::{
-    Delivery, Forwarder, Message, Messaging, Table, Vault, Verdict, masked_url,
+    Delivery, ForwardResult, Forwarder, Message, Messaging, Table, Vault, masked_url,
 };
 use tidelog_push::{Request, Sender, jitter};
 use tokio::task::{JoinSet, spawn_blocking};
@@ -49,20 +49,24 @@ fn attribute<'a>(entry: &'a Queue, name: &str) -> &'a str {
     stored::attribute(entry, name).unwrap_or_default()
 }
 
-fn reject(reason: String) -> Verdict {
-    Verdict::Reject {
+fn reject(reason: String) -> ForwardResult {
+    ForwardResult::Reject {
         reason,
         annotations: Vec::new(),
     }
 }
 
 impl Forwarder for Notifier {
-    fn forward(&self, subscription: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, Verdict> {
+    fn forward(
+        &self,
+        subscription: Arc<Queue>,
+        delivery: Delivery,
+    ) -> BoxFuture<'_, ForwardResult> {
         Box::pin(async move {
             match self.deliver(&subscription, &delivery).await {
-                Ok(verdict) => verdict,
+                Ok(forward_result) => forward_result,
                 Err(error) if error.is_sender_fault() => reject(error.message),
-                Err(error) => Verdict::Retry {
+                Err(error) => ForwardResult::Retry {
                     after: UNAVAILABLE_DELAY,
                     reason: error.message,
                 },
@@ -90,7 +94,7 @@ impl Forwarder for Notifier {
         })
     }
 
-    fn copy_failed(&self, error: &tidelog_messaging::Error) -> Verdict {
+    fn copy_failed(&self, error: &tidelog_messaging::Error) -> ForwardResult {
         reject(error.to_string())
     }
 }
@@ -263,12 +267,12 @@ impl Notifier {
         }))
     }
 
-    async fn deliver(&self, subscription: &Queue, delivery: &Delivery) -> Result<Verdict> {
+    async fn deliver(&self, subscription: &Queue, delivery: &Delivery) -> Result<ForwardResult> {
         if address::is_pending(subscription) {
-            return Ok(Verdict::Done);
+            return Ok(ForwardResult::Done);
         }
         let Some(content) = self.render(subscription, delivery).await? else {
-            return Ok(Verdict::Done);
+            return Ok(ForwardResult::Done);
         };
         let attempt = match attribute(subscription, "Protocol") {
             "sqs" => {
@@ -296,7 +300,7 @@ impl Notifier {
         delivery: &Delivery,
         name: &str,
         content: Content,
-    ) -> Result<Verdict> {
+    ) -> Result<ForwardResult> {
         let queue = self.find(subscription, name).await?;
         // A copy to the stream of a topic could come back for ever.
         if !sqs::address::is_served(&queue) {
@@ -316,7 +320,7 @@ impl Notifier {
                 .then(|| scoped_dedup_id(&queue, &group, dedup_id_of(original).unwrap_or(&id))),
             ..content.into_message()
         };
-        Ok(Verdict::Copy {
+        Ok(ForwardResult::Copy {
             queue: name.to_owned(),
             message: Box::new(message),
         })
@@ -337,7 +341,12 @@ impl Notifier {
     }
 
     /// Fails if the endpoint refuses the message, or no retry is left.
-    async fn post(&self, subscription: &Queue, delivery: &Delivery, body: &str) -> Result<Verdict> {
+    async fn post(
+        &self,
+        subscription: &Queue,
+        delivery: &Delivery,
+        body: &str,
+    ) -> Result<ForwardResult> {
         let url = self.url(subscription)?;
         let policy = self.delivery_policy(subscription).await?;
         let request = self.request(
@@ -354,7 +363,7 @@ impl Notifier {
             request = request.header("x-amz-sns-rawdelivery", "true");
         }
         let (reason, is_temporary) = match self.sender.send(request).await {
-            Ok(response) if response.is_success() => return Ok(Verdict::Done),
+            Ok(response) if response.is_success() => return Ok(ForwardResult::Done),
             Ok(response) => (
                 format!("HTTP status {}", response.status),
                 matches!(response.status, 429 | 500..),
@@ -366,7 +375,7 @@ impl Notifier {
             .get(usize::from(delivery.failures))
             .filter(|_| is_temporary)
         {
-            Some(delay) => Ok(Verdict::Retry {
+            Some(delay) => Ok(ForwardResult::Retry {
                 after: jitter(*delay),
                 reason,
             }),

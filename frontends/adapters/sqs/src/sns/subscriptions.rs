@@ -18,7 +18,7 @@ use tidelog_messaging::catalog::{
     DEFAULT_NAMESPACE, Forwarding, NAME_BYTES_MAX, Queue, QueueDefinition, QueueSettings,
     Subscription, resource_name,
 };
-use tidelog_messaging::{DeleteConditions, Right};
+use tidelog_messaging::{DeleteConditions, Permission};
 use tidelog_messaging::{SEALED_URL_REFUSAL, is_sealed_url, masked_url};
 
 /// The deliveries in flight to a queue, and to an HTTP endpoint.
@@ -103,9 +103,9 @@ async fn check_queue(call: &Call<'_>, topic: &Queue, arn: &str) -> Result<()> {
         ));
     }
     match crate::sqs::address::by_name(call, name).await {
-        Ok(queue) => call.require(Right::Write, &queue.resource),
+        Ok(queue) => call.require(Permission::Write, &queue.resource),
         Err(error) if error.is_not_found() => {
-            call.require(Right::Write, &resource_name(DEFAULT_NAMESPACE, name))
+            call.require(Permission::Write, &resource_name(DEFAULT_NAMESPACE, name))
         }
         Err(error) => Err(error),
     }
@@ -135,7 +135,7 @@ pub async fn subscribe(call: &Call<'_>, notifier: &Arc<Notifier>) -> Result<Json
     match protocol {
         "sqs" => check_queue(call, &topic, endpoint).await?,
         "http" | "https" if !is_fifo(&topic) => {
-            call.require(Right::Configure, &name)?;
+            call.require(Permission::Configure, &name)?;
             notifier.check_endpoint(protocol, endpoint)?;
             forwarding.parallelism = HTTP_PARALLELISM;
             forwarding.parameters = confirmation::new_token(&id, &call.client.user);

@@ -13,7 +13,9 @@ use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::{Forwarding, Queue, QueueSettings};
-use tidelog_messaging::{Delivery, Forwarder, Message, Messaging, Right, Table, Verdict};
+use tidelog_messaging::{
+    Delivery, ForwardResult, Forwarder, Message, Messaging, Permission, Table,
+};
 use tidelog_values::clock::now_ms;
 use uuid::Uuid;
 
@@ -37,14 +39,14 @@ fn named_destination(forwarding: &Forwarding) -> Option<&str> {
 }
 
 impl Forwarder for Mover {
-    fn forward(&self, queue: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, Verdict> {
+    fn forward(&self, queue: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, ForwardResult> {
         Box::pin(async move {
             match self.destination(&queue, &delivery).await {
                 Ok(destination) => copy(&queue, delivery, destination),
-                Err(error) if error.is_sender_fault() => Verdict::Pause {
+                Err(error) if error.is_sender_fault() => ForwardResult::Pause {
                     reason: "CouldNotDetermineMessageSource".to_owned(),
                 },
-                Err(error) => Verdict::Retry {
+                Err(error) => ForwardResult::Retry {
                     after: UNAVAILABLE_DELAY,
                     reason: error.message,
                 },
@@ -78,13 +80,13 @@ impl Mover {
     }
 }
 
-fn copy(queue: &Queue, delivery: Delivery, destination: String) -> Verdict {
+fn copy(queue: &Queue, delivery: Delivery, destination: String) -> ForwardResult {
     let position = [
         &queue.topic_id[..],
         &delivery.id.partition.to_be_bytes(),
         &delivery.id.offset.to_be_bytes(),
     ];
-    Verdict::Copy {
+    ForwardResult::Copy {
         queue: destination,
         message: Box::new(Message {
             id: Some(id_of(queue, &delivery)),
@@ -157,7 +159,7 @@ async fn destination(call: &Call<'_>, source: &Queue) -> Result<String> {
         return Ok(String::new());
     }
     let queue = queue_of(call, "DestinationArn").await?;
-    call.require(Right::Write, &queue.resource)?;
+    call.require(Permission::Write, &queue.resource)?;
     match queue.id != source.id && is_fifo(&queue) == is_fifo(source) {
         true => Ok(queue.definition.name.clone()),
         false => Err(Error::invalid(
@@ -168,7 +170,7 @@ async fn destination(call: &Call<'_>, source: &Queue) -> Result<String> {
 
 pub async fn start(call: &Call<'_>) -> Result<Json> {
     let source = queue_of(call, "SourceArn").await?;
-    call.require(Right::Read, &source.resource)?;
+    call.require(Permission::Read, &source.resource)?;
     if !call
         .core
         .queues(&call.client)

@@ -122,7 +122,7 @@ fn a_member_can_acknowledge_only_its_own_records() {
         let result = fixture
             .state
             .acknowledge(member, all, &DEFAULT, fixture.now);
-        result.map(|result| result.step.tally.acknowledged)
+        result.map(|result| result.step.totals.acknowledged)
     };
     assert_eq!(result("ann", &[accept(0, 3), accept(5, 9)]), Ok(9));
     let is_state = |result| matches!(result, Err(ShareError::InvalidState(_)));

@@ -73,7 +73,7 @@ struct Fixture {
 impl Fixture {
     fn new(config: SharePartitionConfig) -> Fixture {
         let now = Moment {
-            run_ms: 0,
+            monotonic_ms: 0,
             wall_ms: 1_000_000,
         };
         let progress = ShareProgress::begin(7, 0);
@@ -155,7 +155,7 @@ impl Fixture {
     fn fail_over(&mut self) {
         self.in_flight.clear();
         self.model = self.replica_model.clone();
-        let lock_end = self.now.run_ms + self.config.lock_ms;
+        let lock_end = self.now.monotonic_ms + self.config.lock_ms;
         for record in &mut self.model.records {
             if let Record::Acquired { until, .. } = record {
                 *until = lock_end;
@@ -193,13 +193,13 @@ impl Fixture {
         out: &Acquisition,
     ) {
         let (now, config) = (self.now, self.config);
-        for run in out
+        for state_batch in out
             .step
-            .runs
+            .state_batches
             .iter()
-            .filter(|run| run.state == ShareState::Done)
+            .filter(|state_batch| state_batch.state == ShareState::Done)
         {
-            for offset in run.first..=run.last {
+            for offset in state_batch.first..=state_batch.last {
                 let part = self.log.iter().find(|part| part.last >= offset);
                 assert!(
                     part.is_some_and(|part| part.batch.is_none()),
@@ -239,7 +239,7 @@ impl Fixture {
                 *record = Record::Acquired {
                     deliveries,
                     member,
-                    until: now.run_ms + config.lock_ms,
+                    until: now.monotonic_ms + config.lock_ms,
                 };
                 taken += 1;
             }
@@ -315,7 +315,7 @@ impl Fixture {
             .acknowledge(member, &all, &config, now)
             .expect("its own records");
         self.state
-            .renew(&result.renewed, now.run_ms + config.lock_ms);
+            .renew(&result.renewed, now.monotonic_ms + config.lock_ms);
         for ((offset, deliveries), kind) in offsets.iter().zip(kinds.iter().cycle()) {
             match kind {
                 AcknowledgeType::Accept => self.model.accepted += 1,
@@ -328,7 +328,7 @@ impl Fixture {
                     self.model.records[*offset as usize] = Record::Acquired {
                         deliveries: *deliveries,
                         member,
-                        until: now.run_ms + config.lock_ms,
+                        until: now.monotonic_ms + config.lock_ms,
                     };
                     continue;
                 }
@@ -346,14 +346,14 @@ impl Fixture {
     }
 
     fn advance_time(&mut self, ms: u64) {
-        self.now.run_ms += ms;
+        self.now.monotonic_ms += ms;
         self.now.wall_ms += ms as i64;
         let step = self.state.expire_locks(&self.config, self.now);
         for offset in 0..self.model.records.len() {
             if let Record::Acquired {
                 deliveries, until, ..
             } = self.model.records[offset]
-                && until <= self.now.run_ms
+                && until <= self.now.monotonic_ms
             {
                 self.model_release(offset as i64, deliveries);
             }
@@ -423,12 +423,12 @@ impl Fixture {
             };
             assert!(is_same, "{offset} is {state:?}, expected {record:?}");
         }
-        let (tally, model) = (progress.tally, &self.model);
+        let (totals, model) = (progress.totals, &self.model);
         let actual = (
-            tally.acknowledged,
-            tally.rejected,
-            tally.exhausted,
-            tally.lost,
+            totals.acknowledged,
+            totals.rejected,
+            totals.exhausted,
+            totals.lost,
         );
         assert_eq!(
             actual,

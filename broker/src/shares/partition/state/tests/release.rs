@@ -32,7 +32,7 @@ fn a_record_that_makes_its_consumer_close_reaches_the_limit_alone() {
         let step = fixture.state.close("ann", &DEFAULT, fixture.now);
         fixture.apply(step);
     }
-    assert_eq!(fixture.state.progress().tally.exhausted, 1);
+    assert_eq!(fixture.state.progress().totals.exhausted, 1);
     assert_eq!(acquire(&mut fixture, "ann"), [(1, 9, 1)]);
 }
 
@@ -61,9 +61,9 @@ fn only_an_abandoned_record_is_a_suspect_and_is_staggered() {
     let step = fixture.state.release("ann", &config, fixture.now);
     fixture.apply(step);
     assert_eq!(suspects(&fixture, "cleo"), Suspects::Waiting);
-    fixture.now.run_ms += 1_999;
+    fixture.now.monotonic_ms += 1_999;
     assert_eq!(acquire(&mut fixture, "cleo"), []);
-    fixture.now.run_ms += 1;
+    fixture.now.monotonic_ms += 1;
     assert_eq!(acquire(&mut fixture, "cleo"), [(1, 1, 2)]);
     assert_eq!(suspects(&fixture, "cleo"), Suspects::Acquired);
     assert_eq!(suspects(&fixture, "ben"), Suspects::None);

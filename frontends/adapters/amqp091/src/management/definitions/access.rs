@@ -72,13 +72,16 @@ impl Scope {
         let mut all = BTreeMap::<(&str, &str), [BTreeSet<String>; 3]>::new();
         for grant in grants {
             for (vhost, alternative) in self.alternatives(&grant.resources) {
-                let rights = all.entry((&grant.user, vhost)).or_default();
-                rights[grant.right as usize].insert(alternative);
+                let permissions = all.entry((&grant.user, vhost)).or_default();
+                permissions[grant.permission as usize].insert(alternative);
             }
         }
         let each = all.into_iter();
-        each.map(|((user, vhost), rights)| {
-            ((user.to_owned(), vhost.to_owned()), rights.map(expression))
+        each.map(|((user, vhost), permissions)| {
+            (
+                (user.to_owned(), vhost.to_owned()),
+                permissions.map(expression),
+            )
         })
         .collect()
     }
@@ -121,7 +124,7 @@ fn expression(alternatives: BTreeSet<String>) -> String {
 mod tests {
     use super::super::expression::read;
     use super::*;
-    use tidelog_messaging::Right;
+    use tidelog_messaging::Permission;
 
     #[test]
     fn grants_become_expressions_that_an_import_reads() {
@@ -136,15 +139,15 @@ mod tests {
         let literal = |name: &str| Names::Literal(name.to_owned());
         let prefixed = |name: &str| Names::Prefixed(name.to_owned());
         let grants = [
-            (Right::Configure, prefixed("shop.")),
-            (Right::Write, literal("*")),
-            (Right::Read, literal(&derived)),
-            (Right::Read, prefixed("shop.mail.")),
-            (Right::Read, literal("bank.loans")),
+            (Permission::Configure, prefixed("shop.")),
+            (Permission::Write, literal("*")),
+            (Permission::Read, literal(&derived)),
+            (Permission::Read, prefixed("shop.mail.")),
+            (Permission::Read, literal("bank.loans")),
         ];
-        let grants = grants.map(|(right, resources)| Grant {
+        let grants = grants.map(|(permission, resources)| Grant {
             user: "ann".to_owned(),
-            right,
+            permission,
             resources,
         });
         let of_shop = r"^(a@b|mail\..*)$";

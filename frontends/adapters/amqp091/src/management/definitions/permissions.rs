@@ -12,13 +12,13 @@ use crate::management::response::ApiError;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, namespace_prefix, resource_name};
-use tidelog_messaging::{AclScope, Grant, Names, Right};
+use tidelog_messaging::{AclScope, Grant, Names, Permission};
 
 const SECTION: &str = "permissions";
-const RIGHTS: [(&str, Right); 3] = [
-    ("configure", Right::Configure),
-    ("write", Right::Write),
-    ("read", Right::Read),
+const PERMISSIONS: [(&str, Permission); 3] = [
+    ("configure", Permission::Configure),
+    ("write", Permission::Write),
+    ("read", Permission::Read),
 ];
 /// The names that the broker chooses for queues.
 const GENERATED: &str = "amq.gen-";
@@ -77,9 +77,11 @@ fn describe(grant: &Grant) -> Value {
         Names::Literal(name) => (name, false),
         Names::Prefixed(prefix) => (prefix, true),
     };
-    let right = RIGHTS.iter().find(|(_, right)| *right == grant.right);
-    let right = right.map(|(name, _)| name);
-    json!({"user": grant.user, "right": right, "name": name, "prefix": is_prefix})
+    let permission = PERMISSIONS
+        .iter()
+        .find(|(_, permission)| *permission == grant.permission);
+    let permission = permission.map(|(name, _)| name);
+    json!({"user": grant.user, "right": permission, "name": name, "prefix": is_prefix})
 }
 
 impl Scope {
@@ -126,7 +128,7 @@ impl Scope {
         if !prefix.is_empty() && !self.namespaces.contains_key(&prefix) {
             return Err(ApiError::not_found(format!("no vhost '{vhost}'")));
         }
-        for (field, right) in RIGHTS {
+        for (field, permission) in PERMISSIONS {
             let expression = entry[field].as_str().unwrap_or_default();
             let mut skip = |reason: &str| {
                 report.skip(SECTION, entry, format!("{field} '{expression}': {reason}"));
@@ -139,7 +141,7 @@ impl Scope {
                 skip("granted only for the names that begin with the text");
             }
             for names in reading.names {
-                let (granted, shortfall) = self.translate(vhost, &names, right);
+                let (granted, shortfall) = self.translate(vhost, &names, permission);
                 if grants.len() + granted.len() > GRANTS_MAX {
                     skip(&format!("an import makes at most {GRANTS_MAX} grants"));
                     break;
@@ -149,7 +151,7 @@ impl Scope {
                 }
                 grants.extend(granted.into_iter().map(|resources| Grant {
                     user: user.to_owned(),
-                    right,
+                    permission,
                     resources,
                 }));
             }
@@ -162,12 +164,15 @@ impl Scope {
         &self,
         vhost: &str,
         names: &Names,
-        right: Right,
+        permission: Permission,
     ) -> (Vec<Names>, Option<&'static str>) {
         match names {
             Names::Literal(name) if name == DEFAULT_EXCHANGE => {
                 let reason = "publishing to the default exchange needs write on the queue";
-                (Vec::new(), (right == Right::Write).then_some(reason))
+                (
+                    Vec::new(),
+                    (permission == Permission::Write).then_some(reason),
+                )
             }
             Names::Literal(name) => {
                 let granted = self.literals(vhost, name);

@@ -19,7 +19,7 @@ use tidelog_amqp_base::service_bus::{
     subscription_queue,
 };
 use tidelog_messaging::catalog::{Forwarding, PARKING_QUEUE, Queue, QueueDefinition, QueueKind};
-use tidelog_messaging::{DeleteConditions, Error, Right, Value};
+use tidelog_messaging::{DeleteConditions, Error, Permission, Value};
 use tidelog_values::clock::now_ms;
 
 /// How often an update is tried while other clients change the entity.
@@ -290,8 +290,11 @@ impl Call {
         // A client that may not delete all of them must not break the topic for the others.
         let subscriptions = self.subscriptions_of(entity);
         let may_delete = |part: &&Stored| {
-            self.core()
-                .has_right(&self.client().user, Right::Configure, &part.queue.resource)
+            self.core().has_permission(
+                &self.client().user,
+                Permission::Configure,
+                &part.queue.resource,
+            )
         };
         if let Some(part) = [entity]
             .into_iter()

@@ -21,7 +21,7 @@ pub const NOT_PRIVATE: &str = "The password would be sent in plain text. Connect
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route("/ui/login", get(show_form).post(log_in))
+        .route("/ui/login", get(show_form).post(submit_form))
         .route("/ui/logout", post(log_out))
         .layer(DefaultBodyLimit::max(BYTES_MAX))
 }
@@ -82,7 +82,7 @@ fn page(
     Ok((status, Html(text)).into_response())
 }
 
-async fn log_in(
+async fn submit_form(
     State(console): State<Arc<Console>>,
     Extension(caller): Extension<Caller>,
     request_headers: HeaderMap,
@@ -103,7 +103,7 @@ async fn log_in(
     // Read the credentials before checking the password, so that a concurrent password change
     // invalidates the session.
     let credentials = console.broker.credentials(&form.name);
-    let is_valid = console.broker.log_in(&user, &form.password).await;
+    let is_valid = console.broker.authenticate(&user, &form.password).await;
     let Some(credentials) = credentials.filter(|_| is_valid) else {
         return reject("Invalid user name or password.", form);
     };

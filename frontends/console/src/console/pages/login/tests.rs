@@ -30,7 +30,7 @@ impl BrokerHandle for SecuredBroker {
         "ANONYMOUS".to_owned()
     }
 
-    fn log_in<'a>(&'a self, user: &'a User, password: &'a str) -> BoxFuture<'a, bool> {
+    fn authenticate<'a>(&'a self, user: &'a User, password: &'a str) -> BoxFuture<'a, bool> {
         let is_valid = self
             .0
             .lock()

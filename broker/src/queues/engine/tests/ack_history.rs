@@ -1,7 +1,7 @@
 //! The tokens of a message that was accepted after a redelivery.
 
 use super::*;
-use crate::queues::engine::receipts::{RECEIPTS_MAX, RETENTION_MS};
+use crate::queues::engine::ack_history::{ACK_HISTORY_MAX, RETENTION_MS};
 
 fn accept(leader: &mut Leader, deliveries: u32, is_lenient: bool) -> bool {
     let change = LeaseChangeRecord {
@@ -10,7 +10,7 @@ fn accept(leader: &mut Leader, deliveries: u32, is_lenient: bool) -> bool {
         disposition: Disposition::Accept.into(),
         ..LeaseChangeRecord::default()
     };
-    leader.turn(|engine| engine.change_lease(&change, is_lenient).is_ok())
+    leader.iteration(|engine| engine.change_lease(&change, is_lenient).is_ok())
 }
 
 #[test]
@@ -24,19 +24,21 @@ fn only_the_accepting_token_can_be_repeated() {
         assert!(accept(leader, 2, false) && !accept(leader, 1, false) && accept(leader, 1, true));
         leader.fail_over();
     }
-    leader.turn(|engine| engine.seek(&ShareProgress::begin(0, 0)));
+    leader.iteration(|engine| engine.seek(&ShareProgress::begin(0, 0)));
     assert_eq!(leader.receive(), Some((0, 1)));
     assert!(accept(leader, 1, false) && accept(leader, 1, false));
     assert!(leader.progress.named.is_empty());
 }
 
 #[test]
-fn receipts_are_bounded_in_number_and_age() {
+fn the_history_is_bounded_in_number_and_age() {
     let mut leader = Leader::new(QueueSettings::default());
-    leader.turn(|engine| (0..=RECEIPTS_MAX as i64).for_each(|at| engine.receipts.add(at, 2, at)));
-    assert_eq!(leader.progress.named.len(), RECEIPTS_MAX);
+    leader.iteration(|engine| {
+        (0..=ACK_HISTORY_MAX as i64).for_each(|at| engine.ack_history.add(at, 2, at))
+    });
+    assert_eq!(leader.progress.named.len(), ACK_HISTORY_MAX);
     leader.fail_over();
-    leader.now_ms = RETENTION_MS + RECEIPTS_MAX as i64;
-    leader.turn(|_| ());
+    leader.now_ms = RETENTION_MS + ACK_HISTORY_MAX as i64;
+    leader.iteration(|_| ());
     assert_eq!(leader.progress.named.len(), 1);
 }

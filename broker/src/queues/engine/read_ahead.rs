@@ -46,7 +46,7 @@ impl Drop for Budget {
 }
 
 impl<S: Source> Engine<S> {
-    pub(super) fn look_ahead_used(&self) -> usize {
+    pub(super) fn read_ahead_used(&self) -> usize {
         self.index.size() + self.outbox.spans()
     }
 
@@ -68,7 +68,7 @@ impl<S: Source> Engine<S> {
         };
         // Markers and aborted records must not count as ready messages.
         if self.is_eager || is_stalled || self.scan < self.markers_end {
-            let has_room = self.scan < self.end && self.look_ahead_used() < limit;
+            let has_room = self.scan < self.end && self.read_ahead_used() < limit;
             if has_room {
                 self.scan_more();
             }

@@ -8,11 +8,11 @@ use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_storage::log::NamedRecord;
 
-pub const RECEIPTS_MAX: usize = 10_000;
+pub const ACK_HISTORY_MAX: usize = 10_000;
 pub const RETENTION_MS: i64 = 3_600_000;
 
 #[derive(Message)]
-struct Receipt {
+struct AckRecord {
     #[prost(int64, tag = "1")]
     offset: i64,
     #[prost(uint32, tag = "2")]
@@ -22,7 +22,7 @@ struct Receipt {
 }
 
 #[derive(Default)]
-pub struct Receipts {
+pub struct AckHistory {
     /// The number of the accepting delivery, by offset.
     deliveries: BTreeMap<i64, u32>,
     /// The time and the offset of each.
@@ -31,16 +31,16 @@ pub struct Receipts {
     pub changes: Vec<NamedRecord>,
 }
 
-impl Receipts {
-    pub fn restore(records: &BTreeMap<Vec<u8>, Vec<u8>>) -> Receipts {
-        let mut receipts = Receipts::default();
+impl AckHistory {
+    pub fn restore(records: &BTreeMap<Vec<u8>, Vec<u8>>) -> AckHistory {
+        let mut ack_history = AckHistory::default();
         for (_, value) in records.range(vec![RECEIPT]..vec![RECEIPT + 1]) {
-            match Receipt::decode(&value[..]) {
-                Ok(receipt) => receipts.link(&receipt),
+            match AckRecord::decode(&value[..]) {
+                Ok(ack) => ack_history.link(&ack),
                 Err(error) => tracing::error!("a queue skips a malformed receipt: {error}"),
             }
         }
-        receipts
+        ack_history
     }
 
     /// Whether another delivery is known to have accepted the message.
@@ -51,20 +51,20 @@ impl Receipts {
     }
 
     pub fn add(&mut self, offset: i64, delivery: u32, accepted_ms: i64) {
-        let receipt = Receipt {
+        let ack = AckRecord {
             offset,
             delivery,
             accepted_ms,
         };
-        self.link(&receipt);
-        self.replicate(offset, Some(receipt.encode_to_vec()));
+        self.link(&ack);
+        self.replicate(offset, Some(ack.encode_to_vec()));
         self.expire(accepted_ms);
     }
 
     /// Forgets the receipts that are too old or too many.
     pub fn expire(&mut self, now_ms: i64) {
         while let Some(&(accepted_ms, offset)) = self.by_age.first()
-            && (accepted_ms < now_ms - RETENTION_MS || self.by_age.len() > RECEIPTS_MAX)
+            && (accepted_ms < now_ms - RETENTION_MS || self.by_age.len() > ACK_HISTORY_MAX)
         {
             self.by_age.pop_first();
             self.deliveries.remove(&offset);
@@ -72,9 +72,9 @@ impl Receipts {
         }
     }
 
-    fn link(&mut self, receipt: &Receipt) {
-        self.deliveries.insert(receipt.offset, receipt.delivery);
-        self.by_age.insert((receipt.accepted_ms, receipt.offset));
+    fn link(&mut self, ack: &AckRecord) {
+        self.deliveries.insert(ack.offset, ack.delivery);
+        self.by_age.insert((ack.accepted_ms, ack.offset));
     }
 
     fn replicate(&mut self, offset: i64, value: Option<Vec<u8>>) {

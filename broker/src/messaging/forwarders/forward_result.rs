@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::{Forwarding, Queue};
 use tidelog_messaging::{
-    Client, Delivery, Error, FORWARD_TIMEOUT, Forwarder, LeaseChange, Message, Outcome,
-    Queues as _, Verdict,
+    Client, Delivery, Error, FORWARD_TIMEOUT, ForwardResult, Forwarder, LeaseChange, Message,
+    Outcome, Queues as _,
 };
 use tokio::time::{sleep, timeout};
 
@@ -35,21 +35,20 @@ impl Assignment {
         delivery: Delivery,
     ) -> (Vec<LeaseChange>, Option<String>) {
         let settle = |outcome| vec![LeaseChange::Settle(outcome)];
-        let verdict = self.forwarder.forward(self.queue.clone(), delivery);
-        let mut verdict =
-            timeout(FORWARD_TIMEOUT, verdict)
-                .await
-                .unwrap_or_else(|_| Verdict::Retry {
-                    after: RETRY_PAUSE,
-                    reason: "the forwarder has timed out".to_owned(),
-                });
+        let forward_result = self.forwarder.forward(self.queue.clone(), delivery);
+        let mut forward_result = timeout(FORWARD_TIMEOUT, forward_result)
+            .await
+            .unwrap_or_else(|_| ForwardResult::Retry {
+                after: RETRY_PAUSE,
+                reason: "the forwarder has timed out".to_owned(),
+            });
         loop {
-            verdict = match verdict {
-                Verdict::Done => return (settle(Outcome::Accept), None),
-                Verdict::Retry { after, reason } => {
+            forward_result = match forward_result {
+                ForwardResult::Done => return (settle(Outcome::Accept), None),
+                ForwardResult::Retry { after, reason } => {
                     return (vec![LeaseChange::RetryAfter(after)], shortened(&reason));
                 }
-                Verdict::Reject {
+                ForwardResult::Reject {
                     reason,
                     annotations,
                 } => {
@@ -59,7 +58,7 @@ impl Assignment {
                         shortened(&reason),
                     );
                 }
-                Verdict::Pause { reason } => {
+                ForwardResult::Pause { reason } => {
                     let paused = Forwarding {
                         pause: shortened(&reason),
                         ..self.forwarding.clone()
@@ -72,14 +71,16 @@ impl Assignment {
                     }
                     return (settle(Outcome::Release), shortened(&reason));
                 }
-                Verdict::Copy { queue, message } => match self.copy(core, &queue, *message).await {
-                    Ok(()) => Verdict::Done,
-                    Err(error @ (Error::Unavailable(_) | Error::Overflow(_))) => {
-                        sleep(RETRY_PAUSE).await;
-                        return (settle(Outcome::Unsent), shortened(&error.to_string()));
+                ForwardResult::Copy { queue, message } => {
+                    match self.copy(core, &queue, *message).await {
+                        Ok(()) => ForwardResult::Done,
+                        Err(error @ (Error::Unavailable(_) | Error::Overflow(_))) => {
+                            sleep(RETRY_PAUSE).await;
+                            return (settle(Outcome::Unsent), shortened(&error.to_string()));
+                        }
+                        Err(error) => self.forwarder.copy_failed(&error),
                     }
-                    Err(error) => self.forwarder.copy_failed(&error),
-                },
+                }
             };
         }
     }

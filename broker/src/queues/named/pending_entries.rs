@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use tidelog_messaging::{Cursor, EntryId, NamedHolder, NamedLease};
+use tidelog_messaging::{Cursor, EntryId, NamedHolder, PendingEntry};
 use tidelog_storage::log::NamedRecord;
 
 /// The first byte of a key. Holders sort before their leases.
@@ -40,7 +40,7 @@ struct HolderRecord {
 }
 
 #[derive(Default)]
-pub struct Ledger {
+pub struct PendingEntries {
     cursor: Cursor,
     holders: BTreeMap<Bytes, HolderRecord>,
     /// The name and the leases of each holder's number.
@@ -52,16 +52,19 @@ pub struct Ledger {
     changes: Vec<NamedRecord>,
 }
 
-impl Ledger {
+impl PendingEntries {
     /// `None` for a queue that has never had a cursor.
-    pub fn restore(records: &BTreeMap<Vec<u8>, Vec<u8>>) -> Option<Ledger> {
-        let mut ledger = Ledger::default();
+    pub fn restore(records: &BTreeMap<Vec<u8>, Vec<u8>>) -> Option<PendingEntries> {
+        let mut pending_entries = PendingEntries::default();
         for (key, value) in records {
-            if let Err(error) = ledger.restore_record(key, value) {
+            if let Err(error) = pending_entries.restore_record(key, value) {
                 tracing::error!("a queue skips a malformed record of its named leases: {error}");
             }
         }
-        records.range(..vec![RECEIPT]).next().map(|_| ledger)
+        records
+            .range(..vec![RECEIPT])
+            .next()
+            .map(|_| pending_entries)
     }
 
     fn restore_record(&mut self, key: &[u8], value: &[u8]) -> Result<(), prost::DecodeError> {
@@ -178,10 +181,10 @@ impl Ledger {
     }
 
     /// A record without a lease has no holder and no deliveries.
-    pub fn describe(&self, id: EntryId, fields: Option<Bytes>) -> NamedLease {
+    pub fn describe(&self, id: EntryId, fields: Option<Bytes>) -> PendingEntry {
         let lease = self.leases.get(&id).copied().unwrap_or_default();
         let holder = self.held.get(&lease.holder).map(|(name, _)| name.clone());
-        NamedLease {
+        PendingEntry {
             id,
             holder: holder.unwrap_or_default(),
             deliveries: lease.deliveries,
