@@ -12,7 +12,7 @@ from .comparison import (
     to_json,
     violation,
 )
-from .differences import Difference, disagreements, parse_table
+from .differences import Difference, disagreements, parse_list
 from .script import Script, format_script
 from .shrinker import Map, shrink
 from .suite import Sides, Suite
@@ -23,13 +23,13 @@ SHORT_DEADLINE_SECONDS = 1.5
 
 
 def check_tables(suite: Suite) -> list[str]:
-    rows = []
+    entries = []
     for page in suite.pages:
         try:
-            rows += parse_table((PAGES / page).read_text(), suite.reference)
+            entries += parse_list((PAGES / page).read_text(), suite.reference)
         except ValueError as error:
             return [f"docs/reference/{page}: {error}"]
-    return disagreements(rows, suite.differences)
+    return disagreements(entries, suite.differences)
 
 
 @dataclass(frozen=True)
@@ -45,7 +45,7 @@ class Checks:
         comparison = self._comparison(without=difference)
         outcome = dataclasses.replace(comparison, runs_to_end=True).confirmed(script)
         if not outcome.mismatch:
-            return ["The example shows no difference. Remove it from the table."]
+            return ["The example shows no difference. Remove it from the list."]
         if crash := next((o for o in outcome.actual if "exception" in o.facts), None):
             return [f"The driver failed on Tidelog: {crash.facts['exception']}"]
         if not difference.missing_feature and (broken := violation(outcome)):

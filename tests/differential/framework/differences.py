@@ -1,4 +1,4 @@
-"""Known differences: their tables in docs/reference, and their counterparts in a suite."""
+"""Known differences: their lists in docs/reference, and their counterparts in a suite."""
 
 import re
 from collections.abc import Callable, Iterable, Sequence
@@ -39,49 +39,59 @@ def field_rule(change: Callable[[Message, Message], Fields]) -> Rule:
 
 @dataclass(frozen=True)
 class Difference:
-    # The name in the table.
+    # The name in the list.
     name: str
     # A script that shows the difference. The suite fails once it no longer does.
     example: Script
     # None if the generator avoids the difference.
     rule: Rule | None = None
     # The example uses a feature that Tidelog lacks, so the reference's guarantees do not apply to it. Such a difference
-    # has no rule, and its reason in the table begins with NOT_IMPLEMENTED.
+    # has no rule, and its reason in the list begins with NOT_IMPLEMENTED.
     missing_feature: bool = False
 
 
 @dataclass(frozen=True)
-class Row:
+class Entry:
     name: str
     description: str
     reason: str
 
 
-def parse_table(page: str, reference: str) -> list[Row]:
-    """The rows below `| Name | Difference from REFERENCE | Reason |`. Raises ValueError for a malformed row."""
-    header = ["Name", f"Difference from {reference}", "Reason"]
-    rows = []
-    in_table = False
-    for line in map(str.strip, page.splitlines()):
-        cells = [cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
-        if cells == header:
-            in_table = True
-        elif not line.startswith("|"):
-            in_table = False
-        elif in_table and not re.fullmatch(r"[-|: ]+", line):
-            if len(cells) != len(header) or not all(cells):
-                raise ValueError(f"a row needs a name, a text and a reason: {line}")
-            if not re.fullmatch(r"`[a-z0-9]+(-[a-z0-9]+)*`", cells[0]):
-                raise ValueError(f"a name must have the form `some-name`: {line}")
-            rows.append(Row(cells[0].strip("`"), cells[1], cells[2]))
-    return rows
+def parse_list(page: str, reference: str) -> list[Entry]:
+    """The entries in the section "Known differences from REFERENCE", including its subsections.
+
+    An entry is a list item of the form `- Description. *Reason:* Reason. <!-- some-name -->`, whose further lines are
+    indented. Raises ValueError for any other list item or table row in the section, and for a name outside an entry,
+    because the suite would not check such a difference.
+    """
+    entries = []
+    for block in re.split(r"\n(?! +\S)", _section(page, reference)):
+        text = " ".join(block.split())
+        if not re.match(r"([-*+]|\d+[.)]) |\|", text) and "<!--" not in text:
+            continue
+        parts = re.fullmatch(r"- (.+) \*Reason:\* (.+) <!-- (.+) -->", text)
+        if not parts or text.count("<!--") > 1:
+            raise ValueError(f"an entry needs a text, a reason and one name: {text}")
+        description, reason, name = parts.groups()
+        if not re.fullmatch(r"[a-z0-9]+(-[a-z0-9]+)*", name):
+            raise ValueError(f"a name must have the form `some-name`: {text}")
+        entries.append(Entry(name, description, reason))
+    return entries
 
 
-def disagreements(rows: Sequence[Row], known: Sequence[Difference]) -> list[str]:
-    """Describes each way in which the tables and the suite contradict each other."""
-    reasons = {row.name: row.reason for row in rows}
+def _section(page: str, reference: str) -> str:
+    """The text between the reference's heading and the next heading of the same level."""
+    heading = f"## Known differences from {reference}"
+    sections = (part.partition("\n") for part in re.split(r"(?m)^(?=## )", page))
+    return "\n".join(text for first, _, text in sections if first == heading)
+
+
+def disagreements(entries: Sequence[Entry], known: Sequence[Difference]) -> list[str]:
+    """Describes each way in which the lists and the suite contradict each other."""
+    reasons = {entry.name: entry.reason for entry in entries}
     names = [difference.name for difference in known]
-    errors = [f"`{name}` is listed twice" for name in _repeated(r.name for r in rows)]
+    listed = [entry.name for entry in entries]
+    errors = [f"`{name}` is listed twice" for name in _repeated(listed)]
     errors += [f"the suite defines `{name}` twice" for name in _repeated(names)]
     errors += [
         f"`{name}` is listed, but the suite does not know it"
