@@ -35,6 +35,8 @@ const CRATES: &[(&str, &[&str])] = &[
     ),
     ("broker", &["proto", "storage", "replication", "broker"]),
     ("client", &["proto", "client"]),
+    ("frontends/push", &["proto"]),
+    ("frontends/websocket", &["proto"]),
     (
         "frontends/adapters",
         &[
@@ -42,11 +44,19 @@ const CRATES: &[(&str, &[&str])] = &[
             "broker/api",
             "broker/messaging",
             "frontends/adapters/amqp-base",
+            "frontends/push",
+            "frontends/websocket",
         ],
     ),
     (
         "frontends",
-        &["proto", "client", "broker/api", "broker/messaging"],
+        &[
+            "proto",
+            "client",
+            "broker/api",
+            "broker/messaging",
+            "frontends/push",
+        ],
     ),
     ("cli/commands", &["proto", "client"]),
 ];

@@ -5,7 +5,7 @@ use super::{ConfigError, display_value, find_setting, kafka};
 use std::collections::HashMap;
 use std::fmt;
 use std::path::Path;
-use tidelog_text::properties::{self, Property};
+use tidelog_values::text::properties::{self, Property};
 use toml::de::{DeTable, DeValue};
 
 /// One setting in a file.
@@ -63,9 +63,9 @@ pub fn read(path: &Path) -> Result<Contents, ConfigError> {
 /// formats. Other text is read as Kafka properties if the file has that extension, or if it has no
 /// quotes and contains a Kafka-only setting.
 fn detect_and_parse(bytes: &[u8], has_properties_extension: bool) -> Result<Contents, String> {
-    let text = tidelog_text::decode_or_latin1(bytes).map_err(|error| error.to_string())?;
+    let text = tidelog_values::text::decode_or_latin1(bytes).map_err(|error| error.to_string())?;
     // TOML does not allow Latin-1.
-    let as_toml = tidelog_text::decode(bytes).map_err(|error| error.to_string());
+    let as_toml = tidelog_values::text::decode(bytes).map_err(|error| error.to_string());
     let as_toml = as_toml.and_then(|text| parse(&text));
     let as_properties: Result<Vec<FileEntry>, String> =
         properties::parse(&text).map(|all| all.into_iter().map(FileEntry::from).collect());

@@ -81,7 +81,7 @@ impl Definitions {
                     if std::fs::metadata(file).with_context(context)?.len() > FILE_BYTES_MAX {
                         bail!("{}: the limit is {FILE_BYTES_MAX} bytes", context());
                     }
-                    let text = tidelog_text::read(file).with_context(context)?;
+                    let text = tidelog_values::text::read(file).with_context(context)?;
                     let query = format!("?dry_run={}&with_access={with_access}", !execute);
                     let report = self.call(Method::Post, &query, text).await?;
                     if *with_access && report["changed"].is_object() && report["notes"].is_null() {

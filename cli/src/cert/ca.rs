@@ -50,7 +50,7 @@ impl CertificateAuthority {
         let (certificate, key) = (dir.join(CERTIFICATE), dir.join(KEY));
         let read = |path: &Path| {
             let pem = fs::read(path).map(|bytes| {
-                String::from_utf8_lossy(&tidelog_text::normalize_pem(&bytes)).into_owned()
+                String::from_utf8_lossy(&tidelog_values::text::normalize_pem(&bytes)).into_owned()
             });
             pem.with_context(|| {
                 let shown = path.display();

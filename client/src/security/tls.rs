@@ -4,7 +4,7 @@
 use crate::error::{Error, Result};
 use std::fmt;
 use std::sync::Arc;
-use tidelog_trust::TrustStore;
+use tidelog_tls::trust::TrustStore;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -39,7 +39,7 @@ fn config_error(reason: impl fmt::Display) -> Error {
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
-    let pem = tidelog_text::normalize_pem(pem);
+    let pem = tidelog_values::text::normalize_pem(pem);
     let read: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     let read = read.map_err(|e| config_error(format!("cannot read a certificate: {e}")))?;
     if read.is_empty() {
@@ -70,7 +70,7 @@ fn system_roots() -> Result<TrustStore> {
 }
 
 fn read_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>> {
-    let pem = &*tidelog_text::normalize_pem(pem);
+    let pem = &*tidelog_values::text::normalize_pem(pem);
     if String::from_utf8_lossy(pem).contains("ENCRYPTED") {
         return Err(config_error(
             "the key is encrypted; decrypt it with `openssl pkey -in KEY -out PLAIN`",

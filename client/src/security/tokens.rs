@@ -151,7 +151,7 @@ impl TokenSource {
 
 /// Extracts the token from a file's contents or a command's output.
 fn parse_token_bytes(bytes: &[u8], origin: &dyn fmt::Display) -> Result<Token, String> {
-    let text = tidelog_text::decode(bytes).map_err(|e| format!("{origin}: {e}"))?;
+    let text = tidelog_values::text::decode(bytes).map_err(|e| format!("{origin}: {e}"))?;
     parse_token(&text, origin)
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use tidelog_trust::TrustStore;
+use tidelog_tls::trust::TrustStore;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -66,7 +66,7 @@ impl TrustRoots {
 
 /// `origin` names the text in errors.
 fn parse_pem(pem: &[u8], origin: &str) -> Result<TrustStore, String> {
-    let pem = tidelog_text::normalize_pem(pem);
+    let pem = tidelog_values::text::normalize_pem(pem);
     let mut roots = TrustStore::default();
     for certificate in CertificateDer::pem_slice_iter(&pem) {
         let certificate = certificate.map_err(|error| format!("{origin}: {error}"))?;

@@ -1,6 +1,7 @@
 //! Parses the values that people write in settings, flags and forms: addresses, sizes, durations,
 //! times, positions in a partition and quotas. Brokers, the client, commands and the console share
-//! these parsers, so a value means the same everywhere.
+//! these parsers, so a value means the same everywhere. [`text`] reads the files that people write,
+//! however their editors have saved them.
 //!
 //! This crate depends on no other crate of the workspace. The feature `date-time` adds the modules
 //! that need a calendar.
@@ -15,4 +16,5 @@ pub mod hosts;
 #[cfg(feature = "date-time")]
 pub mod position;
 pub mod quota;
+pub mod text;
 pub mod units;

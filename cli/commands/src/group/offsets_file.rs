@@ -12,7 +12,7 @@ const SEPARATORS: [char; 4] = [',', ';', ' ', '\t'];
 /// error.
 pub async fn read(path: &Path, admin: &Admin) -> Result<Offsets> {
     let shown = path.display();
-    let text = tidelog_text::read(path).with_context(|| format!("read {shown}"))?;
+    let text = tidelog_values::text::read(path).with_context(|| format!("read {shown}"))?;
     let mut lines = Vec::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if line.trim_matches(SEPARATORS).is_empty() {

@@ -5,8 +5,8 @@ use anyhow::{Result, bail};
 use bytes::{Bytes, BytesMut};
 use std::fmt;
 use std::io::{Chain, Cursor, Read, Take};
-use tidelog_text::TextError;
-use tidelog_text::encoding::{EXAMINED_BYTES_MAX, Encoding, Utf16, detect};
+use tidelog_values::text::TextError;
+use tidelog_values::text::encoding::{EXAMINED_BYTES_MAX, Encoding, Utf16, detect};
 use tokio::sync::mpsc;
 
 /// A longer line is rejected rather than held in memory.

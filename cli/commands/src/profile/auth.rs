@@ -40,7 +40,9 @@ impl Pem {
 
     pub(super) fn load(&self) -> Result<Vec<u8>> {
         match self.file() {
-            Some(file) => Ok(tidelog_text::normalize_pem(&read(Path::new(file))?).into_owned()),
+            Some(file) => {
+                Ok(tidelog_values::text::normalize_pem(&read(Path::new(file))?).into_owned())
+            }
             None => Ok(self.0.clone().into_bytes()),
         }
     }
@@ -178,7 +180,7 @@ fn load_secret(field: &str, (inline, file): (&Option<Secret>, &Option<PathBuf>))
     match (inline, file) {
         (Some(secret), None) => Ok(secret.0.clone()),
         (None, Some(file)) => {
-            let secret = tidelog_text::first_line(&read(file)?[..]);
+            let secret = tidelog_values::text::first_line(&read(file)?[..]);
             secret.with_context(|| format!("read {}", file.display()))
         }
         _ => bail!("sasl: set either {field} or {field}_file (--sasl-{field}-file FILE)"),

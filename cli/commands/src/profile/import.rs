@@ -11,7 +11,7 @@ use crate::color::plain;
 use anyhow::{Context, Error, Result, anyhow, bail};
 use std::collections::BTreeMap;
 use std::path::Path;
-use tidelog_keystore::{Passwords, Store, StoreKind};
+use tidelog_tls::keystore::{Passwords, Store, StoreKind};
 
 /// Settings that only librdkafka has.
 const LIBRDKAFKA_ONLY: &[&str] = &[
@@ -38,7 +38,7 @@ pub(super) fn read(file: &Path) -> Result<Profile> {
 }
 
 fn parse(bytes: &[u8]) -> Result<Profile> {
-    let text = tidelog_text::decode_or_latin1(bytes)?;
+    let text = tidelog_values::text::decode_or_latin1(bytes)?;
     let lines = plain_lines(&text);
     if LIBRDKAFKA_ONLY.iter().any(|name| lines.contains_key(*name)) {
         profile(&Librdkafka(lines))
@@ -71,7 +71,7 @@ fn plain_lines(text: &str) -> Settings {
 
 /// Parses Java's properties format and trims the values, as Kafka's clients do.
 fn properties(text: &str) -> Result<Settings> {
-    let all = tidelog_text::properties::parse(text).map_err(Error::msg)?;
+    let all = tidelog_values::text::properties::parse(text).map_err(Error::msg)?;
     let settings = all.into_iter().map(|p| (p.name, p.value.trim().to_owned()));
     Ok(settings.collect())
 }
@@ -241,7 +241,7 @@ impl Java {
     /// Converts PKCS12, JKS or PEM with an optionally encrypted key to plain PEM.
     fn to_pem(&self, bytes: &[u8], which: &str) -> Result<String> {
         let password = |of: &str| self.get(&[&format!("ssl.{of}.password")]);
-        let bytes = &*tidelog_text::normalize_pem(bytes);
+        let bytes = &*tidelog_values::text::normalize_pem(bytes);
         let is_pem = String::from_utf8_lossy(bytes).contains("-----BEGIN");
         let kind = if is_pem {
             StoreKind::Pem

@@ -135,7 +135,7 @@ impl File {
     fn open() -> Result<File> {
         let path = profiles_path()
             .context("cannot locate the profiles file: set HOME or TIDELOG_PROFILES")?;
-        let text = match tidelog_text::read(&path) {
+        let text = match tidelog_values::text::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             read => read.with_context(|| format!("read {}", path.display()))?,
         };

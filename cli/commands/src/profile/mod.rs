@@ -89,7 +89,7 @@ pub fn load(name: Option<&str>) -> Result<Option<Profile>> {
             Some(name) => bail!("no profile {name:?}: set HOME or TIDELOG_PROFILES"),
         };
     };
-    let text = match tidelog_text::read(&file) {
+    let text = match tidelog_values::text::read(&file) {
         Ok(text) => text,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => match name {
             None => return Ok(None),

@@ -61,7 +61,7 @@ pub(super) struct RegistryProfile {
 
 /// Reads the first line of a file.
 pub(crate) fn read_secret(file: &Path) -> Result<String> {
-    let secret = tidelog_text::first_line(&read(file)?[..]);
+    let secret = tidelog_values::text::first_line(&read(file)?[..]);
     secret.with_context(|| format!("read {}", file.display()))
 }
 

@@ -93,7 +93,7 @@ fn read_text(input: impl Read) -> Result<String> {
         .take(FILE_BYTES_MAX as u64 + 1)
         .read_to_end(&mut bytes)?;
     ensure!(bytes.len() <= FILE_BYTES_MAX, too_large());
-    let text = tidelog_text::decode(&bytes)?;
+    let text = tidelog_values::text::decode(&bytes)?;
     ensure!(text.len() <= SCHEMA_BYTES_MAX, too_large());
     ensure!(!text.trim().is_empty(), "the schema is empty");
     Ok(text)

@@ -8,7 +8,7 @@ use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr
 use std::fs::File;
 use std::io::{BufReader, IsTerminal, Read, stdin};
 use std::path::PathBuf;
-use tidelog_text::first_line;
+use tidelog_values::text::first_line;
 
 /// The conventional shell exit code after Ctrl-C.
 const INTERRUPTED: i32 = 130;

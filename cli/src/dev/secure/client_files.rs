@@ -120,7 +120,7 @@ fn update(path: &Path, text: &str) -> Result<()> {
 
 /// The text of a file that the user may have edited; `None` if there is no such file.
 fn existing(path: &Path) -> Result<Option<String>> {
-    match tidelog_text::read(path) {
+    match tidelog_values::text::read(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         read => Ok(Some(
             read.with_context(|| format!("read {}", path.display()))?,

@@ -64,7 +64,7 @@ impl SecureSetup {
         let file = client_files::password(&clients, ADMIN);
         let admin_password = match file.exists() {
             true => {
-                let text = tidelog_text::read(&file);
+                let text = tidelog_values::text::read(&file);
                 let text = text.with_context(|| format!("read {}", file.display()))?;
                 text.trim_end().to_owned()
             }
@@ -118,7 +118,7 @@ impl SecureSetup {
         let access = self.access(bootstrap, registry);
         let file = client_files::password(&self.clients, USER);
         if file.exists() {
-            let password = tidelog_text::read(&file);
+            let password = tidelog_values::text::read(&file);
             let password = password.with_context(|| format!("read {}", file.display()))?;
             return access.write(USER, password.trim_end());
         }

@@ -3,8 +3,8 @@
 use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
-use tidelog_keystore::Certificate;
-use tidelog_keystore::name;
+use tidelog_tls::keystore::Certificate;
+use tidelog_tls::keystore::name;
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};

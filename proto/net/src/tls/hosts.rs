@@ -1,6 +1,6 @@
 //! Matches host names against a certificate.
 
-use tidelog_keystore::Certificate;
+use tidelog_tls::keystore::Certificate;
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::server::ParsedCertificate;

@@ -5,8 +5,8 @@
 //! subject of a client certificate, [`hosts`] matches host names against a certificate, and
 //! [`errors`] explains failed handshakes.
 //!
-//! Keys and certificates come from a [`Store`], which `tidelog-keystore` reads from PEM, PKCS#12 or
-//! JKS files. Certificates are verified by `tidelog-trust`.
+//! Keys and certificates come from a [`Store`], which `tidelog-tls` reads from PEM, PKCS#12 or JKS
+//! files. That crate also verifies certificates.
 
 mod client;
 mod client_names;
@@ -25,8 +25,8 @@ pub use server::{
     Acceptor, Client, ClientAuth, HANDSHAKE, HandshakeError, Load, TlsOptions, Version,
     cipher_suites,
 };
-pub use tidelog_keystore::{Certificate, Passwords, Store, StoreKind};
-pub use tidelog_trust::TrustStore;
+pub use tidelog_tls::keystore::{Certificate, Passwords, Store, StoreKind};
+pub use tidelog_tls::trust::TrustStore;
 
 /// Read-ahead on high-throughput connections. Without it, TLS issues four reads per record.
 const READ_AHEAD_BYTES: usize = 64 * 1024;

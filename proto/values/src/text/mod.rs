@@ -5,8 +5,6 @@
 //! because it is part of a password but not of a PEM line.
 //!
 //! [`encoding`] detects and decodes a stream, and [`properties`] parses Java's format.
-//!
-//! This crate may depend only on other crates in `proto`.
 
 pub mod encoding;
 pub mod properties;
@@ -22,15 +20,24 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 /// Why bytes cannot be read as text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
+    /// The text is UTF-32, which is not supported.
     #[error("the text is UTF-32; save it as UTF-8")]
     Utf32,
+    /// The text is UTF-16, and one of its characters is incomplete.
     #[error("the text is UTF-16 with an incomplete character; save it as UTF-8")]
     IncompleteUtf16,
-    /// Lines count from 1.
+    /// A line is not valid UTF-8.
     #[error("line {line} is not UTF-8: save the file as UTF-8")]
-    NotUtf8 { line: usize },
+    NotUtf8 {
+        /// The line number, starting at 1.
+        line: usize,
+    },
+    /// A line has a NUL byte.
     #[error("line {line} has a NUL byte, so the file is binary or UTF-16: save it as UTF-8")]
-    Nul { line: usize },
+    Nul {
+        /// The line number, starting at 1.
+        line: usize,
+    },
 }
 
 impl From<TextError> for io::Error {

@@ -2,6 +2,7 @@
 
 /// One setting of a file. It has no `Debug`, because the value may be a secret.
 pub struct Property {
+    /// The name of the setting.
     pub name: String,
     /// Includes trailing whitespace, which Kafka ignores.
     pub value: String,

@@ -7,10 +7,6 @@
 //!
 //! rustls alone treats every certificate in a store as a CA, so a client whose certificate is there
 //! could issue certificates for any name. All TLS code in Tidelog takes its verifiers from here.
-//!
-//! This crate may depend only on other crates in `proto`.
-
-#![warn(missing_docs)]
 
 mod client;
 mod server;

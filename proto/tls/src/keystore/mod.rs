@@ -2,9 +2,7 @@
 //!
 //! [`Store::read`] detects the format and decrypts the keys. [`Certificate`] has the fields of a
 //! certificate, [`name`] formats a distinguished name, and [`der`] decodes keys. Nothing here
-//! verifies a certificate: `tidelog-trust` does.
-//!
-//! This crate may depend only on other crates in `proto`.
+//! verifies a certificate: [`trust`](crate::trust) does.
 
 mod ber;
 mod certificate;

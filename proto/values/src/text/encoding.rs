@@ -1,7 +1,7 @@
 //! Detects the encodings that editors and shells write: UTF-8 with a byte order mark, and UTF-16.
 //! Other input is passed through unchanged.
 
-use crate::TextError;
+use super::TextError;
 use bytes::BytesMut;
 
 /// The encoding of the input.
@@ -9,16 +9,19 @@ use bytes::BytesMut;
 pub enum Encoding {
     /// UTF-8, or any other input that is passed through.
     Bytes,
-    /// UTF-16, big-endian if `high_first` is set.
+    /// UTF-16.
     Utf16 {
+        /// Whether the text is big-endian.
         high_first: bool,
     },
+    /// UTF-32, which is only detected in order to refuse it.
     Utf32,
 }
 
 /// The encoding detected from the first bytes of an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DetectedEncoding {
+    /// The encoding.
     pub encoding: Encoding,
     /// Length of the byte order mark. Without a mark, UTF-16 is a heuristic guess.
     pub mark_bytes: usize,
@@ -155,6 +158,7 @@ pub struct Utf16 {
 }
 
 impl Utf16 {
+    /// Creates a decoder, for big-endian text if `high_first` is set.
     pub fn new(high_first: bool) -> Utf16 {
         Utf16 {
             high_first,

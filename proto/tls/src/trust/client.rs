@@ -1,6 +1,6 @@
 //! Verifies the certificates of clients.
 
-use crate::{Role, TrustStore, check_usable, handshake_signatures};
+use super::{Role, TrustStore, check_usable, handshake_signatures};
 use std::sync::Arc;
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
