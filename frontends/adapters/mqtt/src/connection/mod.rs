@@ -1,11 +1,11 @@
 //! The life of a connection.
 
 mod catch_up;
+mod catch_up_reads;
 mod handshake;
 mod inbound;
 mod intents;
 mod link;
-mod loads;
 mod outbound;
 mod resumption;
 mod room;

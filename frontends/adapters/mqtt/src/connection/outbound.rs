@@ -2,8 +2,8 @@
 //! then retained messages, then the records at the cursors, which take turns with shared subscriptions.
 
 use super::catch_up::next_gap;
+use super::catch_up_reads::{CatchUpRead, CatchUpResult};
 use super::link::Link;
-use super::loads::{Load, Loaded};
 use super::resumption::release_former_topics;
 use super::room::RoomWait;
 use super::shared::Memberships;
@@ -38,8 +38,8 @@ pub struct Outbound {
     pub memberships: Option<Box<Memberships>>,
     /// Whether the cursors are known to have passed all cuts of the session's layout.
     pub is_past_cuts: bool,
-    load: Option<Load>,
-    loaded: Option<(Loaded, Charge)>,
+    catch_up_read: Option<CatchUpRead>,
+    catch_up_result: Option<(CatchUpResult, Charge)>,
     /// While the user is short of memory, its connections take turns to send one message each.
     room: RoomWait,
     turn: Option<Charge>,
@@ -81,8 +81,8 @@ impl Outbound {
             sources: Vec::new(),
             memberships: None,
             is_past_cuts: false,
-            load: None,
-            loaded: None,
+            catch_up_read: None,
+            catch_up_result: None,
             room: RoomWait::default(),
             turn: None,
             rotation: 0,
@@ -97,8 +97,8 @@ impl Outbound {
     }
 
     /// Forgets what was read for subscriptions that have changed. The session's state says what to read.
-    pub fn discard_load(&mut self) {
-        (self.load, self.loaded) = (None, None);
+    pub fn discard_catch_up_read(&mut self) {
+        (self.catch_up_read, self.catch_up_result) = (None, None);
     }
 
     pub fn skip_unselected(&self, link: &mut Link) {
@@ -126,8 +126,10 @@ impl Outbound {
             self.turn = Some(turn);
             return Ok(true);
         }
-        if let Some(Poll::Ready(loaded)) = self.load.as_mut().map(|load| load.poll(context)) {
-            (self.load, self.loaded) = (None, Some(loaded?));
+        if let Some(Poll::Ready(result)) =
+            self.catch_up_read.as_mut().map(|read| read.poll(context))
+        {
+            (self.catch_up_read, self.catch_up_result) = (None, Some(result?));
             return Ok(true);
         }
         self.memberships
@@ -158,8 +160,8 @@ impl Outbound {
         let account = &link.client.account;
         let has_subscriptions = !link.session.state.subscriptions.is_empty();
         // Sending what is in memory already is what releases it.
-        let has_messages =
-            self.loaded.is_some() || self.memberships.as_ref().is_some_and(|m| m.has_ready());
+        let has_messages = self.catch_up_result.is_some()
+            || self.memberships.as_ref().is_some_and(|m| m.has_ready());
         if !has_subscriptions || has_messages || account.has_room() {
             self.room = RoomWait::default();
             return true;
@@ -172,22 +174,22 @@ impl Outbound {
 
     /// Sends at most one message. Returns `false` if there is nothing to do.
     fn step(&mut self, link: &mut Link) -> Result<bool> {
-        if let Some((loaded, charge)) = self.loaded.take() {
-            self.loaded = self.step_loaded(link, loaded)?.zip(Some(charge));
-        } else if self.load.is_some() {
+        if let Some((result, charge)) = self.catch_up_result.take() {
+            self.catch_up_result = self.step_catch_up_result(link, result)?.zip(Some(charge));
+        } else if self.catch_up_read.is_some() {
             return Ok(false);
         } else if let Some(flight) = self.window.first_unsent(link).cloned() {
             match flight.is_released {
                 true => self.window.resend(link, flight.id, None),
-                false => self.load = Some(Load::resend(link, flight)),
+                false => self.catch_up_read = Some(CatchUpRead::resend(link, flight)),
             }
-        } else if let Some(load) = self.catch_up(link) {
-            self.load = Some(load);
+        } else if let Some(read) = self.catch_up(link) {
+            self.catch_up_read = Some(read);
         } else if let Some(replay) = link.session.state.progress.replays.first() {
             let source = self
                 .source(&replay.ends.topic_id)
                 .expect("a replay ends with its source");
-            self.load = Some(Load::retained(
+            self.catch_up_read = Some(CatchUpRead::retained(
                 link,
                 source.tap.topic().clone(),
                 replay.clone(),
@@ -204,7 +206,7 @@ impl Outbound {
         Ok(true)
     }
 
-    fn catch_up(&mut self, link: &mut Link) -> Option<Load> {
+    fn catch_up(&mut self, link: &mut Link) -> Option<CatchUpRead> {
         let has_replays = !link.session.state.progress.replays.is_empty();
         if self.is_past_cuts && !has_replays {
             return None;
@@ -221,7 +223,7 @@ impl Outbound {
         cursors.offsets.resize(partitions, 0);
         let tap = &self.source(&cursors.topic_id)?.tap;
         let of = (tap.topic().clone(), gap.partition);
-        Some(Load::backlog(link, of, gap.offsets, tap.selection()))
+        Some(CatchUpRead::backlog(link, of, gap.offsets, tap.selection()))
     }
 
     fn step_source(&mut self, link: &mut Link) -> Result<bool> {
@@ -243,7 +245,7 @@ impl Outbound {
                 }
             }
             Some(Next::Behind(partition, offsets)) => {
-                self.load = Some(Load::backlog(
+                self.catch_up_read = Some(CatchUpRead::backlog(
                     link,
                     (topic, partition),
                     offsets,
@@ -266,9 +268,13 @@ impl Outbound {
     }
 
     /// Returns what remains.
-    fn step_loaded(&mut self, link: &mut Link, mut loaded: Loaded) -> Result<Option<Loaded>> {
-        match &mut loaded {
-            Loaded::Backlog {
+    fn step_catch_up_result(
+        &mut self,
+        link: &mut Link,
+        mut result: CatchUpResult,
+    ) -> Result<Option<CatchUpResult>> {
+        match &mut result {
+            CatchUpResult::Backlog {
                 topic,
                 partition,
                 records,
@@ -276,19 +282,19 @@ impl Outbound {
             } => {
                 if let Some(record) = records.pop_front() {
                     self.send_record(link, topic, &Envelope::read(*partition, record))?;
-                    return Ok(Some(loaded));
+                    return Ok(Some(result));
                 }
                 let cursor = &mut cursors(link, topic)[*partition];
                 *cursor = (*cursor).max(*end);
             }
-            Loaded::Retained {
+            CatchUpResult::Retained {
                 topic,
                 messages,
                 has_more,
             } => {
                 if let Some(envelope) = messages.pop_front() {
                     self.send_retained(link, topic, envelope)?;
-                    return Ok(Some(loaded));
+                    return Ok(Some(result));
                 }
                 if !*has_more {
                     let replays = &mut link.session.state.progress.replays;
@@ -298,7 +304,7 @@ impl Outbound {
                     }
                 }
             }
-            Loaded::Resend(id, message) => {
+            CatchUpResult::Resend(id, message) => {
                 self.window.resend(
                     link,
                     *id,
@@ -307,14 +313,14 @@ impl Outbound {
                         .map(|(topic, envelope)| (topic, envelope)),
                 );
             }
-            Loaded::Unrepeatable(id) => {
+            CatchUpResult::Unrepeatable(id) => {
                 // The client may have acknowledged the message during the load.
                 let flight = self.window.first_unsent(link);
                 if let Some(flight) = flight.filter(|flight| flight.id == *id).cloned() {
                     return Err(link.lose_session(&flight.topic));
                 }
             }
-            Loaded::Lost(topic) => return Err(link.lose_session(topic)),
+            CatchUpResult::Lost(topic) => return Err(link.lose_session(topic)),
         }
         link.session.touch(Part::Progress);
         Ok(None)

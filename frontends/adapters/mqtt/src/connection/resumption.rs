@@ -67,7 +67,7 @@ pub async fn follow_layout(link: &mut Link, outbound: &mut Outbound) -> Result<(
     if link.layout.generation() == previous.generation() {
         return Ok(());
     }
-    outbound.discard_load();
+    outbound.discard_catch_up_read();
     let failure = match attach_all(link, outbound, &mut Logs::default(), true).await {
         Ok(None) => return Ok(()),
         Ok(Some(source)) => link.lose_session(&source),

@@ -98,7 +98,7 @@ pub async fn subscribe(
     if !link.has_current_layout() {
         follow_layout(link, outbound).await?;
     }
-    outbound.discard_load();
+    outbound.discard_catch_up_read();
     outbound.skip_unselected(link);
     let (mut logs, mut reasons) = (Logs::default(), Vec::new());
     let mut growth = Growth::Unchecked;
@@ -355,6 +355,6 @@ pub fn remove_unused(link: &mut Link, outbound: &mut Outbound) {
     outbound
         .sources
         .retain(|source| is_used(&source.tap.topic().id));
-    outbound.discard_load();
+    outbound.discard_catch_up_read();
     link.session.touch(Part::Progress);
 }

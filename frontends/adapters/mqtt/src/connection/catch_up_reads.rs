@@ -16,7 +16,7 @@ use tidelog_messaging::budget::Charge;
 use tidelog_messaging::{Client, Error, LogRecord, Selection, Topic, TopicAccess};
 use tokio::task::JoinHandle;
 
-pub enum Loaded {
+pub enum CatchUpResult {
     /// The records from a cursor to `end`.
     Backlog {
         topic: Arc<Topic>,
@@ -38,45 +38,47 @@ pub enum Loaded {
     Lost(String),
 }
 
-impl Loaded {
+impl CatchUpResult {
     fn memory_bytes(&self) -> usize {
         match self {
-            Loaded::Backlog { records, .. } => {
+            CatchUpResult::Backlog { records, .. } => {
                 let of_record = |record: &LogRecord| size_of::<LogRecord>() + record.fields.len();
                 records.iter().map(of_record).sum()
             }
-            Loaded::Retained { messages, .. } => messages.iter().map(Envelope::memory_bytes).sum(),
-            Loaded::Resend(_, Some(message)) => message.1.memory_bytes(),
+            CatchUpResult::Retained { messages, .. } => {
+                messages.iter().map(Envelope::memory_bytes).sum()
+            }
+            CatchUpResult::Resend(_, Some(message)) => message.1.memory_bytes(),
             _ => 0,
         }
     }
 }
 
-pub struct Load(JoinHandle<Result<(Loaded, Charge)>>);
+pub struct CatchUpRead(JoinHandle<Result<(CatchUpResult, Charge)>>);
 
-impl Drop for Load {
+impl Drop for CatchUpRead {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-impl Load {
-    /// `load` is repeated if the user has no memory for its result at first.
+impl CatchUpRead {
+    /// `read` is repeated if the user has no memory for its result at first.
     fn start(
         link: &Link,
-        load: impl Fn() -> BoxFuture<'static, Result<Loaded>> + Send + 'static,
-    ) -> Load {
+        read: impl Fn() -> BoxFuture<'static, Result<CatchUpResult>> + Send + 'static,
+    ) -> CatchUpRead {
         let (core, client) = (link.server.core.clone(), link.client.clone());
         let task = async move {
             core.await_delivery_quota(&client).await;
             let mut charge = client.account.charge();
-            let loaded = charge.read(load, Loaded::memory_bytes).await?;
-            Ok((loaded, charge))
+            let result = charge.read(read, CatchUpResult::memory_bytes).await?;
+            Ok((result, charge))
         };
-        Load(tokio::spawn(link.client.account.meter(task.boxed())))
+        CatchUpRead(tokio::spawn(link.client.account.meter(task.boxed())))
     }
 
-    pub fn poll(&mut self, context: &mut Context) -> Poll<Result<(Loaded, Charge)>> {
+    pub fn poll(&mut self, context: &mut Context) -> Poll<Result<(CatchUpResult, Charge)>> {
         Poll::Ready(ready!(self.0.poll_unpin(context))?)
     }
 
@@ -85,9 +87,9 @@ impl Load {
         (topic, partition): (Arc<Topic>, usize),
         offsets: Range<i64>,
         selection: Selection,
-    ) -> Load {
+    ) -> CatchUpRead {
         let core = link.server.core.clone();
-        Load::start(link, move || {
+        CatchUpRead::start(link, move || {
             backlog(
                 core.clone(),
                 (topic.clone(), partition),
@@ -98,16 +100,16 @@ impl Load {
         })
     }
 
-    pub fn retained(link: &Link, topic: Arc<Topic>, replay: Replay) -> Load {
+    pub fn retained(link: &Link, topic: Arc<Topic>, replay: Replay) -> CatchUpRead {
         let view = link.server.retained.clone();
-        Load::start(link, move || {
+        CatchUpRead::start(link, move || {
             retained(view.clone(), topic.clone(), replay.clone()).boxed()
         })
     }
 
-    pub fn resend(link: &Link, flight: InFlight) -> Load {
+    pub fn resend(link: &Link, flight: InFlight) -> CatchUpRead {
         let (server, client) = (link.server.clone(), link.client.clone());
-        Load::start(link, move || {
+        CatchUpRead::start(link, move || {
             resend(server.clone(), client.clone(), flight.clone()).boxed()
         })
     }
@@ -118,45 +120,45 @@ async fn backlog(
     (topic, partition): (Arc<Topic>, usize),
     offsets: Range<i64>,
     selection: Selection,
-) -> Result<Loaded> {
+) -> Result<CatchUpResult> {
     match core
         .scan((&topic, partition), offsets.clone(), selection)
         .await
     {
-        Ok(scanned) if scanned.offsets.start == offsets.start => Ok(Loaded::Backlog {
+        Ok(scanned) if scanned.offsets.start == offsets.start => Ok(CatchUpResult::Backlog {
             topic,
             partition,
             records: scanned.records.into(),
             end: scanned.offsets.end,
         }),
-        Ok(_) | Err(Error::NotFound { .. }) => Ok(Loaded::Lost(topic.name.clone())),
+        Ok(_) | Err(Error::NotFound { .. }) => Ok(CatchUpResult::Lost(topic.name.clone())),
         Err(error) => Err(error.into()),
     }
 }
 
-async fn retained(view: Arc<Retained>, topic: Arc<Topic>, replay: Replay) -> Result<Loaded> {
+async fn retained(view: Arc<Retained>, topic: Arc<Topic>, replay: Replay) -> Result<CatchUpResult> {
     for (partition, end) in replay.ends.offsets.iter().enumerate() {
         view.advance(&topic, partition, *end).await?;
     }
     let (messages, has_more) = view.page(&topic, &replay.filter, &replay.after).await?;
-    Ok(Loaded::Retained {
+    Ok(CatchUpResult::Retained {
         topic,
         messages: messages.into(),
         has_more,
     })
 }
 
-async fn resend(server: Arc<Server>, client: Client, flight: InFlight) -> Result<Loaded> {
+async fn resend(server: Arc<Server>, client: Client, flight: InFlight) -> Result<CatchUpResult> {
     let topic = unless_refused(server.open(&client, &flight.topic, TopicAccess::Read).await)?;
     let Some(topic) = topic.filter(|topic| flight.topic_id == topic.id) else {
-        return Ok(Loaded::Unrepeatable(flight.id));
+        return Ok(CatchUpResult::Unrepeatable(flight.id));
     };
     let (partition, offset) = (flight.partition as usize, flight.offset);
     let scan = server
         .core
         .scan((&topic, partition), offset..offset + 1, Selection::All);
     let mut scanned = match scan.await {
-        Err(Error::NotFound { .. }) => return Ok(Loaded::Unrepeatable(flight.id)),
+        Err(Error::NotFound { .. }) => return Ok(CatchUpResult::Unrepeatable(flight.id)),
         scanned => scanned?,
     };
     if scanned.offsets.end <= offset {
@@ -166,11 +168,11 @@ async fn resend(server: Arc<Server>, client: Client, flight: InFlight) -> Result
     let envelope = match (scanned.records.pop(), flight.retained_name) {
         (Some(record), _) => Some(Envelope::read(partition, record)),
         (None, Some(name)) => server.retained.page(&topic, &name, "").await?.0.pop(),
-        (None, None) => return Ok(Loaded::Unrepeatable(flight.id)),
+        (None, None) => return Ok(CatchUpResult::Unrepeatable(flight.id)),
     };
     let envelope =
         envelope.filter(|found| (found.partition(), found.offset()) == (partition, offset));
-    Ok(Loaded::Resend(
+    Ok(CatchUpResult::Resend(
         flight.id,
         envelope.map(|envelope| Box::new((topic, envelope))),
     ))
