@@ -1,0 +1,12 @@
+//! The certificates and keys of TLS, in the formats and with the rules that Kafka's users know.
+//!
+//! [`trust`] verifies certificates against a truststore. The feature `keystores` adds the module
+//! `keystore`, which reads PEM, PKCS#12 and JKS files. The client does not need that module, and so
+//! does not compile its ciphers.
+//!
+//! This crate may depend only on other crates in `proto`.
+
+#[cfg(feature = "keystores")]
+pub mod keystore;
+#[warn(missing_docs)]
+pub mod trust;
