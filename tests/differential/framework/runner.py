@@ -26,7 +26,7 @@ Check = Callable[[Checks], list[str]]
 def run_suite(name: str, options: argparse.Namespace) -> None:
     """Prints a line that begins with `pass` or `FAIL` for each check."""
     suite: Suite = importlib.import_module(f"differential.{name}.suite").SUITE
-    passed = _report(f"{name}: the table of differences", check_tables(suite))
+    passed = _report(f"{name}: the list of differences", check_tables(suite))
     checks = dict(_checks(name, suite, options))
     jobs = min(options.jobs or suite.jobs, len(checks))
     directory = Path(tempfile.mkdtemp(prefix="run-", dir=directory_of(name)))

@@ -19,9 +19,9 @@ class Sides:
 
 
 class Suite(abc.ABC):
-    # The name of the real broker or the model, as in the header of the table of differences.
+    # The name of the real broker or the model, as in the heading of the list of differences.
     reference: str
-    # The files in docs/reference that have those tables.
+    # The files in docs/reference that have those lists.
     pages: Sequence[str]
     differences: Sequence[Difference] = ()
     # How many scripts run at once without --jobs.
