@@ -1,19 +1,21 @@
-//! The names to which ActiveMQ Classic gives a meaning in its default configuration.
+//! Recognizes the destination names that have a special meaning in the default configuration of
+//! ActiveMQ Classic.
 
 use tidelog_messaging::{Error, Result};
 
-/// The most members of a composite destination.
+/// The maximum number of members of a composite destination.
 pub const MEMBERS_MAX: usize = 100;
 const VIRTUAL_TOPIC_PREFIX: &str = "VirtualTopic.";
 
-/// One part of a composite destination.
+/// One member of a composite destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Member<'a> {
     Queue(&'a str),
     Topic(&'a str),
 }
 
-/// The distinct members of a name with commas. `is_topic` applies to the members without a prefix.
+/// Splits a name with commas into its distinct members. `is_topic` says whether the members without
+/// a prefix are topics.
 pub fn members(name: &str, is_topic: bool) -> Result<Vec<Member<'_>>> {
     let mut all = Vec::new();
     for (index, part) in name
@@ -63,20 +65,21 @@ fn unnamed() -> Error {
     Error::Invalid("a member of the composite destination has no name".to_owned())
 }
 
-/// The refusal of a consumer whose composite destination has both kinds of member.
+/// Returns the error for a consumer whose composite destination has both queues and topics.
 pub fn mixed_consumer() -> Error {
     Error::Invalid(
         "the composite destination of a consumer must have only queues, or only topics".to_owned(),
     )
 }
 
-/// The topic, or the pattern of topics, that the queue `Consumer.NAME.VirtualTopic.X` gets copies of.
+/// Returns the topic, or the pattern of topics, whose messages the queue
+/// `Consumer.NAME.VirtualTopic.X` gets copies of.
 pub fn virtual_topic(queue: &str) -> Option<&str> {
     let (_, topic) = queue.strip_prefix("Consumer.")?.split_once('.')?;
     topic.starts_with(VIRTUAL_TOPIC_PREFIX).then_some(topic)
 }
 
-/// Whether ActiveMQ would take the name for a pattern of queues.
+/// Returns whether ActiveMQ would treat the name as a pattern of queues.
 pub fn is_wildcard_queue(name: &str) -> bool {
     let own_part = name.strip_suffix(virtual_topic(name).unwrap_or_default());
     own_part

@@ -1,7 +1,7 @@
 //! A consumer of one queue, or of all the queues of a composite destination.
 //!
-//! Any queue may have the next message, so each gets the adapter's whole credit. The deliveries beyond
-//! that credit wait here for the next request.
+//! Any of the queues may have the next message, so each of them gets the adapter's whole credit.
+//! The deliveries beyond that credit wait here for the adapter's next request.
 
 use crate::destination::Caller;
 use crate::subscriber::Subscriber;
@@ -14,17 +14,19 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tidelog_messaging::catalog::{Queue, QueueKind};
 use tidelog_messaging::{ConsumerOptions, Delivery, DeliveryId, Error, Outcome, Result, Value};
 
-/// The adapter's ids have the index of the queue above these bits of the partition.
+/// The number of bits for the partition in the delivery ids that the adapter sees. The bits above
+/// them hold the index of the queue.
 const PARTITION_BITS: u32 = 24;
 
 pub struct CompositeSubscriber {
     members: Vec<Subscriber>,
     surplus: Mutex<VecDeque<Delivery>>,
-    /// The member that is asked first, which changes so that a busy queue does not starve the others.
+    /// The index of the member that is asked first. It rotates, so that a busy queue does not
+    /// starve the others.
     first: AtomicUsize,
 }
 
-/// The index of a delivery's queue, and the id that the queue knows.
+/// Splits a delivery id into the index of its queue and the id that the queue knows.
 fn split(id: DeliveryId) -> (usize, DeliveryId) {
     let partition = id.partition & ((1 << PARTITION_BITS) - 1);
     (
@@ -34,7 +36,8 @@ fn split(id: DeliveryId) -> (usize, DeliveryId) {
 }
 
 impl CompositeSubscriber {
-    /// There must be at least one queue, and at most [`MEMBERS_MAX`](crate::activemq::MEMBERS_MAX).
+    /// Starts a consumer on each of the queues. There must be at least one queue, and at most
+    /// [`MEMBERS_MAX`](crate::activemq::MEMBERS_MAX).
     pub async fn start(
         caller: &Caller,
         queues: Vec<Arc<Queue>>,
@@ -63,7 +66,7 @@ impl CompositeSubscriber {
         })
     }
 
-    /// The only queue, unless the destination is composite.
+    /// Returns the first queue, which is the only one unless the destination is composite.
     pub fn first_queue(&self) -> &Arc<Queue> {
         &self.members[0].queue
     }
@@ -76,7 +79,7 @@ impl CompositeSubscriber {
         self.members[0].is_stream()
     }
 
-    /// As for [`Subscriber::next`].
+    /// Returns the next deliveries of any of the queues, as [`Subscriber::next`] does for one.
     pub async fn next(&self, messages: u64, waits: bool) -> Result<Vec<Delivery>> {
         match (&self.members[..], waits) {
             ([only], _) => only.next(messages, waits).await,
@@ -143,7 +146,8 @@ impl CompositeSubscriber {
         }
     }
 
-    /// As for [`Consumer::settle`](tidelog_messaging::Consumer::settle).
+    /// Settles deliveries at their queues, as
+    /// [`Consumer::settle`](tidelog_messaging::Consumer::settle) does for one queue.
     pub fn settle(&self, outcomes: Vec<(DeliveryId, Outcome)>) -> BoxFuture<'static, Result<()>> {
         if let [only] = &self.members[..] {
             return only.consumer.settle(outcomes);
@@ -162,13 +166,14 @@ impl CompositeSubscriber {
         commits.map(|all| all.into_iter().collect()).boxed()
     }
 
-    /// Fails the deliveries that are still held.
+    /// Closes the consumers. The deliveries that the client still holds count as failed.
     pub async fn close(&self) {
         self.return_surplus();
         join_all(self.members.iter().map(|member| member.consumer.close())).await;
     }
 
-    /// Like [`CompositeSubscriber::close`], but only these deliveries have reached the client.
+    /// Closes the consumers like [`CompositeSubscriber::close`], but only the deliveries in `sent`
+    /// have reached the client. The others do not count as failed.
     pub async fn close_after(&self, sent: Vec<DeliveryId>) {
         let mut parts = vec![BTreeSet::new(); self.members.len()];
         for (index, id) in sent.into_iter().map(split) {

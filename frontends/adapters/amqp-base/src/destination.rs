@@ -1,5 +1,5 @@
-//! The queues and topics of JMS and STOMP. A topic is a routing key of `amq.topic`, and each
-//! subscription to it is a queue.
+//! Creates and finds the queues and topics of JMS and STOMP. A topic is a routing key of the
+//! exchange `amq.topic`, and each subscription to it is a queue.
 
 use crate::activemq::{self, Member, is_wildcard_queue, virtual_topic};
 use crate::arguments::{QueueDeclaration, QueueType, find};
@@ -20,21 +20,23 @@ pub struct Caller {
     pub client: Arc<Client>,
 }
 
-/// What a subscription receives.
+/// The exchange, the binding keys and the selector that determine which messages a subscription
+/// receives.
 pub struct Interest<'a> {
     pub exchange: &'a str,
-    /// A composite destination has several.
+    /// The binding keys. Only a composite destination has more than one.
     pub keys: &'a [String],
     pub selector: Option<&'a Filter>,
 }
 
-/// The queue of a named subscription. The client id is empty for a global one.
+/// Returns the name of a named subscription's queue. `client_id` is empty for a global
+/// subscription.
 pub fn subscription_queue(client_id: &str, name: &str) -> String {
     let client_id = client_id.replace('%', "%25").replace('.', "%2E");
     format!("{NAMED_SUBSCRIPTION_PREFIX}{client_id}.{name}")
 }
 
-/// The binding key of a topic, in which ActiveMQ's final `>` stands for `#`.
+/// Returns the binding key for a topic name, in which ActiveMQ's final `>` becomes `#`.
 pub fn topic_key(name: &str) -> String {
     match name.strip_suffix('>') {
         Some(start) if start.is_empty() || start.ends_with('.') => format!("{start}#"),
@@ -47,7 +49,8 @@ pub fn check_user(user_id: Option<&[u8]>, user: &User) -> std::result::Result<()
     match user_id {
         None => Ok(()),
         Some(id) if id == user.name.as_bytes() => Ok(()),
-        // Clients log in as `guest` by default, which a listener without authentication accepts.
+        // Clients authenticate as `guest` by default, and a listener without authentication accepts
+        // them as the anonymous user.
         Some(b"guest") if user.name == "ANONYMOUS" => Ok(()),
         Some(id) => Err(precondition(format!(
             "user_id property set to '{}' but authenticated user was '{}'",
@@ -62,9 +65,10 @@ fn invalid(exception: Exception) -> Error {
 }
 
 impl Caller {
-    /// Creates the queue unless one of its name exists, whatever its settings are.
+    /// Creates the queue, or returns the existing queue of that name, whatever its settings are.
     pub async fn ensure_queue(&self, declaration: &QueueDeclaration) -> Result<Arc<Queue>> {
-        // Only the broker chooses such names, and a temporary queue must not return as a durable one.
+        // Such a queue is never created here, because only the broker chooses these names, and a
+        // deleted temporary queue must not come back as a durable one.
         if declaration.name.starts_with("amq.") {
             return self.core.queue(&self.client, &declaration.name).await;
         }
@@ -78,8 +82,9 @@ impl Caller {
             .entry)
     }
 
-    /// Like [`Caller::ensure_queue`], with ActiveMQ's rules for names: the queue of a virtual topic is
-    /// bound to that topic, and no queue is created with a wildcard in its name.
+    /// Creates the queue like [`Caller::ensure_queue`], with ActiveMQ's rules for names: the queue
+    /// of a virtual topic is bound to that topic, and no queue is created with a wildcard in its
+    /// name.
     pub async fn ensure_destination(&self, declaration: &QueueDeclaration) -> Result<Arc<Queue>> {
         let name = &declaration.name;
         if is_wildcard_queue(name) && !self.has_queue(name) {
@@ -95,8 +100,9 @@ impl Caller {
         Ok(queue)
     }
 
-    /// The members of a composite destination, or `None` if the name has no comma. A queue that has the
-    /// whole name is no composite destination, so that its messages stay within reach.
+    /// Returns the members of a composite destination, or `None` if the name has no comma. If a
+    /// queue has the whole name, the name is not treated as composite, so that the queue's messages
+    /// stay reachable.
     pub fn members<'a>(&self, name: &'a str, is_topic: bool) -> Result<Option<Vec<Member<'a>>>> {
         let is_composite = name.contains(',') && (is_topic || !self.has_queue(name));
         is_composite
@@ -127,8 +133,8 @@ impl Caller {
         self.core.bind_subscriber(&self.client, binding).await
     }
 
-    /// Creates and binds a subscription's queue. As in JMS, an unused subscription with another topic
-    /// or selector is replaced.
+    /// Creates and binds a subscription's queue. As in JMS, an unused subscription with another
+    /// topic or selector is replaced.
     pub async fn subscribe(
         &self,
         declaration: &QueueDeclaration,
@@ -137,7 +143,8 @@ impl Caller {
         let (core, client) = (&self.core, &*self.client);
         core.exchange(client, interest.exchange).await?;
         let selector = interest.selector.map(Filter::text);
-        // The order of a composite destination's members must not replace the subscription.
+        // The keys are sorted, so that another order of a composite destination's members does not
+        // replace the subscription.
         let mut keys = interest.keys.to_vec();
         keys.sort_unstable();
         let wanted = [
@@ -148,7 +155,8 @@ impl Caller {
         let wanted = Value::List(wanted.map(Value::text).into());
         let mut definition = declaration.definition(client).map_err(invalid)?;
         let name = definition.name.clone();
-        // A queue that the client has named itself may have several bindings.
+        // Only the queue of a named subscription is replaced, because a queue that the client has
+        // named itself may have several bindings.
         let is_replaceable = name.starts_with(NAMED_SUBSCRIPTION_PREFIX);
         definition
             .attributes
@@ -172,7 +180,7 @@ impl Caller {
         bound.map(|()| queue.entry)
     }
 
-    /// Returns the number of messages that the queue had.
+    /// Deletes a queue, and returns the number of messages that it had.
     pub async fn delete_queue(&self, name: &str, if_unused: bool) -> Result<u64> {
         let conditions = DeleteConditions {
             if_unused,

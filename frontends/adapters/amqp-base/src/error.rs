@@ -1,5 +1,5 @@
-//! Reply codes and texts. Clients decide by the code, the method ids and some words of the text, so
-//! these follow RabbitMQ.
+//! The reply codes and texts of AMQP 0-9-1. They follow RabbitMQ's, because clients act on the
+//! code, the method ids and some words of the text.
 
 use std::fmt;
 use tidelog_messaging::catalog::Kind;
@@ -43,7 +43,7 @@ impl Code {
         }
     }
 
-    /// Whether the code closes the connection, and not only the channel.
+    /// Returns whether the code closes the connection, and not only the channel.
     pub fn closes_connection(self) -> bool {
         !(400..500).contains(&(self as u16))
     }
@@ -57,7 +57,7 @@ impl Code {
     }
 }
 
-/// Why the broker closes a channel or a connection.
+/// An error for which the broker closes a channel or a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exception {
     pub code: Code,
@@ -67,7 +67,7 @@ pub struct Exception {
 }
 
 impl Exception {
-    /// Translates an error of the core.
+    /// Translates an error of the core to an exception.
     pub fn of(error: Error, client: &Client) -> Exception {
         let named = |kind: Kind, name: &str| resource(kind, name, &client.namespace);
         match error {
@@ -89,7 +89,8 @@ impl Exception {
                 precondition(format!("{} not empty", named(Kind::Queue, &name)))
             }
             Error::Overflow(_) | Error::Invalid(_) => precondition(error.to_string()),
-            // Client libraries recover a closed connection, but not a closed channel.
+            // This code closes the connection, because client libraries recover a closed
+            // connection, but not a closed channel.
             Error::Unavailable(reason) => Code::InternalError.because(reason),
         }
     }

@@ -1,10 +1,11 @@
-//! Logs the arguments and headers that have an effect in RabbitMQ or ActiveMQ, and none here. A broker
-//! reports each name once.
+//! Logs the arguments and headers that have an effect in RabbitMQ or ActiveMQ, and none here. A
+//! broker reports each name once.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tidelog_messaging::Table;
 
-/// Of queues and consumers. A policy has the same names without `x-`.
+/// The arguments of queues and consumers that have no effect. A policy uses the same names without
+/// `x-`.
 const ARGUMENTS: [&str; 12] = [
     "x-cancel-on-ha-failover",
     "x-initial-cluster-size",
@@ -19,7 +20,7 @@ const ARGUMENTS: [&str; 12] = [
     "x-stream-filter-size-bytes",
     "x-stream-max-segment-size-bytes",
 ];
-/// Of ActiveMQ's messages and subscriptions.
+/// The headers of ActiveMQ's messages and subscriptions that have no effect.
 const HEADERS: [&str; 8] = [
     "AMQ_SCHEDULED_CRON",
     "AMQ_SCHEDULED_PERIOD",

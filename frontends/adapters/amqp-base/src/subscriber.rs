@@ -10,7 +10,7 @@ use tidelog_messaging::{
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep_until};
 
-/// How much may be in flight from the queue to the adapter.
+/// The number of bytes that may be in flight from the queue to the adapter.
 const WINDOW_BYTES: i64 = 1 << 20;
 
 pub struct Subscriber {
@@ -22,7 +22,7 @@ pub struct Subscriber {
 
 struct Inbox {
     events: mpsc::UnboundedReceiver<(u64, ConsumerEvent)>,
-    /// The credit that has been granted and not seen used.
+    /// The message credit that has been granted, and whose use this subscriber has not seen yet.
     messages: u64,
     bytes: i64,
     throttled_until: Instant,
@@ -30,7 +30,8 @@ struct Inbox {
 }
 
 impl Subscriber {
-    /// `stream_offset` has the forms of `x-stream-offset`.
+    /// Starts to consume a queue or to read a stream. `stream_offset` takes the same forms as the
+    /// argument `x-stream-offset`.
     pub async fn start(
         caller: &Caller,
         queue: Arc<Queue>,
@@ -73,8 +74,9 @@ impl Subscriber {
         self.queue.definition.kind != QueueKind::Queue
     }
 
-    /// The next deliveries: at most `messages`, unless an earlier call asked for more. Without
-    /// `waits`, it returns those that are ready. Only a call that waits may be cancelled.
+    /// Returns the next deliveries, which are at most `messages` unless an earlier call asked for
+    /// more. Without `waits`, it returns only the deliveries that are ready. Only a call that waits
+    /// may be cancelled.
     pub async fn next(&self, messages: u64, waits: bool) -> Result<Vec<Delivery>> {
         let inbox = &mut *self.inbox.lock().await;
         if inbox.throttled_until > Instant::now() {

@@ -1,4 +1,4 @@
-//! The declaration of an exchange.
+//! Translates the declaration of an exchange to the catalog's entry and back.
 
 use super::{Arguments, attributes, check_property, declared};
 use crate::error::{Exception, precondition, resource};
@@ -23,7 +23,7 @@ const HASHED_PROPERTIES: [&str; 3] = ["correlation_id", "message_id", "timestamp
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ExchangeDeclaration {
     pub name: String,
-    /// The type, such as `topic`.
+    /// The type of the exchange, such as `topic`.
     pub kind: String,
     pub durable: bool,
     pub auto_delete: bool,
@@ -32,7 +32,7 @@ pub struct ExchangeDeclaration {
 }
 
 impl ExchangeDeclaration {
-    /// Describes any exchange, also one that was not declared through AMQP.
+    /// Returns the declaration of any exchange, even of one that was not declared through AMQP.
     pub fn of(exchange: &Exchange) -> ExchangeDeclaration {
         let kind = KINDS.iter().find(|(_, kind)| *kind == exchange.kind);
         let kind = kind.map_or("", |(name, _)| name);
@@ -54,7 +54,8 @@ impl ExchangeDeclaration {
         }
     }
 
-    /// The catalog's entry. Fails with 406 for an unknown type or an invalid argument.
+    /// Returns the catalog's entry for this declaration. Fails with 406 for an unknown type or an
+    /// invalid argument.
     pub fn definition(&self, namespace: &str) -> Result<Exchange, Exception> {
         let arguments = Arguments {
             table: &self.arguments,

@@ -1,4 +1,4 @@
-//! Translates declarations of queues and exchanges to the catalog's entries and back, and judges
+//! Translates declarations of queues and exchanges to the catalog's entries and back, and decides
 //! whether a redeclaration is equivalent.
 //!
 //! An entry's attributes keep the flag `durable` and the arguments as the client sent them.
@@ -19,7 +19,7 @@ use tidelog_messaging::{Table, Value};
 
 const DURABLE: &str = "amqp.durable";
 
-/// The first value of this name.
+/// Returns the first value that the table has for `name`.
 pub fn find<'a>(table: &'a Table, name: &str) -> Option<&'a Value> {
     let entry = table.iter().find(|(key, _)| key == name);
     entry.map(|(_, value)| value)
@@ -32,7 +32,8 @@ fn attributes(durable: bool, arguments: &Table) -> Table {
     ]
 }
 
-/// The flag `durable` and the arguments, if the entry was declared through one of these adapters.
+/// Returns the flag `durable` and the arguments of an entry, if it was declared through one of
+/// these adapters.
 fn declared(attributes: &Table) -> Option<(bool, &Table)> {
     match (find(attributes, DURABLE)?, find(attributes, ARGUMENTS)?) {
         (Value::Bool(durable), Value::Table(arguments)) => Some((*durable, arguments)),
@@ -40,11 +41,12 @@ fn declared(attributes: &Table) -> Option<(bool, &Table)> {
     }
 }
 
-/// Reads typed arguments. A void value counts as absent.
+/// A reader of typed arguments. A void value counts as absent.
 #[derive(Clone, Copy)]
 pub struct Arguments<'a> {
     pub table: &'a Table,
-    /// What the arguments belong to, for error texts.
+    /// The name of the queue, exchange or policy that the arguments belong to, which error texts
+    /// show.
     pub resource: &'a str,
 }
 
@@ -121,7 +123,7 @@ impl<'a> Arguments<'a> {
     }
 }
 
-/// A value in an error text. Integers of all widths look the same.
+/// Formats a value for an error text. Integers of all widths look the same.
 fn shown(value: Option<&Value>) -> String {
     let Some(value) = value else {
         return "none".to_owned();

@@ -1,4 +1,4 @@
-//! The declaration of a queue.
+//! Translates the declaration of a queue to the catalog's definition and back.
 
 use super::{Arguments, attributes, check_property, declared, find};
 use crate::error::{Exception, locked, precondition, resource};
@@ -33,8 +33,8 @@ const RETRY_MAX: &str = "x-delayed-retry-max";
 const CONSUMER_TIMEOUT: &str = "x-consumer-timeout";
 const MAX_AGE: &str = "x-max-age";
 
-/// The arguments that a redeclaration must repeat, besides the type. Streams support only the first
-/// two.
+/// The arguments that a redeclaration must repeat, in addition to the type. Streams support only
+/// the first two.
 const COMPARED: [&str; 15] = [
     MAX_AGE,
     MAX_LENGTH_BYTES,
@@ -69,7 +69,7 @@ const RETRY_TYPES: [(&str, bool); 4] = [
     ("returned", true),
 ];
 
-/// Ten years, as in RabbitMQ.
+/// The longest time that an argument may state, which is ten years, as in RabbitMQ.
 const TIME_MAX_MS: i64 = 315_360_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,14 +95,14 @@ impl QueueType {
         found.map(|(_, queue_type)| *queue_type)
     }
 
-    /// The default type of a namespace with these attributes.
+    /// Returns the default queue type of a namespace with these attributes.
     pub fn default_of(attributes: &Table) -> QueueType {
         let name = find(attributes, DEFAULT_QUEUE_TYPE).and_then(Value::as_str);
         name.and_then(QueueType::named)
             .unwrap_or(QueueType::Classic)
     }
 
-    /// The default type of the client's namespace.
+    /// Returns the default queue type of the client's namespace.
     pub fn default_in(core: &dyn Messaging, client: &Client) -> QueueType {
         QueueType::default_of(&core.namespace_attributes(&client.namespace))
     }
@@ -112,7 +112,7 @@ impl QueueType {
     }
 }
 
-/// A name that nobody can guess, after `prefix`.
+/// Returns `prefix`, followed by a random text that cannot be guessed.
 pub fn generated_name(prefix: &str) -> String {
     format!("{prefix}{}", URL_SAFE_NO_PAD.encode(Uuid::new_v4()))
 }
@@ -120,7 +120,7 @@ pub fn generated_name(prefix: &str) -> String {
 /// A queue as AMQP describes it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct QueueDeclaration {
-    /// If it is empty, the broker chooses one.
+    /// The name of the queue. If it is empty, the broker generates one.
     pub name: String,
     pub durable: bool,
     pub exclusive: bool,
@@ -129,7 +129,7 @@ pub struct QueueDeclaration {
 }
 
 impl QueueDeclaration {
-    /// Describes any queue, also one that was not declared through AMQP.
+    /// Returns the declaration of any queue, even of one that was not declared through AMQP.
     pub fn of(definition: &QueueDefinition) -> QueueDeclaration {
         let declared = declared(&definition.attributes);
         QueueDeclaration {
@@ -141,7 +141,7 @@ impl QueueDeclaration {
         }
     }
 
-    /// The declaration with this type, unless it names another.
+    /// Returns the declaration with this queue type, unless it already names a type.
     pub fn with_type(&self, queue_type: QueueType) -> QueueDeclaration {
         let mut typed = self.clone();
         if find(&self.arguments, TYPE).is_none() {
@@ -152,7 +152,8 @@ impl QueueDeclaration {
         typed
     }
 
-    /// As in RabbitMQ, a namespace's default type applies only to the queues that it can represent.
+    /// Applies a namespace's default queue type to the declaration. As in RabbitMQ, the default
+    /// applies only to the queues that its type can represent.
     pub fn with_default(&self, default: QueueType) -> Cow<'_, QueueDeclaration> {
         let is_lasting = self.durable && !self.exclusive && !self.auto_delete;
         match is_lasting && default != QueueType::Classic {
@@ -161,8 +162,8 @@ impl QueueDeclaration {
         }
     }
 
-    /// Like [`QueueDeclaration::check_equivalent`], in a namespace with this default type. A queue that
-    /// is older than the default can still be declared without a type.
+    /// Checks like [`QueueDeclaration::check_equivalent`], in a namespace with this default type. A
+    /// queue that was created before the default was set can still be declared without a type.
     pub fn check_redeclaration(
         &self,
         existing: &QueueDefinition,
@@ -174,7 +175,8 @@ impl QueueDeclaration {
         }
     }
 
-    /// The catalog's definition. Fails with 406 for an invalid argument.
+    /// Returns the catalog's definition for this declaration. Fails with 406 for an invalid
+    /// argument.
     pub fn definition(&self, client: &Client) -> Result<QueueDefinition, Exception> {
         let name = match &*self.name {
             "" => generated_name("amq.gen-"),
@@ -257,7 +259,8 @@ impl QueueDeclaration {
         let table = &self.arguments;
         let arguments = Arguments { table, resource };
         let current_type = QueueType::of(existing);
-        // Without a type, a client accepts the server's default, which may be either kind of queue.
+        // A client that names no type accepts the server's default, which may be a classic or a
+        // quorum queue.
         let received_type = arguments.word(TYPE, &TYPES)?.unwrap_or(match current_type {
             QueueType::Stream => QueueType::Classic,
             queue => queue,
@@ -267,15 +270,15 @@ impl QueueDeclaration {
     }
 }
 
-/// The settings that queue arguments stand for, without the defaults of a queue type. Unknown
-/// arguments are ignored. `resource` names their owner in the error text.
+/// Converts queue arguments to settings, without the defaults of a queue type. Unknown arguments
+/// are ignored. `resource` names the owner of the arguments in error texts.
 pub fn queue_settings(table: &Table, resource: &str) -> Result<QueueSettings, Exception> {
     let arguments = Arguments { table, resource };
     let time_ms = |name, min| arguments.integer(name, (min, TIME_MAX_MS));
     let count = |name| arguments.integer(name, (0, i64::MAX));
     let text = |name| Ok::<_, Exception>(arguments.text(name)?.map(str::to_owned));
     let has_retry_delay = arguments.word(RETRY_TYPE, &RETRY_TYPES)?.unwrap_or(false);
-    // A negative limit turns it off.
+    // A negative value turns the delivery limit off.
     let delivery_limit: Option<i64> = arguments.integer(DELIVERY_LIMIT, (-1, i64::MAX))?;
     let delivery_limit = delivery_limit.filter(|limit| *limit >= 0);
     let max_priority = arguments.integer(MAX_PRIORITY, (0, u8::MAX.into()))?;
@@ -297,7 +300,7 @@ pub fn queue_settings(table: &Table, resource: &str) -> Result<QueueSettings, Ex
     })
 }
 
-/// The arguments that would declare the queue.
+/// Returns the arguments with which a client would declare the queue.
 fn derived_arguments(definition: &QueueDefinition) -> Table {
     let settings = &definition.settings;
     let number = |value: Option<u64>| value.map(|n| Value::I64(n.try_into().unwrap_or(i64::MAX)));

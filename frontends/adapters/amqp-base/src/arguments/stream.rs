@@ -1,4 +1,5 @@
-//! Where a consumer starts to read a stream, and which messages it wants.
+//! Reads the arguments that say where a consumer starts to read a stream, and which messages it
+//! wants.
 
 use super::Arguments;
 use crate::error::Exception;

@@ -1,3 +1,5 @@
+//! Tests the translation of declarations and their arguments.
+
 use super::*;
 use crate::error::Code;
 use tidelog_messaging::{Client, User};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use tidelog_messaging::catalog::{Kind, Queue, QueueDefinition, QueueSettings};
 use tidelog_messaging::{Client, Error, Messaging, Result};
 
-/// How often the change is tried while other clients change the queue.
+/// The maximum number of attempts to update the queue while other clients change it.
 const ATTEMPTS_MAX: usize = 5;
 
-/// Creates the queue's dead-letter queue with the client's permissions, and returns it. It becomes the
-/// queue's target, unless the queue has one already.
+/// Creates the queue's dead-letter queue with the client's permissions, and returns it. The new
+/// queue becomes the target for dead letters, unless the queue already has a target.
 pub async fn provide_dead_letter_queue(
     core: &dyn Messaging,
     client: &Client,
@@ -26,7 +26,8 @@ pub async fn provide_dead_letter_queue(
         ..QueueDefinition::default()
     };
     let has_target = |queue: &Queue| queue.settings.dead_letter_exchange.is_some();
-    // A client that may not change the queue must not leave an unused queue behind.
+    // The permission is checked first, so that a client that may not change the queue leaves no
+    // unused queue behind.
     if !has_target(&core.refreshed(queue)) && !core.may_alter(&client.user, &queue.resource) {
         let (access, kind, name) = ("configure", Kind::Queue, name.clone());
         return Err(Error::Forbidden { access, kind, name });
@@ -37,7 +38,8 @@ pub async fn provide_dead_letter_queue(
         let settings = QueueSettings {
             dead_letter_exchange: Some(String::new()),
             dead_letter_routing_key: Some(target.definition.name.clone()),
-            // The queue has dropped expired messages so far, as Service Bus does by default.
+            // The queue keeps discarding expired messages, as it has done so far and as Service Bus
+            // does by default.
             discards_expired: true,
             ..current.definition.settings.clone()
         };

@@ -1,15 +1,16 @@
-//! Durations as XML Schema writes them, which is a subset of ISO 8601.
+//! Parses and formats durations as XML Schema writes them, which is a subset of ISO 8601.
 
 /// The largest `TimeSpan` of .NET, which stands for no limit.
 pub const UNLIMITED: &str = "P10675199DT2H48M5.4775807S";
 pub const UNLIMITED_MS: u64 = 922_337_203_685_477;
 
 const DAY_MS: u64 = 86_400_000;
-/// As in .NET, a year has 365 days and a month has 30.
+/// The units of the date part. As in .NET, a year has 365 days and a month has 30.
 const DATE_UNITS: [(char, u64); 3] = [('Y', 365 * DAY_MS), ('M', 30 * DAY_MS), ('D', DAY_MS)];
 const TIME_UNITS: [(char, u64); 2] = [('H', 3_600_000), ('M', 60_000)];
 
-/// Reads a duration of at least one millisecond. A longer one than [`UNLIMITED_MS`] is shortened.
+/// Parses a duration of at least one millisecond. A longer duration than [`UNLIMITED_MS`] is
+/// shortened to that value.
 pub fn parse_ms(text: &str) -> Option<u64> {
     let text = text.strip_prefix('P')?;
     let (date, time) = text.split_once('T').unwrap_or((text, ""));
@@ -34,7 +35,8 @@ fn digits(text: &str) -> Option<u64> {
     is_number.then(|| text.parse().unwrap_or(u64::MAX))
 }
 
-/// Returns the milliseconds, and the text after the last of the units.
+/// Sums the units at the start of `text`. Returns the milliseconds, and the text after the last of
+/// the units.
 fn sum_of_units<'a>(mut text: &'a str, units: &[(char, u64)]) -> Option<(u64, &'a str)> {
     let mut sum = 0_u64;
     for (letter, unit_ms) in units {

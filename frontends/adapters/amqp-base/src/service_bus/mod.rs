@@ -1,9 +1,9 @@
-//! How the catalog stores the entities of Azure Service Bus. The administration API and the import of
-//! an emulator's configuration both use this mapping.
+//! Maps the entities of Azure Service Bus to entries of the catalog. The administration API and the
+//! import of an emulator's configuration both use this mapping.
 //!
-//! A topic is a queue, which gives it batches, scheduling and duplicate detection, and whose forwarder
-//! publishes to the exchange of the same name. A subscription is a queue too, and its rules are
-//! bindings whose keys are their names.
+//! A topic is stored as a queue, which gives it batches, scheduling and duplicate detection. That
+//! queue's forwarder publishes to the exchange of the same name. A subscription is a queue too, and
+//! its rules are bindings whose keys are the names of the rules.
 
 mod dead_letters;
 pub mod duration;
@@ -22,12 +22,12 @@ pub use tidelog_messaging::catalog::SERVICE_BUS_FORWARDER as HANDLER;
 use tidelog_messaging::catalog::{Exchange, ExchangeKind};
 use tidelog_messaging::{Client, Error, Messaging, Result};
 
-/// From this `metadata.version` on, the catalog stores the actions of rules and all properties of an
-/// entity. Every forwarder also gives a copy its origin as the deduplication id, and its target's time
-/// to live.
+/// The `metadata.version` from which the catalog stores the actions of rules and all properties of
+/// an entity. From this version on, every forwarder also gives a copy its origin as the
+/// deduplication id, and the time to live of its target.
 pub const FIRST_WITH_ADMINISTRATION: u32 = 8;
 
-/// Fails with `Invalid` below [`FIRST_WITH_ADMINISTRATION`].
+/// Fails with `Invalid` if the cluster's `metadata.version` is below [`FIRST_WITH_ADMINISTRATION`].
 pub fn require_version(core: &dyn Messaging, feature: &str) -> Result<()> {
     match core.cluster().metadata_version >= FIRST_WITH_ADMINISTRATION {
         true => Ok(()),

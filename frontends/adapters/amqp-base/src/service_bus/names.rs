@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tidelog_messaging::catalog::{NAME_BYTES_MAX, Queue};
 use tidelog_messaging::{Client, Error, Messaging, Result};
 
-/// Separates the topic from the subscription in the name of a subscription's queue.
+/// The text that separates the topic from the subscription in the name of a subscription's queue.
 pub const SUBSCRIPTION_INFIX: &str = ".subscriptions.";
-/// An address with one of these names a part of an event hub.
+/// The path segments that mark an address as a part of an event hub.
 const HUB_WORDS: [&str; 2] = ["/partitions/", "/consumergroups/"];
 
 pub fn subscription_queue(topic: &str, subscription: &str) -> String {
@@ -21,7 +21,8 @@ pub fn dead_letter_queue(queue: &str) -> String {
 /// Checks the name of a new entity, whose queue has the name `queue`.
 ///
 /// # Errors
-/// No address could reach the entity, or its queues would be those of another entity.
+///
+/// Fails if no address could reach the entity, or if its queues would be those of another entity.
 pub fn check_name(name: &str, queue: &str) -> std::result::Result<(), String> {
     let bytes_max = NAME_BYTES_MAX - dead_letter_queue("").len();
     let is_reserved = |c: char| c.is_control() || "@?#*$\\".contains(c);
@@ -41,18 +42,19 @@ pub fn check_name(name: &str, queue: &str) -> std::result::Result<(), String> {
     Err(format!("The name '{name:.300}' is invalid: {reason}."))
 }
 
-/// The candidate, if there is exactly one. Other protocols can create names that differ only in case,
-/// and no guess among them is safe.
+/// Returns the candidate if there is exactly one. Other protocols can create names that differ only
+/// in case, and no guess among those is safe.
 pub fn only_match<T>(candidates: impl IntoIterator<Item = T>) -> Option<T> {
     let mut candidates = candidates.into_iter();
     candidates.next().filter(|_| candidates.next().is_none())
 }
 
-/// The queue of this name, or else the only queue that the client may describe whose name differs just
-/// in case.
+/// Returns the queue of this name. If there is none, returns the only queue that the client may
+/// describe whose name differs just in case.
 pub async fn find_queue(core: &dyn Messaging, client: &Client, name: &str) -> Result<Arc<Queue>> {
     match core.queue(client, name).await {
-        // An ACL names the queue as it is spelled, so another spelling may be forbidden.
+        // `Forbidden` also leads to the search, because an ACL names the queue in its exact
+        // spelling, and does not allow another one.
         Err(error @ (Error::NotFound { .. } | Error::Forbidden { .. })) => {
             let similar = core.queues_named(client, &|other| other.eq_ignore_ascii_case(name));
             let found = only_match(similar).ok_or(error)?;

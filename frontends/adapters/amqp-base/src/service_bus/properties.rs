@@ -1,4 +1,5 @@
-//! The properties of a queue, a topic or a subscription, and the settings that they become.
+//! Translates the properties of a queue, a topic or a subscription to the settings of a queue and
+//! back.
 
 use super::duration::{UNLIMITED, UNLIMITED_MS, format_ms, parse_ms};
 use super::{HANDLER, dead_letter_queue};
@@ -8,14 +9,18 @@ use tidelog_messaging::catalog::{
     Forwarding, PARKING_QUEUE, QueueDefinition, SERVICE_BUS_SESSIONS,
 };
 
-/// Marks a queue whose duplicate detection serves only the forwarders that write to it. Without it,
-/// a failure of their broker would repeat messages.
+/// The attribute that marks a queue whose duplicate detection serves only the forwarders that write
+/// to it. Without that detection, a failure of their broker would repeat messages.
 pub const DETECTS_REPEATED_FORWARDS: &str = "service-bus.detects-repeated-forwards";
-/// Attributes of a queue, in milliseconds. The time to live counts from a message's scheduled time.
+/// The attribute with a queue's lock duration, in milliseconds.
 pub const LOCK_DURATION: &str = "service-bus.lock-ms";
+/// The attribute with a queue's time to live, in milliseconds. It counts from a message's scheduled
+/// time.
 pub const TIME_TO_LIVE: &str = tidelog_messaging::catalog::SERVICE_BUS_TTL;
-/// Attributes that only the administration API sets, in milliseconds since the Unix epoch.
+/// The attribute with the time of an entity's creation, in milliseconds since the Unix epoch. Only
+/// the administration API sets it.
 pub const CREATED_AT: &str = "service-bus.created-ms";
+/// The attribute with the time of an entity's last update, which is set like [`CREATED_AT`].
 pub const UPDATED_AT: &str = "service-bus.updated-ms";
 /// The attribute with the properties that no setting of the queue stands for.
 const OTHERS: &str = "service-bus.properties";
@@ -23,7 +28,7 @@ const OTHERS: &str = "service-bus.properties";
 pub const DEFAULT_LOCK_MS: u64 = 60_000;
 const LOCK_MAX_MS: u64 = 300_000;
 const DEFAULT_DELIVERIES: u32 = 10;
-/// What a queue without a delivery limit reports.
+/// The `MaxDeliveryCount` that a queue without a delivery limit reports.
 const UNLIMITED_DELIVERIES: u32 = i32::MAX as u32;
 const DEFAULT_DEDUP_WINDOW_MS: u64 = 600_000;
 const USER_METADATA_CHARS_MAX: usize = 1024;
@@ -52,7 +57,7 @@ pub enum EntityKind {
 }
 
 impl EntityKind {
-    /// The properties of such an entity, in the order of Service Bus.
+    /// Returns the names of the properties of such an entity, in the order that Service Bus uses.
     pub fn property_names(self) -> &'static [&'static str] {
         match self {
             EntityKind::Queue => &[
@@ -106,7 +111,7 @@ impl EntityKind {
     }
 }
 
-/// The properties of an entity. The default is that of Service Bus.
+/// The properties of an entity. The default values are those of Service Bus.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Properties {
     lock_ms: Option<u64>,
@@ -115,8 +120,9 @@ pub struct Properties {
     pub detects_duplicates: bool,
     dead_letters_expired: bool,
     deliveries_max: Option<u32>,
-    /// The names of queues or topics.
+    /// The queue or topic to which the entity forwards its messages.
     pub forward_to: Option<String>,
+    /// The queue or topic to which the entity forwards its dead letters.
     pub forward_dead_letters_to: Option<String>,
     /// The remaining properties that differ from their defaults, in their shortest form.
     others: BTreeMap<String, String>,
@@ -134,7 +140,7 @@ fn flag(text: &str) -> Option<bool> {
     text.trim().to_ascii_lowercase().parse().ok()
 }
 
-/// The status of an entity, such as `Active` or `SendDisabled`.
+/// Returns the status of an entity, such as `Active` or `SendDisabled`.
 pub fn status_of(queue: &QueueDefinition) -> &str {
     let status = match queue.attribute(OTHERS) {
         Some(Value::Table(others)) => crate::arguments::find(others, STATUS),
@@ -143,7 +149,8 @@ pub fn status_of(queue: &QueueDefinition) -> &str {
     status.and_then(Value::as_str).unwrap_or("Active")
 }
 
-/// Replaces or removes an attribute. It keeps its place, so that an unchanged entity writes nothing.
+/// Replaces or removes an attribute. A replaced attribute keeps its position, so that an unchanged
+/// entity writes nothing to the catalog.
 pub fn set_attribute(queue: &mut QueueDefinition, name: &str, value: Option<Value>) {
     let all = &mut queue.attributes;
     match (all.iter().position(|(other, _)| other == name), value) {
@@ -153,7 +160,8 @@ pub fn set_attribute(queue: &mut QueueDefinition, name: &str, value: Option<Valu
     }
 }
 
-/// Lets the target of a forwarder detect the copies that a change of the forwarder's leader repeats.
+/// Lets the target of a forwarder detect the copies that a change of the forwarder's leader
+/// repeats.
 pub fn detect_repeated_forwards(target: &mut QueueDefinition) {
     if target.settings.dedup_window_ms.is_none() {
         target.settings.dedup_window_ms = Some(DEFAULT_DEDUP_WINDOW_MS);
@@ -165,7 +173,9 @@ impl Properties {
     /// Sets one of [`EntityKind::property_names`] from its text.
     ///
     /// # Errors
-    /// Names the property, the text and what is expected instead.
+    ///
+    /// Fails for an invalid text. The error names the property, the text and what is expected
+    /// instead.
     pub fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
         let invalid = |expected: &str| {
             format!("{name} has the invalid value '{text:.100}'; it must be {expected}")
@@ -222,7 +232,8 @@ impl Properties {
         };
     }
 
-    /// The text of one of [`EntityKind::property_names`]. `None` if it is not set and has no default.
+    /// Returns the text of one of [`EntityKind::property_names`], or `None` if the property is not
+    /// set and has no default.
     pub fn get(&self, name: &str) -> Option<String> {
         Some(match name {
             "LockDuration" => format_ms(self.lock_ms.unwrap_or(DEFAULT_LOCK_MS)),
@@ -245,7 +256,7 @@ impl Properties {
         })
     }
 
-    /// The properties of any queue, also of one that another protocol has created.
+    /// Returns the properties of any queue, even of one that another protocol has created.
     pub fn of(queue: &QueueDefinition) -> Properties {
         let settings = &queue.settings;
         let ms = |name| queue.attribute(name)?.as_integer()?.try_into().ok();
@@ -292,7 +303,8 @@ impl Properties {
         properties
     }
 
-    /// The queue of a new entity. Unless the entity is a topic, it also needs its [`dead_letter_queue`].
+    /// Returns the definition of a new entity's queue. Unless the entity is a topic, it also needs
+    /// its [`dead_letter_queue`].
     pub fn definition(&self, kind: EntityKind, name: &str) -> QueueDefinition {
         let mut queue = QueueDefinition {
             name: name.to_owned(),
@@ -302,14 +314,14 @@ impl Properties {
         queue
     }
 
-    /// Changes only the settings of the properties that differ, so that a queue keeps what other
-    /// protocols have declared.
+    /// Applies the properties to an existing queue. Only the settings of the properties that differ
+    /// are changed, so that the queue keeps what other protocols have declared.
     pub fn update(&self, kind: EntityKind, queue: &mut QueueDefinition) {
         self.store(kind, queue, Some(&Properties::of(queue)));
     }
 
-    /// Removes the attribute that brokers below `metadata.version` 8 do not know. Returns the names of
-    /// the properties that have lost their effect.
+    /// Removes the attribute that brokers below `metadata.version` 8 do not know. Returns the names
+    /// of the properties that have lost their effect.
     pub fn remove_newer_attributes(&self, queue: &mut QueueDefinition) -> Vec<&str> {
         set_attribute(queue, OTHERS, None);
         let names = self.others.keys().map(String::as_str);
@@ -368,7 +380,8 @@ impl Properties {
         );
     }
 
-    /// A forwarder keeps the order of each session, so its queue is an ordered one.
+    /// Stores the forwarding and the sessions of an entity. A forwarder keeps the order of each
+    /// session, so a queue with a forwarder is an ordered one.
     fn store_forwarding(&self, kind: EntityKind, queue: &mut QueueDefinition) {
         let target = match kind {
             EntityKind::Topic => Some(String::new()),

@@ -1,4 +1,4 @@
-//! A rule of a subscription, which is a binding whose key is the rule's name.
+//! Translates a rule of a subscription to a binding and back. The binding's key is the rule's name.
 
 use crate::arguments::find;
 use tidelog_messaging::catalog::{Binding, Destination};
@@ -6,9 +6,10 @@ use tidelog_messaging::filter::{Action, FILTER_BYTES_MAX};
 use tidelog_messaging::routing::{ACTION_ARGUMENT, FILTER_ARGUMENT};
 use tidelog_messaging::{Error, Filter, Messaging, Result, Table, Value};
 
-/// The rule of a new subscription, which lets all messages pass.
+/// The name of the rule that a new subscription gets, which lets all messages pass.
 pub const DEFAULT_RULE: &str = "$Default";
-/// The fields of a correlation filter in their order: the name in requests, and after `sys.`.
+/// The fields of a correlation filter, in their order. Each has its name in requests, and its name
+/// after `sys.` in SQL.
 pub const CORRELATION_FIELDS: [(&str, &str); 8] = [
     ("correlation-id", "CorrelationId"),
     ("message-id", "MessageId"),
@@ -21,8 +22,10 @@ pub const CORRELATION_FIELDS: [(&str, &str); 8] = [
 ];
 const FIELDS: &str = "x-correlation-fields";
 const PROPERTIES: &str = "x-correlation-properties";
-/// The text and the parameters of a filter and of an action, as the client sent them.
+/// The binding argument that keeps the text and the parameters of a filter as the client sent them.
 const FILTER_TEMPLATE: &str = "x-filter-template";
+/// The binding argument that keeps the text and the parameters of an action as the client sent
+/// them.
 const ACTION_TEMPLATE: &str = "x-action-template";
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -34,7 +37,8 @@ pub struct Rule {
 #[derive(Debug, Clone, PartialEq)]
 pub enum RuleFilter {
     Sql(Sql),
-    /// `fields` has one value for each of [`CORRELATION_FIELDS`]. Null matches anything.
+    /// A correlation filter. `fields` has one value for each of [`CORRELATION_FIELDS`], and null
+    /// matches anything.
     Correlation {
         fields: Vec<Value>,
         properties: Table,
@@ -88,7 +92,8 @@ impl Rule {
         }
     }
 
-    /// The binding in the namespace of the client that creates it.
+    /// Converts the rule to a binding. Its namespace is left empty, and becomes that of the client
+    /// that creates the binding.
     pub fn binding(self, (topic, queue): (&str, &str), name: &str) -> Result<Binding> {
         let (selector, mut arguments) = match self.filter {
             RuleFilter::Sql(sql) => (
@@ -135,10 +140,10 @@ impl Sql {
         has_parameters.then(|| (argument.to_owned(), Value::List(parts)))
     }
 
-    /// The text with a literal in the place of each parameter.
+    /// Returns the text with a literal in place of each parameter.
     fn expanded(&self) -> Result<String> {
         let (mut sql, mut rest) = (String::new(), &*self.text);
-        // The parser refuses a longer text, so the remaining parameters need no copies.
+        // The loop stops at the limit, because the parser rejects a longer text anyway.
         while sql.len() <= FILTER_BYTES_MAX
             && let Some(at) = rest.find(['@', '\'', '"', '['])
         {
@@ -146,7 +151,8 @@ impl Sql {
             sql += before;
             let length = match &token[..1] {
                 "@" => token[1..].find(|c: char| !c.is_alphanumeric() && c != '_'),
-                // A doubled quote reads like two strings in a row.
+                // A doubled quote needs no special case, because it reads like two strings in a
+                // row.
                 quote => token[1..]
                     .find(if quote == "[" { "]" } else { quote })
                     .map(|at| at + 1),
@@ -169,7 +175,7 @@ impl Sql {
     }
 }
 
-/// `None` for a type that SQL cannot write.
+/// Formats a value as an SQL literal, or returns `None` for a type that SQL cannot write.
 fn literal(value: &Value) -> Option<String> {
     Some(match (value, value.as_str(), value.as_integer()) {
         (Value::Null, ..) => "NULL".to_owned(),
@@ -210,7 +216,7 @@ mod tests {
     use proptest::prelude::*;
     use tidelog_messaging::Message;
 
-    /// Also checks that the binding leads back to the rule.
+    /// Returns the selector of a rule, and checks that its binding leads back to the rule.
     fn selector(rule: Rule) -> Filter {
         let binding = rule.clone().binding(("t", "q"), "r").expect("valid");
         assert_eq!(Rule::of(&binding), rule);
