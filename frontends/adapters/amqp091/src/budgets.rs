@@ -8,7 +8,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const TRANSACTION_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
 const CONSUMERS_MAX: usize = 10_000;
-/// Only this many consumers get a large window, which bounds what waits for a slow socket.
+/// The number of a connection's consumers that get a large window. The others get a small one,
+/// which bounds the deliveries that wait for a slow socket.
 const LARGE_WINDOWS_MAX: usize = 64;
 const LARGE_WINDOW_BYTES: u64 = 1 << 20;
 const SMALL_WINDOW_BYTES: u64 = 32 << 10;
@@ -18,14 +19,15 @@ pub struct Budgets {
     consumers: Arc<Semaphore>,
 }
 
-/// A consumer's place among those of its connection.
+/// A consumer's slot in its connection's limit on consumers, with the size of its delivery window.
 pub struct Window {
-    /// How much may be on its way from the queue to the socket.
+    /// The number of bytes that may be in flight from the queue to the socket.
     pub bytes: u64,
     _place: OwnedSemaphorePermit,
 }
 
-/// Covers what waits for a channel, in a limit of the connection and in the user's share of memory.
+/// A reservation for data that waits for a channel. It counts towards a limit of the connection,
+/// and towards the user's share of memory.
 pub struct Room {
     pub _permit: OwnedSemaphorePermit,
     pub _charge: Arc<Charge>,
@@ -41,7 +43,7 @@ impl Default for Budgets {
 }
 
 impl Budgets {
-    /// Reserves room for a publish that a transaction buffers.
+    /// Reserves capacity for a publish that a transaction buffers.
     pub fn buffer(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Exception> {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let reserved = self.transaction_bytes.clone().try_acquire_many_owned(bytes);

@@ -1,4 +1,4 @@
-//! What the tasks of a connection share, and what they send to a channel.
+//! The state that the tasks of a connection share, and the events that they send to a channel.
 
 use crate::arguments::find;
 use crate::budgets::{Budgets, Room};
@@ -27,7 +27,7 @@ impl Context {
     }
 }
 
-/// What a client's properties say about it.
+/// The capabilities that a client announces in its properties, or that follow from them.
 #[derive(Debug, Clone, Copy)]
 pub struct Capabilities {
     pub has_cancel_notify: bool,
@@ -54,18 +54,18 @@ impl Capabilities {
     }
 }
 
-/// The frames of one method. The channel decodes them, so that waiting commands take no more memory
-/// than their frames.
+/// The frames of one method. They stay encoded until the channel executes them, so that waiting
+/// commands take no more memory than their frames.
 #[derive(Debug, PartialEq)]
 pub enum Command {
     Method(Bytes),
     Publish {
         method: Bytes,
-        /// For [`crate::codec::Properties::decode`].
+        /// The encoded properties, which [`crate::codec::Properties::decode`] reads.
         properties: Bytes,
         body: Bytes,
     },
-    /// A publish of this many bytes, whose body the reader discards.
+    /// A publish that is too large, with the size of its body. The reader discards the body.
     Oversized(u64),
 }
 
@@ -76,9 +76,10 @@ pub enum Event {
     Written,
     /// A direct reply, and its share of the connection's budget.
     Reply(Box<Content>, Room),
-    /// The connection ends.
+    /// The connection is ending.
     Stop,
 }
 
-/// Budgets bound its length.
+/// The sender of a channel's events. It can be unbounded because the connection's budgets limit the
+/// events that wait.
 pub type Inbox = mpsc::UnboundedSender<Event>;

@@ -15,13 +15,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-/// Channels stop executing commands while this many bytes of responses wait. Deliveries do not
-/// count: credit bounds them, and a client that is slow to read them must be able to acknowledge.
+/// The size of the unwritten responses at which channels stop executing commands. Deliveries do not
+/// count, because credit bounds them, and a client that is slow to read them must still be able to
+/// acknowledge.
 const BACKLOG_BYTES_MAX: usize = 4 << 20;
-/// What a buffer costs besides its frames.
+/// The memory of a buffer in addition to its frames.
 const BUFFER_OVERHEAD_BYTES: usize = 128;
 const BUFFERS_PER_WRITE: usize = 64;
-/// A client makes progress with each part of this size that it reads.
+/// The number of bytes that a client must read for the budget to record that it makes progress.
 const PROGRESS_BYTES: usize = 256 << 10;
 
 pub type Socket = Box<dyn AsyncWrite + Send + Unpin>;
@@ -30,7 +31,8 @@ struct Buffer {
     frames: Frames,
     backlog_bytes: usize,
     notified: Option<Inbox>,
-    /// Only the responses to `connection.close` may follow this buffer.
+    /// Whether this buffer closes the connection. Only the responses to `connection.close` may
+    /// follow it.
     is_close: bool,
     charge: Charge,
 }
@@ -70,7 +72,8 @@ impl Output {
         self.send_deliveries(frames, 0, None);
     }
 
-    /// Sends frames of which `delivery_bytes` are deliveries. `notified` gets [`Event::Written`].
+    /// Sends frames, of which `delivery_bytes` bytes are deliveries. `notified` gets
+    /// [`Event::Written`] once the frames are written.
     pub fn send_deliveries(&self, frames: Frames, delivery_bytes: usize, notified: Option<Inbox>) {
         let backlog_bytes = match frames.len() - delivery_bytes {
             0 => 0,
@@ -97,7 +100,7 @@ impl Output {
         }));
     }
 
-    /// Closes the socket after the frames that have been sent.
+    /// Closes the socket after the frames that have been sent so far.
     pub fn finish(&self) {
         let _ = self.buffers.send(None);
     }
@@ -155,7 +158,8 @@ async fn write(
                 charges.push(buffer.charge);
             }
         }
-        // A client that is reading still gets the reason why the budget has closed its account.
+        // The write has priority, so that a client that is reading still gets the reason why the
+        // budget has closed its account.
         tokio::select! {
             biased;
             written = write_all(&mut socket, &chunks, account) => written?,

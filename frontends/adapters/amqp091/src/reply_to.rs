@@ -1,7 +1,7 @@
-//! Direct reply-to: replies go to the requester's connection without being stored.
+//! Direct reply-to, which passes replies to the requester's connection without storing them.
 //!
-//! The name that replaces [`PSEUDO_QUEUE`] has the connection's id and a secret. Knowing the name is
-//! the permission to reply.
+//! The name that replaces [`PSEUDO_QUEUE`] contains the connection's id and a secret. Any client
+//! that knows the name may reply.
 
 use crate::budgets::Room;
 use crate::codec::Properties;
@@ -21,12 +21,12 @@ use uuid::Uuid;
 
 pub const PSEUDO_QUEUE: &str = "amq.rabbitmq.reply-to";
 const PREFIX: &str = "amq.rabbitmq.reply-to.";
-/// Replies beyond this many bytes that wait for one connection are dropped.
+/// The maximum size of the replies that wait for one connection. Further replies are dropped.
 const WAITING_BYTES_MAX: usize = 32 << 20;
 const REPLY_OVERHEAD_BYTES: usize = 512;
 const FOUND: &[u8] = &[1];
 
-/// Identifies the reply consumer of a channel.
+/// The address of a channel's consumer of direct replies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Address {
     connection: ConnectionId,
@@ -59,7 +59,8 @@ impl Address {
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
     }
 
-    /// Passes on the reply, if there is one. Returns whether the requester is still there.
+    /// Sends the reply, if there is one, to the requester's connection. Returns whether the
+    /// requester still exists.
     pub async fn call(self, core: &dyn Messaging, reply: Option<&Content>) -> bool {
         let response = core.call(self.connection, self.request(reply)).await;
         matches!(response, Ok(Some(response)) if response == FOUND)

@@ -1,4 +1,4 @@
-//! What other connections and operators see of a connection, and how they end it.
+//! The status of a connection, through which other connections and operators inspect it and end it.
 
 use crate::error::{Code, Exception};
 use crate::reply_to::Requesters;
@@ -11,19 +11,19 @@ use tidelog_messaging::budget::Account;
 use tidelog_messaging::{ChannelInfo, Connection, ConnectionInfo, ConsumerInfo};
 use tokio::sync::watch;
 
-/// Why a connection ends.
+/// The reason for which a connection ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ending {
     /// The client sent `connection.close`.
     Requested,
-    /// The socket failed or fell silent.
+    /// The socket failed, or the client missed its heartbeats.
     Lost,
     Failed(Exception),
 }
 
 #[derive(Default)]
 pub struct ChannelStatus {
-    /// Without its consumers.
+    /// The description of the channel, without its consumers.
     pub info: ChannelInfo,
     pub consumers: BTreeMap<u64, ConsumerInfo>,
     /// Whether the channel has publishes that are not committed yet.
@@ -54,7 +54,7 @@ impl Status {
         }
     }
 
-    /// Ends the connection. The first reason counts.
+    /// Ends the connection. If this method is called several times, the first reason applies.
     pub fn end(&self, ending: Ending) {
         self.ending.send_if_modified(|current| {
             let is_first = current.is_none();

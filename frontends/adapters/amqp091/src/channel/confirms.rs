@@ -1,4 +1,4 @@
-//! The publishes of a channel that are not yet committed.
+//! Tracks the publishes of a channel that are not committed yet, for publisher confirms.
 
 use futures_util::future::BoxFuture;
 use std::collections::VecDeque;
@@ -8,19 +8,21 @@ use tidelog_messaging::Result;
 
 const PENDING_MAX: usize = 1 << 17;
 
-/// The result of consecutive publishes. A failure stands for one publish only.
+/// The result of consecutive publishes. A failure always stands for a single publish.
 #[derive(Debug, PartialEq)]
 pub struct Resolved {
-    /// The number of the last one, or 0 if the client expects no confirm.
+    /// The sequence number of the last of these publishes, or 0 if the client expects no confirm.
     pub tag: u64,
     pub count: usize,
     pub result: Result<()>,
 }
 
-/// Publishes are confirmed in order, so that one frame can confirm many.
+/// The pending publishes of a channel. They are confirmed in order, so that one frame can confirm
+/// many of them.
 #[derive(Default)]
 pub struct Confirms {
-    /// The number of the latest publish, after `confirm.select`.
+    /// The sequence number of the latest publish. It is `None` until the client sends
+    /// `confirm.select`.
     last_tag: Option<u64>,
     pending: VecDeque<(u64, BoxFuture<'static, Result<()>>)>,
 }
@@ -38,8 +40,8 @@ impl Confirms {
         self.pending.is_empty()
     }
 
-    /// Whether the channel must wait. The core bounds the bytes in flight, but not the results that
-    /// wait behind those of one slow queue.
+    /// Returns whether the channel must wait before it publishes more. The core bounds the bytes in
+    /// flight, but not the number of results that wait behind those of one slow queue.
     pub fn is_full(&self) -> bool {
         self.pending.len() >= PENDING_MAX
     }
@@ -54,7 +56,7 @@ impl Confirms {
             .push_back((self.last_tag.unwrap_or(0), committed));
     }
 
-    /// Waits for the oldest publishes. Cancelling it loses nothing.
+    /// Waits for the result of the oldest publishes. Cancelling the future loses no result.
     pub async fn resolved(&mut self) -> Resolved {
         poll_fn(|cx| self.poll(cx)).await
     }

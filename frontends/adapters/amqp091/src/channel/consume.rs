@@ -122,7 +122,8 @@ impl Channel {
             if let Some(subscription) = self.consumers.get(token) {
                 subscription.consumer.cancel();
             }
-            // Deliveries that are on their way are returned, because many clients drop them.
+            // Deliveries that are still in flight are returned to the queue, because many clients
+            // drop those that arrive after a cancel.
             while let Some((from, event)) = self.consumer_events.recv().await {
                 match event {
                     ConsumerEvent::Deliveries(deliveries)
@@ -260,7 +261,8 @@ impl Channel {
         Ok(())
     }
 
-    /// The token of the consumer through which the channel gets from this queue.
+    /// Returns the token of the consumer that serves `basic.get` for this queue, and starts that
+    /// consumer if the channel has none.
     async fn puller(&mut self, queue: &Arc<Queue>) -> Result<u64> {
         if let Some(token) = self.consumers.puller_of(queue.id) {
             return Ok(token);

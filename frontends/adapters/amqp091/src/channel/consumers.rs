@@ -1,7 +1,8 @@
-//! The consumers of a channel, their credit, and the deliveries that the client holds.
+//! Tracks the consumers of a channel, their credit, and the deliveries that the client holds.
 //!
-//! Credit cannot be taken back. With a limit for the whole channel, each consumer gets credit for all
-//! the room that is left, and deliveries that no longer fit are returned unsent.
+//! The core cannot take credit back. If the whole channel has a prefetch limit, each consumer
+//! therefore gets credit for all the remaining capacity, and deliveries that no longer fit are
+//! returned to their queues unsent.
 
 use super::Result;
 use crate::arguments::QueueType;
@@ -16,29 +17,32 @@ use tidelog_messaging::catalog::{Queue, QueueId};
 use tidelog_messaging::{Consumer, Credit, Delivery, DeliveryId, Outcome};
 use tokio::time::Instant;
 
-/// How many messages may be on their way from a queue to the socket, for each consumer.
+/// The number of messages that may be in flight from a queue to the socket, for each consumer.
 const WINDOW_MESSAGES: u64 = 4096;
-/// The prefetch of a stream's consumer that has set none. A stream has no leases that would limit it.
+/// The prefetch limit of a stream consumer that has not set one. It needs a limit because a stream
+/// has no leases that would bound its deliveries.
 const STREAM_PREFETCH: u64 = u16::MAX as u64;
-/// The consumers for `basic.get` that a channel keeps for reuse.
+/// The maximum number of consumers for `basic.get` that a channel keeps for reuse.
 const PULLERS_MAX: usize = 32;
 
-/// One consumer of the core.
+/// One of the core's consumers, with the channel's accounting for it.
 pub struct Subscription {
     pub consumer: Box<dyn Consumer>,
     pub queue: Arc<Queue>,
     pub queue_type: QueueType,
-    /// `None` if it serves `basic.get`.
+    /// The consumer tag, or `None` if the consumer serves `basic.get`.
     pub tag: Option<String>,
     window: Option<Window>,
     pub needs_acknowledgements: bool,
-    /// 0 is unlimited.
+    /// The consumer's prefetch limit, or 0 if it has none.
     prefetch: u64,
-    /// No more deliveries are wanted. It stays until those that it holds are settled.
+    /// Whether the consumer takes no more deliveries. An ended consumer is kept until the
+    /// deliveries that it holds are settled.
     is_ended: bool,
-    /// The message credit that the core has, or has used for deliveries that are on their way.
+    /// The message credit that the core still has, or has used for deliveries that are in flight.
     granted: u64,
-    /// Deliveries that are not acknowledged, or not written if they need no acknowledgement.
+    /// The number of deliveries that are not acknowledged yet. A delivery that needs no
+    /// acknowledgement counts until it is written to the socket.
     held: u64,
     written_bytes: u64,
     outcomes: Vec<(DeliveryId, Outcome)>,
@@ -74,8 +78,9 @@ impl Subscription {
         self.needs_acknowledgements && self.tag.is_some()
     }
 
-    /// How many more deliveries the client accepts. As in RabbitMQ, the channel's limit also holds
-    /// back deliveries without acknowledgements, although they do not count towards it.
+    /// Returns how many more deliveries the client accepts. As in RabbitMQ, the channel's limit
+    /// also holds back deliveries that need no acknowledgement, although they do not count towards
+    /// it.
     fn room(&self, channel_room: u64) -> u64 {
         match (self.is_limited(), self.prefetch) {
             _ if self.tag.is_none() => u64::MAX,
@@ -87,7 +92,8 @@ impl Subscription {
         }
     }
 
-    /// Refills the window in large steps, but passes on at once what a prefetch limit allows.
+    /// Grants credit to the core. The window is refilled in large steps, but credit that a prefetch
+    /// limit allows is granted at once.
     fn grant(&mut self, channel_room: u64) {
         let messages = match self.room(channel_room) {
             room if room < WINDOW_MESSAGES => room.saturating_sub(self.granted),
@@ -109,7 +115,8 @@ pub struct Unacknowledged {
     id: DeliveryId,
 }
 
-/// What to do once a buffer has been written.
+/// The work that is due once a buffer has been written to the socket: credit to return, and
+/// deliveries to accept.
 #[derive(Default)]
 pub struct Receipt {
     /// The byte credit to return, by the consumer's token.
@@ -126,18 +133,20 @@ impl Receipt {
 #[derive(Default)]
 pub struct Consumers {
     by_token: BTreeMap<u64, Subscription>,
-    /// The running consumers, and those for `basic.get`.
+    /// The tokens of the running consumers, by consumer tag.
     by_tag: BTreeMap<String, u64>,
+    /// The tokens of the consumers that serve `basic.get`, by queue.
     pullers: BTreeMap<QueueId, u64>,
     last_token: u64,
-    /// The subscriptions with outcomes or credit to pass on.
+    /// The tokens of the subscriptions that have outcomes or credit to pass to the core.
     changed: Vec<u64>,
     unacknowledged: BTreeMap<u64, Unacknowledged>,
     last_delivery_tag: u64,
-    /// For later consumers, and for the whole channel. 0 is unlimited.
+    /// The prefetch limit for consumers that start later, or 0 if there is none.
     prefetch: u64,
+    /// The prefetch limit for the whole channel, or 0 if there is none.
     global_prefetch: u64,
-    /// The deliveries that count towards `global_prefetch`.
+    /// The number of deliveries that count towards `global_prefetch`.
     limited: u64,
     is_closing: bool,
     pub paused_until: Option<Instant>,
@@ -172,7 +181,7 @@ impl Consumers {
         self.pullers.get(&queue).copied()
     }
 
-    /// The credit that a new consumer starts with.
+    /// Returns the credit that a new consumer starts with.
     pub fn initial_credit(&self, needs_acknowledgements: bool, window: &Window) -> Credit {
         let room = match (needs_acknowledgements, self.prefetch) {
             _ if self.paused_until.is_some() => 0,
@@ -185,7 +194,7 @@ impl Consumers {
         }
     }
 
-    /// Grants no credit for the time that the client's quota asks for.
+    /// Stops granting credit for the time by which the client's quota throttles it.
     pub fn pause(&mut self, throttle: Duration) {
         if !throttle.is_zero() {
             self.paused_until = Some(Instant::now() + throttle);
@@ -212,7 +221,7 @@ impl Consumers {
         self.by_token.insert(token, subscription);
     }
 
-    /// Frees the consumer's tag. Returns whether it was running.
+    /// Marks the consumer as ended and frees its tag. Returns whether the consumer was running.
     pub fn end(&mut self, token: u64) -> bool {
         let Some(subscription) = self.change(token).filter(|s| !s.is_ended) else {
             return false;
@@ -240,7 +249,8 @@ impl Consumers {
         self.change_all();
     }
 
-    /// Assigns a delivery tag, unless the delivery exceeds a limit and is returned.
+    /// Assigns a delivery tag to a delivery. If the delivery exceeds a limit, returns it to its
+    /// queue and yields `None`.
     pub fn admit(
         &mut self,
         token: u64,
@@ -251,7 +261,8 @@ impl Consumers {
         let channel_room = self.channel_room();
         let subscription = self.change(token)?;
         if subscription.is_ended || subscription.room(channel_room) == 0 {
-            // A stream's reader cannot take a message back.
+            // The reader of a stream cannot take a message back, so its delivery is sent even
+            // beyond the limit.
             if subscription.is_ended || subscription.queue_type != QueueType::Stream {
                 self.return_unsent(token, std::slice::from_ref(delivery));
                 return None;
@@ -294,8 +305,8 @@ impl Consumers {
         }
     }
 
-    /// Removes the deliveries that a client's method names, oldest first. With `multiple`, tag 0
-    /// names all.
+    /// Removes the deliveries that a client's method names, and passes them to `each`, oldest
+    /// first. With `multiple`, the tag 0 names all deliveries.
     pub fn take(
         &mut self,
         tag: u64,
@@ -335,7 +346,8 @@ impl Consumers {
         }
     }
 
-    /// Passes outcomes and credit to the core, and drops the consumers that are done.
+    /// Passes outcomes and credit to the core, and drops the ended consumers that hold no
+    /// deliveries.
     pub fn flush(&mut self) {
         if self.global_prefetch > 0 && !self.changed.is_empty() {
             self.change_all();
@@ -363,7 +375,7 @@ impl Consumers {
         self.is_closing = true;
     }
 
-    /// Closes all consumers, which returns the deliveries that they hold.
+    /// Closes all consumers, which returns the deliveries that they hold to their queues.
     pub async fn close(&mut self) {
         self.flush();
         self.unacknowledged.clear();

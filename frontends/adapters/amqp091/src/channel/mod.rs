@@ -1,4 +1,5 @@
-//! A channel: one task that executes its methods in order, and sends its deliveries and confirms.
+//! A channel, which is one task that executes the channel's methods in order, and sends its
+//! deliveries and confirms.
 
 mod confirms;
 mod consume;
@@ -28,16 +29,16 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use transaction::Transaction;
 
-/// Responses of this size are sent without waiting for the end of the batch.
+/// The size at which buffered responses are sent without waiting for the end of the batch.
 const RESPONSE_BYTES_MAX: usize = 256 << 10;
 
 type Result<T = ()> = std::result::Result<T, Exception>;
 
-/// Why a channel stops executing commands.
+/// The reason for which a channel stops executing commands.
 enum Exit {
     /// The client sent `channel.close`.
     Requested,
-    /// The connection ends.
+    /// The connection is ending.
     Stopped,
     Failed(Exception),
 }
@@ -54,24 +55,25 @@ pub struct Channel {
     status: Arc<Mutex<ChannelStatus>>,
     inbox: Inbox,
     events: mpsc::UnboundedReceiver<Event>,
-    /// The rest of the batch that is being executed.
+    /// The remaining commands of the batch that is being executed.
     commands: std::vec::IntoIter<Command>,
     consumer_inbox: ConsumerEvents,
     consumer_events: mpsc::UnboundedReceiver<(u64, ConsumerEvent)>,
-    /// The frames that have not been passed to the writer, and how much of them is deliveries.
+    /// The frames that have not been passed to the writer yet.
     frames: Frames,
+    /// The number of bytes in `frames` that belong to deliveries.
     delivery_bytes: usize,
     receipt: Receipt,
-    /// The receipts of the buffers that the writer has.
+    /// The receipts of the buffers that the writer has yet to write.
     unwritten: VecDeque<Receipt>,
     confirms: Confirms,
     consumers: Consumers,
     transaction: Option<Transaction>,
     outage: Option<Outage>,
     requester: Option<Requester>,
-    /// What an empty queue name stands for.
+    /// The name of the last declared queue, which an empty queue name stands for.
     last_queue: Option<String>,
-    /// How long the client's quota delays the next batch.
+    /// The time by which the client's quota delays the next batch.
     throttle: Duration,
 }
 
@@ -249,7 +251,8 @@ impl Channel {
             Method::BasicReject(reject) => {
                 self.settle(reject.delivery_tag, false, returned(reject.requeue))
             }
-            // Boxed, so that every channel's task does not have room for the largest of these.
+            // The future is boxed, so that the task of every channel does not reserve memory for
+            // the largest of these methods.
             method => Box::pin(self.execute_request(method)).await,
         }
     }
@@ -273,7 +276,8 @@ impl Channel {
             Method::BasicQos(method) => self.set_prefetch(&method)?,
             Method::BasicConsume(method) => self.consume(method).await?,
             Method::BasicCancel(method) => self.cancel(method).await?,
-            // Some clients respond to the broker's `basic.cancel`.
+            // Some clients respond to the broker's `basic.cancel`, and the response needs no
+            // action.
             Method::BasicCancelOk(_) => {}
             Method::BasicGet(method) => self.get(method).await?,
             Method::BasicRecover(method) => self.recover(method.requeue, false)?,
@@ -334,8 +338,9 @@ impl Channel {
         published.and(self.await_settlements().await)
     }
 
-    /// Like [`Channel::synchronize`], but leaves it to confirms to report a failed publish. A
-    /// settlement has no response, so the client takes the next one as proof of its commit.
+    /// Waits like [`Channel::synchronize`], but leaves it to the confirms to report a failed
+    /// publish. A settlement has no response of its own, so the client takes the next response as
+    /// proof that the settlement is committed.
     async fn await_earlier(&mut self) -> Result {
         let _ = self.await_publishes().await;
         self.await_settlements().await.map_err(unsettled)
@@ -361,13 +366,15 @@ impl Channel {
         result
     }
 
-    /// Ends the consumers and returns their deliveries, after all that the client sent is committed.
+    /// Ends the consumers, returns their deliveries to the queues, and waits until everything that
+    /// the client sent is committed.
     async fn release(&mut self) -> Result {
         self.stop_replies();
         self.transaction = None;
         self.consumers.stop_granting();
         self.flush();
-        // Unless the connection has failed, the writer gets to these before the closing frame.
+        // Unless the connection has failed, the writer sends these buffers before the closing
+        // frame, so they count as written.
         if matches!(self.context.status.ending(), None | Some(Ending::Requested)) {
             while !self.unwritten.is_empty() {
                 self.written();
@@ -390,7 +397,8 @@ impl Channel {
 
     async fn discard_until_closed(&mut self) {
         loop {
-            // The reader forgets the channel after either method, so it can only be the last.
+            // The reader forgets the channel after `channel.close` or `channel.close-ok`, so either
+            // method can only be the last command of a batch.
             if let Some(Command::Method(payload)) = self.commands.next_back() {
                 match method_id(&payload) {
                     Some(ChannelClose::ID) => return self.send(ChannelCloseOk {}),

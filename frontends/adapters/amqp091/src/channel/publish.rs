@@ -1,4 +1,4 @@
-//! `basic.publish`, with its returns and confirms.
+//! Executes `basic.publish`, and sends its returns and confirms.
 
 use super::confirms::Resolved;
 use super::{Channel, Result};
@@ -19,8 +19,9 @@ pub struct Publish {
     pub is_mandatory: bool,
 }
 
-/// The core has given up waiting for a quorum. The publishes that arrived meanwhile are refused at
-/// once, because each would otherwise wait for that long again.
+/// The state of a channel after the core has given up waiting for a quorum. The publishes that
+/// arrived in the meantime are rejected at once, because each of them would otherwise wait that
+/// long again.
 pub struct Outage {
     error: Error,
     events_left: usize,
@@ -133,7 +134,7 @@ impl Channel {
         });
     }
 
-    /// Returns whether the requester is still there.
+    /// Sends a direct reply to its requester, and returns whether the requester still exists.
     async fn route_reply(&mut self, content: Content) -> Result<bool> {
         let (message, _) = content.into_message(&self.context.client.user)?;
         let reply = Content::of(message, "");
@@ -163,7 +164,7 @@ impl Channel {
     pub(super) fn confirm(&mut self, resolved: Resolved) {
         let (delivery_tag, multiple) = (resolved.tag, resolved.count > 1);
         match resolved.result {
-            // Without confirms, a closed connection is the only way to tell of a lost message.
+            // Without confirms, closing the connection is the only way to report a lost message.
             Err(error @ (Error::Unavailable(_) | Error::Invalid(_)))
                 if delivery_tag == 0 && self.transaction.is_none() =>
             {

@@ -106,7 +106,8 @@ impl Channel {
         Ok(())
     }
 
-    /// With neither a queue nor a key, both are the name of the last declared queue.
+    /// Resolves the queue and the routing key of a binding. If both are empty, both stand for the
+    /// name of the last declared queue.
     fn bound_queue(&self, queue: &str, key: String) -> Result<(Destination, String)> {
         let name = self.queue_name(queue)?;
         let key = if queue.is_empty() && key.is_empty() {
@@ -206,8 +207,8 @@ impl Channel {
     }
 }
 
-/// Creates the queue, or checks that the existing one is equivalent. Also returns whether it is
-/// known to be empty and unused.
+/// Creates the queue, or checks that the existing one is equivalent. Returns the queue, and whether
+/// it is known to be empty and unused.
 async fn create_queue(context: &Context, method: QueueDeclare) -> Result<(Arc<Queue>, bool)> {
     let (core, client) = (&context.core, &context.client);
     let declaration = QueueDeclaration {
@@ -239,7 +240,8 @@ async fn create_queue(context: &Context, method: QueueDeclare) -> Result<(Arc<Qu
     Ok((existing, false))
 }
 
-/// Tells whether a requester of direct replies is still there.
+/// Answers the declaration of a direct reply-to name, with which a client checks whether the
+/// requester still exists.
 async fn declare_replies(context: &Context, queue: String) -> Result<QueueDeclareOk> {
     let exists = match Address::parse(&queue) {
         Some(address) => address.call(&*context.core, None).await,
@@ -268,7 +270,8 @@ async fn unbind(context: &Context, binding: Binding) -> Result {
     }
 }
 
-/// The error of a declaration that may not create its entry.
+/// Translates the error of a declaration that may not create its entry, because it is passive or
+/// uses the reserved prefix.
 fn not_found(context: &Context, error: Error, is_passive: bool) -> Exception {
     match error {
         Error::NotFound { kind, name } if !is_passive && kind != Kind::Namespace => {
@@ -287,7 +290,7 @@ fn exchange_name(name: &str) -> Result<String> {
     })
 }
 
-/// RabbitMQ removes them from names.
+/// Removes line breaks from a name, as RabbitMQ does.
 fn without_line_breaks(name: &str) -> String {
     name.replace(['\r', '\n'], "")
 }

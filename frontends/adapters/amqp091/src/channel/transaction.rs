@@ -1,5 +1,7 @@
-//! Transactions. They buffer publishes and settlements. As in RabbitMQ, a message is routed when it
-//! arrives. A commit publishes all messages or none, and settles once that has succeeded.
+//! Transactions, which buffer publishes and settlements until `tx.commit`.
+//!
+//! As in RabbitMQ, a message is routed when it arrives. A commit publishes all of its messages or
+//! none, and applies the settlements once that has succeeded.
 
 use super::consumers::Unacknowledged;
 use super::publish::{Publish, is_direct_reply};
@@ -64,7 +66,7 @@ impl Channel {
         let header_bytes = content.properties.headers.as_ref().map_or(0, table_bytes);
         let charged = memory.try_resize(memory.bytes() + bytes + header_bytes);
         charged.map_err(|error| precondition(format!("{error}: commit more often")))?;
-        // A slice would keep its whole read buffer alive.
+        // The body is copied, because a slice would keep its whole read buffer alive.
         content.body = Bytes::copy_from_slice(&content.body);
         transaction
             .publishes

@@ -1,19 +1,20 @@
-//! The fields of methods and content headers, including tables.
+//! Reads and writes the fields of methods and content headers, including tables.
 
 use super::DecodeError;
 use bytes::Bytes;
 use tidelog_messaging::{Table, Value};
 
-/// How deeply tables and arrays may be nested, counting the outermost table.
+/// The maximum depth to which tables and arrays may be nested, counting the outermost table.
 pub const DEPTH_MAX: usize = 16;
 const SHORT_BYTES_MAX: usize = u8::MAX as usize;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
-/// Reads fields. It copies them, so that a stored value does not keep a socket buffer alive.
+/// A reader of fields. It copies them, so that a stored value does not keep a socket buffer alive.
 pub struct Reader<'a> {
     rest: &'a [u8],
-    /// The octet of the preceding bit field, and the mask of its next bit or 0.
+    /// The octet of the preceding bit field, and the mask of its next bit, which is 0 if no bit is
+    /// left.
     bits: (u8, u8),
 }
 
@@ -58,7 +59,7 @@ impl<'a> Reader<'a> {
         self.take(length as usize)
     }
 
-    /// The contents of a table or array at `depth`.
+    /// Returns a reader for the contents of a table or an array that is nested at `depth`.
     fn nested(&mut self, depth: usize) -> Result<Reader<'a>> {
         if depth > DEPTH_MAX {
             return Err(DecodeError::Depth);
@@ -112,12 +113,12 @@ pub fn decode_table(bytes: &[u8]) -> Result<Table> {
     Reader::new(bytes).entries(1)
 }
 
-/// The longest prefix of `text` that fits in a short string.
+/// Returns the longest prefix of `text` that fits in a short string.
 pub fn truncated(text: &str) -> &str {
     &text[..text.floor_char_boundary(SHORT_BYTES_MAX)]
 }
 
-/// Appends fields to a buffer.
+/// A writer that appends fields to a buffer.
 pub struct Writer<'a> {
     out: &'a mut Vec<u8>,
     /// The mask of the next bit in the last octet, or 0 if that is not a bit field.
@@ -138,14 +139,14 @@ impl<'a> Writer<'a> {
         self.out.extend_from_slice(bytes);
     }
 
-    /// Writes at most 255 bytes.
+    /// Writes a short string, which is truncated to 255 bytes.
     pub fn short(&mut self, bytes: &[u8]) {
         let bytes = &bytes[..bytes.len().min(SHORT_BYTES_MAX)];
         self.put(&[bytes.len() as u8]);
         self.put(bytes);
     }
 
-    /// Writes what `contents` writes, after its length.
+    /// Writes a length of four bytes, followed by the data that `contents` writes.
     pub fn sized(&mut self, contents: impl FnOnce(&mut Self)) {
         self.put(&[0; 4]);
         let start = self.out.len();
@@ -171,7 +172,8 @@ impl<'a> Writer<'a> {
             Value::I32(value) => self.tagged(b'I', &value.to_be_bytes()),
             Value::U32(value) => self.tagged(b'i', &value.to_be_bytes()),
             Value::I64(value) => self.tagged(b'l', &value.to_be_bytes()),
-            // Clients disagree about `L`, so there is no unsigned type of this width.
+            // Clients disagree about the meaning of the tag `L`, so tables have no unsigned type of
+            // this width.
             Value::U64(value) => match i64::try_from(*value) {
                 Ok(signed) => self.value(&Value::I64(signed)),
                 Err(_) => self.value(&Value::text(value.to_string())),

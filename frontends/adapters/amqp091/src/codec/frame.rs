@@ -1,4 +1,5 @@
-//! Frames: a type, a channel, a payload with its length, and an end marker.
+//! Splits and encodes frames. A frame consists of a type, a channel number, a payload with its
+//! length, and an end marker.
 
 use super::field::Writer;
 use super::header::BASIC;
@@ -6,14 +7,15 @@ use super::{DecodeError, Method, Properties};
 use bytes::{Buf as _, Bytes, BytesMut};
 
 pub const PROTOCOL_HEADER: &[u8; 8] = b"AMQP\x00\x00\x09\x01";
-/// The bytes of a frame besides its payload.
+/// The size of a frame without its payload.
 pub const FRAME_OVERHEAD: usize = HEAD_BYTES + 1;
 
 const HEAD_BYTES: usize = 7;
 const END: u8 = 0xce;
-/// Copying a shorter body is cheaper than writing it as a slice of its own.
+/// The size from which a body is shared instead of copied. Copying a shorter body is cheaper than
+/// writing it as a slice of its own.
 const SHARED_BYTES_MIN: usize = 2048;
-/// The method frame and the header frame of a typical delivery.
+/// The combined size of the method frame and the header frame of a typical delivery.
 const USUAL_HEAD_BYTES: usize = 160;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,8 +34,8 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// Removes the first frame from `buffer`, if it is complete. `max` limits its payload: RabbitMQ
-    /// tolerates clients that do not count the overhead.
+    /// Removes the first frame from `buffer`, if it is complete. `max` limits only the payload,
+    /// because RabbitMQ also tolerates clients that do not count the overhead.
     pub fn split(buffer: &mut BytesMut, max: usize) -> Result<Option<Frame>, DecodeError> {
         let Some(mut head) = buffer.get(..HEAD_BYTES) else {
             return Ok(None);
@@ -66,7 +68,7 @@ impl Frame {
     }
 }
 
-/// Encoded frames. Long bodies are shared, not copied.
+/// A buffer of encoded frames. Long bodies are shared instead of copied.
 #[derive(Debug, Default)]
 pub struct Frames {
     chunks: Vec<Bytes>,
@@ -94,7 +96,7 @@ impl Frames {
         self.frame(FrameKind::Method, channel, |writer| method.write(writer));
     }
 
-    /// Makes room for messages with bodies of these sizes, so that the buffer need not grow.
+    /// Reserves capacity for messages with bodies of these sizes, so that the buffer need not grow.
     pub fn reserve_contents(&mut self, body_bytes: impl Iterator<Item = usize>) {
         let copied = body_bytes.take_while(|bytes| *bytes < SHARED_BYTES_MIN);
         self.tail
@@ -134,7 +136,7 @@ impl Frames {
         }
     }
 
-    /// The bytes to write, in order. None of the slices is empty.
+    /// Returns the slices to write, in order. None of them is empty.
     pub fn into_chunks(mut self) -> Vec<Bytes> {
         if !self.tail.is_empty() {
             self.chunks.push(self.tail.into());

@@ -1,15 +1,16 @@
-//! The content header, which has a message's size and properties.
+//! The content header, which carries a message's size and properties.
 
 use super::DecodeError;
 use super::field::{Reader, Writer};
 use tidelog_messaging::Table;
 
-/// The only class that has content.
+/// The id of the class `basic`, which is the only class that has content.
 pub(super) const BASIC: u16 = 60;
 
 macro_rules! properties {
     ($($(#[$doc:meta])* $bit:literal $name:ident: $type:ty,)*) => {
-        /// The properties of class `basic`. Clients put arbitrary bytes into the strings.
+        /// The properties of the class `basic`. The strings are kept as bytes, because clients put
+        /// arbitrary bytes into them.
         #[derive(Debug, Clone, Default, PartialEq)]
         pub struct Properties {
             $($(#[$doc])* pub $name: Option<$type>,)*
@@ -44,7 +45,7 @@ properties! {
     15 content_type: Vec<u8>,
     14 content_encoding: Vec<u8>,
     13 headers: Table,
-    /// 2 is persistent.
+    /// The delivery mode, in which 2 means persistent.
     12 delivery_mode: u8,
     11 priority: u8,
     10 correlation_id: Vec<u8>,
@@ -52,7 +53,7 @@ properties! {
     /// The time to live in milliseconds, as decimal digits.
     8 expiration: Vec<u8>,
     7 message_id: Vec<u8>,
-    /// Seconds since the Unix epoch.
+    /// The time of the message, in seconds since the Unix epoch.
     6 timestamp: u64,
     /// The property `type`.
     5 kind: Vec<u8>,
@@ -65,7 +66,7 @@ properties! {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ContentHeader<'a> {
     pub body_bytes: u64,
-    /// For [`Properties::decode`].
+    /// The encoded properties, which [`Properties::decode`] reads.
     pub properties: &'a [u8],
 }
 

@@ -5,14 +5,14 @@ use super::field::{Reader, Writer};
 use bytes::Bytes;
 use tidelog_messaging::Table;
 
-/// The class id and the method id in the payload of a method frame.
+/// Returns the class id and the method id in the payload of a method frame.
 pub fn method_id(payload: &[u8]) -> Option<(u16, u16)> {
     let mut reader = Reader::new(payload);
     Some((reader.read().ok()?, reader.read().ok()?))
 }
 
-/// Each entry has the class id, the method id, the name, the type of a leading reserved field if
-/// there is one, and the fields.
+/// Defines the methods. Each entry has the class id, the method id, the name, the type of a leading
+/// reserved field if there is one, and the fields.
 macro_rules! methods {
     ($($class:literal $id:literal $name:ident $([$reserved:ty])? { $($field:ident: $type:ty),* })*) => {
         #[derive(Debug, Clone, PartialEq)]
@@ -42,7 +42,7 @@ macro_rules! methods {
             /// The ids of all methods.
             pub const IDS: &[(u16, u16)] = &[$($name::ID),*];
 
-            /// The class id and the method id.
+            /// Returns the class id and the method id.
             pub fn id(&self) -> (u16, u16) {
                 match self {
                     $(Method::$name(_) => $name::ID,)*

@@ -12,7 +12,7 @@ pub use frame::{FRAME_OVERHEAD, Frame, FrameKind, Frames, PROTOCOL_HEADER};
 pub use header::{ContentHeader, Properties};
 pub use method::{Method, method_id};
 
-/// Why bytes are not valid AMQP.
+/// The reason for which bytes are not valid AMQP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     #[error("a field extends past the end of its frame")]

@@ -1,3 +1,5 @@
+//! Tests the decoding and encoding of frames, methods and fields.
+
 use super::method::{BasicNack, QueueDeclare};
 use super::*;
 use crate::codec;
@@ -40,7 +42,7 @@ pub fn table() -> impl Strategy<Value = Table> {
     vec(("(tl\\.)?[a-zé]{0,4}", value), 0..4)
 }
 
-/// Properties that the user `u` may publish.
+/// Generates properties that the user `u` may publish.
 pub fn properties() -> impl Strategy<Value = Properties> {
     let text = || of(prop_oneof![vec(any::<u8>(), 0..4), vec(b'a'..=b'z', 0..4)]);
     let texts = [

@@ -21,14 +21,14 @@ pub enum Assembler {
         received: Vec<u8>,
         missing_bytes: usize,
     },
-    /// The body of a message that is too large.
+    /// The rest of the body of a message that is too large, which is discarded.
     Discarded {
         missing_bytes: u64,
     },
 }
 
 impl Assembler {
-    /// The bytes of the incomplete message.
+    /// Returns the size of the incomplete message.
     pub fn held_bytes(&self) -> usize {
         match self {
             Assembler::Header { method } => method.len(),
@@ -42,7 +42,8 @@ impl Assembler {
         }
     }
 
-    /// Copies the frames of the incomplete message, which would keep their whole read buffer alive.
+    /// Copies the frames of the incomplete message, because they would otherwise keep their whole
+    /// read buffer alive.
     pub fn detach(&mut self) {
         let copy = |frame: &mut Bytes| *frame = Bytes::copy_from_slice(frame);
         match self {
@@ -57,7 +58,7 @@ impl Assembler {
         }
     }
 
-    /// Returns the command that the frame completes.
+    /// Adds a frame, and returns the command that it completes, if any.
     pub fn push(&mut self, frame: Frame) -> Result<Option<Command>, Exception> {
         let payload = frame.payload;
         match (std::mem::take(self), frame.kind) {

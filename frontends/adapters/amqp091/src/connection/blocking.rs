@@ -1,4 +1,4 @@
-//! Tells a publisher with `connection.blocked` that it waits for disk space.
+//! Sends `connection.blocked` to a publisher whose messages wait for disk space.
 
 use crate::codec::method::{ConnectionBlocked, ConnectionUnblocked};
 use crate::codec::{Frames, Method};
@@ -10,7 +10,8 @@ use tokio::time::sleep;
 /// How often a connection checks for waiting publishes, while the disk is full.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sends the notice if the state changes.
+/// Sends `connection.blocked` or `connection.unblocked` if the state changes and the client
+/// supports these methods.
 pub fn set_blocked(context: &Context, is_blocked: bool) {
     let is_changed = context.status.is_blocked.swap(is_blocked, Relaxed) != is_blocked;
     if is_changed && context.capabilities.has_blocked {
@@ -23,8 +24,8 @@ pub fn set_blocked(context: &Context, is_blocked: bool) {
     }
 }
 
-/// Serves the publishers that the reader does not stop, because they send nothing before their last
-/// message is confirmed. Never returns.
+/// Notifies a publisher that sends nothing until its last message is confirmed. The reader does not
+/// block such a publisher, because it sees no further publish. The future never resolves.
 pub async fn notify_waiting_publishers<T>(context: &Context) -> T {
     let mut disk_full = context.core.disk_full();
     while disk_full.wait_for(|is_full| *is_full).await.is_ok() {

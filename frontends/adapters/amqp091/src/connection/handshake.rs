@@ -12,7 +12,8 @@ use bytes::Bytes;
 use std::io;
 use tidelog_messaging::{ConnectionInfo, Credentials, Session, Table, User, Value, abridged};
 
-/// The limit on frames until the client has authenticated. OAuth tokens fit.
+/// The maximum size of a frame until the client has authenticated, which is enough for an OAuth
+/// token.
 pub const FRAME_BYTES_MAX: usize = 32 << 10;
 const FRAME_BYTES_MIN: u32 = 4096;
 const OFFER: ConnectionTune = ConnectionTune {
@@ -32,7 +33,7 @@ const CAPABILITIES: [&str; 9] = [
     "direct_reply_to",
 ];
 
-/// Why a connection is not opened.
+/// The reason for which a connection is not opened.
 pub enum Refusal {
     /// The socket is closed without a frame.
     Silent,
@@ -58,7 +59,7 @@ pub struct Handshake<'a> {
 }
 
 impl Handshake<'_> {
-    /// Runs up to `connection.open`, to which the caller responds.
+    /// Runs the handshake up to `connection.open`, to which the caller responds.
     pub async fn run(mut self) -> Result<ConnectionInfo, Refusal> {
         if self.input.exactly(PROTOCOL_HEADER.len()).await? != PROTOCOL_HEADER[..] {
             self.write(&[Bytes::from_static(PROTOCOL_HEADER)]).await?;
@@ -160,7 +161,7 @@ async fn authenticate(
     })
 }
 
-/// The user's name and password.
+/// Extracts the user's name and password from the response of the mechanism PLAIN or AMQPLAIN.
 fn password(mechanism: &str, response: &[u8]) -> Option<(String, String)> {
     match mechanism {
         "PLAIN" => {
@@ -177,7 +178,8 @@ fn password(mechanism: &str, response: &[u8]) -> Option<(String, String)> {
     }
 }
 
-/// The limits that apply. A client that asks for none gets those that were offered.
+/// Validates the limits in `connection.tune-ok`, and returns those that apply. A client that asks
+/// for no limit gets the one that the broker offered.
 fn checked(mut tuned: ConnectionTuneOk) -> Result<ConnectionTuneOk, Exception> {
     if tuned.channel_max == 0 {
         tuned.channel_max = OFFER.channel_max;

@@ -23,7 +23,7 @@ impl Input {
         }
     }
 
-    /// The next frame, if it has been read completely.
+    /// Returns the next frame, if it has been read completely.
     pub fn buffered(&mut self) -> Result<Option<Frame>, DecodeError> {
         Frame::split(&mut self.bytes.buffer, self.frame_bytes_max)
     }

@@ -1,4 +1,4 @@
-//! The life of a connection.
+//! Serves a connection from its handshake until its socket is closed.
 
 mod assembler;
 mod blocking;
@@ -24,9 +24,9 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-/// The time from the first byte to `connection.open`.
+/// The maximum time from the first byte to `connection.open`.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a client has for each of its steps in closing a connection.
+/// The time that a client has for each of its steps in closing a connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Serves a connection until it has ended, its deliveries are returned and its queues are deleted.
@@ -134,7 +134,8 @@ async fn close(
         }
         Ending::Requested => {
             released.await;
-            // The client's last acknowledgements may have failed meanwhile.
+            // The client's last acknowledgements may have failed in the meantime, and the client
+            // must learn of that.
             if let Some(Ending::Failed(exception)) = context.status.ending() {
                 log_failure(&context.client, &exception);
                 output.send_close(Frames::of(0, ConnectionClose::from(&exception)));
@@ -142,7 +143,8 @@ async fn close(
             } else {
                 output.send_close(Frames::of(0, ConnectionCloseOk {}));
             }
-            // Clients report an error if the socket ends before they have handled the response.
+            // The broker waits for the client to close the socket, because clients report an error
+            // if it ends before they have handled the response.
             let _ = timeout(CLOSE_TIMEOUT, input.discard()).await;
         }
         Ending::Failed(exception) => {
@@ -173,7 +175,8 @@ fn log_failure(client: &Client, exception: &Exception) {
     }
 }
 
-/// Skips frames up to `connection.close` or `close-ok`, and returns which of them came.
+/// Skips frames up to `connection.close` or `connection.close-ok`, and returns the id of the one
+/// that arrived.
 async fn closing_method(input: &mut Input) -> Option<(u16, u16)> {
     loop {
         let Some(frame) = input.buffered().ok()? else {

@@ -23,15 +23,16 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Reading pauses while commands of this size wait for their channels.
+/// The total size of the commands that may wait for their channels before reading pauses.
 const WAITING_BYTES_MAX: usize = 2 << 20;
-/// What a command costs besides its frames.
+/// The memory of a command in addition to its frames.
 const COMMAND_OVERHEAD_BYTES: usize = 128;
-/// What a batch costs besides its commands and its read buffer. It may keep a task alive.
+/// The memory of a batch in addition to its commands and its read buffer. The figure allows for a
+/// task that the batch may keep alive.
 const BATCH_OVERHEAD_BYTES: usize = 2048;
-/// The memory of an idle channel.
+/// The estimated memory of an idle channel.
 const CHANNEL_BYTES: usize = 8 << 10;
-/// The limit on the incomplete messages of all channels.
+/// The maximum total size of the incomplete messages of all channels.
 const INCOMPLETE_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
 
 struct OpenChannel {
@@ -48,7 +49,7 @@ pub struct Reader {
     channels: HashMap<u16, OpenChannel>,
     /// The channels that have received frames since the last dispatch.
     changed: Vec<u16>,
-    /// The allocation from which those frames were cut.
+    /// The size of the read buffer from which those frames were split.
     read_buffer_bytes: usize,
     tasks: JoinSet<()>,
     budget: Arc<Semaphore>,
@@ -141,7 +142,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Returns whether the frame is the last of its channel.
+    /// Passes a frame to its channel, and returns whether it is the channel's last frame.
     fn channel_frame(&mut self, frame: Frame) -> Result<bool, Exception> {
         let number = frame.channel;
         let id = method_id(&frame.payload).filter(|_| frame.kind == FrameKind::Method);
@@ -232,7 +233,7 @@ impl Reader {
         }
     }
 
-    /// Holds a publisher until the disk has room again.
+    /// Stops reading from a publisher until the disk has free space again.
     async fn block(&mut self) {
         if !*self.disk_full.borrow() {
             return;

@@ -1,4 +1,4 @@
-//! Bindings.
+//! The endpoints that list, create and delete bindings.
 
 use super::exchanges::name_in_catalog;
 use super::json::{check_short, of_table, to_table};
@@ -32,7 +32,7 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
     };
     let is_between = |b: &Binding| b.source == source && b.destination == destination;
     let find = |key: &str| {
-        // Some clients pass the routing key as it is.
+        // Some clients pass the plain routing key instead of the binding's `properties_key`.
         let has_key =
             |b: &Binding| properties_key(b) == key || (b.key == key && b.arguments.is_empty());
         let mut bindings = all(call, client).into_iter();
@@ -59,7 +59,8 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
     }
 }
 
-/// The bindings of a virtual host, after the implicit ones of the default exchange.
+/// Returns the bindings of a virtual host, preceded by the implicit bindings of the default
+/// exchange.
 fn all(call: &Call, client: &Client) -> Vec<Binding> {
     let queues = queues::visible(call, std::slice::from_ref(client));
     let implicit = queues.iter().map(|queue| Binding {
@@ -121,7 +122,7 @@ fn escape(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-/// Tells apart the bindings between one source and one destination.
+/// Returns the key that distinguishes the bindings between one source and one destination.
 fn properties_key(binding: &Binding) -> String {
     let key = escape(&binding.key);
     if binding.arguments.is_empty() {
@@ -132,7 +133,7 @@ fn properties_key(binding: &Binding) -> String {
     format!("{key}~{:x}", hasher.finish())
 }
 
-/// The fields of a definitions file.
+/// Describes a binding with the fields that a definitions file has.
 pub fn describe_definition(binding: &Binding) -> Value {
     let (kind, name) = match &binding.destination {
         Destination::Queue(name) => ("queue", name),

@@ -1,4 +1,4 @@
-//! The overview, the nodes and the health checks.
+//! The endpoints for the overview, the nodes and the health checks.
 
 use super::listing::{Listing, list_described};
 use super::queues;
@@ -38,7 +38,8 @@ pub async fn route(call: &Call, path: &[&str]) -> Reply {
             "checks",
             "virtual-hosts" | "is-in-service" | "ready-to-serve-clients",
         ] => health(readiness(call).await),
-        // Without a look at each partition, only a complete cluster is known to bear a restart.
+        // This check does not inspect each partition, so it only knows that a restart is safe if
+        // all brokers are up.
         ["health", "checks", "node-is-quorum-critical"] => {
             match cluster.brokers.iter().find(|(_, is_up)| !is_up) {
                 Some((id, _)) => health(Err(format!("{} is unreachable", node_name(*id)))),

@@ -1,4 +1,4 @@
-//! The connections, channels and consumers of the whole cluster.
+//! The endpoints for the connections, channels and consumers of the whole cluster.
 
 use super::cluster::node_name;
 use super::json::of_table;
@@ -108,7 +108,7 @@ fn channels(connection: &ListedConnection) -> Vec<Value> {
     info.channels.iter().map(describe).collect()
 }
 
-/// The connection's consumers of one queue, or of all.
+/// Describes the connection's consumers of one queue, or of all queues if `queue` is `None`.
 pub fn consumers(connection: &ListedConnection, queue: Option<&str>) -> Vec<Value> {
     let (info, peer) = (&connection.info, connection.info.user.address);
     let mut found = Vec::new();

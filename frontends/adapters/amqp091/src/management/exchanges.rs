@@ -1,4 +1,4 @@
-//! Exchanges.
+//! The endpoints that list, declare and delete exchanges.
 
 use super::json::{self, of_table, to_table};
 use super::listing::{Listing, list};
@@ -50,7 +50,8 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
     }
 }
 
-/// Paths call the default exchange `amq.default`.
+/// Returns the catalog's name for an exchange in a path, where the default exchange is called
+/// `amq.default`.
 pub fn name_in_catalog(name: &str) -> &str {
     if name == "amq.default" { "" } else { name }
 }
@@ -95,7 +96,7 @@ impl ExchangeBody {
     }
 }
 
-/// Returns whether the exchange is new. An existing one must be equivalent.
+/// Declares an exchange, and returns whether it is new. An existing exchange must be equivalent.
 pub async fn declare(
     call: &Call,
     client: &Client,

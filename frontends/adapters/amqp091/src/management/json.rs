@@ -6,15 +6,17 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value as Json, json};
 use tidelog_messaging::{Table, Value};
 
-/// The limit of AMQP's short strings.
+/// The maximum length of a short string in AMQP.
 const SHORT_BYTES_MAX: usize = 255;
 
-/// Of a repeated name, the first value is shown, because that one applies.
+/// Converts a table to a JSON object. If a name is repeated, its first value is shown, because that
+/// is the one that applies.
 pub fn of_table(table: &Table) -> Json {
     let entries = table.iter().rev();
     let entries = entries.map(|(name, value)| (name.clone(), of_value(value)));
     let mut object: Vec<(String, Json)> = entries.collect::<Map<_, _>>().into_iter().collect();
-    // Equal tables must have equal texts, also if maps keep their order.
+    // The entries are sorted, so that equal tables have equal texts even if JSON maps keep their
+    // order of insertion.
     object.sort_by(|a, b| a.0.cmp(&b.0));
     Json::Object(object.into_iter().collect())
 }
@@ -37,7 +39,8 @@ fn of_value(value: &Value) -> Json {
     }
 }
 
-/// RabbitMQ writes an empty table as `{}`, `[]` or `null`.
+/// Converts JSON to a table. RabbitMQ writes an empty table as `{}`, `[]` or `null`, so all three
+/// are accepted.
 pub fn to_table(json: &Json) -> Result<Table, ApiError> {
     match json {
         Json::Object(object) => to_entries(object, 1),

@@ -1,5 +1,8 @@
-//! The parameters of lists: `name`, `use_regex`, `sort`, `sort_reverse`, `page`, `page_size` and
-//! `columns`. A page is selected before its items are described, which may be expensive.
+//! Filters, sorts and pages lists by the query parameters `name`, `use_regex`, `sort`,
+//! `sort_reverse`, `page`, `page_size` and `columns`.
+//!
+//! Unless the list is sorted, a page is selected before its items are described, because describing
+//! them may be expensive.
 
 use super::request::Call;
 use super::response::{ApiError, Reply, ok};
@@ -19,7 +22,7 @@ pub struct Listing {
     filter: Option<Regex>,
     sort: Option<String>,
     is_reversed: bool,
-    /// The number, from 1, and the size.
+    /// The number of the requested page, which starts at 1, and the size of a page.
     page: Option<(usize, usize)>,
     columns: BTreeSet<String>,
     /// The number of items before and after filtering.
@@ -53,7 +56,7 @@ impl Listing {
         })
     }
 
-    /// The items that must be described for [`Listing::respond`].
+    /// Returns the items that the caller must describe for [`Listing::respond`].
     pub fn select<T>(&mut self, mut items: Vec<T>, name: impl Fn(&T) -> &str) -> Vec<T> {
         let total = items.len();
         if let Some(filter) = &self.filter {
@@ -127,7 +130,8 @@ pub fn list<T>(
     listing.respond(selected.iter().map(describe).collect())
 }
 
-/// Responds with a list of described items, which `name` filters by their field of that name.
+/// Responds with a list of items that are already described. The query parameter `name` filters
+/// them by their field `name`.
 pub fn list_described(call: &Call, items: Vec<Value>) -> Reply {
     let mut listing = Listing::of(call)?;
     let selected = listing.select(items, |item| item["name"].as_str().unwrap_or_default());

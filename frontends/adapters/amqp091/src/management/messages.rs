@@ -1,4 +1,4 @@
-//! Publishes a message, and gets messages from a queue.
+//! The endpoints that publish a message, and that get messages from a queue.
 
 use super::json::{self, check_short, of_table, to_table};
 use super::request::{Call, checked};
@@ -15,12 +15,15 @@ use tidelog_messaging::catalog::Queue;
 use tidelog_messaging::{Client, ConsumerOptions, Delivery, MESSAGE_BYTES_MAX, Outcome};
 use tokio::sync::mpsc;
 
-/// A response ends when it has reached either limit.
+/// The maximum number of messages in one response.
 const GET_MESSAGES_MAX: i64 = 10_000;
+/// The size of the messages at which a response ends.
 const GET_BYTES_MAX: u64 = 32 << 20;
-/// How much more memory a message takes as JSON, in a tree and as text.
+/// The factor by which a message's memory grows when it is converted to JSON, first as a tree and
+/// then as text.
 const JSON_GROWTH: usize = 4;
-/// Headers must fit in one frame of the size that clients choose.
+/// The maximum size of a message's properties, which must fit in one frame of the size that clients
+/// choose.
 const PROPERTIES_BYTES_MAX: usize = 120_000;
 
 #[derive(Deserialize)]
@@ -143,7 +146,7 @@ struct GetBody {
     count: Option<i64>,
     ackmode: String,
     encoding: Option<String>,
-    /// The most bytes of each payload.
+    /// The maximum number of bytes to return of each payload.
     #[serde(default, deserialize_with = "json::integer")]
     truncate: Option<i64>,
 }

@@ -1,4 +1,5 @@
-//! RabbitMQ's management HTTP API, with Basic authentication and the user's own rights.
+//! RabbitMQ's management HTTP API. A request uses Basic authentication, and runs with the
+//! permissions of its user.
 //!
 //! `request` authenticates and parses a request, and this module selects its handler. `response`,
 //! `listing` and `json` shape the responses. Each other module serves one kind of resource.
@@ -28,7 +29,7 @@ use response::{ApiError, Reply};
 use std::sync::Arc;
 use tidelog_messaging::Messaging;
 
-/// The routes under `/api/`. Each request needs the extension `Arc<dyn Session>`.
+/// Returns the routes under `/api/`. Each request needs the extension `Arc<dyn Session>`.
 pub fn routes(core: Arc<dyn Messaging>) -> Router {
     let rates = rates::Rates::default();
     let api = Arc::new(Api { core, rates });

@@ -1,4 +1,5 @@
-//! Permissions. Where none is stored for a user and a virtual host, the user's ACLs are shown as one.
+//! The endpoints for permissions. If no permission is stored for a user and a virtual host, the
+//! user's ACLs are shown as one.
 
 use super::definitions::permissions_of_acls;
 use super::request::{Call, checked};
@@ -80,10 +81,11 @@ pub fn describe(user: &str, vhost: &str, [configure, write, read]: &Expressions)
     json!({"user": user, "vhost": vhost, "configure": configure, "write": write, "read": read})
 }
 
-/// The permissions of these users in these virtual hosts.
+/// Describes the permissions of these users in these virtual hosts.
 ///
-/// A user that this API manages has only what is stored for it, so that a provisioning tool sees no
-/// drift while authorization is disabled. Any other user has the rights that are in effect.
+/// For a user that this API manages, the result has only what is stored, so that a provisioning
+/// tool sees no drift while authorization is disabled. For any other user, it has the permissions
+/// that are in effect.
 pub fn listed(
     call: &Call,
     directory: &Directory,
@@ -110,7 +112,8 @@ pub fn listed(
     found
 }
 
-/// `.*` for each right that the user has on a name that stands for a whole virtual host.
+/// Returns the expression `.*` for each permission that the user has on `any_name`, which stands
+/// for a whole virtual host.
 fn permissions_on(call: &Call, user: &str, any_name: &str) -> Option<Expressions> {
     let user = at_caller(call, user);
     let permissions = [Permission::Configure, Permission::Write, Permission::Read];

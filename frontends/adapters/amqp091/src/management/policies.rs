@@ -1,4 +1,5 @@
-//! Policies and operator policies. Their attributes keep the definition and `apply-to` as the client sent them.
+//! The endpoints for policies and operator policies. A policy's attributes keep its definition and
+//! `apply-to` as the client sent them.
 
 use super::json::{self, check_short, of_table, to_table};
 use super::listing::list;
@@ -18,7 +19,7 @@ use tidelog_messaging::{Client, Table, Value};
 const ALTERNATE: &str = "alternate-exchange";
 const MAX_AGE: &str = "max-age";
 
-/// The keys that stand for the queue argument of the same name after `x-`.
+/// The keys of a policy that stand for the queue argument with the same name and the prefix `x-`.
 const QUEUE_KEYS: [&str; 13] = [
     "message-ttl",
     "expires",
@@ -34,7 +35,8 @@ const QUEUE_KEYS: [&str; 13] = [
     "delayed-retry-min",
     "delayed-retry-max",
 ];
-/// These keys, and those that begin with `ha-`, choose how RabbitMQ stores or replicates a queue.
+/// The keys that have no effect here. They, and the keys that begin with `ha-`, choose how RabbitMQ
+/// stores or replicates a queue.
 const KEYS_WITHOUT_EFFECT: [&str; 10] = [
     "max-in-memory-length",
     "max-in-memory-bytes",
@@ -48,7 +50,7 @@ const KEYS_WITHOUT_EFFECT: [&str; 10] = [
     "target-group-size",
 ];
 
-/// The only keys of an operator policy, as in RabbitMQ.
+/// The only keys that an operator policy may have, as in RabbitMQ.
 const OPERATOR_KEYS: [&str; 10] = [
     "message-ttl",
     "expires",
@@ -116,7 +118,7 @@ fn is_supported(key: &str, is_operator: bool) -> bool {
 }
 
 impl PolicyBody {
-    /// Removes the keys that [`PolicyBody::policy`] would refuse, and returns them.
+    /// Removes the keys that [`PolicyBody::policy`] would reject, and returns them.
     pub fn take_unsupported(&mut self, is_operator: bool) -> Vec<String> {
         let Json::Object(definition) = &mut self.definition else {
             return Vec::new();
@@ -164,8 +166,9 @@ impl PolicyBody {
                 "'max-age' must be a number and Y, M, D, h, m or s",
             ));
         }
-        // Below version 8, the core refuses a policy that is meant for streams, and the others keep the
-        // effect that they always had.
+        // Below `metadata.version` 8, the core rejects a policy that applies to streams. Only a
+        // policy that is meant for streams is marked as one there, so that other policies still
+        // apply to queues.
         let is_meant_for_streams = apply_to == "streams" || max_age.is_some();
         let applies_to_streams = if call.has_version_8() {
             applies_to_streams

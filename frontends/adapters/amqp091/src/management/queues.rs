@@ -1,4 +1,4 @@
-//! Queues and their counts.
+//! The endpoints for queues and their message counts.
 
 use super::cluster::node_name;
 use super::exchanges::check_not_reserved;
@@ -18,10 +18,11 @@ use tidelog_messaging::catalog::{Destination, Queue, QueueKind};
 use tidelog_messaging::{Client, DeleteConditions, QueueCounts};
 use tokio::time::{Instant, timeout_at};
 
-/// The number of queues that a list counts at the same time.
+/// The maximum number of queues whose counts a list requests at the same time.
 const COUNTS_IN_FLIGHT_MAX: usize = 64;
-/// A list omits the counts of a queue that takes longer, and of all that remain after `LIST_TIME_MAX`.
+/// The time after which a list omits the counts of a queue that has not responded.
 const COUNT_TIME_MAX: Duration = Duration::from_secs(5);
+/// The time after which a list omits the counts of all remaining queues.
 const LIST_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub type Measured = (QueueCounts, MessageStats);
@@ -63,7 +64,7 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
     }
 }
 
-/// The queues that the clients may describe.
+/// Returns the queues that the clients may describe.
 pub fn visible(call: &Call, clients: &[Client]) -> Vec<Arc<Queue>> {
     let all = clients.iter().flat_map(|client| call.core().queues(client));
     all.filter(|queue| !matches!(queue.definition.kind, QueueKind::Forwarder { .. }))
@@ -97,7 +98,8 @@ async fn show(call: &Call, client: &Client, queue: &Arc<Queue>) -> Reply {
     ok(Listing::of(call)?.project(described))
 }
 
-/// The counts of each queue whose leader responds in time, unless the request disables them.
+/// Returns the counts of each queue whose leader responds in time, unless the request disables the
+/// counts.
 pub async fn measure(
     call: &Call,
     queues: &[Arc<Queue>],
@@ -142,7 +144,7 @@ impl QueueBody {
     }
 }
 
-/// Returns whether the queue is new. An existing one must be equivalent.
+/// Declares a queue, and returns whether it is new. An existing queue must be equivalent.
 pub async fn declare(
     call: &Call,
     client: &Client,
@@ -157,7 +159,7 @@ pub async fn declare(
     Ok(declared.is_new)
 }
 
-/// The fields of a definitions file.
+/// Describes a queue with the fields that a definitions file has.
 pub fn describe_definition(queue: &Queue) -> Value {
     let declaration = QueueDeclaration::of(&queue.definition);
     json!({

@@ -1,4 +1,5 @@
-//! Message rates. The core has only totals, so a rate is the change between two requests.
+//! Computes message rates. The core keeps only totals, so a rate is the change of a total between
+//! two requests.
 
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
@@ -8,9 +9,9 @@ use tidelog_messaging::QueueCounts;
 use tidelog_messaging::catalog::QueueId;
 use tokio::time::Instant;
 
-/// Requests in quicker succession get the same rates.
+/// The minimum time between two samples. Requests in quicker succession get the same rates.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// An older sample yields no rate, and is removed.
+/// The age at which a sample no longer yields a rate, and is removed.
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(600);
 const NAMES: [&str; 4] = ["publish", "deliver_get", "ack", "redeliver"];
 

@@ -1,4 +1,4 @@
-//! An authenticated request.
+//! Authenticates and parses a request of the management API.
 
 use super::rates::Rates;
 use super::response::ApiError;
@@ -19,10 +19,10 @@ use tidelog_messaging::json::tree_bytes;
 use tidelog_messaging::{Client, Messaging, Session, User};
 
 const BODY_BYTES_MAX: usize = 1 << 20;
-/// For a definitions file, or the largest message in base64.
+/// The maximum size of a large body, which is a definitions file or the largest message in Base64.
 const LARGE_BODY_BYTES_MAX: usize = 32 << 20;
 
-/// What all requests share.
+/// The state that all requests share.
 pub struct Api {
     pub core: Arc<dyn Messaging>,
     pub rates: Rates,
@@ -33,14 +33,15 @@ pub struct Call {
     pub user: User,
     pub listener: String,
     pub method: Method,
-    /// The decoded segments after `/api/`.
+    /// The decoded segments of the path after `/api/`.
     pub path: Vec<String>,
     pub headers: HeaderMap,
     query: HashMap<String, String>,
     pub account: Account,
-    /// Unread until a handler asks for it.
+    /// The request's body, which is not read until a handler asks for it.
     body: Mutex<Body>,
-    /// Covers the body and its parsed form for as long as the request runs.
+    /// The memory that is charged for the body and its parsed form, for as long as the request
+    /// runs.
     upload: Mutex<Option<Upload>>,
 }
 
@@ -76,7 +77,8 @@ impl Call {
         &*self.api.core
     }
 
-    /// The user in a virtual host, which may not exist.
+    /// Returns the user as a client of a virtual host, without checking that the virtual host
+    /// exists.
     pub fn client(&self, vhost: &str) -> Client {
         Client {
             user: self.user.clone(),
@@ -87,7 +89,7 @@ impl Call {
         }
     }
 
-    /// The user in an existing virtual host.
+    /// Returns the user as a client of a virtual host, or fails if the virtual host does not exist.
     pub async fn enter(&self, vhost: &str) -> Result<Client, ApiError> {
         let client = self.client(vhost);
         match checked(&client, self.core().has_namespace(vhost).await)? {
@@ -96,9 +98,11 @@ impl Call {
         }
     }
 
-    /// The user in one virtual host, or in each that the user may see.
+    /// Returns the user as a client of one virtual host, or of each virtual host that the user may
+    /// see.
     pub async fn enter_each(&self, vhost: Option<&str>) -> Result<Vec<Client>, ApiError> {
-        // This also waits for current metadata.
+        // Entering a virtual host also waits for current metadata, from which the list below is
+        // read.
         let entered = self.enter(vhost.unwrap_or(DEFAULT_NAMESPACE)).await?;
         if vhost.is_some() {
             return Ok(vec![entered]);
@@ -107,7 +111,7 @@ impl Call {
         Ok(names.iter().map(|name| self.client(name)).collect())
     }
 
-    /// Whether the cluster's `metadata.version` can store what version 8 added.
+    /// Returns whether the cluster's `metadata.version` is at least 8.
     pub fn has_version_8(&self) -> bool {
         self.core().cluster().metadata_version >= 8
     }
@@ -126,12 +130,13 @@ impl Call {
         }
     }
 
-    /// Reads the body, which only one call can do. An empty one counts as an empty object.
+    /// Reads the body and parses it as JSON. The body can be read only once, and an empty body
+    /// counts as an empty object.
     pub async fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
         self.json_after(std::convert::identity).await
     }
 
-    /// Like [`Call::json`], for a body that `prepare` turns into JSON.
+    /// Reads the body like [`Call::json`], but lets `prepare` turn its text into JSON first.
     pub async fn json_after<T: DeserializeOwned>(
         &self,
         prepare: fn(String) -> String,
@@ -172,7 +177,7 @@ fn parse<T: DeserializeOwned>(text: &str) -> Result<T, ApiError> {
     parsed.map_err(|error| ApiError::invalid(format!("invalid JSON: {error}")))
 }
 
-/// Translates an error of the core.
+/// Translates an error of the core to an error of this API.
 pub fn checked<T>(client: &Client, result: tidelog_messaging::Result<T>) -> Result<T, ApiError> {
     result.map_err(|error| Exception::of(error, client).into())
 }
@@ -187,7 +192,8 @@ fn segments(path: &str) -> Result<Vec<String>, ApiError> {
     path.split_terminator('/').map(decode).collect()
 }
 
-/// A browser repeats Basic credentials for any page, and no page belongs to this API.
+/// Rejects a request that comes from a web page. A browser repeats Basic credentials for any page,
+/// and no page belongs to this API.
 fn check_origin(headers: &HeaderMap) -> Result<(), ApiError> {
     let site = headers.get("sec-fetch-site");
     if headers.contains_key(header::ORIGIN) || site.is_some_and(|site| site != "none") {

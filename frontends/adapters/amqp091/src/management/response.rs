@@ -1,4 +1,4 @@
-//! Responses and errors, with RabbitMQ's status codes.
+//! Builds responses and errors, with RabbitMQ's status codes.
 
 use crate::error::{Code, Exception};
 use axum::http::{HeaderValue, StatusCode, header};
@@ -32,7 +32,7 @@ impl ApiError {
         ApiError::new(StatusCode::UNAUTHORIZED, "Login failed")
     }
 
-    /// For a method and path that have no handler.
+    /// Returns the error for a method and a path that have no handler.
     pub fn unsupported(method: &str) -> ApiError {
         match method {
             "GET" => ApiError::not_found("Tidelog's management API has no such path"),

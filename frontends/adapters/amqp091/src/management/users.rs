@@ -1,4 +1,4 @@
-//! Users and their tags. No response has a password or its hash.
+//! The endpoints for users and their tags. No response contains a password or its hash.
 
 use super::json;
 use super::listing::list;
@@ -72,7 +72,8 @@ fn show(call: &Call, path: &[&str]) -> Reply {
     }
 }
 
-/// Unknown names are skipped. The caller is deleted last, because it loses its rights then.
+/// Deletes the users that the body names, and skips unknown names. The caller is deleted last,
+/// because it loses its permissions at that point.
 async fn delete_all(call: &Call) -> Reply {
     #[derive(Deserialize)]
     struct Body {
@@ -98,8 +99,8 @@ fn no_user(name: &str) -> ApiError {
     ApiError::not_found(format!("no user '{name}'"))
 }
 
-/// The caller, if it may change users and permissions. Handlers ask before they read a body or look a
-/// name up, so that a refusal reveals nothing.
+/// Returns the caller as a client, if it may change users and permissions. Handlers call this
+/// function before they read a body or look up a name, so that a rejection reveals nothing.
 pub async fn administrator(call: &Call) -> Result<Client, ApiError> {
     let client = call.client(DEFAULT_NAMESPACE);
     match call.core().authorize_user_changes(&client).await {
@@ -114,7 +115,8 @@ pub async fn administrator(call: &Call) -> Result<Client, ApiError> {
 /// The users that the caller may see.
 pub struct Directory {
     pub records: BTreeMap<String, UserRecord>,
-    /// May have no record, because a token or a certificate has authenticated it.
+    /// The name of the caller. It may have no record, because a token or a certificate may have
+    /// authenticated it.
     caller: String,
 }
 
@@ -130,7 +132,7 @@ impl Directory {
         name == self.caller || self.records.get(name).is_some_and(UserRecord::exists)
     }
 
-    /// The names that may have permissions, sorted.
+    /// Returns the sorted names of the users that may have permissions.
     pub fn holders(&self) -> Vec<String> {
         let all = BTreeSet::from_iter(self.records.keys().chain([&self.caller]));
         all.into_iter().cloned().collect()
@@ -142,7 +144,8 @@ impl Directory {
         names
     }
 
-    /// The stored tags. `None` if the user has none stored and is no administrator.
+    /// Returns the tags of a user, or `None` if the user has no stored tags and is not an
+    /// administrator.
     pub fn tags(&self, call: &Call, name: &str) -> Option<Vec<String>> {
         let is_administrator = call.core().is_administrator(&at_caller(call, name));
         match self
@@ -151,7 +154,7 @@ impl Directory {
             .and_then(|record| record.tags.clone())
         {
             Some(mut tags) => {
-                // `tidelog acl` may have taken the right away.
+                // The stored tag is hidden if `tidelog acl` has taken the permission away.
                 tags.retain(|tag| is_administrator || tag != ADMINISTRATOR_TAG);
                 Some(tags)
             }
@@ -159,7 +162,8 @@ impl Directory {
         }
     }
 
-    /// Like [`Directory::tags`], without the tag that every user has while authorization is disabled.
+    /// Returns the tags like [`Directory::tags`], but without the administrator tag that every user
+    /// has while authorization is disabled.
     pub fn granted_tags(&self, call: &Call, name: &str) -> Vec<String> {
         let tags = match call.core().is_authorization_enabled() {
             true => self.tags(call, name),
@@ -179,7 +183,7 @@ impl Directory {
     }
 }
 
-/// The user `name`, at the caller's address.
+/// Returns the user `name` with the caller's address.
 pub fn at_caller(call: &Call, name: &str) -> User {
     User {
         name: name.to_owned(),
@@ -187,7 +191,8 @@ pub fn at_caller(call: &Call, name: &str) -> User {
     }
 }
 
-/// The secrets are read as any value, so that no error message repeats them.
+/// The body of a request that creates or changes a user. The secrets are read as arbitrary JSON
+/// values, so that no error message repeats them.
 #[derive(Deserialize)]
 pub struct UserBody {
     #[serde(default)]
@@ -200,7 +205,8 @@ pub struct UserBody {
 }
 
 impl UserBody {
-    /// As in RabbitMQ, a user with neither a password nor a hash cannot authenticate with a password.
+    /// Returns the change of the password that the body asks for. As in RabbitMQ, a user with
+    /// neither a password nor a hash cannot authenticate with a password.
     pub fn password(&self) -> Result<PasswordChange, ApiError> {
         let text = |value: &Value, field: &str| match value {
             Value::Null => Ok(String::new()),

@@ -1,4 +1,4 @@
-//! Virtual hosts, which are the core's namespaces.
+//! The endpoints for virtual hosts, which are the core's namespaces.
 
 use super::json::{self, of_table};
 use super::listing::list;
@@ -30,7 +30,7 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
         ("PUT", [name]) => {
             let client = call.client(name);
             let body: VhostBody = call.json().await?;
-            // This waits for current metadata, which the next line reads.
+            // This call waits for current metadata, which the next line reads.
             checked(&client, core.has_namespace(name).await)?;
             let attributes = body.attributes(call, &core.namespace_attributes(name))?;
             let is_new = checked(&client, core.declare_namespace(&client, attributes).await)?;
@@ -62,7 +62,8 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
     }
 }
 
-/// Provisioning tools rely on RabbitMQ giving an administrator all rights in its new virtual host.
+/// Gives an administrator all permissions in the virtual host that it has created. RabbitMQ does
+/// so, and provisioning tools rely on it.
 async fn grant_to_creator(call: &Call, client: &Client) -> Result<(), ApiError> {
     let (directory, name) = (Directory::load(call), &call.user.name);
     let has_tags = directory
@@ -84,7 +85,8 @@ async fn grant_to_creator(call: &Call, client: &Client) -> Result<(), ApiError> 
     Ok(())
 }
 
-/// The connections of an unreachable broker stay open, and their methods fail with 404.
+/// Closes the connections of a deleted virtual host. The connections of an unreachable broker stay
+/// open, and their methods fail with 404.
 async fn close_connections(call: &Call, vhost: &str) {
     let (core, reason) = (call.core(), format!("vhost '{vhost}' was deleted"));
     for connection in core.connections(&call.user).await {
@@ -102,15 +104,16 @@ pub struct VhostBody {
     #[serde(default, deserialize_with = "json::tags")]
     tags: Option<Vec<String>>,
     default_queue_type: Option<String>,
-    /// The name that RabbitMQ 3.11 used.
+    /// The name that RabbitMQ 3.11 used for `default_queue_type`.
     defaultqueuetype: Option<String>,
 }
 
 impl VhostBody {
-    /// The attributes `current`, with the changes that the body asks for. Default values are left out.
+    /// Returns the attributes `current` with the changes that the body asks for. Default values are
+    /// left out.
     pub fn attributes(self, call: &Call, current: &Table) -> Result<Table, ApiError> {
         let mut attributes = of_table(current);
-        // Below version 8 these are accepted and dropped, as they were by earlier releases.
+        // Below `metadata.version` 8, the description and the tags are accepted and dropped.
         if call.has_version_8() {
             if let Some(description) = self.description {
                 attributes[DESCRIPTION] = description.into();
@@ -149,7 +152,8 @@ fn metadata(attributes: &Table) -> Value {
     metadata
 }
 
-/// RabbitMQ shows the settings twice, and its import reads the default type only from `metadata`.
+/// Describes a virtual host. The settings appear twice, as in RabbitMQ, whose import reads the
+/// default queue type only from `metadata`.
 pub fn describe(call: &Call, name: &str) -> Value {
     let attributes = call.core().namespace_attributes(name);
     let mut described = json!({"name": name, "tracing": false});

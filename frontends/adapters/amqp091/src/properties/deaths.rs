@@ -1,4 +1,4 @@
-//! The headers of a dead letter: `x-death`, `x-first-death-*` and `x-last-death-*`.
+//! Renders the headers of a dead letter: `x-death`, `x-first-death-*` and `x-last-death-*`.
 
 use super::set;
 use crate::arguments::find;
@@ -7,8 +7,8 @@ use tidelog_messaging::{Death, DeathReason, Table, Value};
 
 const HISTORY: &str = "x-death";
 
-/// Adds the broker's history to `headers`. An `x-death` that the client republished goes on
-/// counting, because retry loops depend on it.
+/// Adds the broker's history of a dead letter to `headers`. The counts in an `x-death` header that
+/// the client has republished are continued, because retry loops depend on them.
 pub fn render(deaths: &[Death], headers: &mut Table) {
     let first = deaths.iter().rev().min_by_key(|death| death.time_ms);
     let (Some(first), Some(last)) = (first, deaths.first()) else {
@@ -50,7 +50,7 @@ fn reason(death: &Death) -> &'static str {
     }
 }
 
-/// The queue and the reason of a republished entry, and its count.
+/// Returns the queue, the reason and the count of a republished `x-death` entry.
 fn identity(entry: &Value) -> Option<((&str, &str), i64)> {
     let Value::Table(entry) = entry else {
         return None;

@@ -16,7 +16,7 @@ use tidelog_messaging::{Delivery, Message, Table, User, Value};
 
 const EXTENSION: &str = "amqp091";
 const PERSISTENT: u8 = 2;
-/// Ten years, as in RabbitMQ.
+/// The longest `expiration`, which is ten years, as in RabbitMQ.
 const EXPIRATION_MAX_MS: u64 = 315_360_000_000;
 
 /// A message as AMQP carries it.
@@ -29,8 +29,9 @@ pub struct Content {
 }
 
 impl Content {
-    /// The message that `user` publishes, and the further routing keys from `CC` and `BCC`.
-    /// Fails with 406 for an invalid `expiration`, `user_id`, `CC` or `BCC`.
+    /// Converts the content to the message that `user` publishes, and returns it with the
+    /// additional routing keys from `CC` and `BCC`. Fails with 406 for an invalid `expiration`,
+    /// `user_id`, `CC` or `BCC`.
     pub fn into_message(self, user: &User) -> Result<(Message, Vec<String>), Exception> {
         let mut rest = self.properties;
         check_user(rest.user_id.as_deref(), user)?;
@@ -61,7 +62,8 @@ impl Content {
             user: take_text(&mut rest.user_id),
             ..Message::default()
         };
-        // The extension also tells that unsigned values come from this protocol.
+        // The extension also marks unsigned values as coming from this protocol, so that a delivery
+        // keeps their types.
         if rest != persistent() || message.properties.iter().any(|(_, v)| has_unsigned(v)) {
             let mut encoded = Vec::new();
             rest.encode(&mut encoded);
@@ -72,8 +74,8 @@ impl Content {
         Ok((message, more_keys))
     }
 
-    /// The content of a message from any protocol. A record that no adapter wrote comes from the
-    /// default exchange, with `queue` as its routing key.
+    /// Converts a message of any protocol to content. A record that no adapter wrote appears to
+    /// come from the default exchange, with `queue` as its routing key.
     pub fn of(message: Message, queue: &str) -> Content {
         let extension = message
             .extensions
@@ -116,7 +118,8 @@ impl Content {
         }
     }
 
-    /// Like [`Content::of`], with the headers that the queue's type adds to a delivery.
+    /// Converts a delivery like [`Content::of`], and adds the headers that the queue's type gives a
+    /// delivery.
     pub fn delivered(delivery: Delivery, queue: &str, queue_type: QueueType) -> Content {
         let mut content = Content::of(delivery.message, queue);
         let mut add = |name, number: i64| {

@@ -1,3 +1,5 @@
+//! Tests the translation of content to the core's messages and back.
+
 use super::*;
 use crate::codec::tests::properties;
 use proptest::prelude::*;

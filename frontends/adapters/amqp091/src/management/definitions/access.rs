@@ -1,5 +1,5 @@
-//! Exports users and their permissions. Where none is stored, ACLs become a permission that never
-//! allows more than they do.
+//! Exports users and their permissions. If a user has no stored permission, its ACLs are exported
+//! as a permission that never allows more than they do.
 
 use crate::management::permissions::describe;
 use crate::management::request::Call;
@@ -11,10 +11,11 @@ use tidelog_messaging::{Expressions, Grant, Names};
 
 const ANYTHING: &str = ".*";
 
-/// By user and virtual host.
+/// The expressions of permissions, by user and virtual host.
 type Permissions = BTreeMap<(String, String), Expressions>;
 
-/// Without password hashes, which the brokers do not have.
+/// Describes the users. Their password hashes are empty, because the brokers do not store
+/// RabbitMQ's hashes.
 pub fn users(call: &Call, directory: &Directory) -> Vec<Value> {
     let names = directory
         .names()
@@ -39,7 +40,7 @@ pub fn permissions(call: &Call, directory: &Directory) -> Vec<Value> {
         .collect()
 }
 
-/// What the ordinary ACLs amount to, as far as the caller may see them.
+/// Derives permissions from the ordinary ACLs that the caller may see.
 pub fn permissions_of_acls(call: &Call) -> Permissions {
     let (core, mut scope) = (call.core(), Scope::default());
     let names = core.namespaces(&call.user);
@@ -61,7 +62,7 @@ pub fn permissions_of_acls(call: &Call) -> Permissions {
 
 #[derive(Default)]
 struct Scope {
-    /// By their prefixes.
+    /// The names of the virtual hosts, by their prefixes.
     vhosts: BTreeMap<String, String>,
     /// The names of queues and exchanges, by their derived names.
     declared: HashMap<String, String>,
@@ -86,7 +87,8 @@ impl Scope {
         .collect()
     }
 
-    /// The virtual hosts that derived names lie in, each with a regular expression for them.
+    /// Returns the virtual hosts that the derived names lie in, each with a regular expression that
+    /// matches those names.
     fn alternatives(&self, names: &Names) -> Vec<(&str, String)> {
         let (Names::Literal(text) | Names::Prefixed(text)) = names;
         let prefix = text.find('.').map_or("", |at| &text[..=at]);

@@ -1,5 +1,5 @@
-//! Reads the regular expression of a permission as literal names and prefixes. The expression
-//! matches every name that they cover.
+//! Converts the regular expression of a permission to literal names and prefixes. The result never
+//! covers a name that the expression does not match.
 
 use tidelog_messaging::Names;
 
@@ -8,14 +8,15 @@ const EXPRESSION_BYTES_MAX: usize = 4096;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Reading {
     pub names: Vec<Names>,
-    /// The expression also matches names that only contain one of the texts.
+    /// Whether the result covers less than the expression, which also matches names that merely
+    /// contain one of the texts.
     pub is_narrowed: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Token {
     Literal(char),
-    /// `.*`
+    /// The token `.*`, which matches the rest of a name.
     Rest,
     Start,
     End,
@@ -24,8 +25,8 @@ enum Token {
     Or,
 }
 
-/// `None` unless the expression consists of alternatives, each with at most one group of
-/// alternatives. An unescaped period is read as a period.
+/// Converts an expression. Returns `None` unless it consists of alternatives, each with at most one
+/// group of alternatives. An unescaped period is read as a literal period.
 pub fn read(expression: &str) -> Option<Reading> {
     let mut reading = Reading::default();
     // RabbitMQ reads the empty expression as `^$`.

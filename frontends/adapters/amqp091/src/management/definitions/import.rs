@@ -1,8 +1,9 @@
-//! Imports a definitions file. It deletes nothing, and replaces only policies, permissions and the
-//! settings of virtual hosts.
+//! Imports a definitions file. The import deletes nothing, and replaces only policies, permissions
+//! and the settings of virtual hosts.
 //!
 //! Each section is first compared with the catalog, and then its changes are applied. A dry run
-//! omits the second step, so it does not find what only the core refuses, such as missing rights.
+//! omits the second step, so it does not find the errors that only the core detects, such as
+//! missing permissions.
 
 use super::report::Report;
 use super::users::UserPlan;
@@ -28,7 +29,8 @@ use tidelog_messaging::catalog::{
 };
 use tidelog_messaging::routing::{Router, Target};
 
-/// Policies precede the queues that they apply to.
+/// The sections in the order of their import, in which policies precede the queues that they apply
+/// to.
 const SECTIONS: [&str; 6] = [
     "vhosts",
     "policies",
@@ -37,7 +39,7 @@ const SECTIONS: [&str; 6] = [
     "queues",
     "bindings",
 ];
-/// A file has these among its `parameters`.
+/// The name of the section for operator policies, which a file lists among its `parameters`.
 const OPERATOR_POLICIES: &str = "operator_policies";
 const ACCESS_SECTIONS: [&str; 2] = ["users", "permissions"];
 const WITHOUT_ACCESS: &str = "With --with-access (over HTTP, ?with_access=true), the import also \
@@ -49,19 +51,20 @@ const ENTRIES_MAX: usize = 500_000;
 
 /// A namespace and a name.
 type Key = (String, String);
-/// Resolves to whether it changed the catalog.
+/// A change that has yet to be applied. It resolves to whether it changed the catalog.
 type Change<'a> = BoxFuture<'a, Result<bool, ApiError>>;
-/// `None` if the catalog is as the entry requests.
+/// The change that an entry needs, or `None` if the catalog already matches the entry.
 pub type Planned<'a> = Result<Option<Change<'a>>, ApiError>;
 
 /// The catalog with the entries that have been planned so far.
 struct Plan<'a> {
     call: &'a Call,
-    /// With their attributes.
+    /// The virtual hosts, with their attributes.
     vhosts: BTreeMap<String, Table>,
     users: UserPlan<'a>,
-    /// Described as in a file, so that the widths of integers do not matter. The flags say
-    /// whether it is an operator policy, and whether it applies to streams.
+    /// The policies, described as in a file so that the widths of integers do not matter in a
+    /// comparison. The flag in the key says whether the policy is an operator policy, and the flag
+    /// in the value says whether it applies to streams.
     policies: HashMap<(Key, bool), (Value, bool)>,
     bindings: HashSet<String>,
     exchanges: HashMap<Key, Exchange>,
@@ -69,7 +72,8 @@ struct Plan<'a> {
     report: Report,
 }
 
-/// With `vhost`, all entries go into that virtual host.
+/// Imports a file, and returns the report. If `vhost` is given, all entries go into that virtual
+/// host.
 pub async fn import(
     call: &Call,
     file: Map<String, Value>,
@@ -102,7 +106,7 @@ pub async fn import(
     let mut report = plan.report;
     let entries = plan.exchanges.into_keys().chain(plan.queues.into_keys());
     let catalog = (plan.vhosts.into_keys().collect(), entries.collect());
-    // These two sections are left only without `with_access`.
+    // The sections `permissions` and `users` remain in the file only if `with_access` is not set.
     let granted = file.remove("permissions").unwrap_or_default();
     permissions::import(call, &granted, catalog, is_dry_run, &mut report).await?;
     report_users(call, &file.remove("users").unwrap_or_default(), &mut report);
@@ -116,7 +120,8 @@ pub async fn import(
     Ok(report.describe(is_dry_run))
 }
 
-/// The lists of the file, by name. Its other fields describe the exporting broker.
+/// Returns the lists of the file by name. The file's other fields only describe the exporting
+/// broker.
 fn sections(
     mut file: Map<String, Value>,
     vhost: Option<&str>,
@@ -161,7 +166,7 @@ fn sections(
     }
 }
 
-/// Gives a runtime parameter the form of a policy.
+/// Converts a runtime parameter to the form of a policy.
 fn operator_policy(parameter: Value) -> Value {
     let mut policy = json!({});
     extend(&mut policy, as_object(&parameter["value"]));
@@ -173,7 +178,8 @@ fn operator_policy(parameter: Value) -> Value {
     policy
 }
 
-/// Some versions of RabbitMQ export an object as a list of pairs.
+/// Converts a list of pairs to an object, because some versions of RabbitMQ export objects in that
+/// form.
 fn as_object(value: &Value) -> Value {
     match Vec::<(String, Value)>::deserialize(value) {
         Ok(pairs) => Value::Object(pairs.into_iter().collect()),
@@ -284,7 +290,8 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// The entry's virtual host, which must exist, and its field `name`.
+    /// Returns the entry's virtual host, which must exist, and the text of the field that `name`
+    /// names.
     fn key(&self, entry: &Value, name: &str) -> Result<Key, ApiError> {
         let vhost = text(entry, "vhost")?;
         if !self.vhosts.contains_key(vhost) {

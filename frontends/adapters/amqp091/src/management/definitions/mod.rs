@@ -1,7 +1,9 @@
-//! RabbitMQ's definitions file. This module exports it, and `import` applies it. `users` imports
-//! users and their permissions in full. Unless that is requested, `permissions` turns permissions into
-//! ordinary ACLs, after `expression` has read their regular expressions. `access` exports
-//! both. `service_bus` imports the file of Azure's emulator instead.
+//! Exports and imports RabbitMQ's definitions file.
+//!
+//! This module exports the file, with the users and permissions that `access` describes, and
+//! `import` applies it. On request, `users` imports users and their permissions in full. Otherwise
+//! `permissions` turns the permissions into ordinary ACLs, after `expression` has converted their
+//! regular expressions. `service_bus` imports the configuration file of Azure's emulator instead.
 
 mod access;
 mod expression;
@@ -34,7 +36,8 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
         ("GET", [] | [_]) => {
             let clients = call.enter_each(vhost).await?;
             let mut file = export(call, &clients);
-            // As in RabbitMQ, the file of one virtual host can be imported into any other.
+            // The file of a single virtual host has no users or permissions, so that it can be
+            // imported into any other virtual host, as in RabbitMQ.
             if vhost.is_none() {
                 let directory = Directory::load(call);
                 file["users"] = access::users(call, &directory).into();
@@ -54,7 +57,8 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
     }
 }
 
-/// Omits what the broker creates itself, and the queues that belong to a connection.
+/// Builds the definitions file. It omits the entries that the broker creates itself, and the queues
+/// that belong to a connection.
 fn export(call: &Call, clients: &[Client]) -> Value {
     let core = call.core();
     let mut file = json!({
@@ -98,7 +102,7 @@ fn export(call: &Call, clients: &[Client]) -> Value {
     file
 }
 
-/// RabbitMQ exports an operator policy as a runtime parameter.
+/// Describes an operator policy as a runtime parameter, which is how RabbitMQ exports it.
 fn describe_parameter(policy: &Policy) -> Value {
     let mut value = policies::describe(policy);
     if let Value::Object(fields) = &mut value {
@@ -107,7 +111,8 @@ fn describe_parameter(policy: &Policy) -> Value {
     json!({"vhost": policy.namespace, "component": OPERATOR_POLICY, "name": policy.name, "value": value})
 }
 
-/// A classic queue names its type if an import would otherwise give it the default of its virtual host.
+/// Describes a queue. A classic queue names its type if an import would otherwise give it the
+/// default type of its virtual host.
 fn describe_queue(queue: &Queue, default_type: QueueType) -> Value {
     let mut described = queues::describe_definition(queue);
     if default_type != QueueType::Classic {

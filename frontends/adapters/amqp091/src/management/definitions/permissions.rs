@@ -1,4 +1,5 @@
-//! Turns permissions into ordinary ACLs, without widening them, for an import without `with_access`.
+//! Turns permissions into ordinary ACLs, without widening them, for an import without
+//! `with_access`.
 //!
 //! ACLs apply to derived names, and the default virtual host shares its names with Kafka's topics
 //! and with the prefixes of the other virtual hosts. A prefix that would cover more than the
@@ -20,7 +21,7 @@ const PERMISSIONS: [(&str, Permission); 3] = [
     ("write", Permission::Write),
     ("read", Permission::Read),
 ];
-/// The names that the broker chooses for queues.
+/// The prefix of the queue names that the broker generates.
 const GENERATED: &str = "amq.gen-";
 const DEFAULT_EXCHANGE: &str = "amq.default";
 const GRANTS_MAX: usize = 100_000;
@@ -31,14 +32,15 @@ type Key = (String, String);
 /// The derived names of the cluster, as they are after the import.
 #[derive(Default)]
 struct Scope {
-    /// Namespaces by their prefixes, without the default one.
+    /// The namespaces by their prefixes, without the default namespace.
     namespaces: BTreeMap<String, String>,
     resources: BTreeMap<Key, BTreeSet<String>>,
     /// The entries that have each derived name. `None` stands for a plain topic.
     entries: BTreeMap<String, Vec<Option<Key>>>,
 }
 
-/// `catalog` has the virtual hosts, queues and exchanges, including those of a dry run.
+/// Grants the ACLs that the permissions stand for. `catalog` has the virtual hosts, queues and
+/// exchanges, including those that a dry run has only planned.
 pub async fn import(
     call: &Call,
     permissions: &[Value],
@@ -159,7 +161,8 @@ impl Scope {
         Ok(())
     }
 
-    /// The derived names for `names`, and why they cover less, if they do.
+    /// Returns the derived names for `names`. If they cover less than `names` does, it also returns
+    /// the reason.
     fn translate(
         &self,
         vhost: &str,
@@ -200,7 +203,7 @@ impl Scope {
         }
     }
 
-    /// Whether the derived name lies in a virtual host other than `vhost`.
+    /// Returns whether the derived name lies in a virtual host other than `vhost`.
     fn is_foreign(&self, vhost: &str, resource: &str) -> bool {
         let prefix = resource.find('.').map(|at| &resource[..=at]);
         let owner = prefix.and_then(|prefix| self.namespaces.get(prefix));
@@ -219,7 +222,8 @@ impl Scope {
         own.map(Names::Literal).collect()
     }
 
-    /// The prefix for the names that begin with `start`, unless it covers any other name.
+    /// Returns the derived prefix for the names that begin with `start`, or `None` if that prefix
+    /// would cover any other name.
     fn prefix(&self, vhost: &str, start: &str) -> Option<Names> {
         let prefix = namespace_prefix(vhost) + start;
         if start.is_empty() {
@@ -247,7 +251,7 @@ mod tests {
     use super::*;
     use tidelog_messaging::Resource;
 
-    /// The names that a permission to read is granted on, and whether anything is reported.
+    /// Returns the names that a permission to read is granted on, and whether anything is reported.
     fn granted(user: &str, vhost: &str, expression: &str) -> (String, bool) {
         let topic = Resource {
             name: "payments".to_owned(),

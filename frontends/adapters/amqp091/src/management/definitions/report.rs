@@ -1,4 +1,4 @@
-//! What an import has done, or would do.
+//! The report of what an import has done, or would do in a dry run.
 
 use crate::management::response::ApiError;
 use axum::http::StatusCode;
@@ -7,16 +7,17 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub struct Report {
-    /// By section: the entries that were created or changed, and those that were as requested.
+    /// For each section, the number of entries that were created or changed, and the number that
+    /// already matched the file.
     counts: BTreeMap<&'static str, (usize, usize)>,
     skipped: Vec<Value>,
     pub users_needing_password: Vec<String>,
     pub users_keeping_password: Vec<String>,
-    /// The permissions that are imported as they are.
+    /// The permissions that are imported unchanged.
     pub permissions: Vec<Value>,
     /// Advice that concerns the whole import.
     pub notes: Vec<&'static str>,
-    /// The grants that the permissions became otherwise.
+    /// The grants that permissions were converted to, if they are not imported unchanged.
     pub grants: Vec<Value>,
 }
 

@@ -28,7 +28,8 @@ impl<'a> UserPlan<'a> {
         &mut self.directory.records
     }
 
-    /// A user keeps the password and the tags that it has here, because it may be the one who imports.
+    /// Plans the import of a user. An existing user keeps its password and its tags, because it may
+    /// be the user who runs the import.
     pub fn user(&mut self, entry: &Value, report: &mut Report) -> Planned<'a> {
         let (call, name) = (self.call, text(entry, "name")?.to_owned());
         if name == "guest" {
@@ -40,7 +41,8 @@ impl<'a> UserPlan<'a> {
         let (client, body) = (call.client(DEFAULT_NAMESPACE), body::<UserBody>(entry)?);
         let (offered, record) = (body.password()?, self.records().get(&name).cloned());
         let record = record.unwrap_or_default();
-        // Storing tags without `administrator` would take that right from a user who has it.
+        // The existing tags are kept, because storing tags without `administrator` would take that
+        // permission from a user who has it.
         let mut tags = self.directory.granted_tags(call, &name);
         let is_other_administrator = record.tags.is_none() && !tags.is_empty();
         for tag in body.tags.into_iter().flatten() {
@@ -67,7 +69,8 @@ impl<'a> UserPlan<'a> {
             (false, offered) => offered,
         };
         let sets_password = !matches!(password, PasswordChange::Keep);
-        // An administrator through an ACL or `super.users` needs no tag, and must get no more ACLs.
+        // A user who is an administrator through an ACL or `super.users` needs no tag, and must not
+        // get more ACLs.
         if !sets_password && (is_other_administrator || record.tags.as_ref() == Some(&tags)) {
             return Ok(None);
         }

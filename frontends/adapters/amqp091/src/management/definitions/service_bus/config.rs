@@ -13,10 +13,10 @@ type Result<T> = std::result::Result<T, String>;
 #[derive(Debug)]
 pub struct Entry {
     pub kind: EntityKind,
-    /// The topic of a subscription.
+    /// The name of the topic, if the entity is a subscription.
     pub topic: String,
     pub name: String,
-    /// An error is the reason why the import skips the entity.
+    /// The entity's settings, or the reason for which the import skips the entity.
     pub content: Result<Content>,
 }
 
@@ -31,7 +31,7 @@ pub fn is_config(file: &serde_json::Map<String, Json>) -> bool {
         .any(|name| name.eq_ignore_ascii_case("UserConfig"))
 }
 
-/// Fails if the file as a whole has the wrong structure.
+/// Reads the entities of the file. Fails if the file as a whole has the wrong structure.
 pub fn read(file: &serde_json::Map<String, Json>, ignored: &mut Ignored) -> Result<Vec<Entry>> {
     let mut root = Object::root(file);
     let mut config = root.object("UserConfig")?;
@@ -47,7 +47,8 @@ pub fn read(file: &serde_json::Map<String, Json>, ignored: &mut Ignored) -> Resu
         );
     }
     let (mut namespace, mut all) = (namespace?, Vec::new());
-    // The virtual host of the import stands for the namespace, whatever its name.
+    // The namespace's name is ignored, because the virtual host of the import stands for the
+    // namespace.
     namespace.take("Name");
     for queue in namespace.list("Queues")? {
         all.push(entry(queue?, (EntityKind::Queue, ""), ignored));
@@ -94,7 +95,8 @@ fn content(mut object: Object<'_>, kind: EntityKind, ignored: &mut Ignored) -> R
     let (mut given, mut properties) = (object.object("Properties")?, Properties::default());
     let mut names = kind.property_names().to_vec();
     if kind == EntityKind::Subscription {
-        // Service Bus lacks them here, but earlier imports have applied them.
+        // Subscriptions do not have these properties in Service Bus. They are still read, because
+        // an earlier import of the same file may have applied them.
         names.extend([
             "RequiresDuplicateDetection",
             "DuplicateDetectionHistoryTimeWindow",

@@ -22,15 +22,15 @@ use tidelog_amqp_base::service_bus::{
 use tidelog_messaging::catalog::{Binding, DEFAULT_NAMESPACE, QueueDefinition};
 use tidelog_messaging::{Client, Error, Messaging, Result};
 
-/// What the catalog needs for one entity of the file.
+/// The catalog entries that one entity of the file needs.
 struct Entity {
     own: QueueDefinition,
-    /// The queues for its dead letters.
+    /// The queues that receive the entity's dead letters.
     targets: Vec<String>,
     rules: Vec<Binding>,
 }
 
-/// Names by their lower-case form, because Service Bus ignores the case.
+/// The known spellings of each name, by its lower-case form, because Service Bus ignores case.
 #[derive(Default)]
 struct Spellings(BTreeMap<String, BTreeSet<String>>);
 
@@ -46,15 +46,16 @@ impl Spellings {
         self.0.contains_key(&name.to_ascii_lowercase())
     }
 
-    /// The known spelling of the name, if there is only one.
+    /// Returns the known spelling of the name if there is exactly one, and otherwise the name
+    /// itself.
     fn resolve(&self, name: &str) -> String {
         let known = self.0.get(&name.to_ascii_lowercase()).and_then(only_match);
         known.map_or(name, String::as_str).to_owned()
     }
 }
 
-/// Returns the name of each entry's queue, and adds it to `spellings`. An entry whose name is invalid or
-/// repeated loses its content.
+/// Returns the name of each entry's queue, and adds it to `spellings`. An entry whose name is
+/// invalid or repeated loses its content.
 fn name_queues(entries: &mut [Entry], spellings: &mut Spellings) -> Vec<String> {
     let (mut names, mut seen) = (Vec::new(), BTreeSet::new());
     for entry in entries {
@@ -97,7 +98,8 @@ fn entity(core: &dyn Messaging, entry: Entry, name: &str, spellings: &Spellings)
         if let Some(property) = properties.remove_newer_attributes(&mut own).first() {
             require_version(core, &format!("the property {property}"))?;
         }
-        // Older forwarders do not give a copy the time to live of its subscription.
+        // Below this version, a forwarder does not give a copy the time to live of its
+        // subscription, so the subscription's queue must apply it.
         own.settings.message_ttl_ms = properties
             .ttl_ms
             .filter(|_| entry.kind == EntityKind::Subscription);
@@ -117,7 +119,7 @@ fn entity(core: &dyn Messaging, entry: Entry, name: &str, spellings: &Spellings)
     })
 }
 
-/// Completes the entities that are the targets of others.
+/// Completes the entities that other entities forward messages or dead letters to.
 fn connect(entities: Vec<&mut Entity>, metadata_version: u32) {
     let names = BTreeSet::from_iter(entities.iter().map(|entity| entity.own.name.clone()));
     let forwardings = entities
@@ -125,7 +127,8 @@ fn connect(entities: Vec<&mut Entity>, metadata_version: u32) {
         .filter_map(|entity| entity.own.settings.forwarding.as_ref());
     let targets = BTreeSet::from_iter(forwardings.map(|forwarding| forwarding.parameters.clone()));
     for entity in entities {
-        // A plain queue must not take the name of an entity that comes later. Dead letters wait for it.
+        // A target that is itself an entity of the file is not created as a plain queue, which
+        // would take that entity's name. Dead letters wait until the entity exists.
         entity.targets.retain(|name| !names.contains(name));
         let is_target = !entity.rules.is_empty() || targets.contains(&entity.own.name);
         if is_target && metadata_version >= FIRST_WITH_ADMINISTRATION {
@@ -184,7 +187,8 @@ pub async fn import(
     Ok(report.describe(is_dry_run))
 }
 
-/// Keeps what the broker and the administration API have recorded about an existing entity.
+/// Copies to `wanted` the values that the broker and the administration API have recorded for an
+/// existing entity.
 fn inherit(wanted: &mut QueueDefinition, earlier: &QueueDefinition) {
     if let Some(forwarding) = &mut wanted.settings.forwarding {
         let earlier = earlier.settings.forwarding.as_ref();
@@ -198,7 +202,8 @@ fn inherit(wanted: &mut QueueDefinition, earlier: &QueueDefinition) {
     }
 }
 
-/// Returns whether the catalog differs from the entity. `bindings` are sorted by destination.
+/// Brings the catalog in line with the entity, unless this is a dry run, and returns whether they
+/// differed. `bindings` must be sorted by destination.
 async fn apply(
     (core, client): (&dyn Messaging, &Client),
     mut entity: Entity,

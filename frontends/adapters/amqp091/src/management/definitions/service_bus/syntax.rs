@@ -1,15 +1,17 @@
-//! The syntax of a .NET configuration file: JSON with comments and trailing commas, whose names match
-//! in any case.
+//! The syntax of a .NET configuration file: JSON with comments and trailing commas, whose names
+//! match in any case.
 
 use serde_json::Value as Json;
 
-/// A longer list of ignored names only says how many more there are.
+/// The maximum number of ignored names that the report lists. It only counts the others.
 const IGNORED_MAX: usize = 1000;
 
-/// Replaces comments and trailing commas with blanks, so that an error still has its line and column.
+/// Replaces comments and trailing commas with blanks, so that an error still has its line and
+/// column.
 pub fn to_plain_json(text: String) -> String {
     let (mut bytes, mut at) = (text.into_bytes(), 0);
-    // The last byte outside of comments and blanks, and the one before it.
+    // These variables track the last byte outside of comments and blanks, and the one before it, to
+    // find trailing commas.
     let (mut last, mut before_last) = (None, b'[');
     while let Some(&byte) = bytes.get(at) {
         let rest = &bytes[at..];
@@ -20,7 +22,7 @@ pub fn to_plain_json(text: String) -> String {
                 .or(Some(rest.len())),
             [b'/', b'*', inner @ ..] => match inner.windows(2).position(|pair| pair == b"*/") {
                 Some(length) => Some(length + 4),
-                // The parser reports the comment that has no end.
+                // An unterminated comment is left in place, so that the JSON parser reports it.
                 None => break,
             },
             _ => None,
@@ -48,7 +50,7 @@ pub fn to_plain_json(text: String) -> String {
     String::from_utf8(bytes).expect("only whole characters are replaced")
 }
 
-/// The length of the string that `text` begins with, including its quotes.
+/// Returns the length of the string that `text` begins with, including its quotes.
 fn string_bytes(text: &[u8]) -> usize {
     let mut at = 1;
     while let Some(byte) = text.get(at).filter(|byte| **byte != b'"') {
@@ -57,7 +59,7 @@ fn string_bytes(text: &[u8]) -> usize {
     at + 1
 }
 
-/// The names of the file that have no effect, each with the reason.
+/// The names in the file that have no effect, each with the reason.
 #[derive(Debug, Default)]
 pub struct Ignored {
     listed: Vec<(String, String)>,
@@ -83,7 +85,7 @@ impl Ignored {
 
 /// An object of the file, which remembers the members that have not been read.
 pub struct Object<'a> {
-    /// Where the object is, for the report.
+    /// The path of the object in the file, which the report shows.
     pub path: String,
     unread: Vec<(&'a String, &'a Json)>,
     read: Vec<&'static str>,
@@ -100,7 +102,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// Null counts as an empty object.
+    /// Wraps a JSON object. Null counts as an empty object.
     fn new(json: &'a Json, path: String) -> Result<Object<'a>, String> {
         let unread = match json {
             Json::Object(members) => members.iter().collect(),
@@ -120,7 +122,8 @@ impl<'a> Object<'a> {
         format!("{}{separator}{name:.100}", self.path)
     }
 
-    /// The member of this name in any case, or null. The exact spelling has precedence.
+    /// Takes the member that has this name in any case, or returns null. The exact spelling has
+    /// precedence.
     pub fn take(&mut self, name: &'static str) -> &'a Json {
         self.read.push(name);
         let exact = self.unread.iter().position(|(other, _)| *other == name);
@@ -134,7 +137,8 @@ impl<'a> Object<'a> {
             .map_or(&Json::Null, |at| self.unread.remove(at).1)
     }
 
-    /// As in .NET, a number or a Boolean is the same as its text. An empty text counts as absent.
+    /// Takes a member as text. As in .NET, a number or a Boolean is the same as its text. An empty
+    /// text counts as absent.
     pub fn text(&mut self, name: &'static str) -> Result<Option<String>, String> {
         match self.take(name) {
             Json::Null => Ok(None),
@@ -150,7 +154,7 @@ impl<'a> Object<'a> {
         Object::new(self.take(name), self.path_to(name))
     }
 
-    /// The objects of a list, each of which has a name.
+    /// Takes a member that is a list, and returns its objects.
     pub fn list(
         &mut self,
         name: &'static str,
