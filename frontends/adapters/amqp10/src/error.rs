@@ -15,7 +15,8 @@ pub const NOT_IMPLEMENTED: &str = "amqp:not-implemented";
 pub const PRECONDITION_FAILED: &str = "amqp:precondition-failed";
 pub const UNAUTHORIZED: &str = "amqp:unauthorized-access";
 
-/// An error then fits into the smallest frame that a client may ask for.
+/// The maximum length of an error's description, with which the error fits into the smallest frame
+/// that a client may ask for.
 const DESCRIPTION_BYTES_MAX: usize = 380;
 
 pub type Result<T = ()> = std::result::Result<T, Fault>;

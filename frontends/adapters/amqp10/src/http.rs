@@ -1,5 +1,5 @@
-//! Serves a client that speaks HTTP on an AMQP listener. It either upgrades to WebSocket and continues
-//! in AMQP 1.0, or uses the administration API of Service Bus.
+//! Serves a client that speaks HTTP on an AMQP listener. It either upgrades to WebSocket and
+//! continues in AMQP 1.0, or uses the administration API of Service Bus.
 //!
 //! Azure's SDKs derive all three addresses from one connection string, so they share a port.
 
@@ -20,11 +20,12 @@ use tidelog_websocket::handshake::REQUEST_BYTES_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-/// For the header of the first request, and again for the response to an upgrade.
+/// The time limit for reading the header of the first request and, for WebSocket, completing the
+/// upgrade.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Three tokens fit into the header of a request.
+/// The maximum size of the header of a request, which is enough for three tokens.
 const BUFFER_BYTES_MAX: usize = REQUEST_BYTES_MAX;
-/// The memory of HTTP's buffers, beyond that of an idle AMQP connection.
+/// The estimated memory of HTTP's buffers, beyond that of an idle AMQP connection.
 const HTTP_BYTES: usize = 24 << 10;
 const WEBSOCKET: Endpoint = Endpoint {
     paths: &[
@@ -40,7 +41,7 @@ const WEBSOCKET: Endpoint = Endpoint {
 const NO_WEB_PAGES: &[u8] = b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Type: text/plain\r\n\r\n\
                               This listener does not authenticate its clients, so it refuses web pages.\n";
 
-/// Whether a client that has sent these first eight bytes speaks HTTP.
+/// Returns whether a client that has sent these first eight bytes speaks HTTP.
 pub fn is_http(bytes: &[u8]) -> bool {
     let methods: [&[u8]; 5] = [b"GET /", b"PUT /", b"DELETE /", b"POST /", b"HEAD /"];
     methods.iter().any(|method| bytes.starts_with(method))
@@ -69,13 +70,14 @@ pub fn serve_http(
 }
 
 enum Opened {
-    /// The streams carry the payload of the frames.
+    /// A WebSocket connection, whose streams carry the payload of its frames.
     WebSocket(Accepted),
-    /// The reader starts again with the first request.
+    /// A connection to the administration API, whose reader starts again with the first request.
     Administration(Accepted),
 }
 
-/// Decides by the header of the first request. `None` if the connection must be closed.
+/// Reads the header of the first request, and chooses the protocol by it. Returns `None` if the
+/// connection must be closed.
 async fn open(
     Accepted {
         mut reader,
@@ -94,9 +96,10 @@ async fn open(
     }
     let is_upgrade =
         header(&head, "upgrade").is_some_and(|value| value.eq_ignore_ascii_case(b"websocket"));
-    // Any page that a browser shows could otherwise use a broker on the same machine or network. Other
-    // clients send `Origin` too, but a page cannot change the `User-Agent` of a WebSocket.
-    // It can change that of other requests, but those then have `Origin` or `Sec-Fetch-Site`.
+    // A listener without SASL rejects browsers, because any page that a browser shows could
+    // otherwise use a broker on the same machine or network. Other WebSocket clients send `Origin`
+    // too, but a page cannot change the `User-Agent` of a WebSocket. It can change that of other
+    // requests, but those then have `Origin` or `Sec-Fetch-Site`.
     let is_browser = header(&head, "user-agent")
         .is_some_and(|agent| agent.starts_with(b"Mozilla/"))
         || header(&head, "sec-fetch-site").is_some()
@@ -125,7 +128,8 @@ async fn open(
     }))
 }
 
-/// The value of a header. The WebSocket handshake or the HTTP server validates the request later.
+/// Returns the value of a header. It does not validate the request, because the WebSocket handshake
+/// or the HTTP server does that later.
 fn header<'a>(request: &'a [u8], name: &str) -> Option<&'a [u8]> {
     let lines = request.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     lines.take_while(|line| !line.is_empty()).find_map(|line| {

@@ -1,4 +1,5 @@
-//! What a link can be attached to. The connection knows only these traits.
+//! The traits of the nodes that a link can be attached to. The connection knows its nodes only
+//! through these traits.
 
 use crate::codec::Item;
 use crate::codec::descriptor::{ACCEPTED, MODIFIED, REJECTED, RELEASED};
@@ -12,7 +13,7 @@ use tidelog_amqp_base::destination::Caller;
 use tidelog_messaging::status::Status;
 use tidelog_messaging::{DeliveryId, Table, TransactionalMessage};
 
-// The fields of a source or a target.
+// These constants are the positions of the fields of a source or a target.
 pub const ADDRESS: usize = 0;
 pub const DURABLE: usize = 1;
 pub const DYNAMIC: usize = 4;
@@ -24,7 +25,7 @@ pub const SOURCE_CAPABILITIES: usize = 10;
 /// A client's request for a link. The node changes it into the response.
 #[derive(Debug, Default)]
 pub struct Attach {
-    /// Unique in the connection.
+    /// The link's serial number, which is unique in the connection.
     pub serial: u64,
     pub name: String,
     pub is_presettled: bool,
@@ -49,11 +50,12 @@ impl Attach {
 pub struct Peer {
     pub caller: Caller,
     pub status: Arc<Status>,
-    /// The client id of JMS.
+    /// The client's container id, which JMS uses as its client id.
     pub container: Arc<str>,
 }
 
-/// Resolves when a message is committed: with true, or with false if it has no route.
+/// A future that resolves to `true` when a message is committed, or to `false` if the message has
+/// no route.
 pub type Commit = BoxFuture<'static, Result<bool>>;
 
 /// The copies of a message in a transaction, and the caller that commits them.
@@ -61,11 +63,12 @@ pub type Enlisted<'a> = (&'a Caller, Vec<TransactionalMessage>);
 
 /// A node that clients send to.
 pub trait Target: Send + Sync {
-    /// Calls that are awaited one after the other keep their order. Several messages are a batch.
+    /// Publishes one message, or several as a batch. Calls that are awaited one after the other
+    /// keep their order.
     fn publish(&self, messages: Vec<Sections>) -> BoxFuture<'_, Result<Commit>>;
 
-    /// The message's copies as a part of an atomic transaction, with the caller that commits it. `None`
-    /// if the node takes it only through [`Target::publish`].
+    /// Returns the copies of a message for an atomic transaction, with the caller that commits
+    /// them. Returns `None` if the node takes messages only through [`Target::publish`].
     fn enlist(&self, _: Sections) -> BoxFuture<'_, Result<Option<Enlisted<'_>>>> {
         Box::pin(ready(Ok(None)))
     }
@@ -75,7 +78,7 @@ pub trait Target: Send + Sync {
     }
 }
 
-/// Identifies a delivery to its source.
+/// The handle by which a source identifies one of its deliveries.
 #[derive(Debug, Clone, Copy)]
 pub struct Receipt {
     pub id: DeliveryId,
@@ -83,9 +86,9 @@ pub struct Receipt {
 }
 
 pub struct Outgoing {
-    /// `None` for a message that needs no settlement.
+    /// The receipt of the delivery, or `None` for a message that needs no settlement.
     pub receipt: Option<Receipt>,
-    /// By default, the tag is the delivery's number.
+    /// The delivery tag. If it is `None`, the delivery's number is used.
     pub tag: Option<Bytes>,
     pub payload: Bytes,
 }
@@ -100,7 +103,7 @@ impl Outgoing {
     }
 }
 
-/// How a receiver ends a delivery. The tables are properties to add to the message.
+/// The way in which a receiver ends a delivery. The tables hold properties to add to the message.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Settlement {
     Accept,
@@ -116,14 +119,14 @@ pub enum Settlement {
 }
 
 impl Settlement {
-    /// The default outcome.
+    /// The default outcome, which counts the delivery as failed.
     pub const FAIL: Settlement = Settlement::Modify {
         has_failed: true,
         is_undeliverable: false,
         annotations: Table::new(),
     };
 
-    /// `None` if the delivery state is no outcome.
+    /// Converts a delivery state to a settlement, or returns `None` if the state is not an outcome.
     pub fn of(state: &Item) -> Option<Settlement> {
         Some(match state.code()? {
             ACCEPTED => Settlement::Accept,
@@ -139,22 +142,23 @@ impl Settlement {
     }
 }
 
-/// Resolves after the commit, with the settlements that were refused, by their index. An error means
-/// that the outcome of all is unknown.
+/// A future that resolves after the commit of settlements, with the index and the error of each one
+/// that was rejected. If the future fails, the outcome of all of them is unknown.
 pub type Settled = BoxFuture<'static, Result<Vec<(usize, Fault)>>>;
 
 /// A node that clients receive from.
 pub trait Source: Send + Sync {
-    /// About `messages` messages. Without `waits`, an empty result means that none is ready. Only a
-    /// call that waits is cancelled.
+    /// Fetches about `messages` messages. Without `waits`, an empty result means that no message is
+    /// ready. Only a call that waits is ever cancelled.
     fn fetch(&self, messages: u32, waits: bool) -> BoxFuture<'_, Result<Vec<Outgoing>>>;
 
-    /// Withdraws what cancelled fetches have asked for, and returns the messages that have arrived.
+    /// Withdraws the credit that cancelled fetches have asked for, and returns the messages that
+    /// have already arrived.
     fn revoke(&self) -> BoxFuture<'_, Result<Vec<Outgoing>>> {
         Box::pin(ready(Ok(Vec::new())))
     }
 
-    /// Whether a message that is settled as unsent is fetched again.
+    /// Returns whether a message that is settled as unsent is fetched again.
     fn takes_back(&self) -> bool {
         true
     }
@@ -163,7 +167,8 @@ pub trait Source: Send + Sync {
         Box::pin(ready(Ok(Vec::new())))
     }
 
-    /// Checks that a transaction can settle the deliveries, before it publishes its messages.
+    /// Checks that a transaction can settle the deliveries. It is called before the transaction
+    /// publishes its messages.
     fn prepare<'a>(
         &'a self,
         _receipts: &'a [Receipt],
@@ -172,20 +177,20 @@ pub trait Source: Send + Sync {
         Box::pin(ready(Ok(())))
     }
 
-    /// Whether the messages that a transaction would have settled stay locked after its rollback.
-    /// Otherwise their deliveries fail.
+    /// Returns whether the messages that a transaction would have settled stay locked after its
+    /// rollback. Otherwise their deliveries count as failed.
     fn keeps_locks_after_rollback(&self) -> bool {
         false
     }
 
-    /// Ends the link after its settlements. With `is_final`, the client has closed it for good. `sent`
-    /// has the unsettled deliveries that have reached the client.
+    /// Ends the link after its settlements. `is_final` says that the client has closed the link
+    /// permanently. `sent` has the unsettled deliveries that have reached the client.
     fn close(&self, _sent: Vec<Receipt>, _is_final: bool) -> BoxFuture<'_, Result> {
         Box::pin(ready(Ok(())))
     }
 }
 
-/// Waits for as long as a quota asks.
+/// Waits for the time by which a quota throttles the client.
 pub async fn throttle(time: Duration) {
     if !time.is_zero() {
         tokio::time::sleep(time).await;

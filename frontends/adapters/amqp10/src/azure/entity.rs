@@ -27,20 +27,22 @@ pub const MESSAGE_NOT_FOUND: &str = "com.microsoft:message-not-found";
 pub const SESSION_LOCK_LOST: &str = "com.microsoft:session-lock-lost";
 pub const DEAD_LETTER_REASON: &str = tidelog_messaging::catalog::DEAD_LETTER_REASON;
 pub const ENTITY_DISABLED: &str = "com.microsoft:entity-disabled";
-/// The statuses of an entity that forbid one direction.
+/// The status of an entity to which clients may not send.
 pub const SEND_DISABLED: &str = "SendDisabled";
+/// The status of an entity from which clients may not receive.
 pub const RECEIVE_DISABLED: &str = "ReceiveDisabled";
 const MESSAGE_LOCK_LOST_TEXT: &str = "The lock supplied is invalid. Either the lock expired, or the \
                                       message has already been removed from the queue.";
 const SESSION_LOCK_LOST_TEXT: &str =
     "The session lock has expired on the MessageSession. Accept a new MessageSession.";
-/// As in Azure, the upper 16 bits of a sequence number are the partition.
+/// The number of bits of a sequence number that hold the offset. As in Azure, the upper 16 bits are
+/// the partition.
 const OFFSET_BITS: u32 = 48;
 
-/// The sessions that a connection's links have locked, for its management requests.
+/// The sessions that a connection's links have locked, which its management requests need.
 pub type SessionLocks = Arc<Mutex<BTreeMap<(QueueId, Bytes), SessionLock>>>;
 
-/// An address without its scheme and host.
+/// Returns an address without its scheme and host.
 pub fn path_of(address: &str) -> &str {
     let path = address
         .split_once("://")
@@ -48,13 +50,13 @@ pub fn path_of(address: &str) -> &str {
     path.unwrap_or(address).trim_matches('/')
 }
 
-/// Splits a path at a lower-case `word`, in any case.
+/// Splits a path at the last occurrence of `word`, ignoring case. `word` must be in lower case.
 pub fn split_at_word<'a>(path: &'a str, word: &str) -> Option<(&'a str, &'a str)> {
     let at = path.to_ascii_lowercase().rfind(word)?;
     Some((&path[..at], &path[at + word.len()..]))
 }
 
-/// Sequence numbers begin with 1.
+/// Returns the sequence number of the message at a position. Sequence numbers begin with 1.
 pub fn sequence_number(partition: i32, offset: i64) -> i64 {
     (i64::from(partition) << OFFSET_BITS) + offset + 1
 }
@@ -66,7 +68,8 @@ pub fn position(sequence_number: i64) -> Position {
     }
 }
 
-/// Only the low bits of the queue's id and of the generation fit.
+/// Encodes a lease token as the 16 bytes of a lock token. Only the low 24 bits of the queue's id
+/// and of the generation fit.
 pub fn lock_token(token: LeaseToken) -> [u8; 16] {
     let id = token.delivery;
     let high = token.queue.0 << 40 | (token.generation & 0xff_ffff) << 16 | u64::from(id.count);
@@ -91,8 +94,9 @@ fn without_dead_letter_queue(name: &str, error: Error) -> Fault {
     )
 }
 
-/// The queue `NAME.dlq`, which is created on first use. It is not always the target in the settings,
-/// because a token for one entity must not open another.
+/// Opens the queue `NAME.dlq`, and creates it on first use. This function does not follow the
+/// dead-letter target in the parent's settings, because a token for one entity must not open
+/// another.
 async fn open_dead_letter_queue(caller: &Caller, parent: &Arc<Queue>) -> Result<Arc<Queue>> {
     let (Caller { core, client }, name) = (caller, &parent.definition.name);
     let existing = match core.queue(client, &dead_letter_queue(name)).await {
@@ -112,9 +116,10 @@ async fn open_dead_letter_queue(caller: &Caller, parent: &Arc<Queue>) -> Result<
 pub struct Entity {
     pub caller: Caller,
     pub queue: Arc<Queue>,
-    /// The queue itself, or the one that a dead-letter queue belongs to.
+    /// The queue that a dead-letter queue belongs to. For any other entity, this is the entity's
+    /// own queue.
     parent: Arc<Queue>,
-    /// The topic of a subscription.
+    /// The name of the topic, if the entity is a subscription.
     pub topic: Option<String>,
     pub is_dead_letter_queue: bool,
 }
@@ -138,7 +143,8 @@ impl Entity {
             Some(_) => open_dead_letter_queue(caller, &named).await?,
             None => named.clone(),
         };
-        // The queue's name begins with the topic as the catalog spells it.
+        // The topic's name is taken from the queue's, which begins with the topic as the catalog
+        // spells it.
         let topic = subscription.map(|(topic, _)| named.definition.name[..topic.len()].to_owned());
         Ok(Entity {
             caller: caller.clone(),
@@ -149,7 +155,7 @@ impl Entity {
         })
     }
 
-    /// Fails if the entity is disabled, or has the status `one_way`.
+    /// Fails if the entity is disabled, or has the status `one_way`, which forbids one direction.
     pub fn check_status(&self, one_way: &str) -> Result {
         let parent = self.caller.core.refreshed(&self.parent);
         let (status, name) = (status_of(&parent.definition), &parent.definition.name);
@@ -162,7 +168,8 @@ impl Entity {
         }
     }
 
-    /// Makes sure that the queue does not drop its dead letters.
+    /// Gives the queue a dead-letter queue if it has none, so that it does not drop its dead
+    /// letters.
     pub async fn provide_dead_letter_queue(&self) -> Result {
         if self.is_dead_letter_queue {
             return Err(fault(
@@ -194,7 +201,8 @@ impl Entity {
         &self.queue.definition.name
     }
 
-    /// A link follows the changes of its entity.
+    /// Returns a duration from the entity's attributes. It reads the current entry, so that a link
+    /// follows the changes of its entity.
     pub fn attribute_ms(&self, name: &str) -> Option<u64> {
         find(
             &self
@@ -214,7 +222,7 @@ impl Entity {
         Duration::from_millis(self.attribute_ms(LOCK_DURATION).unwrap_or(DEFAULT_LOCK_MS))
     }
 
-    /// The end of a lock that begins now.
+    /// Returns the time at which a lock ends that begins now.
     pub fn locked_until_ms(&self) -> i64 {
         now_ms() + self.lock_duration().as_millis() as i64
     }
@@ -223,7 +231,7 @@ impl Entity {
         self.queue.settings.is_ordered && self.queue.settings.forwarding.is_none()
     }
 
-    /// The inverse of [`lock_token`].
+    /// Decodes a lock token, as the inverse of [`lock_token`].
     pub fn lease_token(&self, uuid: [u8; 16]) -> LeaseToken {
         let mut bytes = &uuid[..];
         let (queue, generation, count) = (bytes.get_uint(3), bytes.get_uint(3), bytes.get_u16());
@@ -241,7 +249,8 @@ impl Entity {
 
     pub fn render(&self, mut delivery: Delivery, state: MessageState, is_locked: bool) -> Sections {
         let (id, message) = (delivery.id, &mut delivery.message);
-        // The JavaScript SDK cannot settle a message without an id, as other protocols may send it.
+        // A message from another protocol may have no id. It gets one here, because the JavaScript
+        // SDK cannot settle a message without an id.
         message
             .id
             .get_or_insert_with(|| format!("{}-{}-{}", self.queue.id.0, id.partition, id.offset));
@@ -295,7 +304,8 @@ impl Entity {
         sections
     }
 
-    /// Returns the refusals, with the indexes of their tokens.
+    /// Settles the messages with these tokens. Returns the settlements that were rejected, each
+    /// with the index of its token.
     pub async fn settle(
         &self,
         tokens: &[LeaseToken],
@@ -333,13 +343,15 @@ impl Entity {
         }
     }
 
-    /// Applies all changes to each lease.
+    /// Applies all of the changes to each lease. Returns the failures, each with the index of its
+    /// token.
     pub async fn change(
         &self,
         tokens: &[LeaseToken],
         changes: &[LeaseChange],
     ) -> Result<Vec<(usize, Fault)>> {
-        /// Each token gets a copy of the annotations.
+        /// The number of tokens in one call. It is limited because each token gets a copy of the
+        /// annotations.
         const CHUNK: usize = 128;
         let (Caller { core, client }, mut results) = (&self.caller, Vec::new());
         for tokens in tokens.chunks(CHUNK) {

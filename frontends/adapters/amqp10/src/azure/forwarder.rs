@@ -1,4 +1,5 @@
-//! Passes the messages of a topic to its subscriptions, and those of a forwarding queue to its target.
+//! Passes the messages of a topic to its subscriptions, and those of a forwarding queue to its
+//! target.
 
 use super::entity::DEAD_LETTER_REASON;
 use futures_util::future::BoxFuture;
@@ -17,12 +18,12 @@ use tidelog_values::clock::now_ms;
 use tokio::task::unconstrained;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// An extension with one byte for each time that a queue has forwarded the message.
+/// The name of an extension that has one byte for each time that a queue has forwarded the message.
 const HOPS: &str = "hops";
-/// As in Azure. It ends cycles.
+/// The maximum number of times that a message is forwarded, as in Azure. The limit ends cycles.
 const HOPS_MAX: usize = 4;
 
-/// The forwarder works for as long as the caller keeps `core`.
+/// Registers the forwarder of Service Bus. It works for as long as the caller keeps `core`.
 pub fn register_forwarder(core: &Arc<dyn Messaging>) {
     core.register_forwarder(
         HANDLER,
@@ -35,7 +36,8 @@ pub fn register_forwarder(core: &Arc<dyn Messaging>) {
 
 struct ServiceBus {
     core: Weak<dyn Messaging>,
-    /// A fair lock for each queue with messages in flight, under which they are published in order.
+    /// A fair lock for each queue with messages in flight. The messages are published under this
+    /// lock, which keeps their order.
     turns: Mutex<BTreeMap<QueueId, Weak<tokio::sync::Mutex<()>>>>,
 }
 
@@ -53,7 +55,8 @@ impl ServiceBus {
             })
     }
 
-    /// Without a `target`, the message goes to the subscriptions.
+    /// Publishes a message to the queue `target`, or to the topic's subscriptions if `target` is
+    /// `None`.
     async fn publish(
         &self,
         queue: &Queue,
@@ -77,7 +80,8 @@ impl ServiceBus {
             connection: None,
             account: Default::default(),
         };
-        // A task that has used up its budget would join the line later, and out of order.
+        // The wait is exempt from Tokio's budget, because a task that has used up its budget would
+        // queue for the lock later, and out of order.
         let turn = unconstrained(self.turn(queue.id).lock_owned()).await;
         if let Some(name) = target {
             let target = core.queue(&client, name).await?;
@@ -100,7 +104,8 @@ impl ServiceBus {
     }
 }
 
-/// Lets the target's own duplicate detection judge the message, as if it had been sent there.
+/// Makes the message's id its deduplication id, so that the target's own duplicate detection treats
+/// the message as if it had been sent there.
 fn identify(message: &mut Message, target: &Queue) {
     if message.id.is_some()
         && target
@@ -126,7 +131,8 @@ impl Forwarder for ServiceBus {
         true
     }
 
-    /// A topic forwards to its subscriptions, and has no parameters.
+    /// Returns the queue that the messages are forwarded to. A topic has none, because it forwards
+    /// to its subscriptions.
     fn target(&self, forwarding: &Forwarding, _: &Table) -> Option<String> {
         Some(forwarding.parameters.clone()).filter(|queue| !queue.is_empty())
     }
@@ -136,7 +142,8 @@ impl Forwarder for ServiceBus {
             let (mut message, age_ms) =
                 (delivery.message, (now_ms() - delivery.appended_ms).max(0));
             let _memory = delivery.memory;
-            // The target expires the message, and would deliver it with a time to live of 0.
+            // The remaining time to live is at least 1 ms, so that the target expires the message.
+            // With a time to live of 0, it would still deliver the message.
             message.ttl_ms = (message.ttl_ms).map(|ms| ms.saturating_sub(age_ms as u64).max(1));
             let (topic, id) = (u128::from_be_bytes(queue.topic_id), delivery.id);
             let origin = format!(
@@ -167,7 +174,8 @@ impl Forwarder for ServiceBus {
                 target,
             ) {
                 (Ok(forward_result), _) => return forward_result,
-                // A full subscription does not hold up the others. The topic counts the discard.
+                // The message is rejected instead of retried, so that a full subscription does not
+                // hold up the others. The topic counts the discard.
                 (Err(error @ Error::Overflow(_)), None) => {
                     let (reason, annotations) = (error.to_string(), Vec::new());
                     return ForwardResult::Reject {

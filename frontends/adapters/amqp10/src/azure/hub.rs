@@ -14,7 +14,7 @@ use tidelog_amqp_base::service_bus::only_match;
 use tidelog_messaging::{Error, Selection, Topic, TopicAccess};
 use tidelog_values::clock::now_ms;
 
-/// Chooses the partition of a batch without a key.
+/// A counter that chooses the partition of a batch without a key.
 static ROTATION: AtomicUsize = AtomicUsize::new(0);
 
 pub struct Hub {
@@ -30,7 +30,7 @@ impl Hub {
     ) -> std::result::Result<Hub, Error> {
         let Caller { core, client } = caller;
         let topic = match core.open_topic(client, name, access, false).await {
-            // Event Hubs ignores the case of a name.
+            // Another spelling is tried, because Event Hubs ignores the case of a name.
             Err(error @ (Error::NotFound { .. } | Error::Forbidden { .. })) => {
                 let names = core.plain_topics(client).into_iter();
                 let found = only_match(names.filter(|other| other.eq_ignore_ascii_case(name)));
@@ -55,7 +55,7 @@ impl Hub {
         })
     }
 
-    /// The time of the first event in the range.
+    /// Returns the time of the first event in a range of offsets.
     pub async fn time_ms(&self, partition: usize, mut offsets: Range<i64>) -> Result<Option<i64>> {
         let mut step = 1;
         while !offsets.is_empty() {
@@ -76,7 +76,7 @@ impl Hub {
         Ok(None)
     }
 
-    /// The offsets of a partition, and the properties of its last event.
+    /// Returns the range of offsets of a partition, and the properties of its last event.
     pub async fn last_event(
         &self,
         partition: usize,
@@ -101,7 +101,7 @@ impl Hub {
     }
 }
 
-/// The properties of a hub, or of one of its partitions.
+/// Returns the properties of a hub, or of one of its partitions.
 pub async fn describe(caller: &Caller, name: &str, partition: Option<&str>) -> Result<Item> {
     let hub = match Hub::open(caller, name, TopicAccess::Read).await {
         Err(Error::Forbidden { .. }) => Hub::open(caller, name, TopicAccess::Write).await?,
@@ -109,7 +109,7 @@ pub async fn describe(caller: &Caller, name: &str, partition: Option<&str>) -> R
     };
     let Some(id) = partition else {
         let ids = (0..hub.topic.partitions).map(|id| id.to_string().into());
-        // A topic does not record when it was created.
+        // The time of creation is 0, because a topic does not record it.
         return Ok(Item::map(vec![
             ("name", name.into()),
             ("created_at", Item::Timestamp(0)),

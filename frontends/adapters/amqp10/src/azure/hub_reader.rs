@@ -15,9 +15,9 @@ use tidelog_messaging::{Delivery, DeliveryId, LogRecord, Selection, TopicAccess,
 use tokio::time::Instant;
 
 const EPOCH: &str = "com.microsoft:epoch";
-/// The argument of a listed reader with the serial number of its link.
+/// The name of the argument with which a listed reader states the serial number of its link.
 const LINK: &str = "link";
-/// The fewest offsets that one request reads.
+/// The minimum number of offsets that one scan reads.
 const SCAN_MIN: u32 = 100;
 
 struct Reader {
@@ -25,12 +25,13 @@ struct Reader {
     partition: usize,
     reports_last_event: bool,
     next_offset: Mutex<i64>,
-    /// The topic's latest forced recovery when that offset was reached.
+    /// The topic's latest forced recovery at the time when `next_offset` was reached.
     recovery: Mutex<u64>,
     throttled_until: Mutex<Instant>,
 }
 
-/// `rest` is `GROUP/Partitions/N`.
+/// Opens a reader of the hub `name`. `rest` is the part of the address that has the form
+/// `GROUP/Partitions/N`.
 pub async fn open(
     peer: &Peer,
     (name, rest): (&str, &str),
@@ -68,7 +69,8 @@ pub async fn open(
     }))
 }
 
-/// Reads a selector such as `amqp.annotation.x-opt-offset > '7'`.
+/// Returns the offset at which a reader starts, from a selector such as
+/// `amqp.annotation.x-opt-offset > '7'`.
 async fn first_offset(hub: &Hub, partition: usize, selector: Option<&str>) -> Result<i64> {
     let mut offsets = hub.caller.core.offsets((&hub.topic, partition)).await?;
     let Some(selector) = selector else {
@@ -106,8 +108,11 @@ async fn first_offset(hub: &Hub, partition: usize, selector: Option<&str>) -> Re
     Ok(offsets.start)
 }
 
-/// Displaces the readers without a higher epoch. A reader lists itself before it looks for others, so
-/// of two that start together, at least one finds the other.
+/// Claims a partition for a reader. Fails if another reader has a higher epoch. Otherwise, a reader
+/// with an epoch displaces the other readers.
+///
+/// A reader lists itself before it looks for others, so if two start together, at least one of them
+/// finds the other.
 async fn claim(peer: &Peer, address: String, attach: &Attach) -> Result {
     let (Caller { core, client }, epoch) = (&peer.caller, attach.properties.get(EPOCH).integer());
     if let Some(info) = peer.status.consumers.lock().get_mut(&attach.serial) {
@@ -145,7 +150,8 @@ async fn claim(peer: &Peer, address: String, attach: &Attach) -> Result {
 }
 
 impl Reader {
-    /// The next offset, after going back over the records that a forced recovery has lost.
+    /// Returns the next offset to read, after going back over the records that a forced recovery
+    /// has lost.
     fn position(&self) -> i64 {
         let (core, mut offset) = (&self.hub.caller.core, self.next_offset.lock());
         let current = core.find_topic(&self.hub.topic.name);

@@ -22,8 +22,8 @@ use entity::{Entity, MESSAGE_LOCK_LOST, MESSAGE_NOT_FOUND, SESSION_LOCK_LOST, sp
 use std::sync::Arc;
 use tidelog_amqp_base::destination::Caller;
 
-/// Uses the condition after which Azure's clients retry, and the texts by which they and their
-/// applications recognize an error.
+/// Translates an error to Azure's dialect. The result has the condition after which Azure's clients
+/// retry, and the texts by which they and their applications recognize an error.
 pub fn in_dialect(error: Fault) -> Fault {
     let Fault {
         condition,
@@ -48,7 +48,8 @@ pub fn in_dialect(error: Fault) -> Fault {
     }
 }
 
-/// Microsoft's SDK for Java retries after any other text.
+/// Returns Azure's text for a missing entity. Microsoft's SDK for Java would retry after any other
+/// text.
 fn not_found_text(name: &str) -> String {
     format!(
         "The messaging entity '{}' could not be found.",
@@ -56,7 +57,8 @@ fn not_found_text(name: &str) -> String {
     )
 }
 
-/// A name that is no queue is an event hub. The exact spelling of either has precedence.
+/// Opens the node that a client sends to. A name that is not a queue's is taken as that of an event
+/// hub. The exact spelling of either has precedence.
 pub async fn open_target(peer: &Peer, path: &str) -> Result<Arc<dyn Target>> {
     if let Some((name, partition)) = split_at_word(path, "/partitions/") {
         return hub::open_target(&peer.caller, name, Some(partition)).await;
@@ -67,7 +69,8 @@ pub async fn open_target(peer: &Peer, path: &str) -> Result<Arc<dyn Target>> {
         Ok(entity) if entity.name() == path || !is_hub() => Ok(Arc::new(entity)),
         Err(fault) if ![NOT_FOUND, UNAUTHORIZED].contains(&fault.condition) => Err(fault),
         Err(fault) if fault.condition == UNAUTHORIZED => {
-            // The ACLs of a hub apply to its own spelling.
+            // The client may still have access to a hub, because the ACLs of a hub apply to the
+            // hub's own spelling.
             hub::open_target(&peer.caller, path, None)
                 .await
                 .or(Err(fault))
@@ -96,7 +99,8 @@ pub async fn open_source(
     }
 }
 
-/// Serves `PATH/$management`. Event Hubs' node has no path, and its requests name the hub.
+/// Executes a request to `PATH/$management`. The node of Event Hubs has no path, so its requests
+/// name the hub.
 pub async fn manage(
     peer: &Peer,
     locks: &SessionLocks,
@@ -118,8 +122,8 @@ pub async fn manage(
     }
 }
 
-/// What a request to `PATH/$management` within a transaction settles. `None` if the operation changes
-/// no messages, and so is executed at once.
+/// Returns the settlement that a request to `PATH/$management` adds to a transaction. Returns
+/// `None` if the operation changes no messages, in which case it is executed at once.
 pub async fn enlist_request(
     peer: &Peer,
     path: &str,
@@ -132,7 +136,8 @@ pub async fn enlist_request(
             let (receipts, how) = operations::disposition(&entity, &request.value()?)?;
             Ok(Some((receiver::of_locked_messages(entity), receipts, how)))
         }
-        // A sequence number is the message's offset, which it gets only at the commit.
+        // A sequence number is derived from the message's offset, which the message gets only at
+        // the commit.
         Some("schedule-message") => Err(fault(
             NOT_IMPLEMENTED,
             "a transaction cannot return the sequence number of a scheduled message: send the message \
@@ -146,7 +151,8 @@ pub async fn enlist_request(
     }
 }
 
-/// Service Bus spells the names of the status in one way, and Event Hubs and `$cbs` in another.
+/// Builds the response to a request. It states the status twice, because Service Bus spells the
+/// property names in one way, and Event Hubs and `$cbs` in another.
 pub fn response(result: Result<Item>) -> Sections {
     let (status, fault, body) = match result {
         Ok(body) => (200, None, body),

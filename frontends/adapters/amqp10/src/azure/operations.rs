@@ -1,4 +1,4 @@
-//! The operations of an entity's node `$management`.
+//! Executes the operations of an entity's node `$management`.
 
 use super::entity::*;
 use super::rules;
@@ -146,7 +146,7 @@ fn settlement(body: &Item) -> Result<Settlement> {
     ] {
         annotations.push((name.to_owned(), to_value(body.get(field))));
     }
-    // The misspelling is Azure's.
+    // The misspelling `defered` is Azure's.
     Ok(match body.get("disposition-status").text() {
         Some("completed") => Settlement::Accept,
         Some("suspended") => Settlement::Reject(annotations),
@@ -159,7 +159,7 @@ fn settlement(body: &Item) -> Result<Settlement> {
     })
 }
 
-/// The messages that `update-disposition` names, and how it settles them.
+/// Returns the messages that an `update-disposition` request names, and how it settles them.
 pub fn disposition(entity: &Entity, body: &Item) -> Result<(Vec<Receipt>, Settlement)> {
     let receipt = |token: LeaseToken| match token.queue == entity.queue.id {
         true => Ok(Receipt {

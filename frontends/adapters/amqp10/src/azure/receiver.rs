@@ -1,4 +1,5 @@
-//! Receives from a queue, a subscription or a session of Service Bus. A lock is a strict timed lease.
+//! Receives from a queue, a subscription or a session of Service Bus. A message lock is a strict
+//! timed lease of the core.
 
 use super::entity::{Entity, RECEIVE_DISABLED, SessionLocks, lock_token, session_fault};
 use crate::codec::Item;
@@ -24,7 +25,7 @@ const SESSION_WAIT_MAX_MS: u32 = 60_000;
 const RECEIVE_WAIT: Duration = Duration::from_secs(60);
 const RECEIVE_MESSAGES_MAX: u32 = 1000;
 const RECEIVE_BYTES: u64 = 1 << 20;
-/// How long a lock lasts at least once its transaction has begun to commit.
+/// The minimum time for which a lock lasts once its transaction has begun to commit.
 const COMMIT_LOCK: Duration = Duration::from_secs(30);
 /// The Unix epoch in the ticks of .NET, which last 100 ns.
 const EPOCH_TICKS: i64 = 621_355_968_000_000_000;
@@ -59,7 +60,8 @@ pub async fn open(
         && settings.forwarding.is_none()
         && let Err(refusal) = entity.provide_dead_letter_queue().await
     {
-        // The queue then drops a message at its delivery limit, as it does for other protocols.
+        // The link still opens. The queue then drops a message at its delivery limit, as it does
+        // for other protocols.
         tracing::debug!("{}", refusal.description);
     }
     let session = match (filter, entity.requires_session()) {
@@ -90,7 +92,8 @@ pub async fn open(
     };
     if let Some(lock) = &session {
         let id = Item::from(&*String::from_utf8_lossy(&lock.key));
-        // A filter is a described value (AMQP 1.0, section 3.5.8), but most SDKs send and expect a bare one.
+        // A filter is a described value (AMQP 1.0, section 3.5.8), but most SDKs send and expect a
+        // bare one, so the response has the form of the request.
         let accepted = match filter {
             Some(Item::Described(requested)) => {
                 Item::Described(Box::new((requested.0.clone(), id)))
@@ -115,7 +118,8 @@ pub async fn open(
     }))
 }
 
-/// A source without a link, through which a transaction settles messages by their lock tokens.
+/// Returns a source without a link, through which a transaction settles messages by their lock
+/// tokens.
 pub fn of_locked_messages(entity: Entity) -> Arc<dyn Source> {
     Arc::new(Receiver {
         entity,
@@ -226,7 +230,8 @@ impl Source for Receiver {
         Box::pin(async move { entity.settle(&tokens, how).await })
     }
 
-    /// Refuses what the settlement would refuse. Renewing the locks proves that the client holds them.
+    /// Fails in the cases in which the settlement would fail. It renews the locks, which proves
+    /// that the client still holds them.
     fn prepare<'a>(
         &'a self,
         receipts: &'a [Receipt],
@@ -255,7 +260,8 @@ impl Source for Receiver {
         true
     }
 
-    /// The locks of messages outlive the link, unless they belong to its session.
+    /// Unlocks the link's session, if it has one. The locks of messages outlive the link, unless
+    /// they belong to that session.
     fn close(&self, _: Vec<Receipt>, _is_final: bool) -> BoxFuture<'_, Result> {
         Box::pin(async move {
             if let Some(lock) = &self.session {

@@ -1,4 +1,4 @@
-//! The rules of a subscription.
+//! Lists, adds and removes the rules of a subscription through its node `$management`.
 
 use super::entity::Entity;
 use crate::codec::Item;
@@ -16,7 +16,7 @@ const SQL_ACTION: u64 = 0x137_0000_0006;
 const SQL_FILTER: u64 = 0x13_7000_0006;
 const CORRELATION_FILTER: u64 = 0x13_7000_0009;
 
-/// The subscription's topic, and its bindings.
+/// Returns the topic of a subscription, and the bindings of its rules.
 fn bindings(entity: &Entity) -> Result<(&str, Vec<Binding>)> {
     let topic = entity
         .topic
@@ -26,7 +26,7 @@ fn bindings(entity: &Entity) -> Result<(&str, Vec<Binding>)> {
     Ok((topic, of_subscription(&entity.caller, topic, entity.name())))
 }
 
-/// The rules of the subscription with this queue, sorted by name.
+/// Returns the rules of the subscription with this queue, sorted by name.
 pub fn of_subscription(caller: &Caller, topic: &str, queue: &str) -> Vec<Binding> {
     let destination = Destination::Queue(queue.to_owned());
     let mut all = caller.core.bindings(&caller.client);
@@ -35,7 +35,8 @@ pub fn of_subscription(caller: &Caller, topic: &str, queue: &str) -> Vec<Binding
     all
 }
 
-/// The bindings of the rule with this name, in any case. An update that was interrupted leaves two.
+/// Returns the bindings of the rule with this name, ignoring case. There are two of them after an
+/// update that was interrupted.
 pub fn named(mut rules: Vec<Binding>, name: &str) -> Vec<Binding> {
     rules.retain(|binding| binding.key.eq_ignore_ascii_case(name));
     let spellings = BTreeSet::from_iter(rules.iter().map(|binding| &binding.key));

@@ -42,7 +42,8 @@ impl Entity {
         let is_only_for_forwards = (queue.definition)
             .attribute(DETECTS_REPEATED_FORWARDS)
             .is_some();
-        // With an id, the broker can repeat the append after a change of the leader.
+        // A message always gets a deduplication id if the queue detects duplicates only for
+        // forwarders, because the broker can then repeat the append after a change of the leader.
         message.dedup_id =
             queue
                 .settings
@@ -95,7 +96,8 @@ impl Target for Entity {
                 .await?;
             throttle(publication.throttle).await;
             if !publication.is_routed {
-                // Reports that the queue has been deleted.
+                // If the message has no route because the queue was deleted, this lookup reports
+                // that.
                 core.queue(client, self.name()).await?;
             }
             Ok(Box::pin(async move {

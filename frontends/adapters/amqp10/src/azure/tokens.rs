@@ -1,7 +1,7 @@
-//! The node `$cbs`, which takes shared access signatures and JSON Web Tokens.
+//! The node `$cbs`, which accepts shared access signatures and JSON Web Tokens.
 //!
-//! A signature limits a connection to the entities below its resource, until it expires. Within that,
-//! the ACLs of its access key's user apply.
+//! A signature limits a connection to the entities below its resource, until it expires. Within
+//! those entities, the ACLs of its access key's user apply.
 
 use super::entity::path_of;
 use crate::error::{LIMIT_EXCEEDED, Result, UNAUTHORIZED, fault};
@@ -15,13 +15,14 @@ use tidelog_messaging::{Credentials, Session, User};
 const GRANTS_MAX: usize = 4096;
 const TOKEN_BYTES_MAX: usize = 32 << 10;
 
-/// What the tokens of a connection allow.
+/// The entities that the tokens of a connection cover.
 #[derive(Default)]
 pub struct Grants {
-    /// The access key of all its signatures, so that revoking the key ends the connection. It is
-    /// empty for JSON Web Tokens.
+    /// The access key of all of the connection's signatures. Only one key is allowed, so that
+    /// revoking it ends the connection. The text is empty for JSON Web Tokens.
     key_id: Option<String>,
-    /// By the path in lower case, in milliseconds since the Unix epoch.
+    /// The expiry time of each grant in milliseconds since the Unix epoch, by its path in lower
+    /// case.
     expiries: BTreeMap<String, i64>,
 }
 
@@ -39,7 +40,7 @@ impl Signature {
         let raw = |name| fields.split('&').find_map(|field| field.strip_prefix(name));
         let decoded = |name| percent_decode_str(raw(name)?).decode_utf8().ok();
         let resource = decoded("sr=")?;
-        // The administration clients sign the whole URL of a request.
+        // The query is removed, because the administration clients sign the whole URL of a request.
         let resource = resource.split('?').next().unwrap_or_default();
         let resource = percent_decode_str(resource).decode_utf8_lossy();
         // A resource may leave out its scheme, but not its host.
@@ -62,7 +63,8 @@ impl Signature {
 }
 
 impl Grants {
-    /// The caller must end the connection if the user differs from that of an earlier token.
+    /// Verifies a token, records its grant, and returns its user. The caller must end the
+    /// connection if that user differs from the user of an earlier token.
     pub async fn put(&mut self, session: &dyn Session, token: &str, now_ms: i64) -> Result<User> {
         self.expiries.retain(|_, expiry_ms| *expiry_ms > now_ms);
         if self.expiries.len() >= GRANTS_MAX || token.len() > TOKEN_BYTES_MAX {
@@ -99,7 +101,8 @@ impl Grants {
         let user =
             user.ok_or_else(|| fault(UNAUTHORIZED, "the token is invalid or has expired"))?;
         self.key_id = Some(key_id.to_owned());
-        // The session ends by itself when a JSON Web Token expires.
+        // The grant of a JSON Web Token needs no expiry, because the authenticated session ends by
+        // itself when the token expires.
         let (path, expiry_ms) =
             signature.map_or((String::new(), i64::MAX), |s| (s.path, s.expiry_ms));
         self.expiries.insert(path, expiry_ms);

@@ -1,18 +1,19 @@
-//! Reads values (part 1, section 1.6). The upper four bits of a format code give its width.
+//! Decodes values (part 1, section 1.6). The upper four bits of a format code give the width of its
+//! value.
 
 use super::Item;
 use crate::error::{DECODE_ERROR, Fault, Result, fault};
 use bytes::{Buf as _, Bytes};
 
 const NESTING_MAX: usize = 32;
-/// For a frame, or the sections of a message besides its body.
+/// The maximum number of values in a frame, or in the sections of a message other than its body.
 const ITEMS_MAX: usize = 20_000;
 
 pub fn malformed(what: &str) -> Fault {
     fault(DECODE_ERROR, what)
 }
 
-/// Reads the first value.
+/// Decodes the first value in `bytes`.
 pub fn decode(bytes: Bytes) -> Result<Item> {
     Decoder::new(bytes).item()
 }
@@ -24,7 +25,8 @@ pub struct Decoder {
 
 impl Decoder {
     pub fn new(rest: Bytes) -> Decoder {
-        // The elements of an array may take no bytes at all.
+        // The limit also depends on the size of the input, because the elements of an array may
+        // take no bytes at all.
         Decoder {
             items_left: ITEMS_MAX.min(2 * rest.len() + 64),
             rest,
@@ -37,7 +39,8 @@ impl Decoder {
 
     /// Reads the descriptor of a message's section.
     pub fn section(&mut self) -> Result<u64> {
-        // The number of sections is not limited.
+        // The descriptor does not count towards the limit on values, because the number of sections
+        // is not limited here.
         self.items_left += 1;
         let code = match self.byte()? {
             0 => self.item()?.as_code(),
@@ -46,8 +49,8 @@ impl Decoder {
         code.ok_or_else(|| malformed("a section of the message has no known descriptor"))
     }
 
-    /// Passes over a value of any size and depth. Returns its format code and content, where a
-    /// described value has the code 0.
+    /// Skips a value of any size and depth. Returns its format code and its content. The code of a
+    /// described value is 0.
     pub fn skip(&mut self) -> Result<(u8, Bytes)> {
         let first = self.byte()?;
         let mut code = first;
@@ -142,7 +145,8 @@ impl Decoder {
         if code == 0 {
             let before = self.rest.len();
             (descriptor, code) = (Some(self.nested(1)?), self.byte()?);
-            // Each element gets a copy of the descriptor.
+            // The copies count towards the limit, because each element gets a copy of the
+            // descriptor.
             self.spend(count.saturating_mul((before - self.rest.len()) / 32))?;
         }
         if code == 0 {
@@ -162,7 +166,8 @@ impl Decoder {
     }
 }
 
-/// `content` has the width of the code.
+/// Decodes a value that is not a collection. `content` must have the width that the format code
+/// states.
 fn scalar(code: u8, mut content: Bytes) -> Result<Item> {
     let text = |bytes: &[u8]| {
         String::from_utf8(bytes.to_vec()).map_err(|_| malformed("a string is not UTF-8"))

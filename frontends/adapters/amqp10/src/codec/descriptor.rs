@@ -37,7 +37,7 @@ pub const AMQP_SEQUENCE: u64 = 0x76;
 pub const AMQP_VALUE: u64 = 0x77;
 pub const FOOTER: u64 = 0x78;
 
-/// The code of a symbolic descriptor such as `amqp:open:list`.
+/// Returns the numeric code of a symbolic descriptor such as `amqp:open:list`.
 pub fn code_of(symbol: &str) -> Option<u64> {
     let (name, _) = symbol.strip_prefix("amqp:")?.split_once(':')?;
     Some(match name {

@@ -1,9 +1,11 @@
-//! Writes values. Azure's Python SDK reads only the one-byte form of a descriptor.
+//! Encodes values. Descriptors are written in their one-byte form, because Azure's Python SDK reads
+//! no other.
 
 use super::Item;
 use bytes::BufMut as _;
 
-/// Set in the code of a variable-width value whose size takes four bytes instead of one.
+/// The bit that is set in the format code of a variable-width value whose size takes four bytes
+/// instead of one.
 const WIDE: u8 = 0x10;
 
 impl Item {
@@ -45,7 +47,7 @@ impl Item {
         }
     }
 
-    /// The code that fits all values of the type.
+    /// Returns the format code that fits all values of this value's type.
     fn format_code(&self) -> u8 {
         match self {
             Item::Null => 0x40,
@@ -118,7 +120,8 @@ impl Item {
                     out.push(0);
                     pair.0.encode(out);
                 }
-                // An empty array is one of symbols, as in capabilities.
+                // An empty array is written as an array of symbols, which is the type that
+                // capabilities have.
                 out.push(items.first().map_or(0xb3, Item::format_code));
                 items.iter().for_each(|item| item.encode_content(out));
             }

@@ -1,4 +1,4 @@
-//! Frames (part 2, section 2.3).
+//! Splits and encodes frames (part 2, section 2.3).
 
 use super::{Decoder, Item};
 use crate::error::{Result, fault};
@@ -13,7 +13,7 @@ pub enum FrameKind {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Frame {
     pub channel: u16,
-    /// Null in an empty frame.
+    /// The performative, which is null in an empty frame.
     pub performative: Item,
     pub payload: Bytes,
 }
@@ -21,7 +21,7 @@ pub struct Frame {
 impl Frame {
     pub const EMPTY: &[u8] = &[0, 0, 0, 8, 2, 0, 0, 0];
 
-    /// Cuts the next frame from `buffer`, if it is complete.
+    /// Removes the next frame from `buffer`, if it is complete.
     pub fn split(
         buffer: &mut BytesMut,
         kind: FrameKind,

@@ -22,7 +22,7 @@ pub enum Item {
     I64(i64),
     F32(f32),
     F64(f64),
-    /// Milliseconds since the Unix epoch.
+    /// A time in milliseconds since the Unix epoch.
     Timestamp(i64),
     /// A UUID, a character or a decimal, with its format code.
     Opaque(u8, Bytes),
@@ -31,9 +31,9 @@ pub enum Item {
     Symbol(String),
     List(Vec<Item>),
     Map(Vec<(Item, Item)>),
-    /// All elements have the same type.
+    /// An array, whose elements all have the same type.
     Array(Vec<Item>),
-    /// The descriptor and the value.
+    /// A described value, which consists of the descriptor and the value.
     Described(Box<(Item, Item)>),
 }
 
@@ -46,7 +46,7 @@ impl Item {
         Item::Array(names.iter().copied().map(Item::symbol).collect())
     }
 
-    /// About the memory of the value, without the buffer that its binaries were cut from.
+    /// Estimates the memory of the value, without the buffer that its binaries were sliced from.
     pub fn memory_bytes(&self) -> usize {
         let sum = |items: &[Item]| items.iter().map(Item::memory_bytes).sum::<usize>();
         let pair = |(first, second): &(Item, Item)| first.memory_bytes() + second.memory_bytes();
@@ -65,7 +65,8 @@ impl Item {
             }
     }
 
-    /// Copies the binaries, which would keep a whole read buffer alive. Returns their size.
+    /// Copies the binaries, because they would otherwise keep a whole read buffer alive. Returns
+    /// their size.
     pub fn detach(&mut self) -> usize {
         let pair = |(first, second): &mut (Item, Item)| first.detach() + second.detach();
         match self {
@@ -92,7 +93,7 @@ impl Item {
         Item::described(code, Item::List(fields))
     }
 
-    /// A map with strings as keys.
+    /// Creates a map with strings as keys.
     pub fn map(entries: Vec<(&str, Item)>) -> Item {
         Item::Map(
             entries
@@ -102,7 +103,7 @@ impl Item {
         )
     }
 
-    /// A map with symbols as keys.
+    /// Creates a map with symbols as keys.
     pub fn fields(entries: Vec<(&str, Item)>) -> Item {
         Item::Map(
             entries
@@ -120,7 +121,7 @@ impl Item {
         matches!(self, Item::Bool(true))
     }
 
-    /// The descriptor of a described value.
+    /// Returns the code of a described value's descriptor.
     pub fn code(&self) -> Option<u64> {
         match self {
             Item::Described(pair) => pair.0.as_code(),
@@ -135,7 +136,7 @@ impl Item {
         }
     }
 
-    /// The value without its descriptor.
+    /// Returns the value without its descriptor.
     pub fn bare(&self) -> &Item {
         match self {
             Item::Described(pair) => &pair.1,
@@ -143,7 +144,8 @@ impl Item {
         }
     }
 
-    /// The elements of a list or an array. A single value stands for an array of one.
+    /// Returns the elements of a list or an array. A single value stands for an array with one
+    /// element.
     pub fn items(&self) -> &[Item] {
         match self.bare() {
             Item::List(items) | Item::Array(items) => items,
@@ -152,7 +154,7 @@ impl Item {
         }
     }
 
-    /// A field of a composite value, or null.
+    /// Returns a field of a composite value, or null if the field is absent.
     pub fn at(&self, index: usize) -> &Item {
         self.items().get(index).unwrap_or(&NULL)
     }
@@ -189,7 +191,7 @@ impl Item {
         found.map(|(_, value)| value)
     }
 
-    /// An entry of a map, or null.
+    /// Returns the value of a key in a map, or null if the key is absent.
     pub fn get(&self, key: &str) -> &Item {
         self.find(key).unwrap_or(&NULL)
     }
@@ -198,7 +200,8 @@ impl Item {
         self.items().iter().any(|item| item.text() == Some(symbol))
     }
 
-    /// Clients differ in whether they send names as strings, symbols or binaries.
+    /// Returns the text of a string, a symbol or a binary. All three are accepted, because clients
+    /// differ in which of them they use for names.
     pub fn text(&self) -> Option<&str> {
         match self {
             Item::String(text) | Item::Symbol(text) => Some(text),
@@ -221,7 +224,7 @@ impl Item {
         }
     }
 
-    /// An integer of any width, or a timestamp.
+    /// Returns the value of an integer of any width, or of a timestamp.
     pub fn integer(&self) -> Option<i64> {
         match *self {
             Item::U8(value) => Some(value.into()),

@@ -21,19 +21,21 @@ use tidelog_messaging::budget::Charge;
 use tidelog_values::clock::now_ms;
 
 const LINKS_MAX: usize = 1024;
-/// The memory of an idle link, besides its consumer and its part of `attach`.
+/// The estimated memory of an idle link, without its consumer and the fields that it keeps of
+/// `attach`.
 const LINK_BYTES: usize = 1 << 10;
-/// For the name of a link, and for an address.
+/// The maximum length of a link's name, and of an address.
 const NAME_BYTES_MAX: usize = 2048;
-/// What Azure's clients fill a batch up to. With its headers, an event fits a topic's default limit.
+/// The maximum message size that the broker announces to Azure's clients, which fill a batch up to
+/// it. An event of this size still fits a topic's default limit with its headers.
 const AZURE_MESSAGE_BYTES: usize = 1016 << 10;
-// The fields of `attach`.
+// These constants are the positions of the fields of `attach`.
 const SENDER_SETTLE_MODE: usize = 3;
 const SOURCE_FIELD: usize = 5;
 const TARGET_FIELD: usize = 6;
 const PROPERTIES_FIELD: usize = 13;
 
-/// The broker's role.
+/// The broker's role on a link.
 pub enum Role {
     Sender(Box<Sender>),
     Receiver(Box<Receiver>),
@@ -45,15 +47,15 @@ pub struct Link {
     pub channel: u16,
     pub handle: u32,
     pub role: Role,
-    /// The broker's `attach` without its terminus, until that is sent.
+    /// The broker's `attach` without its terminus, which is kept until it is sent.
     pub response: Option<Vec<Item>>,
-    /// The entity that a token must cover.
+    /// The path of the entity that a token must cover for as long as the link is attached.
     scope: Option<String>,
     _memory: Charge,
 }
 
 impl Connection {
-    /// The authenticated client, if its tokens cover the path or it needs none.
+    /// Returns the authenticated client, if its tokens cover the path or it needs no token.
     pub(super) fn peer_for(&self, path: &str) -> Result<Peer> {
         let (peer, _) = self
             .peer
@@ -231,7 +233,8 @@ impl Connection {
             serial,
             Role::Sender(Box::new(Sender::new(
                 attach.is_presettled,
-                // Azure's clients announce a limit that they do not apply.
+                // The maximum message size of Azure's clients is ignored, because they announce a
+                // limit that they do not apply.
                 request.at(10).integer().filter(|_| !self.is_azure),
             ))),
         );
@@ -304,8 +307,9 @@ impl Connection {
         self.channel(channel).send(ATTACH, fields);
     }
 
-    /// Sends `detach`, unless that has happened. A link that was never accepted first gets an `attach`
-    /// without a terminus. Only a client's own request deletes a durable subscription.
+    /// Sends `detach`, unless it was already sent. A link that was never accepted first gets an
+    /// `attach` without a terminus. A durable subscription is only deleted if the client itself has
+    /// asked to close the link.
     pub(super) fn detach(
         &mut self,
         serial: u64,
@@ -329,8 +333,8 @@ impl Connection {
         })
     }
 
-    /// Ends a link whose source has failed. After an outage it ends the connection, because JMS and
-    /// RabbitMQ clients recover that, but not a link.
+    /// Ends a link whose source has failed. After an outage it ends the whole connection instead,
+    /// because JMS and RabbitMQ clients recover a connection, but not a link.
     pub(super) async fn fail(&mut self, serial: u64, fault: Fault) -> Result {
         if fault.condition == INTERNAL_ERROR && !self.is_azure && self.sender(serial).is_some() {
             return Err(fault);
@@ -381,7 +385,8 @@ impl Connection {
         }
     }
 
-    /// Detaches the links whose tokens have expired, and the readers that others have displaced.
+    /// Detaches the links whose tokens have expired, and the readers of event hubs that other
+    /// readers have displaced.
     pub(super) async fn check_links(&mut self) {
         let mut ended = Vec::new();
         for (serial, link) in self.links.iter().take_while(|_| self.is_azure) {

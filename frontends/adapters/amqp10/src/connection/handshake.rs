@@ -16,10 +16,11 @@ const SASL_HEADER: &[u8] = b"AMQP\x03\x01\0\0";
 pub const FRAME_BYTES_MAX: u32 = 128 << 10;
 const FRAME_BYTES_MIN: u32 = 512;
 pub const CHANNEL_MAX: u16 = 2047;
-/// What the broker announces. It closes a connection after twice as long without a frame.
+/// The idle timeout that the broker announces. It closes a connection after twice this time without
+/// a frame.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 const HEARTBEAT_MIN_MS: u32 = 100;
-/// What is kept of a name in the handshake. No queue or virtual host has a longer one.
+/// The length to which a name in the handshake is cut. No queue or virtual host has a longer name.
 const NAME_BYTES_MAX: usize = 1024;
 pub const CAPABILITIES: &[&str] = &[
     "ANONYMOUS-RELAY",
@@ -28,7 +29,7 @@ pub const CAPABILITIES: &[&str] = &[
     "LINK_PAIR_V1_0",
 ];
 
-/// Whether a client that has sent these first eight bytes speaks AMQP 1.0.
+/// Returns whether a client that has sent these first eight bytes speaks AMQP 1.0.
 pub fn is_protocol_header(bytes: &[u8]) -> bool {
     bytes == AMQP_HEADER || bytes == SASL_HEADER
 }
@@ -38,7 +39,7 @@ fn cut(name: &str) -> String {
 }
 
 pub struct Opened {
-    /// `None` if the client must still present a token.
+    /// The authenticated user, or `None` if the client must still present a token.
     pub user: Option<User>,
     pub container: String,
     pub negotiated: Negotiated,
@@ -51,7 +52,8 @@ pub struct Handshake<'a> {
 }
 
 impl Handshake<'_> {
-    /// `None` if the connection must be closed. The caller responds with [`open`].
+    /// Runs the handshake up to the client's `open`, or returns `None` if the connection must be
+    /// closed. The caller responds with [`open`].
     pub async fn run(mut self) -> Option<Opened> {
         let mut header = self.input.exactly(8).await.ok()?;
         let (mut mechanism, mut user) = ("ANONYMOUS".to_owned(), None);
@@ -98,7 +100,7 @@ impl Handshake<'_> {
         mechanisms.extend(self.session.has_certificate().then_some("EXTERNAL"));
         self.output.send(|out| out.extend_from_slice(SASL_HEADER));
         self.send(SASL_MECHANISMS, vec![Item::symbols(&mechanisms)]);
-        // The decoded frames are dropped before the next wait.
+        // This block drops the decoded frame, so that it is not kept during the next wait.
         let (mechanism, mut response) = {
             let init = self.receive(FrameKind::Sasl, SASL_INIT).await?;
             (
@@ -154,10 +156,11 @@ impl Handshake<'_> {
     }
 }
 
-/// The fields of the broker's `open`. With `is_refused`, `close` follows at once.
+/// Returns the fields of the broker's `open`. `is_refused` tells the client that `close` follows at
+/// once.
 pub fn open(is_refused: bool) -> Vec<Item> {
     let mut properties = vec![
-        // RabbitMQ's Python client refuses any other product.
+        // RabbitMQ's Python client rejects a server that names any other product.
         ("product", "RabbitMQ".into()),
         ("platform", "Tidelog".into()),
         ("version", RABBITMQ_VERSION.into()),

@@ -15,16 +15,17 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use std::sync::Arc;
 use tidelog_messaging::budget::{Account, Charge};
 
-/// For all sections of a message together.
+/// The maximum total size of all sections of a message.
 pub const MESSAGE_BYTES_MAX: usize = tidelog_messaging::MESSAGE_BYTES_MAX;
-/// For the incomplete messages of all links.
+/// The maximum total size of the incomplete messages of all links.
 const PARTIAL_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
 const CREDIT: u32 = 2000;
-/// Azure's format in which each data section is a message.
+/// The code of Azure's message format for batches, in which each data section is a message.
 const BATCH_FORMAT: u32 = 0x8001_3700;
-/// Twice what the broker announces to Azure's clients.
+/// The maximum size of a batch, which is about twice what the broker announces to Azure's clients.
 const BATCH_BYTES_MAX: usize = 2 << 20;
-/// A larger batch is decoded on a worker.
+/// The size up to which a batch is decoded in the connection's task. A larger batch is decoded on a
+/// worker.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Clone)]
@@ -34,7 +35,7 @@ pub enum Sink {
     Service(Service),
 }
 
-/// What the frames of a delivery have said so far.
+/// An incoming delivery, with the state and the bytes that its frames have carried so far.
 struct Delivery {
     id: u32,
     format: u32,
@@ -53,7 +54,7 @@ pub struct Receiver {
 
 pub struct Confirmation {
     channel: u16,
-    /// `None` if the client has settled the delivery itself.
+    /// The delivery id, or `None` if the client has settled the delivery itself.
     id: Option<u32>,
     state: Result<Item>,
 }
@@ -78,7 +79,8 @@ impl Receiver {
             .map_or(0, |partial| partial.bytes.len() + partial.state_bytes)
     }
 
-    /// Returns the delivery with its payload after its last frame.
+    /// Adds a `transfer` frame to the current delivery. After its last frame, returns the delivery
+    /// with its payload.
     fn assemble(&mut self, transfer: &Item, payload: Bytes) -> Result<Option<(Delivery, Bytes)>> {
         let mut delivery = match (self.partial.take(), transfer.at(1).uint()) {
             (Some(partial), _) => partial,
@@ -152,7 +154,7 @@ fn messages(format: u32, payload: &Bytes) -> Result<Vec<Sections>> {
     }
 }
 
-/// Decodes the messages of a delivery, and charges what that allocates.
+/// Decodes the messages of a delivery, and charges the memory that the decoded messages take.
 async fn charged_messages(
     account: &Account,
     format: u32,
@@ -177,7 +179,8 @@ async fn charged_messages(
 }
 
 impl Connection {
-    /// The broker slows a publisher by reading no more, so it renews the credit at once.
+    /// Renews a link's credit once half of it is used. The credit never holds a publisher back,
+    /// because the broker slows a publisher by pausing its reads.
     pub(super) fn grant_credit(&mut self, serial: u64) {
         if let Some(link) = self.links.get_mut(&serial)
             && let Role::Receiver(receiver) = &mut link.role
@@ -231,7 +234,8 @@ impl Connection {
             Sink::Service(service) => {
                 let transaction = (delivery.state.code() == Some(TRANSACTIONAL_STATE))
                     .then(|| delivery.state.at(0));
-                // Clients expect the confirmation before the response.
+                // The request is confirmed first, because clients expect the confirmation before
+                // the response.
                 self.confirm(Confirmation {
                     channel,
                     id,
@@ -303,8 +307,9 @@ impl Connection {
         Item::composite(REJECTED, vec![self.error(Some(fault))])
     }
 
-    /// Sends this confirmation and the others that are ready, in as few frames as possible. The failure
-    /// of a settled message ends the connection, since nothing else can report it.
+    /// Sends this confirmation and the others that are ready, in as few frames as possible. If a
+    /// message fails that the client sent settled, the connection ends, because nothing else can
+    /// report the failure.
     pub(super) fn confirm(&mut self, first: Confirmation) -> Result {
         let mut all = vec![first];
         all.extend(std::iter::from_fn(|| self.commits.next().now_or_never()?));

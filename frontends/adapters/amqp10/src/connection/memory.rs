@@ -4,7 +4,8 @@ use crate::error::Result;
 use crate::node::Outgoing;
 use tidelog_messaging::budget::{Account, Charge};
 
-/// Decoded values of this size are part of the cost of an idle connection.
+/// The size up to which decoded values are not charged, because they are part of the cost of an
+/// idle connection.
 pub const UNCHARGED_BYTES: usize = 8 << 10;
 
 /// Charges the decoded values of a frame or a request while the connection works on it.

@@ -1,7 +1,8 @@
-//! The life of a connection.
+//! Serves a connection.
 //!
-//! Its task owns all sessions and links. It awaits what must keep the order of the frames, and leaves
-//! fetching, settling and management requests to other tasks, which report back with an [`Event`].
+//! One task owns all sessions and links of the connection. It awaits the operations that must keep
+//! the order of the frames. It leaves fetching, settling and management requests to other tasks,
+//! which report back with an [`Event`].
 
 mod attach;
 mod handshake;
@@ -38,23 +39,24 @@ use tidelog_messaging::{Accepted, Messaging, Registration, User};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-/// For `open`, and again for the first token.
+/// The time that a client has to send `open`, and again to present its first token.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
-/// What a client may send before it has authenticated.
+/// The number of bytes that a client may send before it has authenticated.
 const UNAUTHENTICATED_BYTES_MAX: u64 = 128 << 10;
 /// How often the connection checks its tokens and the client's silence.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The broker stops reading while a connection has this many tasks, or messages to confirm.
+/// The number of running tasks, or of messages that wait for their confirmation, at which the
+/// broker stops reading.
 const PENDING_MAX: usize = 8192;
-/// The memory of an idle session.
+/// The estimated memory of an idle session.
 const SESSION_BYTES: usize = 1 << 10;
 
-/// The result of a task, for the link with a serial number.
+/// The result of a task, which is reported together with the serial number of its link.
 enum Event {
     Attached(Box<Attach>, Result<Arc<dyn Source>>),
-    /// With whether the source has no more messages ready.
+    /// The result of a fetch. The flag says whether the source has no more messages ready.
     Fetched(Arc<dyn Source>, Result<Vec<Outgoing>>, bool),
-    /// With the deliveries whose outcome the client awaits.
+    /// The result of a settlement, with the ids of the deliveries whose outcome the client awaits.
     Settled(Result<Vec<(usize, Fault)>>, Vec<u32>, Item),
     Responded(Outgoing),
 }
@@ -76,7 +78,7 @@ struct Connection {
     due: BTreeSet<u64>,
     tasks: JoinSet<(u64, Event)>,
     commits: FuturesOrdered<BoxFuture<'static, incoming::Confirmation>>,
-    /// Of the messages whose last frame has not arrived.
+    /// The total size of the messages whose last frame has not arrived.
     partial_bytes: usize,
     requests: requests::Requests,
     transactions: transactions::Transactions,
@@ -138,7 +140,7 @@ impl Connection {
         for serial in Vec::from_iter(self.links.keys().copied()) {
             let _ = self.release(serial, false).await;
         }
-        // The client's last settlements may still fail.
+        // The remaining tasks are awaited, because the client's last settlements may still fail.
         while let Some(Ok((serial, event))) = self.tasks.join_next().await {
             result = result.and(self.on_event(serial, event).await);
         }
@@ -202,7 +204,7 @@ impl Connection {
         }));
     }
 
-    /// Runs until the client closes the connection or its socket.
+    /// Executes frames until the client closes the connection or its socket.
     async fn execute(&mut self, input: &mut Input) -> Result {
         let (status, began) = (self.status.clone(), Instant::now());
         let (mut heard, mut check) = (began, Box::pin(sleep(CHECK_INTERVAL)));

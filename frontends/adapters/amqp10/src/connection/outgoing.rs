@@ -14,14 +14,16 @@ use std::sync::Arc;
 use tidelog_messaging::socket::DELIVERY_BACKLOG_BYTES;
 use tokio::sync::{RwLock, oneshot};
 
-/// A session gets no more messages while it has this many unsettled ones.
+/// The number of unsettled deliveries at which a session gets no more messages.
 const UNSETTLED_MAX: usize = 250_000;
-/// A link remembers this many returned messages, which is the prefetch of Qpid JMS.
+/// The number of returned messages that a link remembers, which is the default prefetch of Qpid
+/// JMS.
 const RETURNED_MAX: usize = 1000;
 
 #[derive(Default)]
 pub struct Sender {
-    /// `None` until the link is attached, and for a link that carries responses.
+    /// The node that the messages come from. It is `None` until the link is attached, and for a
+    /// link that carries responses.
     pub source: Option<Arc<dyn Source>>,
     pub delivery_count: u32,
     pub credit: u32,
@@ -29,18 +31,20 @@ pub struct Sender {
     is_presettled: bool,
     message_bytes_max: Option<usize>,
     is_draining: bool,
-    /// Since the drain began, the source has reported that it has nothing ready.
+    /// Whether the source has reported, since the drain began, that it has no message ready.
     is_exhausted: bool,
     current: Option<Transfer>,
     is_fetching: bool,
-    /// The client has lowered its credit below what the source was asked for.
+    /// Whether the client has lowered its credit below the number of messages that the source was
+    /// asked for.
     needs_revocation: bool,
-    /// Dropping it cancels a fetch that waits.
+    /// A handle that cancels a waiting fetch when it is dropped.
     cancel: Option<oneshot::Sender<()>>,
     /// The partitions and offsets of the messages that the client has returned, and has not settled
     /// otherwise since.
     returned: BTreeSet<(i32, i64)>,
-    /// Each settlement in flight holds a read lock.
+    /// A lock that lets the link wait for its settlements, because each settlement in flight holds
+    /// it for reading.
     settling: Arc<RwLock<()>>,
 }
 
@@ -98,8 +102,8 @@ impl Sender {
         }
     }
 
-    /// Sends what the credit and the window allow. Returns the receipts of the messages that it has
-    /// sent settled.
+    /// Sends as many messages as the credit and the session's window allow. Returns the receipts of
+    /// the messages that it has sent settled.
     fn send(
         &mut self,
         session: &mut Session,
@@ -193,7 +197,7 @@ impl Connection {
         }
     }
 
-    /// Serves all due links together, so that none can keep the socket to itself.
+    /// Serves all due links together, so that no link can keep the socket to itself.
     pub(super) fn send_due(&mut self) {
         if !self.due.is_empty() && self.status.output.is_below(DELIVERY_BACKLOG_BYTES) {
             for serial in std::mem::take(&mut self.due) {
@@ -220,7 +224,8 @@ impl Connection {
             (serial, link.handle),
             self.opened.negotiated.frame_bytes_max as usize,
         );
-        // A receiver that has withdrawn its credit must not keep messages from others.
+        // Waiting messages are returned, because a receiver that has withdrawn its credit must not
+        // keep them from other receivers.
         let is_withdrawn = sender.credit == 0
             && sender.waiting.front().is_some_and(|m| m.receipt.is_some())
             && sender
@@ -243,7 +248,8 @@ impl Connection {
                 && session.unsettled.len() < UNSETTLED_MAX;
             if sender.is_draining && !sender.needs_revocation && (sender.is_exhausted || !may_fetch)
             {
-                // The transfers have answered a drain whose credit they have used up.
+                // A `flow` is only needed if credit is left. Otherwise the transfers themselves
+                // have answered the drain.
                 if sender.credit > 0 {
                     sender.delivery_count = sender.delivery_count.wrapping_add(sender.credit);
                     session.send_flow(Some([link.handle, sender.delivery_count, 0]), true);
@@ -326,7 +332,8 @@ impl Connection {
             self.due.extend(session.links.values());
         }
         let last = disposition.at(2).uint().unwrap_or(first);
-        // Clients take an error in the response for a failure of the settlement.
+        // The response omits the client's error, because clients take an error in the response for
+        // a failure of the settlement.
         let rejected = || Item::composite(REJECTED, vec![Item::Null]);
         let echo = match (transaction, &how) {
             (None, Settlement::Reject(_)) => rejected(),
@@ -338,7 +345,8 @@ impl Connection {
         for (serial, (mut ids, receipts)) in session.take_unsettled(first, last) {
             ids.retain(|_| !is_settled);
             if let Some(sender) = self.sender(serial) {
-                // A transaction returns its messages unless it is committed.
+                // A transactional settlement is noted as a release, because a transaction returns
+                // its messages unless it is committed.
                 sender.note_settlement(
                     &receipts,
                     transaction.map_or(&how, |_| &Settlement::Release),
@@ -357,8 +365,9 @@ impl Connection {
         Ok(())
     }
 
-    /// The client ends a link in an orderly way. Qpid JMS returns its messages just before that, so
-    /// their redeliveries have crossed its request, and must not count as further attempts.
+    /// Treats the redeliveries of returned messages as unsent, when the client ends a link in an
+    /// orderly way. Qpid JMS returns its messages just before it does that, so their redeliveries
+    /// have crossed its request, and must not count as further attempts.
     pub(super) fn recall_redeliveries(&mut self, serial: u64) {
         let returned = self.sender(serial).map(|s| std::mem::take(&mut s.returned));
         let session =
@@ -370,7 +379,8 @@ impl Connection {
         }
     }
 
-    /// A failure that no disposition can report ends the connection.
+    /// Reports the result of a settlement to the client. A failure that no disposition can report
+    /// ends the connection.
     pub(super) fn on_settled(
         &self,
         serial: u64,

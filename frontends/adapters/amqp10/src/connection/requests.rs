@@ -1,4 +1,4 @@
-//! The nodes that take requests on one link, and respond on another.
+//! Serves the nodes that take requests on one link, and respond on another.
 
 use super::memory::{charge_decoded, charge_outgoing};
 use super::{Connection, Event};
@@ -14,19 +14,20 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use tidelog_values::clock::now_ms;
 
-/// The broker reads no further request while it works on this many.
+/// The number of running requests at which the broker reads no further request.
 const RUNNING_MAX: usize = 16;
-/// For the responses that wait for credit.
+/// The maximum number of responses that may wait for the client's credit.
 const WAITING_MAX: usize = 1024;
+/// The maximum total size of the responses that wait for the client's credit.
 const WAITING_BYTES_MAX: usize = 128 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Service {
-    /// `$cbs`
+    /// The node `$cbs`, which accepts Azure's tokens.
     Tokens,
-    /// `/management`
+    /// RabbitMQ's node `/management`.
     RabbitMq,
-    /// `$management` of the entity with this path, which is empty for Event Hubs.
+    /// The node `$management` of the entity with this path. The path is empty for Event Hubs.
     Azure(String),
 }
 
@@ -132,7 +133,8 @@ impl Connection {
                 if path.is_empty() {
                     path = format!("{:.255}", properties.get("name").text().unwrap_or_default());
                 }
-                // A request to Event Hubs carries its own token. If that is invalid, the next check fails.
+                // A request to Event Hubs carries its own token. An invalid token is ignored here,
+                // because the check below then fails.
                 if let Some(token) = properties.find("security_token") {
                     let _ = self.put_token(token.text().unwrap_or_default()).await?;
                 }
@@ -158,7 +160,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Returns whether the request has become a part of the transaction.
+    /// Adds a management request to a transaction if it settles messages, and returns whether it
+    /// was added.
     async fn enlist_request(
         &mut self,
         transaction: &Item,
@@ -175,7 +178,8 @@ impl Connection {
         Ok(true)
     }
 
-    /// The outer error ends the connection, and the inner one refuses the token.
+    /// Accepts a token for the connection. The outer error ends the connection, and the inner error
+    /// only rejects the token.
     async fn put_token(&mut self, token: &str) -> Result<Result<Item>> {
         if self.opened.user.is_some() {
             return Ok(Ok(Item::Null));

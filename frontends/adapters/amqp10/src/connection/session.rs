@@ -1,7 +1,8 @@
-//! A session: its transfer windows, and the deliveries that the client has not settled.
+//! The state of a session: its transfer windows, and the deliveries that the client has not
+//! settled.
 //!
-//! The broker uses the client's channel and handle numbers as its own. All counters are serial numbers,
-//! which wrap.
+//! The broker uses the client's channel and handle numbers as its own. All counters are serial
+//! numbers, which wrap around.
 
 use crate::codec::descriptor::{BEGIN, DISPOSITION, FLOW, TRANSFER};
 use crate::codec::{Frame, FrameKind, Item};
@@ -12,17 +13,19 @@ use std::sync::Arc;
 use tidelog_messaging::budget::Charge;
 use tidelog_messaging::status::Status;
 
-/// Link credit and the socket limit what a client sends, so the window is never the bound.
+/// The session window that the broker announces. It never limits a client, because link credit and
+/// the socket already do.
 const WINDOW: u32 = i32::MAX as u32;
-/// What a frame needs besides its payload.
+/// The space that a `transfer` frame needs in addition to its payload.
 const TRANSFER_OVERHEAD_BYTES: usize = 96;
 
-/// What remains of a window or a credit that the peer granted when it had seen `seen` of `count`.
+/// Returns what remains of a window or a credit of `granted`, which the peer granted when it had
+/// seen `seen` of the `count` transfers so far.
 pub fn remaining(granted: u32, seen: u32, count: u32) -> u32 {
     granted.saturating_sub((count.wrapping_sub(seen) as i32).max(0) as u32)
 }
 
-/// Sends the frames of one channel.
+/// The sender of the frames of one channel.
 pub struct Channel {
     pub status: Arc<Status>,
     pub number: u16,
@@ -73,11 +76,11 @@ pub struct Session {
     pub channel: Channel,
     /// The serial numbers of the links, by handle.
     pub links: BTreeMap<u32, u64>,
-    /// With the serial number of its link, by delivery id.
+    /// The unsettled deliveries by delivery id, each with the serial number of its link.
     pub unsettled: BTreeMap<u32, (u64, Receipt)>,
     pub next_incoming_id: u32,
     pub next_delivery_id: u32,
-    /// The frames that the client still accepts.
+    /// The number of frames that the client still accepts.
     pub window: u32,
     next_outgoing_id: u32,
     _memory: Charge,
@@ -93,7 +96,7 @@ impl Session {
             WINDOW.into(),
             begin.at(4).uint().unwrap_or(u32::MAX).into(),
         ];
-        // Some clients need all fields of a performative.
+        // The list is padded, because some clients need all fields of a performative.
         fields.resize(8, Item::Null);
         channel.send(BEGIN, fields);
         Session {
@@ -114,7 +117,8 @@ impl Session {
         self.window = remaining(number(1), number(0), self.next_outgoing_id);
     }
 
-    /// `link` is the handle, the delivery count and the credit.
+    /// Sends a `flow` frame. `link` has the handle, the delivery count and the credit of a link, if
+    /// the frame is for one.
     pub fn send_flow(&self, link: Option<[u32; 3]>, is_drained: bool) {
         let session = [self.next_incoming_id, WINDOW, self.next_outgoing_id, WINDOW];
         let mut fields: Vec<Item> = session
@@ -127,7 +131,8 @@ impl Session {
         self.channel.send(FLOW, fields);
     }
 
-    /// Returns the transfer if the window has closed before its last frame.
+    /// Sends the frames of a transfer. Returns the rest of the transfer if the window closes before
+    /// its last frame.
     pub fn send(&mut self, mut transfer: Transfer, frame_bytes_max: usize) -> Option<Transfer> {
         while self.window > 0 {
             (self.window, self.next_outgoing_id) =

@@ -1,5 +1,7 @@
-//! Local transactions (part 4). They are buffered. A commit checks the locks of Service Bus, publishes
-//! all messages or none, and settles afterwards, so a failure may redeliver a message but loses none.
+//! Local transactions (part 4), whose operations are buffered until the commit.
+//!
+//! A commit checks the message locks of Service Bus, publishes all messages or none, and settles
+//! afterwards. A failure may therefore redeliver a message, but loses none.
 
 use super::incoming::accepted;
 use crate::codec::Item;
@@ -14,19 +16,20 @@ use std::sync::Arc;
 use tidelog_messaging::budget::{Account, Charge};
 use tidelog_messaging::{MESSAGE_BYTES_MAX, table_bytes};
 
-/// For all open transactions of a connection.
+/// The maximum total size of the open transactions of a connection.
 const BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
-/// What a transaction, a message and a settlement count besides any payload.
+/// The size that a transaction, a message and a settlement each count in addition to any payload.
 const ENTRY_BYTES: usize = 128;
 
 #[derive(Default)]
 struct Transaction {
-    /// The serial number of the link that declared it.
+    /// The serial number of the link that declared the transaction.
     coordinator: u64,
     messages: Vec<(Arc<dyn Target>, Bytes)>,
     settlements: Vec<(Arc<dyn Source>, Vec<Receipt>, Settlement)>,
     bytes: usize,
-    /// Why a message was refused. The transaction can then only be rolled back.
+    /// The reason for which one of the transaction's messages was rejected. The transaction can
+    /// then only be rolled back.
     refusal: Option<Fault>,
 }
 
@@ -82,7 +85,8 @@ impl Transaction {
                 .await?;
             throttle(committed.throttle).await;
         }
-        // An event hub has no transactions.
+        // The remaining messages are published separately, because an event hub has no
+        // transactions.
         let mut commits = Vec::new();
         for (target, payload) in others {
             commits.push(target.publish(vec![Sections::decode(payload)?]).await?);
@@ -107,7 +111,8 @@ impl Transaction {
                 all.push(source.settle(receipts, &Settlement::FAIL));
             }
         }
-        // Some sources begin to settle only when they are polled, so no failure may skip the others.
+        // All settlements are awaited together, because some sources begin to settle only when they
+        // are polled, and a failure must not skip the others.
         for refusals in join_all(all).await {
             if let Some((_, refusal)) = refusals?.pop() {
                 return Err(refusal);
@@ -143,7 +148,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Lets the transaction fail, because one of its operations was refused.
+    /// Marks the transaction as failed, because one of its operations was rejected.
     pub fn refuse(&mut self, id: &Item, refusal: &Fault) {
         if let Some(transaction) = number(id).and_then(|id| self.open.get_mut(&id)) {
             transaction.refusal = Some(refusal.clone());
@@ -168,7 +173,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// The deliveries of `source` that open transactions would settle.
+    /// Returns the deliveries of `source` that open transactions would settle.
     pub fn receipts_of(&self, source: &Arc<dyn Source>) -> Vec<Receipt> {
         let all = self.open.values().flat_map(|open| &open.settlements);
         let own = all.filter(|(other, ..)| Arc::ptr_eq(other, source));
@@ -218,7 +223,8 @@ impl Transactions {
         self.memory.set(self.memory.bytes() - transaction.bytes);
         let settled = transaction.settle(commits && published.is_ok()).await;
         published.map_err(|cause| fault("amqp:transaction:rollback", cause.description))?;
-        // A source that has been closed has returned its messages already.
+        // A rollback ignores a failed settlement, because a source that has been closed has already
+        // returned its messages.
         if commits { settled } else { Ok(()) }
     }
 

@@ -1,8 +1,8 @@
 //! Translates messages to the core's [`Message`] and back.
 //!
-//! What the core's fields cannot hold is kept in the extension `amqp10`, an encoded list: the kind of
-//! the body, the time to live, the annotations, the remaining properties, the application properties
-//! of types that the core lacks, and the footer.
+//! The parts that the core's fields cannot hold are kept in the extension `amqp10`. It is an
+//! encoded list of the kind of the body, the time to live, the annotations, the remaining
+//! properties, the application properties of types that the core lacks, and the footer.
 
 mod sections;
 #[cfg(test)]
@@ -19,11 +19,11 @@ use tidelog_amqp_base::destination::check_user;
 use tidelog_messaging::extension::{AMQP10, DELIVERY_MODE, REPLY_TO_KEY, TO as TO_EXTENSION};
 use tidelog_messaging::{Delivery, Message, User};
 
-// The fields of the header.
+// These constants are the positions of the fields of the header section.
 const DURABLE: usize = 0;
 const PRIORITY: usize = 1;
 pub const TTL: usize = 2;
-// The fields of the properties.
+// These constants are the positions of the fields of the properties section.
 pub const MESSAGE_ID: usize = 0;
 pub const USER_ID: usize = 1;
 pub const TO: usize = 2;
@@ -39,7 +39,7 @@ pub const GROUP_SEQUENCE: usize = 11;
 pub const REPLY_TO_GROUP_ID: usize = 12;
 
 pub const PARTITION_KEY: &str = "x-opt-partition-key";
-/// JMS clients leave out the default priority.
+/// The default priority of JMS, which JMS clients leave out of a message.
 const JMS_PRIORITY: u8 = 4;
 const BODY_KINDS: [BodyKind; 4] = [
     BodyKind::Data,
@@ -55,7 +55,8 @@ fn due_ms(annotations: &Item, now_ms: i64) -> Option<i64> {
     due.or_else(delayed).filter(|ms| *ms > now_ms)
 }
 
-/// The message that `user` publishes. The caller sets its exchange and routing key.
+/// Converts sections to the message that `user` publishes. The caller must set its exchange and
+/// routing key.
 pub fn to_message(sections: Sections, user: &User, now_ms: i64) -> Result<Message> {
     let (header, annotations, mut rest) =
         (sections.header, sections.annotations, sections.properties);
@@ -69,7 +70,7 @@ pub fn to_message(sections: Sections, user: &User, now_ms: i64) -> Result<Messag
     let ttl_ms = header.at(TTL).integer().filter(|ms| *ms > 0);
     let sent_ms = rest.set(CREATION_TIME, Item::Null).integer();
     let is_jms = annotations.find("x-opt-jms-msg-type").is_some();
-    // An id of another type stays in the extension too.
+    // An id that is not a string also stays in the extension, so that its type survives.
     let mut text = |field| match rest.set(field, Item::Null) {
         Item::String(text) | Item::Symbol(text) => Some(text),
         other => {
@@ -112,7 +113,7 @@ pub fn to_message(sections: Sections, user: &User, now_ms: i64) -> Result<Messag
     }
     if let (None, Some(key)) = (&message.key, annotations.get(PARTITION_KEY).text()) {
         message.key = Some(key.to_owned().into());
-        // Marks a key that is no group id.
+        // The value `false` marks a key that is not a group id.
         rest.set(GROUP_ID, false.into());
     }
     let typed = sections
@@ -136,7 +137,7 @@ pub fn to_message(sections: Sections, user: &User, now_ms: i64) -> Result<Messag
     Ok(message)
 }
 
-/// The sections of a message from any protocol.
+/// Converts a delivered message of any protocol to sections.
 pub fn to_sections(delivery: Delivery) -> Sections {
     let message = delivery.message;
     let kept = message
@@ -189,7 +190,8 @@ fn properties(message: Message, mut rest: Item) -> Item {
         text(message.extension(TO_EXTENSION)),
         text(message.extension(REPLY_TO_KEY)),
     );
-    // A dead letter does not expire again.
+    // The absolute expiry time is removed with the time to live, so that a dead letter does not
+    // expire again.
     if message.ttl_ms.is_none() {
         rest.set(ABSOLUTE_EXPIRY_TIME, Item::Null);
     }
@@ -214,14 +216,16 @@ fn properties(message: Message, mut rest: Item) -> Item {
             .map(|(field, own)| match rest.set(field, Item::Null) {
                 Item::Null => own,
                 Item::Bool(_) => Item::Null,
-                // The action of a rule has replaced an id of another type.
+                // The core's field has precedence here, because the action of a rule has replaced
+                // an id of another type.
                 kept if own.text().is_some() && to_text(&kept).as_deref() != own.text() => own,
                 kept => kept,
             });
     Item::List(merged.collect())
 }
 
-/// The keys of a map are unique, so the last of a repeated property counts.
+/// Builds the application properties of a message. The keys of a map are unique, so the last value
+/// of a repeated property applies.
 fn application_properties(message: &Message, typed: &Item) -> Item {
     if message.properties.is_empty() {
         return Item::Null;

@@ -1,27 +1,30 @@
-//! The sections of a message (part 3, section 3.2). The body is never decoded.
+//! Decodes and encodes the sections of a message (part 3, section 3.2). The body of a message that
+//! is only passed on is never decoded.
 
 use crate::codec::descriptor::*;
 use crate::codec::{Decoder, Item};
 use crate::error::{DECODE_ERROR, Result, fault};
 use bytes::{BufMut as _, Bytes};
 
-/// As many as the shortest events in a batch of 1 MiB.
+/// The maximum number of sections in a body, which is about the number of the shortest events that
+/// fit in a batch of 1 MiB.
 const SECTIONS_MAX: usize = 100_000;
 
-/// What [`Sections::body`] holds.
+/// The kind of content that [`Sections::body`] holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum BodyKind {
     /// The content of the only data section.
     #[default]
     Data,
-    /// The content of a value that is a string, or a binary.
+    /// The content of a value section that is a string.
     Text,
+    /// The content of a value section that is a binary.
     Binary,
     /// Any number of encoded sections.
     Encoded,
 }
 
-/// An absent section is null.
+/// The sections of a message. An absent section is null.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Sections {
     pub header: Item,
@@ -83,7 +86,8 @@ impl Sections {
         Ok(sections)
     }
 
-    /// About the memory of the decoded sections. The body shares the bytes of the message.
+    /// Estimates the memory of the decoded sections. The body is not included, because it shares
+    /// the bytes of the encoded message.
     pub fn memory_bytes(&self) -> usize {
         let all = [
             &self.header,
@@ -96,7 +100,7 @@ impl Sections {
         all.into_iter().map(Item::memory_bytes).sum()
     }
 
-    /// The values of the body's sections.
+    /// Returns the values of the body's sections.
     pub fn values(&self) -> Result<Vec<Item>> {
         if self.body_kind != BodyKind::Encoded {
             return Ok(vec![Item::Binary(self.body.clone())]);
@@ -117,7 +121,7 @@ impl Sections {
         Ok(values)
     }
 
-    /// The body of a request.
+    /// Returns the body of a request as one value.
     pub fn value(&self) -> Result<Item> {
         Ok(self.values()?.pop().unwrap_or_default())
     }

@@ -1,3 +1,5 @@
+//! Tests the translation of sections to the core's messages and back.
+
 use super::*;
 use proptest::prelude::*;
 use tidelog_messaging::{DeliveryId, record};
@@ -10,7 +12,7 @@ fn publish(sections: &Sections) -> Result<Message> {
     to_message(Sections::decode(&sections.encode())?, &user, 1000)
 }
 
-/// A message with the fields whose bits are set in `present`.
+/// Returns a message with the fields whose bits are set in `present`.
 fn sample(present: u32, kinds: (usize, usize)) -> Sections {
     let ids = [
         "id".into(),

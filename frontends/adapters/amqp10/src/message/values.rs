@@ -4,7 +4,7 @@ use crate::codec::Item;
 use tidelog_messaging::{Table, Value};
 use uuid::Uuid;
 
-/// An id or a name of any type, as other protocols see it.
+/// Converts an id or a name of any type to the text that other protocols see.
 pub fn to_text(item: &Item) -> Option<String> {
     let uuid = || {
         item.as_uuid()

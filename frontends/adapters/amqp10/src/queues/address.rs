@@ -1,4 +1,4 @@
-//! What the address of a terminus or a message names.
+//! Parses the address of a terminus or a message, and creates dynamic nodes.
 
 use crate::codec::Item;
 use crate::error::Result;
@@ -12,7 +12,7 @@ use tidelog_messaging::catalog::DEFAULT_PRIORITY_ARGUMENT;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Address {
-    /// Created on first use.
+    /// A queue that is created on first use.
     Queue(String),
     ExistingQueue(String),
     Topic(String),
@@ -31,7 +31,8 @@ pub fn is_topic(capabilities: &Item) -> bool {
 }
 
 impl Address {
-    /// The members of a composite destination, or else the one address.
+    /// Parses an address. Returns the members of a composite destination, and otherwise the single
+    /// address.
     pub fn parse_all(text: &str, is_topic: bool, caller: &Caller) -> Result<Vec<Address>> {
         let address = Address::parse(text, is_topic);
         let members = match &address {
@@ -47,7 +48,7 @@ impl Address {
         Ok(members.unwrap_or_else(|| vec![address]))
     }
 
-    /// `is_topic` applies to a name without a prefix.
+    /// Parses a single address. `is_topic` says whether a name without a prefix is a topic.
     fn parse(text: &str, is_topic: bool) -> Address {
         let after = |prefix| text.strip_prefix(prefix);
         if let Some(name) = after("/queues/") {
@@ -71,7 +72,8 @@ impl Address {
     }
 }
 
-/// A queue with the ten priorities of JMS. Without a name, it is a temporary one.
+/// Returns the declaration of a queue with the ten priorities of JMS. An empty `name` declares a
+/// temporary queue.
 pub fn declaration(name: &str) -> QueueDeclaration {
     QueueDeclaration {
         name: name.to_owned(),
@@ -80,13 +82,15 @@ pub fn declaration(name: &str) -> QueueDeclaration {
         auto_delete: false,
         arguments: vec![
             ("x-max-priority".to_owned(), Value::I32(9)),
-            // JMS sends this priority by default, and must not overtake other clients with it.
+            // Messages without a priority get the default of JMS, so that JMS clients do not
+            // overtake other clients with that default.
             (DEFAULT_PRIORITY_ARGUMENT.to_owned(), Value::I32(4)),
         ],
     }
 }
 
-/// Creates a dynamic node, and sets its address. Returns its queue, which ends with the link.
+/// Creates a dynamic node, and sets its address in the terminus. Returns the name of its queue,
+/// which ends with the link, or `None` for a topic.
 pub async fn create_dynamic(
     caller: &Caller,
     attach: &mut Attach,

@@ -10,7 +10,8 @@ use tidelog_amqp_base::destination::Caller;
 use tidelog_messaging::{Filter, MessageState, PeekOptions, Position};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The fewest messages that one request reads, so that a selector passes a backlog quickly.
+/// The minimum number of messages that one request reads, so that a selector passes a backlog
+/// quickly.
 const PEEK_MIN: u32 = 100;
 
 pub struct Browser {

@@ -1,4 +1,5 @@
-//! RabbitMQ's node `/management`. A request's subject is an HTTP method, and its `to` a path.
+//! Serves RabbitMQ's node `/management`. A request's subject is an HTTP method, and its `to` is a
+//! path.
 
 use super::address::decoded;
 use crate::codec::Item;
@@ -17,7 +18,8 @@ use tidelog_messaging::record::{decode_table, encode_table};
 type Response = Result<(u16, Item)>;
 const NO_CONTENT: Response = Ok((204, Item::Null));
 
-/// Fails, which ends the connection, only if the client has presented another user's token.
+/// Executes a request, and returns its response. It only fails, which ends the connection, if the
+/// client presents a token that is invalid or is another user's.
 pub async fn respond(
     caller: &Caller,
     session: &dyn Session,
@@ -156,7 +158,7 @@ async fn declare_exchange(caller: &Caller, name: String, body: &Item) -> Result 
     Ok(declaration.check_equivalent(&declared.entry)?)
 }
 
-/// The binding with a source, a key, and a queue or an exchange as its destination.
+/// Builds a binding from a source, a key, and either a queue or an exchange as its destination.
 fn binding_of([source, key, queue, exchange]: [Option<String>; 4]) -> Result<Binding> {
     let destination = queue
         .map(Destination::Queue)
@@ -186,7 +188,7 @@ fn binding(body: &Item) -> Result<Binding> {
     })
 }
 
-/// Parses `src=X;dstq=Q;key=K;args=A`.
+/// Parses the address of a binding, which has the form `src=X;dstq=Q;key=K;args=A`.
 fn binding_at(address: &str) -> Result<Binding> {
     let part = |name| {
         address

@@ -85,7 +85,7 @@ impl Filters {
     }
 }
 
-/// When the end of a link deletes its queue.
+/// The condition under which the end of a link deletes its queue.
 #[derive(Clone, Copy, PartialEq)]
 enum Deletion {
     Never,
@@ -101,7 +101,8 @@ struct Receiver {
     is_topic: bool,
 }
 
-/// The queue of a durable or shared subscription. Qpid JMS adds `|` and a suffix to its name.
+/// Returns the name of the queue of a durable or shared subscription. Qpid JMS adds `|` and a
+/// suffix to the link's name, which are removed.
 fn named_subscription(peer: &Peer, link: &str, is_global: bool) -> String {
     let name = link.split_once('|').map_or(link, |(name, _)| name);
     subscription_queue(if is_global { "" } else { &peer.container }, name)
@@ -132,7 +133,8 @@ fn subscription(peer: &Peer, attach: &Attach) -> (QueueDeclaration, Deletion) {
     )
 }
 
-/// Takes the selector if a binding applies it.
+/// Finds or creates the queues that a link consumes. If a binding applies the selector, it is taken
+/// out of `selector`.
 async fn find_queues(
     peer: &Peer,
     attach: &mut Attach,
@@ -144,7 +146,8 @@ async fn find_queues(
     );
     let Caller { core, client } = caller;
     if attach.terminus.is_null() {
-        // A client looks a durable subscription up by the link's name, usually to close it.
+        // With a null source, a client looks up a durable subscription by the link's name, usually
+        // to close it.
         let name = named_subscription(
             peer,
             &attach.name,
@@ -186,7 +189,8 @@ async fn find_queues(
     if keys.is_empty() {
         return Ok((queues, Deletion::Never));
     }
-    // Every subscription has its own copies.
+    // The distribution mode does not apply, because every subscription has its own copies of the
+    // messages.
     attach.terminus.set(DISTRIBUTION_MODE, Item::Null);
     let ((declaration, deletion), selector) = (subscription(peer, attach), selector.take());
     let interest = Interest {
@@ -202,7 +206,8 @@ async fn find_queues(
 
 pub async fn open(peer: &Peer, attach: &mut Attach) -> Result<Arc<dyn Source>> {
     match Box::pin(try_open(peer, attach)).await {
-        // The last consumer of an auto-delete queue may have left between the steps.
+        // The link is opened once more, because an auto-delete queue may have lost its last
+        // consumer and been deleted between the steps.
         Err(fault) if fault.condition == NOT_FOUND => Box::pin(try_open(peer, attach)).await,
         opened => opened,
     }
@@ -243,7 +248,8 @@ async fn try_open(peer: &Peer, attach: &mut Attach) -> Result<Arc<dyn Source>> {
         tag: attach.name.clone(),
         priority: priority.and_then(|n| n.try_into().ok()).unwrap_or(0),
         selector,
-        // RabbitMQ's own addresses keep its behaviour, in which a group has no effect.
+        // Links to RabbitMQ's own addresses keep RabbitMQ's behaviour, in which a message group has
+        // no effect.
         owns_groups: !attach
             .address()
             .is_some_and(|address| address.starts_with("/queues/")),
@@ -262,7 +268,8 @@ async fn try_open(peer: &Peer, attach: &mut Attach) -> Result<Arc<dyn Source>> {
 impl Receiver {
     fn outgoing(&self, mut delivery: Delivery) -> Outgoing {
         let (id, message) = (delivery.id, &mut delivery.message);
-        // Without an address, JMS would take the subscription's pattern for the destination.
+        // The message gets the topic as its address, because JMS would otherwise take the
+        // subscription's pattern for the destination.
         if self.is_topic
             && message.extension(extension::TO).is_none()
             && let Some(topic) = message.routing_key.clone()

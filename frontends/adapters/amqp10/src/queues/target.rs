@@ -11,12 +11,13 @@ use tidelog_amqp_base::destination::{Caller, TOPIC_EXCHANGE};
 use tidelog_messaging::{Error, Message, TransactionalMessage, extension};
 use tidelog_values::clock::now_ms;
 
-/// The annotation that says what `to` names: 0 is a queue, 1 a topic, and 2 and 3 are temporary ones.
+/// The annotation that says which kind of destination `to` names: 0 is a queue, 1 is a topic, and 2
+/// and 3 are temporary ones.
 const JMS_DESTINATION_KIND: &str = "x-opt-jms-dest";
 
 struct Publisher {
     peer: Peer,
-    /// The members of the destination. `None` for the anonymous relay.
+    /// The members of the destination, or `None` for the anonymous relay.
     addresses: Option<Vec<Address>>,
     dynamic_queue: Option<String>,
 }
@@ -58,14 +59,16 @@ async fn prepare(caller: &Caller, address: &Address) -> Result {
         (Err(Error::NotFound { .. }), Address::Queue(name)) if !name.is_empty() => {
             drop(caller.ensure_destination(&declaration(name)).await?)
         }
-        // Any client may send to another's temporary queue.
+        // A locked queue is not an error, because any client may send to the temporary queue of
+        // another.
         (Err(Error::Locked(_)), _) => {}
         (found, _) => found?,
     }
     Ok(())
 }
 
-/// Makes the copy for one member of a composite destination name that member.
+/// Changes the copy of a message for one member of a composite destination, so that it names that
+/// member as its destination.
 fn name_member(sections: &mut Sections, member: &Address) {
     if let Address::Queue(name) | Address::Topic(name) = member
         && !sections.properties.is_null()
@@ -99,7 +102,7 @@ impl Publisher {
         Ok(addresses)
     }
 
-    /// The message, once for each member of its destination.
+    /// Returns the message once for each member of its destination.
     async fn addressed(&self, sections: Sections) -> Result<Vec<TransactionalMessage>> {
         let addresses = match &self.addresses {
             Some(addresses) => addresses.clone(),
@@ -135,7 +138,8 @@ impl Publisher {
         TransactionalMessage {
             message,
             targets: None,
-            // A topic needs no subscriber, and a requester may have left before its reply.
+            // A message for a topic needs no subscriber. A reply needs no route either, because its
+            // requester may already have left.
             needs_route: !is_topic && !is_reply,
         }
     }

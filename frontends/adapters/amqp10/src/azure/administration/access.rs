@@ -1,5 +1,5 @@
-//! Authenticates a request, and checks which entities its tokens cover. Within those, the ACLs of the
-//! token's user apply.
+//! Authenticates a request, and checks which entities its tokens cover. Within those entities, the
+//! ACLs of the token's user apply.
 
 use super::error::{ApiError, Result};
 use crate::azure::tokens::Grants;
@@ -13,10 +13,10 @@ const SUPPLEMENTARY_HEADERS: [&str; 2] = [
     "servicebusdlqsupplementaryauthorization",
 ];
 
-/// What the tokens of one request cover.
+/// The user of one request, and the entities that its tokens cover.
 pub struct Access {
     pub user: User,
-    /// `None` on a listener that checks no credentials.
+    /// The entities that the tokens cover, or `None` on a listener that checks no credentials.
     grants: Option<Grants>,
 }
 
@@ -26,7 +26,8 @@ fn token<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 }
 
 impl Access {
-    /// Fails unless the request has a valid token for `path`.
+    /// Authenticates a request by its headers. Fails unless the request has a valid token for
+    /// `path`.
     pub async fn of(session: &dyn Session, headers: &HeaderMap, path: &str) -> Result<Access> {
         let missing = || {
             ApiError::unauthorized("the request needs a shared access signature or an OAuth token")
@@ -42,7 +43,9 @@ impl Access {
             grants: session.has_sasl().then_some(grants),
         };
         access.check(path)?;
-        // An OAuth token covers all entities, and `Grants` accepts only signatures of the same key.
+        // The supplementary tokens are only read if the request's own token does not cover all
+        // entities, as an OAuth token does. `Grants` accepts only signatures of the same access
+        // key.
         if access.check("").is_err()
             && let Some(grants) = &mut access.grants
         {

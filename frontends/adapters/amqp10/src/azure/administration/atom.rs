@@ -1,4 +1,4 @@
-//! The Atom entries and feeds (RFC 4287) in which the API wraps its descriptions.
+//! Writes the Atom entries and feeds (RFC 4287) in which the API wraps its descriptions.
 
 use super::xml::{escape, leaf};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -7,7 +7,8 @@ use tidelog_values::date_time::rfc3339;
 
 const ATOM: &str = "http://www.w3.org/2005/Atom";
 const NAMESPACES: &str = r#"xmlns="http://schemas.microsoft.com/netservices/2010/10/servicebus/connect" xmlns:i="http://www.w3.org/2001/XMLSchema-instance""#;
-/// The SDK for JavaScript takes an entity's name from its URL, and does not decode it.
+/// The characters that are percent-encoded in paths. The usual characters of names are exempt,
+/// because the SDK for JavaScript takes an entity's name from its URL, and does not decode it.
 const ENCODED_IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
     .remove(b'$')
@@ -16,13 +17,14 @@ const ENCODED_IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'~');
 
-/// A queue, a topic, a subscription, a rule or the namespace.
+/// An Atom entry that describes a queue, a topic, a subscription, a rule or the namespace.
 pub struct Entry {
     pub path: String,
     pub title: String,
     pub updated_ms: i64,
-    /// The name of the description's element, and the XML within it.
+    /// The name of the description's element.
     pub element: &'static str,
+    /// The XML within the description's element.
     pub content: String,
 }
 
@@ -48,7 +50,8 @@ impl Page {
     }
 }
 
-/// `origin` is the scheme and the host by which the client has reached the broker.
+/// Returns the URL of a path. `origin` is the scheme and the host by which the client has reached
+/// the broker.
 pub fn url(origin: &str, path: &str) -> String {
     format!("{origin}/{}", utf8_percent_encode(path, ENCODED_IN_PATHS))
 }

@@ -1,7 +1,7 @@
 //! Creates, updates and deletes queues, topics and subscriptions.
 //!
-//! An entity has several entries in the catalog. They are created in an order that lets a client complete
-//! an interrupted creation by repeating it.
+//! An entity has several entries in the catalog. They are created in an order that lets a client
+//! complete an interrupted creation by repeating it.
 
 use super::Call;
 use super::entities::{Stored, has_own_target, optional};
@@ -22,23 +22,23 @@ use tidelog_messaging::catalog::{Forwarding, PARKING_QUEUE, Queue, QueueDefiniti
 use tidelog_messaging::{DeleteConditions, Error, Permission, Value};
 use tidelog_values::clock::now_ms;
 
-/// How often an update is tried while other clients change the entity.
+/// The maximum number of attempts to update an entity while other clients change it.
 const ATTEMPTS_MAX: usize = 5;
-/// The properties that only a creation can choose.
+/// The properties that are fixed when an entity is created.
 const FIXED: [&str; 3] = [
     "RequiresSession",
     "RequiresDuplicateDetection",
     "EnablePartitioning",
 ];
 
-/// Whether the queue can serve as the dead-letter queue of an entity.
+/// Returns whether the queue can serve as the dead-letter queue of an entity.
 fn can_hold_dead_letters(queue: &Queue) -> bool {
     queue.definition.kind == QueueKind::Queue
         && !queue.definition.is_temporary
         && !has_own_target(queue)
 }
 
-/// Whether the queue of this name is where the entity's dead letters end up.
+/// Returns whether the entity's dead letters end up in the queue of this name.
 fn sends_dead_letters_to(entity: &QueueDefinition, name: &str) -> bool {
     let settings = &entity.settings;
     let target = (
@@ -61,7 +61,8 @@ fn new_queue(kind: EntityKind, name: &str, properties: &Properties) -> QueueDefi
 }
 
 impl Call {
-    /// Reads a description, and ignores what a client only returns from an earlier response.
+    /// Reads the properties from a description. It ignores the elements that a client only returns
+    /// from an earlier response.
     async fn properties(
         &self,
         kind: EntityKind,
@@ -97,7 +98,8 @@ impl Call {
         Ok(properties)
     }
 
-    /// The name of the queue or topic at a URL.
+    /// Returns the name of the queue or topic at `url`, to which the entity `source` is to forward
+    /// messages.
     async fn target(&self, url: &str, source: &str) -> Result<String> {
         let path = percent_decode_str(path_of(url)).decode_utf8_lossy();
         self.access.check(&path)?;
@@ -241,7 +243,8 @@ impl Call {
         Ok(Stored::subscription(topic, declared.entry))
     }
 
-    /// Replaces all properties, so those that the description omits return to their defaults.
+    /// Updates an entity. The description replaces all properties, so those that it omits return to
+    /// their defaults.
     pub(super) async fn update(&self, entity: Stored, description: &Element) -> Result<Stored> {
         let (kind, name) = (entity.kind, entity.queue_name());
         let (earlier, mut properties) = (
@@ -249,7 +252,8 @@ impl Call {
             self.properties(kind, description, name).await?,
         );
         if kind == EntityKind::Subscription {
-            // Only an import can enable this, and the description of a subscription lacks it.
+            // Duplicate detection is kept, because only an import can enable it for a subscription,
+            // and the description of a subscription lacks the property.
             properties.detects_duplicates = earlier.detects_duplicates;
         }
         if let Some(fixed) = FIXED
@@ -270,7 +274,8 @@ impl Call {
         }
         let change = |queue: &mut QueueDefinition| {
             properties.update(kind, queue);
-            // The client becomes the owner of a forwarder whose owner was removed.
+            // If the forwarder is paused because its owner was removed, it resumes with the client
+            // as its new owner.
             if let Some(forwarding) = &mut queue.settings.forwarding {
                 forwarding
                     .pause
@@ -287,7 +292,8 @@ impl Call {
         if entity.kind != EntityKind::Topic {
             return self.delete_with_dead_letters(entity).await;
         }
-        // A client that may not delete all of them must not break the topic for the others.
+        // All permissions are checked first, so that a client that may not delete every
+        // subscription does not break the topic for the others.
         let subscriptions = self.subscriptions_of(entity);
         let may_delete = |part: &&Stored| {
             self.core().has_permission(
@@ -322,7 +328,8 @@ impl Call {
             .core()
             .queues_named(self.client(), &|other| other == name)
             .pop();
-        // A queue of that name may belong to another application.
+        // The queue is only deleted if it is this entity's dead-letter queue, because a queue of
+        // that name may belong to another application.
         match found.is_some_and(|queue| can_hold_dead_letters(&queue))
             && sends_dead_letters_to(&entity.queue.definition, &name)
         {

@@ -16,20 +16,20 @@ use tidelog_amqp_base::service_bus::{
 use tidelog_messaging::catalog::{Queue, QueueKind};
 use tidelog_messaging::{Error, QueueCounts};
 
-/// How many entities of a list have their messages counted at a time.
+/// The maximum number of entities of a list whose messages are counted at the same time.
 const COUNTED_AT_ONCE: usize = 16;
 const COUNTS_NAMESPACE: &str = "http://schemas.microsoft.com/netservices/2011/06/servicebus";
 
-/// An entity that exists.
+/// An entity that exists in the catalog.
 #[derive(Clone)]
 pub struct Stored {
     pub kind: EntityKind,
     pub queue: Arc<Queue>,
-    /// The topic of a subscription, as the catalog spells it.
+    /// The name of a subscription's topic, as the catalog spells it.
     pub topic: String,
 }
 
-/// Turns a missing entity into `None`.
+/// Converts the error for a missing entity into `None`.
 pub fn optional<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(error) if error.status == StatusCode::NOT_FOUND => Ok(None),
@@ -45,7 +45,7 @@ pub fn element_of(kind: EntityKind) -> &'static str {
     }
 }
 
-/// Streams and the temporary queues of connections are no entities.
+/// Returns whether a queue is an entity. Streams and the temporary queues of connections are not.
 fn is_entity(queue: &Queue) -> bool {
     let definition = &queue.definition;
     definition.kind == QueueKind::Queue && !definition.is_temporary && definition.owner.is_none()
@@ -92,7 +92,8 @@ impl Stored {
         }
     }
 
-    /// 0 for an entity that the API has neither created nor changed.
+    /// Returns the time in an attribute, or 0 for an entity that the API has neither created nor
+    /// changed.
     pub fn time_ms(&self, attribute: &str) -> i64 {
         let value = self.queue.definition.attribute(attribute);
         value.and_then(|value| value.as_integer()).unwrap_or(0)
@@ -114,7 +115,7 @@ impl Call {
         found.ok_or_else(|| ApiError::not_found(name))
     }
 
-    /// Also finds a subscription whose creation was interrupted.
+    /// Finds a subscription, even one whose creation was interrupted.
     pub(super) async fn find_any_subscription(&self, topic: &str, name: &str) -> Result<Stored> {
         let queue =
             match find_queue(self.core(), self.client(), &subscription_queue(topic, name)).await {
@@ -129,8 +130,9 @@ impl Call {
         ))
     }
 
-    /// A subscription gets its dead-letter queue last. Until then it does not count, so that a client
-    /// repeats a creation that may have stopped before the first rule.
+    /// Finds a subscription that is complete. A subscription gets its dead-letter queue last, and
+    /// counts as missing until then, so that a client repeats a creation that may have stopped
+    /// before the first rule.
     pub(super) async fn find_subscription(&self, topic: &str, name: &str) -> Result<Stored> {
         let found = self.find_any_subscription(topic, name).await?;
         match self
@@ -145,7 +147,7 @@ impl Call {
         }
     }
 
-    /// The entities whose queues have matching names. Their dead-letter queues are left out.
+    /// Returns the queues of the entities whose names match. Their dead-letter queues are left out.
     fn entities(&self, matches: &dyn Fn(&str) -> bool) -> Vec<Arc<Queue>> {
         let mut all = self.core().queues_named(self.client(), matches);
         all.retain(|queue| is_entity(queue));
@@ -166,7 +168,7 @@ impl Call {
     }
 
     pub(super) async fn all_of_kind(&self, kind: EntityKind) -> Result<Vec<Stored>> {
-        // This waits for current metadata.
+        // This call waits for current metadata, from which the list below is read.
         self.core().has_namespace(&self.client().namespace).await?;
         let queues = self
             .entities(&|name| !name.contains(SUBSCRIPTION_INFIX))
@@ -183,7 +185,7 @@ impl Call {
         page: Page,
     ) -> Result<(Vec<Entry>, Option<Page>)> {
         let (entities, next) = page.of(all);
-        // An entity may be deleted while its messages are counted.
+        // A missing entity is skipped, because it may be deleted while its messages are counted.
         let described = entities
             .into_iter()
             .map(|entity| async move { optional(self.describe(&entity).await) });
@@ -194,7 +196,7 @@ impl Call {
         Ok((entries.into_iter().flatten().collect(), next))
     }
 
-    /// The entity's properties, and the numbers of its messages.
+    /// Describes the entity with its properties and its message counts.
     pub(super) async fn describe(&self, entity: &Stored) -> Result<Entry> {
         let (properties, mut content) = (Properties::of(&entity.queue.definition), String::new());
         for name in entity.kind.property_names() {
@@ -251,7 +253,8 @@ impl Call {
             ("DeadLetter", dead_letters),
             ("Scheduled", own.delayed),
             ("Transfer", in_transfer),
-            // What a forwarder cannot pass on goes to the ordinary dead-letter queue.
+            // This count is always 0, because a message that a forwarder cannot pass on goes to the
+            // ordinary dead-letter queue.
             ("TransferDeadLetter", 0),
         ];
         let details = details.map(|(name, count)| leaf(&format!("d2p1:{name}MessageCount"), count));
@@ -262,7 +265,8 @@ impl Call {
     }
 }
 
-/// Whether a queue whose name ends like that of a dead-letter queue is an entity of its own.
+/// Returns whether a queue is a topic or has a target for its own dead letters. Such a queue is an
+/// entity of its own, even if its name ends like that of a dead-letter queue.
 pub fn has_own_target(queue: &Queue) -> bool {
     queue.settings.dead_letter_exchange.is_some() || queue.is_service_bus_topic()
 }

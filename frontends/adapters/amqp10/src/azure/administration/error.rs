@@ -26,7 +26,8 @@ impl ApiError {
         ApiError::new(StatusCode::BAD_REQUEST, detail)
     }
 
-    /// Service Bus uses this status for missing credentials and for missing permissions.
+    /// Returns an error with the status 401, which Service Bus uses both for missing credentials
+    /// and for missing permissions.
     pub fn unauthorized(reason: &str) -> ApiError {
         ApiError::new(
             StatusCode::UNAUTHORIZED,

@@ -2,11 +2,11 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `access` | authenticates a request |
-//! | `resource` | what a path names |
-//! | `entities`, `changes` | read and change queues, topics and subscriptions |
-//! | `rules` | reads and changes rules |
-//! | `atom`, `xml`, `error` | the formats of requests and responses |
+//! | `access` | Authenticates a request. |
+//! | `resource` | Parses the path of a request. |
+//! | `entities`, `changes` | Read and change queues, topics and subscriptions. |
+//! | `rules` | Reads and changes rules. |
+//! | `atom`, `xml`, `error` | Define the formats of requests and responses. |
 
 mod access;
 mod atom;
@@ -57,7 +57,8 @@ enum Reply {
     Deleted,
 }
 
-/// Executes one request. Only an authenticated one keeps the connection from being idle.
+/// Executes one request, and builds its response. Only an authenticated request keeps the
+/// connection from being idle.
 pub async fn respond(
     core: &Arc<dyn Messaging>,
     (connection, activity): (&HttpConnection, &Activity),
@@ -81,7 +82,8 @@ pub async fn respond(
     response
 }
 
-/// Returns the status, the content type and the body.
+/// Authenticates and executes a request. Returns the status, the content type and the body of the
+/// response.
 async fn execute(
     core: &Arc<dyn Messaging>,
     (connection, activity): (&HttpConnection, &Activity),
@@ -238,7 +240,8 @@ impl Call {
         self.list(listed, page(head)?).await.map(Reply::Feed)
     }
 
-    /// A client asks for an update with the header `If-Match`.
+    /// Creates or updates a resource. `is_update` says that the client has asked for an update with
+    /// the header `If-Match`.
     async fn put(&self, resource: Resource<'_>, body: &[u8], is_update: bool) -> Result<Reply> {
         require_version(self.core(), "creating or updating an entity")?;
         let root = Element::parse(body).map_err(ApiError::invalid)?;
@@ -318,8 +321,8 @@ impl Call {
         Ok(Reply::Deleted)
     }
 
-    /// The cluster stands for the namespace. It does not record when it was created, and has the features
-    /// of the standard tier.
+    /// Describes the cluster as a Service Bus namespace of the standard tier. The times are 0,
+    /// because the cluster does not record when it was created.
     fn describe_namespace(&self) -> Entry {
         let name = self.core().cluster().id;
         let content = [

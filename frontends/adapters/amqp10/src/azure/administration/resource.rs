@@ -1,4 +1,4 @@
-//! What the path of a request names.
+//! Parses the path of a request into the resource that it names.
 
 use crate::azure::entity::split_at_word;
 
@@ -11,16 +11,17 @@ pub enum Resource<'a> {
     Entity(&'a str),
     /// The subscriptions of a topic.
     Subscriptions(&'a str),
-    /// The topic and the subscription.
+    /// A subscription, given by the names of its topic and of itself.
     Subscription(&'a str, &'a str),
     Rules(&'a str, &'a str),
-    /// The topic, the subscription and the rule.
+    /// A rule, given by the names of its topic, of its subscription and of itself.
     Rule(&'a str, &'a str, &'a str),
 }
 
 impl<'a> Resource<'a> {
-    /// `path` is decoded, and has no slash at either end. The name of a queue or a topic may contain
-    /// slashes. `None` if the API has no such path.
+    /// Returns the resource at `path`, or `None` if the API has no such path. `path` must be
+    /// decoded, and have no slash at either end. The name of a queue or a topic may contain
+    /// slashes.
     pub fn at(path: &'a str) -> Option<Resource<'a>> {
         let is = |text: &str, word: &str| text.eq_ignore_ascii_case(word);
         if let Some((topic, rest)) = split_at_word(path, "/subscriptions/") {

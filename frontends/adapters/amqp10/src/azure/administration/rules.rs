@@ -1,4 +1,4 @@
-//! The rules of a subscription, and their descriptions in XML.
+//! Reads and changes the rules of a subscription, and translates them to XML and back.
 
 use super::Call;
 use super::atom::{self, Entry, Page};
@@ -99,7 +99,8 @@ fn read_value(element: &Element) -> Option<Value> {
         "double" | "float" | "decimal" => Value::F64(text.parse().ok()?),
         "boolean" => Value::Bool(text.parse().ok()?),
         "dateTime" => Value::Timestamp(parse_ms(text)?),
-        // Only `sys.TimeToLive` is a duration, and SQL has it in milliseconds.
+        // A duration becomes milliseconds, because only `sys.TimeToLive` is a duration, and SQL has
+        // it in that unit.
         "duration" => Value::I64(duration::parse_ms(text)?.try_into().ok()?),
         _ => return None,
     })
@@ -139,7 +140,7 @@ fn write_sql(sql: &Sql) -> String {
 fn write_pairs(name: &str, pairs: &Table) -> String {
     let write = |(key, value): &(String, Value)| {
         let ((type_name, text), key) = (write_value(value)?, leaf("Key", key));
-        // The SDK for JavaScript relies on the length of this prefix.
+        // The SDK for JavaScript relies on the length of the prefix `d6p1`.
         let attributes =
             format!(r#"i:type="d6p1:{type_name}" xmlns:d6p1="http://www.w3.org/2001/XMLSchema""#);
         Some(format!(
@@ -153,7 +154,8 @@ fn write_pairs(name: &str, pairs: &Table) -> String {
     }
 }
 
-/// The type in XML Schema, and the text. `None` for null, which matches any value.
+/// Returns the XML Schema type and the text of a value, or `None` for null, which matches any
+/// value.
 fn write_value(value: &Value) -> Option<(&'static str, String)> {
     Some(match (value, value.as_integer()) {
         (_, Some(number)) if i32::try_from(number).is_ok() => ("int", number.to_string()),
@@ -165,7 +167,8 @@ fn write_value(value: &Value) -> Option<(&'static str, String)> {
     })
 }
 
-/// A binding does not record when it was created, so a rule has the time of its subscription.
+/// Describes a rule. It has the creation time of its subscription, because a binding does not
+/// record when it was created.
 fn describe(subscription: &Stored, binding: &Binding) -> Entry {
     let (name, created_ms) = (&binding.key, subscription.time_ms(CREATED_AT));
     Entry {
@@ -184,7 +187,8 @@ impl Call {
         of_subscription(&self.caller, &subscription.topic, subscription.queue_name())
     }
 
-    /// The bindings of the rule. There is at least one.
+    /// Returns the bindings of a rule, of which there is at least one. Fails if the rule does not
+    /// exist.
     fn find_rule(&self, subscription: &Stored, name: &str) -> Result<Vec<Binding>> {
         let found = Some(named(self.rules(subscription), name)).filter(|found| !found.is_empty());
         found.ok_or_else(|| ApiError::not_found(&format!("{}/Rules/{name}", subscription.path())))
@@ -241,7 +245,8 @@ impl Call {
             .await
     }
 
-    /// Adds the new binding first, so that no message is missed in between.
+    /// Replaces a rule. It adds the new binding before it removes the earlier ones, so that no
+    /// message is missed in between.
     async fn replace_rule(
         &self,
         subscription: &Stored,

@@ -1,7 +1,7 @@
-//! Reads the XML of a request into a small tree, and writes that of a response.
+//! Reads the XML of a request into a small tree, and writes the XML of a response.
 //!
-//! The reader ignores namespaces, because the SDKs disagree about them. It refuses a document type, so no
-//! entity is ever expanded or fetched.
+//! The reader ignores namespaces, because the SDKs disagree about them. It rejects a document type
+//! declaration, so no XML entity is ever expanded or fetched.
 
 use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
@@ -14,7 +14,7 @@ pub const ELEMENTS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
 pub struct Element {
-    /// Without its prefix.
+    /// The name of the element, without its prefix.
     pub name: String,
     /// The attribute `type`, without the prefix of its value.
     pub type_name: String,
@@ -25,7 +25,7 @@ pub struct Element {
 }
 
 impl Element {
-    /// Returns the root element, or the reason why the document is refused.
+    /// Parses a document. Returns its root element, or the reason why the document is rejected.
     pub fn parse(xml: &[u8]) -> Result<Element, String> {
         read(xml).map_err(|error| {
             format!(
@@ -41,7 +41,7 @@ impl Element {
             name,
             ..Element::default()
         };
-        // The check for repeated attributes takes quadratic time.
+        // The check for repeated attributes is turned off, because it takes quadratic time.
         for attribute in tag.attributes().with_checks(false) {
             let attribute = attribute?;
             let value = str::from_utf8(&attribute.value)?;
@@ -58,14 +58,14 @@ impl Element {
         Ok(element)
     }
 
-    /// The first child of this name that has a value.
+    /// Returns the first child of this name that has a value.
     pub fn child(&self, name: &str) -> Option<&Element> {
         self.children
             .iter()
             .find(|child| child.name == name && !child.is_nil)
     }
 
-    /// The text of a child, unless it is empty.
+    /// Returns the text of a child, unless it is empty.
     pub fn text_of(&self, name: &str) -> Option<&str> {
         self.child(name)
             .map(|child| &*child.text)
@@ -115,7 +115,7 @@ fn read(xml: &[u8]) -> Result<Element, Box<dyn Error>> {
     }
 }
 
-/// Text for an element or an attribute. A character that XML cannot hold is replaced.
+/// Escapes text for an element or an attribute. A character that XML cannot hold is replaced.
 pub fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
@@ -129,7 +129,7 @@ pub fn escape(text: &str) -> String {
     escaped
 }
 
-/// An element that contains only text.
+/// Returns an element that contains only text.
 pub fn leaf(name: &str, text: impl Display) -> String {
     format!("<{name}>{}</{name}>", escape(&text.to_string()))
 }
