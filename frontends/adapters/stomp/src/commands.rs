@@ -24,11 +24,11 @@ use tidelog_values::clock::now_ms;
 use tokio::task::JoinHandle;
 
 const SUBSCRIPTIONS_MAX: usize = 1000;
-/// The memory of an idle subscription, besides its consumer and its names.
+/// The estimated memory of an idle subscription, without its consumer and its names.
 const SUBSCRIPTION_BYTES: usize = 2 << 10;
-/// The characters that are kept of a client id. No queue has a longer name.
+/// The number of characters of a client id that are kept. No queue can have a longer name.
 const CLIENT_ID_MAX: usize = 1024;
-/// For all open transactions of a connection.
+/// The maximum total size of the open transactions of a connection.
 const TRANSACTION_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
 /// The headers with which ActiveMQ Classic and Artemis name a durable subscription.
 const DURABLE_NAME_HEADERS: [&str; 3] = [
@@ -37,7 +37,7 @@ const DURABLE_NAME_HEADERS: [&str; 3] = [
     "durable-subscriber-name",
 ];
 
-/// Resolves when a frame's effect is committed.
+/// A future that resolves when a frame's effect is committed.
 pub type Commit = BoxFuture<'static, tidelog_messaging::Result<()>>;
 
 pub struct Commands {
@@ -47,12 +47,13 @@ pub struct Commands {
     client_id: String,
     subscriptions: BTreeMap<u64, (Arc<Subscription>, JoinHandle<()>)>,
     next_number: u64,
-    /// Each begins with its `BEGIN` frame.
+    /// The frames of each open transaction, by its name. Each list begins with the `BEGIN` frame.
     transactions: BTreeMap<String, Vec<Frame>>,
     transaction_memory: Charge,
 }
 
-/// In version 1.0, the destination can stand for the id.
+/// Returns the id of the subscription that a frame names. In version 1.0, the destination can stand
+/// for the id.
 fn subscription_id(frame: &Frame) -> Result<&str> {
     frame
         .required("id")
@@ -68,7 +69,7 @@ fn stream_offset(text: &str) -> Value {
         .unwrap_or_else(|| Value::text(text))
 }
 
-/// As in RabbitMQ, commas separate the values.
+/// Reads the header `x-stream-filter`. As in RabbitMQ, commas separate its values.
 fn stream_filter(frame: &Frame) -> Result<Option<Arc<StreamFilter>>> {
     let Some(values) = frame.get("x-stream-filter") else {
         return Ok(None);
@@ -98,7 +99,8 @@ impl Commands {
         }
     }
 
-    /// Returns `None` if the frame's effect is complete.
+    /// Executes a frame. Returns the pending commit, or `None` if the frame's effect is already
+    /// complete.
     pub async fn execute(&mut self, frame: Frame) -> Result<Option<Commit>> {
         (frame.headers.iter())
             .for_each(|(name, _)| tidelog_amqp_base::ineffective::report_header(name));
@@ -108,7 +110,8 @@ impl Commands {
             "SEND" => return self.send(&frame).await.map(Some),
             "ACK" | "NACK" => return self.acknowledge(&frame).map(Some),
             "SUBSCRIBE" => match Box::pin(self.subscribe(&frame)).await {
-                // The last consumer of an auto-delete queue may have left between the steps.
+                // The subscription is tried once more, because an auto-delete queue may have lost
+                // its last consumer and been deleted between the steps.
                 Err(failure) if failure.is_not_found => {
                     drop(Box::pin(self.subscribe(&frame)).await?)
                 }
@@ -144,13 +147,14 @@ impl Commands {
             };
             return Err(failure(format!("transaction '{name}' {state}")));
         }
-        // The body would otherwise keep the whole buffer of its read.
+        // The body is copied, because it would otherwise keep its whole read buffer alive.
         frame.body = frame.body.to_vec().into();
         self.transactions.entry(name).or_default().push(frame);
         Ok(())
     }
 
-    /// Returns the frames, with the charge for them.
+    /// Removes the transaction that `frame` names, and returns its frames with the memory that is
+    /// charged for them.
     fn end_transaction(&mut self, frame: &Frame) -> Result<(Vec<Frame>, Charge)> {
         let name = frame.required("transaction")?;
         let frames = self.transactions.remove(name);
@@ -165,7 +169,8 @@ impl Commands {
         Ok((frames, memory.account().allocated(bytes)))
     }
 
-    /// Acknowledges only after all messages are committed, so that a failure loses none.
+    /// Commits a transaction. Its acknowledgements are applied only after all of its messages are
+    /// committed, so that a failure loses no message.
     async fn commit(&mut self, frame: &Frame) -> Result {
         let (frames, _memory) = self.end_transaction(frame)?;
         let (mut messages, mut settlements) = (Vec::new(), Vec::new());
@@ -186,7 +191,7 @@ impl Commands {
         Ok(())
     }
 
-    /// The message of a `SEND`, once for each member of its destination.
+    /// Returns the message of a `SEND` frame, once for each member of its destination.
     async fn addressed(&mut self, frame: &Frame) -> Result<Vec<TransactionalMessage>> {
         let mut message = message::from_frame(frame, &self.caller.client.user, now_ms())?;
         if let Some(Ok(Destination::Temporary(id))) =
@@ -202,7 +207,8 @@ impl Commands {
         Ok(all)
     }
 
-    /// Creates the destination's queue if that does not exist.
+    /// Addresses a message to one destination, and creates the destination's queue if it does not
+    /// exist.
     async fn addressed_to(
         &mut self,
         frame: &Frame,
@@ -223,7 +229,8 @@ impl Commands {
                 .ensure_destination(&declaration(frame, name)?)
                 .await?;
         }
-        // A requester may have left before its reply.
+        // A message for a generated queue name needs no route, because a requester may have left
+        // before its reply is sent.
         let needs_route = matches!(
             destination,
             Destination::Queue(name) | Destination::ExistingQueue(name) if !name.starts_with("amq.")
@@ -263,7 +270,8 @@ impl Commands {
         })
     }
 
-    /// The name of a temporary destination's queue. Its first use subscribes to it.
+    /// Returns the name of a temporary destination's queue. The first use of the destination
+    /// subscribes to it.
     async fn temporary_queue(&mut self, destination: &str) -> Result<String> {
         let known = self
             .status
@@ -303,7 +311,8 @@ impl Commands {
             .map(|(found, _)| found.number)
     }
 
-    /// The queue of a durable subscription to a topic or an exchange.
+    /// Returns the name of the queue for a durable subscription to a topic or an exchange, or
+    /// `None` if the frame does not ask for one.
     fn durable_queue(&self, frame: &Frame, destination: &str) -> Result<Option<String>> {
         if let Some(name) = DURABLE_NAME_HEADERS
             .into_iter()
@@ -323,7 +332,8 @@ impl Commands {
         }))
     }
 
-    /// The queues that a subscription consumes. Takes the selector if a binding applies it.
+    /// Finds or creates the queues that a subscription consumes. If a binding applies the selector,
+    /// it is taken out of `selector`.
     async fn open(&self, frame: &Frame, selector: &mut Option<Filter>) -> Result<Vec<Arc<Queue>>> {
         let (caller, destination) = (&self.caller, frame.required("destination")?);
         let all = Destination::parse_all(destination, caller)?;
@@ -366,7 +376,7 @@ impl Commands {
         Ok(queues)
     }
 
-    /// Returns the name of the first queue.
+    /// Starts a subscription, and returns the name of its first queue.
     async fn subscribe(&mut self, frame: &Frame) -> Result<String> {
         let (id, terms) = (subscription_id(frame)?.to_owned(), Terms::of(frame)?);
         if self.number_of(&id).is_some() {
@@ -443,7 +453,7 @@ impl Commands {
         Ok(())
     }
 
-    /// Returns the unacknowledged messages to their queues.
+    /// Ends all subscriptions, which returns their unacknowledged messages to the queues.
     pub async fn close(&mut self) {
         self.subscriptions
             .values()

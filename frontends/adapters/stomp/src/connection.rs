@@ -1,4 +1,4 @@
-//! The life of a connection: `CONNECT`, heart-beats, receipts and `ERROR`.
+//! Serves a connection: it handles `CONNECT`, and sends heart-beats, receipts and `ERROR` frames.
 
 use crate::commands::Commands;
 use crate::error::{Failure, Result, failure};
@@ -19,9 +19,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const HEARTBEAT_MIN_MS: u32 = 500;
-/// The broker stops reading while this many frames wait for their commits.
+/// The number of frames that may wait for their commits before the broker stops reading.
 const COMMITS_MAX: usize = 4096;
-/// A longer receipt id is charged while its frame waits.
+/// The length above which a receipt id is charged to the user's memory while its frame waits.
 const RECEIPT_BYTES: usize = 128;
 const VERSIONS: [(&str, Version); 3] = [
     ("1.2", Version::V12),
@@ -48,7 +48,7 @@ pub fn serve(core: Arc<dyn Messaging>, accepted: Accepted) -> BoxFuture<'static,
     Box::pin(async move { status.output.serve(accepted.writer, connection.run()).await })
 }
 
-/// Like [`serve`], after a WebSocket handshake.
+/// Performs the WebSocket handshake, and then serves the connection like [`serve`].
 pub fn serve_websocket(core: Arc<dyn Messaging>, accepted: Accepted) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let Accepted {
@@ -81,7 +81,8 @@ struct Connection {
     silence_max: Duration,
 }
 
-/// The intervals at which the client sends and expects heart-beats, in milliseconds, or 0.
+/// Returns the intervals at which the client sends and expects heart-beats, in milliseconds. An
+/// interval of 0 means no heart-beats.
 fn heartbeats(connect: &Frame) -> Option<(u32, u32)> {
     let (sends, expects) = connect.get("heart-beat").unwrap_or("0,0").split_once(',')?;
     let interval = |text: &str| {
@@ -164,7 +165,8 @@ impl Connection {
             .await;
         let user =
             user.ok_or_else(|| failure("access refused: the login or the passcode is wrong"))?;
-        // Most clients send the name of the broker's host.
+        // An unknown `host` selects the default namespace, because most clients send the name of
+        // the broker's host in this header.
         let namespace = match self.core.has_namespace(text("host")).await? {
             true => text("host"),
             false => DEFAULT_NAMESPACE,
@@ -210,7 +212,7 @@ impl Connection {
         ))
     }
 
-    /// Runs until the client disconnects or a frame fails.
+    /// Executes frames until the client disconnects or a frame fails.
     async fn execute(&mut self, commands: &mut Commands) -> Result {
         let mut commits = FuturesOrdered::<BoxFuture<'static, Result<Option<String>>>>::new();
         let (mut heard, mut is_last) = (Instant::now(), false);

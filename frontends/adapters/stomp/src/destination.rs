@@ -1,4 +1,4 @@
-//! The header `destination`, and the headers that describe its queue.
+//! Parses the header `destination`, and the headers that describe the destination's queue.
 
 use crate::error::{Result, failure};
 use crate::frame::Frame;
@@ -28,10 +28,10 @@ const SINGLE_ACTIVE: &str = "x-single-active-consumer";
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Destination {
-    /// Created on first use.
+    /// A queue that is created on first use.
     Queue(String),
     ExistingQueue(String),
-    /// Known only to its connection, by this name.
+    /// A temporary queue, which only its connection knows by this name.
     Temporary(String),
     Exchange {
         name: String,
@@ -43,7 +43,8 @@ fn decoded(name: &str) -> String {
     percent_decode_str(name).decode_utf8_lossy().into_owned()
 }
 
-/// The name in a destination of ActiveMQ, which may be composite, and whether that is a topic.
+/// Returns the name in an ActiveMQ destination, which may be composite, and whether the destination
+/// is a topic.
 fn activemq_name(text: &str) -> Option<(&str, bool)> {
     let after = |prefixes: [&str; 2]| {
         prefixes
@@ -56,7 +57,8 @@ fn activemq_name(text: &str) -> Option<(&str, bool)> {
     ) {
         (Some(name), _) => Some((name, false)),
         (_, Some(name)) => Some((name, true)),
-        // An unknown prefix is more likely a mistake than a part of a queue's name.
+        // A name with an unknown prefix is not accepted, because the prefix is more likely a
+        // mistake than a part of a queue's name.
         _ => (!text.starts_with('/')).then_some((text, false)),
     };
     found.filter(|(name, _)| !name.is_empty())
@@ -70,7 +72,8 @@ impl Destination {
         }
     }
 
-    /// The members of a composite destination, or else the one destination.
+    /// Parses a destination. Returns the members of a composite destination, and otherwise the
+    /// single destination.
     pub fn parse_all(text: &str, caller: &Caller) -> Result<Vec<Destination>> {
         let members = activemq_name(text).map(|(name, is_topic)| caller.members(name, is_topic));
         let Some(members) = members.transpose()?.flatten() else {
@@ -115,7 +118,7 @@ impl Destination {
     }
 }
 
-/// The destination of a message that was published with this exchange and routing key.
+/// Returns the destination of a message that was published with this exchange and routing key.
 pub fn text(exchange: &str, key: &str) -> String {
     match exchange {
         "" => format!("/queue/{key}"),
@@ -125,7 +128,8 @@ pub fn text(exchange: &str, key: &str) -> String {
     }
 }
 
-/// The queue that a frame asks for. Without a name, it is a temporary one.
+/// Returns the declaration of the queue that a frame asks for. An empty `name` declares a temporary
+/// queue.
 pub fn declaration(frame: &Frame, name: &str) -> Result<QueueDeclaration> {
     let mut arguments = Vec::new();
     for (name, text) in &frame.headers {

@@ -1,4 +1,4 @@
-//! Why the broker sends `ERROR` and closes the connection.
+//! The failure for which the broker sends `ERROR` and closes the connection.
 
 use tidelog_messaging::Error;
 

@@ -1,17 +1,17 @@
-//! Frames, and each version's escaping of headers.
+//! Parses and encodes frames, with each version's escaping of headers.
 
 use crate::error::{Result, failure};
 use bytes::{Buf as _, Bytes, BytesMut};
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-/// For the command and the headers together.
+/// The maximum size of a frame's command and headers together.
 pub const HEAD_BYTES_MAX: usize = 64 << 10;
 pub const HEADERS_MAX: usize = 1000;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd)]
 pub enum Version {
-    /// Also the encoding of `CONNECT` and `CONNECTED` in all versions.
+    /// Version 1.0, whose encoding all versions use for `CONNECT` and `CONNECTED`.
     #[default]
     V10,
     V11,
@@ -21,7 +21,7 @@ pub enum Version {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Frame {
     pub command: String,
-    /// Of a repeated header, only the first is kept.
+    /// The headers of the frame. If a header is repeated, only its first value is kept.
     pub headers: Vec<(String, String)>,
     pub body: Bytes,
 }
@@ -78,7 +78,9 @@ impl Frame {
     }
 }
 
-/// What a version cannot carry is escaped or replaced all the same, so that no text ends a header.
+/// Appends a header's name or value with the version's escapes. A line feed, a NUL, or a colon in a
+/// name is escaped or replaced even if the version has no escape for it, so that no text can end a
+/// header.
 fn escape(text: &str, (version, is_name): (Version, bool), out: &mut Vec<u8>) {
     for byte in text.bytes() {
         match byte {
@@ -110,18 +112,19 @@ fn unescape(text: &str, version: Version) -> Result<String> {
     Ok(plain + rest)
 }
 
-/// Cuts frames from a stream, and looks at each byte only once however the stream is split.
+/// A parser that splits a stream into frames. It looks at each byte only once, however the reads
+/// divide the stream.
 #[derive(Debug, Default)]
 pub struct Parser {
     pub version: Version,
     pub body_bytes_max: usize,
-    /// The frame whose body is awaited, and its `content-length`.
+    /// The frame whose body has yet to arrive, and its `content-length`.
     head: Option<(Frame, Option<usize>)>,
     searched: usize,
 }
 
 impl Parser {
-    /// The memory of the headers whose body is awaited.
+    /// Returns the memory of the headers whose body has yet to arrive.
     pub fn held_bytes(&self) -> usize {
         self.head
             .as_ref()

@@ -1,4 +1,4 @@
-//! Translates `SEND` to the core's message, and a delivery to `MESSAGE`.
+//! Translates a `SEND` frame to the core's message, and a delivery to a `MESSAGE` frame.
 
 use crate::destination;
 use crate::error::{Result, failure};
@@ -31,7 +31,7 @@ const RESERVED: [&str; 19] = [
     DELAY,
 ];
 
-/// The caller sets the exchange and the routing key.
+/// Converts a `SEND` frame to a message. The caller must set the exchange and the routing key.
 pub fn from_frame(frame: &Frame, user: &User, now_ms: i64) -> Result<Message> {
     check_user(frame.get("user-id").map(str::as_bytes), user)
         .map_err(|e| failure(e.explanation))?;

@@ -15,9 +15,10 @@ use tidelog_messaging::status::Status;
 use tidelog_messaging::{Connection as _, Delivery, DeliveryId, Outcome};
 use tokio::sync::Notify;
 
-/// Also what a subscription without a prefetch may leave unacknowledged.
+/// The largest prefetch, which is also the limit for a subscription that sets no prefetch.
 const PREFETCH_MAX: u32 = 65_535;
-/// The messages between two checks of the backlog. Each repeats the id of the subscription.
+/// The maximum number of messages that are sent between two checks of the output backlog. It is
+/// limited because each message repeats the id of the subscription.
 const RUN_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +28,7 @@ pub enum AckMode {
     Individual,
 }
 
-/// What `SUBSCRIBE` says about acknowledgements.
+/// The acknowledgement mode and the prefetch that a `SUBSCRIBE` frame asks for.
 #[derive(Debug, Clone, Copy)]
 pub struct Terms {
     pub mode: AckMode,
@@ -58,7 +59,8 @@ impl Terms {
 }
 
 pub struct Subscription {
-    /// Unique in the connection. A message's id is this number and its own.
+    /// A number that is unique in the connection. A message's id begins with this number and the
+    /// message's own sequence number.
     pub number: u64,
     pub id: String,
     pub terms: Terms,
@@ -67,7 +69,7 @@ pub struct Subscription {
     acknowledged: Notify,
 }
 
-/// The numbers of the subscription and of the message.
+/// Returns the number of the subscription and the sequence number of the message from a message id.
 pub fn parse_message_id(text: &str) -> Option<(u64, u64)> {
     let mut parts = text.split('-').map(|part| part.parse().ok());
     Some((parts.next()??, parts.next()??))
@@ -89,7 +91,8 @@ impl Subscription {
         }
     }
 
-    /// Runs until it is aborted. If the consumer ends, it closes the connection.
+    /// Delivers messages until the task is aborted. If the consumer ends, this method closes the
+    /// connection.
     pub async fn deliver(self: Arc<Self>, status: Arc<Status>, version: Version, account: Account) {
         let (mut sequence, mut memory) = (0, account.lasting());
         loop {
@@ -132,7 +135,8 @@ impl Subscription {
                 partition, offset, ..
             },
         ) = (self.subscriber.queue_of(delivery.id), delivery.id);
-        // The position makes the id differ from those of other messages in other connections.
+        // The id includes the queue and the position, so that it differs from the ids of other
+        // messages in other connections.
         let id = format!(
             "{}-{sequence}-{}-{partition}-{offset}",
             self.number, queue.id.0
@@ -149,7 +153,8 @@ impl Subscription {
         message::to_frame(frame, delivery, &queue.definition.name)
     }
 
-    /// Ignores a message that is settled already.
+    /// Settles a message, and in cumulative mode all earlier ones too. A message that is already
+    /// settled is ignored.
     pub fn settle(
         &self,
         sequence: u64,
