@@ -1,7 +1,7 @@
-//! Translates a PUBLISH to a record and back.
+//! Translates a PUBLISH packet to a record and back.
 //!
-//! The header `tl.mqtt` is `qos=N[,retain][,utf8],client=ID`. Correlation data that is not UTF-8 is in
-//! `tl.mqtt-correlation`.
+//! The record's header `tl.mqtt` has the form `qos=N[,retain][,utf8],client=ID`. Correlation data
+//! that is not UTF-8 is stored in the header `tl.mqtt-correlation`.
 
 use crate::codec::{Properties, Property, Publish, id, is_text};
 use crate::session::state::Subscription;
@@ -13,7 +13,7 @@ use tidelog_messaging::{
 
 const FLAGS: &str = "mqtt";
 const CORRELATION: &str = "mqtt-correlation";
-/// Every record of a retained message contains this.
+/// The flag in `tl.mqtt` that every record of a retained message contains.
 pub const RETAIN: &str = ",retain";
 const UTF8: &str = ",utf8";
 const CLIENT: &str = ",client=";
@@ -54,7 +54,7 @@ pub fn message_of(publish: Publish, key: Option<Bytes>, client_id: &str) -> Mess
     message
 }
 
-/// The key, or the empty string if it is not a topic name.
+/// Returns a record's key as a topic name, or the empty string if the key is not a valid name.
 pub fn name_of(key: Option<&[u8]>) -> &str {
     key.and_then(|key| str::from_utf8(key).ok())
         .filter(|key| is_name(key))
@@ -69,10 +69,10 @@ fn extension<'a>(message: &'a Message, name: &str) -> Option<&'a Bytes> {
         .map(|(_, value)| value)
 }
 
-/// A record, of any protocol, as MQTT sees it.
+/// A record that was written through any protocol, with the fields that MQTT needs to deliver it.
 pub struct Envelope {
     pub delivery: Delivery,
-    /// See [`name_of`].
+    /// The record's key as a topic name. See [`name_of`].
     pub key: String,
     pub qos: u8,
     pub is_retained: bool,
@@ -129,20 +129,21 @@ impl Envelope {
         self.delivery.id.offset
     }
 
-    /// Whether the record precedes the offset that `offsets` has for its partition.
+    /// Returns whether the record precedes the offset that `offsets` has for its partition.
     pub fn is_before(&self, offsets: &[i64]) -> bool {
         offsets
             .get(self.partition())
             .is_some_and(|offset| self.offset() < *offset)
     }
 
-    /// Whether the subscription reads the topic, and began before the record.
+    /// Returns whether the subscription reads the topic, and began before the record.
     pub fn follows_start(&self, subscription: &Subscription, topic: &Topic) -> bool {
         let mut all = subscription.starts.iter();
         all.any(|starts| starts.topic_id == topic.id && !self.is_before(&starts.offsets))
     }
 
-    /// An interval of 0 still reaches the subscribers that are connected.
+    /// Returns the time at which the message expires. An expiry interval of 0 counts as one second,
+    /// so that the message still reaches the subscribers that are connected.
     pub fn expires_ms(&self) -> Option<i64> {
         let ttl_ms = self.delivery.message.ttl_ms?;
         Some(
@@ -152,7 +153,8 @@ impl Envelope {
         )
     }
 
-    /// Omits what another protocol has set and MQTT cannot carry.
+    /// Returns the properties for a PUBLISH packet. Values that another protocol has set and that
+    /// MQTT cannot carry are omitted.
     pub fn properties(&self, now_ms: i64) -> Properties {
         let (message, mut all) = (&self.delivery.message, Properties::default());
         if self.is_utf8 {

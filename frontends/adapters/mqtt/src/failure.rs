@@ -1,4 +1,4 @@
-//! Why a request or a connection has failed.
+//! The error type of this crate, which says why a request or a connection has failed.
 
 use crate::codec::Reason;
 use tidelog_messaging::Error;
@@ -9,7 +9,7 @@ pub type Result<T> = std::result::Result<T, Failure>;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Failure {
     pub reason: Reason,
-    /// For the log, and for the client's reason string.
+    /// The description for the log and for the reason string that the client gets.
     pub text: String,
 }
 
@@ -35,7 +35,7 @@ impl Failure {
         )
     }
 
-    /// Whether the request had no effect, and would fail again.
+    /// Returns whether the request had no effect, and would fail again if it were repeated.
     pub fn is_refusal(&self) -> bool {
         !matches!(self.reason, Reason::UNAVAILABLE | Reason::TAKEN_OVER)
     }
@@ -72,7 +72,8 @@ impl From<tokio::task::JoinError> for Failure {
     }
 }
 
-/// Turns a refusal into `None`.
+/// Converts a failure for which [`Failure::is_refusal`] holds into `None`, and passes other
+/// failures on.
 pub fn unless_refused<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(failure) if failure.is_refusal() => Ok(None),

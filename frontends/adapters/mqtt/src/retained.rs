@@ -1,9 +1,12 @@
-//! Retained messages are a view of a Kafka topic in the keyed store, with a field for each name.
+//! Maintains the retained messages of each Kafka topic as a view in the keyed store, which has one
+//! field for each MQTT topic name.
 //!
-//! A publisher advances the view beyond its record before it acknowledges, and a subscriber up to the
-//! start of its subscription. The view therefore agrees with the log's order, whichever broker fails.
+//! A publisher's broker advances the view beyond the record before it acknowledges the publish. A
+//! subscriber's broker advances it up to the start of the subscription. The view therefore agrees
+//! with the order of the log, whichever broker fails.
 //!
-//! A name that has moved has values in several partitions or topics. The cuts of the layout order them.
+//! A name that has moved has values in several partitions or topics. The cuts of the layout decide
+//! which of those values is the newest.
 
 use crate::codec::Reason;
 use crate::envelope::{Envelope, RETAIN};
@@ -22,14 +25,14 @@ use tidelog_messaging::{
 };
 use tidelog_values::clock::now_ms;
 
-/// For each Kafka topic.
+/// The maximum size of the retained messages of one Kafka topic.
 const BYTES_MAX: u64 = 256 << 20;
-/// The keyed store must accept an update with such a record. Only other protocols can write a larger one,
-/// which is not retained.
+/// The maximum size of a retained record, which the keyed store must accept in one update. Only
+/// other protocols can write a larger record, and such a record is not retained.
 const RECORD_BYTES_MAX: usize = 6 << 20;
-/// Room for the headers that are added to a record after its size was checked.
+/// The allowance for the headers that are added to a record after its size was checked.
 const ADDED_HEADER_BYTES: usize = 256;
-/// For how long the view remembers a deletion, in case another partition has an older value.
+/// The time for which the view remembers a deletion, in case another partition has an older value.
 const TOMBSTONE_MS: i64 = 3_600_000;
 
 #[derive(prost::Message)]
@@ -40,10 +43,11 @@ struct Stored {
     offset: i64,
     #[prost(int64, tag = "3")]
     timestamp_ms: i64,
-    /// A tombstone has only the key, and therefore is not a retained message.
+    /// The encoded fields of the record. A tombstone has only the key, and is therefore not a
+    /// retained message.
     #[prost(bytes = "bytes", tag = "4")]
     fields: Bytes,
-    /// See [`Layout::rank`]. 0 without a recorded layout.
+    /// The record's [`Layout::rank`], or 0 if the cluster has no recorded layout.
     #[prost(uint64, tag = "5")]
     rank: u64,
 }
@@ -69,17 +73,19 @@ impl Stored {
 /// The last record of a name in one scan.
 struct Latest {
     stored: Stored,
-    /// Whether the record neither deletes the value nor is dropped.
+    /// Whether the record sets a value, which means that it neither deletes the value nor is
+    /// dropped.
     has_value: bool,
     expires_ms: Option<i64>,
     dropped: Option<MqttDiscard>,
 }
 
-/// What this broker has last seen of a view.
+/// The state of a view that this broker has last seen.
 #[derive(Default)]
 struct Known {
     bytes: u64,
-    /// By partition and [`Topic::recovery`]. The lock lets one update serve all connections that wait.
+    /// The offsets that the view has reached, by partition and [`Topic::recovery`]. The lock lets
+    /// one update serve all connections that wait for it.
     ends: HashMap<(usize, u64), Arc<tokio::sync::Mutex<i64>>>,
 }
 
@@ -96,7 +102,7 @@ fn key(topic: &Topic) -> EntryKey<'_> {
     }
 }
 
-/// Refuses a message that is too large to be retained.
+/// Rejects a message that is too large to be retained.
 pub fn check_size(message: &Message) -> Result<()> {
     let without_body = Message {
         body: Bytes::new(),
@@ -139,7 +145,7 @@ impl Retained {
         Ok(())
     }
 
-    /// Resolves when the view includes the records before `until`.
+    /// Advances the view until it includes the partition's records before `until`.
     pub async fn advance(
         self: &Arc<Self>,
         topic: &Topic,
@@ -159,7 +165,8 @@ impl Retained {
             return Ok(());
         }
         let (this, topic) = (self.clone(), topic.clone());
-        // As a task, the holder of the lock makes progress while its connection waits for something else.
+        // The update runs as a task, so that the holder of the lock makes progress even while its
+        // connection waits for something else.
         let task = tokio::spawn(async move {
             let mut end = lock.lock().await;
             if *end < until {
@@ -228,7 +235,8 @@ impl Retained {
                 ..
             } = latest;
             let (is_stored, expires_ms) = match has_value {
-                // The end of this field would uncover the value in the other topic.
+                // This field is kept without an expiry, because its removal would uncover the value
+                // in the other topic.
                 _ if elsewhere.contains_key(&name) => (true, None),
                 true => (true, expires_ms),
                 false => (
@@ -236,7 +244,8 @@ impl Retained {
                     Some(now_ms + TOMBSTONE_MS),
                 ),
             };
-            // A producer's timestamp in the future must not keep later values out.
+            // The time is capped, so that a producer's timestamp in the future does not keep later
+            // values out.
             let precedence = Precedence {
                 rank: stored.rank,
                 time_ms: stored.timestamp_ms.min(now_ms),
@@ -251,7 +260,8 @@ impl Retained {
         Ok(changes)
     }
 
-    /// The newest fields that the other topics of these names have, under any routes.
+    /// Returns, for each of the names, the precedence of its newest value in the other topics that
+    /// any routes have stored it in.
     async fn elsewhere(
         &self,
         layout: &Layout,
@@ -306,7 +316,8 @@ impl Retained {
         view
     }
 
-    /// Advances the view to the end of the log, and notices the space that expiry has freed.
+    /// Advances the view to the end of the log. If the view appears to be full, this also reads its
+    /// size again, because expiry may have freed space.
     pub async fn refresh(self: &Arc<Self>, topic: &Topic) -> Result<()> {
         for partition in 0..topic.partitions {
             let end = self.core.offsets((topic, partition)).await?.end;
@@ -318,8 +329,9 @@ impl Retained {
         Ok(())
     }
 
-    /// Some candidates for the filter whose names follow `after`, and whether there are more. A name whose
-    /// value was deleted, or replaced in another topic, may have an envelope that is not retained.
+    /// Returns a page of candidates for the filter whose names follow `after`, and whether more
+    /// pages follow. For a name whose value was deleted, or was replaced in another topic, the page
+    /// may contain an envelope that is not marked as retained.
     pub async fn page(
         &self,
         topic: &Topic,
@@ -328,7 +340,8 @@ impl Retained {
     ) -> Result<(Vec<Envelope>, bool)> {
         let path = literal_path(filter);
         let from = format!("{after}\0").max(path.unwrap_or_default().to_owned());
-        // The digit is the character after the slash.
+        // The digit `0` is the character after `/`, so it ends the range of the names below the
+        // path.
         let until = path.map(|path| format!("{path}{}", if is_name(filter) { '\0' } else { '0' }));
         let page = self
             .core
@@ -351,7 +364,9 @@ impl Retained {
     }
 }
 
-/// `is_full` protects the store from Kafka producers, which no check of the capacity refuses.
+/// Returns the last retained record of each name in `records`. `is_full` says that the view has
+/// reached its capacity. It protects the store from Kafka producers, whose writes pass no check of
+/// the capacity.
 fn latest(
     layout: &Layout,
     (topic, partition): (&Topic, usize),

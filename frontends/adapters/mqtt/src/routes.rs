@@ -4,16 +4,16 @@ use crate::system::is_system_filter;
 use crate::topic::{self, covers, covers_levels, first_level, overlaps};
 use std::str::FromStr;
 
-/// `$kafka/TOPIC/KEY` addresses any Kafka topic directly.
+/// The prefix of the names `$kafka/TOPIC/KEY`, which address any Kafka topic directly.
 const DIRECT: &str = "$kafka/";
 const SHARED: &str = "$share/";
 const USER: &str = "{user}";
 
 #[derive(Debug, Clone)]
 pub struct Route {
-    /// As in the setting, without white space around its parts.
+    /// The route as the setting writes it, without white space around its parts.
     text: String,
-    /// With `+` in place of `{user}`.
+    /// The route's topic filter, with `+` in place of `{user}`.
     filter: String,
     user_levels: Vec<usize>,
     pub topic: String,
@@ -21,7 +21,7 @@ pub struct Route {
 }
 
 impl Route {
-    /// Whether the name, or something that the filter matches, is in the user's subtree.
+    /// Returns whether the name, or some name that the filter matches, is in the user's subtree.
     pub fn admits(&self, name_or_filter: &str, user: &str) -> bool {
         let mut levels = self
             .user_levels
@@ -30,7 +30,7 @@ impl Route {
         levels.all(|level| [user, "+", "#"].contains(&level))
     }
 
-    /// The part of the name that chooses the partition.
+    /// Returns the part of the name that is hashed to choose the partition.
     pub fn hashed<'a>(&self, name: &'a str) -> &'a str {
         name.match_indices('/')
             .nth(self.hashed_levels - 1)
@@ -93,7 +93,7 @@ impl FromStr for Routes {
 }
 
 impl Routes {
-    /// A value of the setting that yields these routes.
+    /// Returns a value of the setting that yields these routes.
     pub(crate) fn text(&self) -> String {
         Vec::from_iter(self.0.iter().map(|route| &*route.text)).join(",")
     }
@@ -102,7 +102,7 @@ impl Routes {
         self.0.iter().find(|route| covers(&route.filter, name))
     }
 
-    /// The routes of the names that the filter may match.
+    /// Returns the routes of the names that the filter may match.
     pub(crate) fn reached_by(&self, filter: &str) -> Vec<&Route> {
         let last = self
             .0
@@ -114,7 +114,7 @@ impl Routes {
             .collect()
     }
 
-    /// Whether a name that the filter matches may be stored in the Kafka topic.
+    /// Returns whether a name that the filter matches may be stored in the Kafka topic.
     pub(crate) fn reaches(&self, filter: &str, topic: &str) -> bool {
         self.reached_by(filter)
             .iter()
@@ -125,7 +125,7 @@ impl Routes {
         self.0.iter().map(|route| &*route.topic)
     }
 
-    /// Whether a route confines users to their subtrees of the Kafka topic.
+    /// Returns whether a route confines users to their subtrees of the Kafka topic.
     pub(crate) fn confines(&self, topic: &str) -> bool {
         self.0
             .iter()
@@ -138,7 +138,7 @@ pub fn direct(text: &str) -> Option<(&str, Option<&str>)> {
     text.strip_prefix(DIRECT).map(first_level)
 }
 
-/// The name of a record under `$kafka/`.
+/// Returns the name under `$kafka/` of a record with this topic and key.
 pub fn direct_name(topic: &str, key: &str) -> String {
     let slash = if key.is_empty() { "" } else { "/" };
     format!("{DIRECT}{topic}{slash}{key}")
@@ -171,12 +171,13 @@ impl<'a> Address<'a> {
             && self.direct.map_or(!self.keys.is_empty(), is_kafka_topic)
     }
 
-    /// Whether the subscription gets the broker's own values under `$SYS`.
+    /// Returns whether the subscription gets the broker's own values under `$SYS`.
     pub fn is_system(&self) -> bool {
         self.group.is_none() && self.direct.is_none() && is_system_filter(self.keys)
     }
 
-    /// A key that is not a topic name is passed as the empty string.
+    /// Returns whether the filter matches a record's key. The caller passes the empty string for a
+    /// key that is not a topic name.
     pub fn matches(&self, key: &str) -> bool {
         match self.direct {
             Some(_) if key.is_empty() => matches!(self.keys, "" | "#"),

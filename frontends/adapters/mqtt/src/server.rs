@@ -1,4 +1,5 @@
-//! What the connections of one broker share, and what a user may publish.
+//! The state that all MQTT connections of one broker share, and the routing and authorization of
+//! publishes.
 
 use crate::codec::{Property, Publish, Reason, id};
 use crate::envelope::message_of;
@@ -19,11 +20,12 @@ use tidelog_messaging::{
 };
 use tokio::time::sleep;
 
-/// Bounds how much of the log a new subscription has to search for retained messages.
+/// How often the broker advances the views of retained messages. This bounds how much of the log a
+/// new subscription has to search for them.
 const RETAINED_INTERVAL: Duration = Duration::from_secs(15);
 const ROUTES_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A broker, as this adapter sees it.
+/// The traits of the broker that this adapter uses.
 pub trait Core: Messaging + KeyedStore + Documents {}
 
 impl<T: Messaging + KeyedStore + Documents> Core for T {}
@@ -33,9 +35,9 @@ pub struct Settings {
     pub session_expiry_seconds_max: u32,
     /// Whether a user needs a permission for each client id.
     pub has_client_id_acls: bool,
-    /// The largest packet that a client may send.
+    /// The size of the largest packet that a client may send.
     pub packet_bytes_max: usize,
-    /// The most subscriptions of one session.
+    /// The maximum number of subscriptions of one session.
     pub subscriptions_max: usize,
 }
 
@@ -49,7 +51,7 @@ pub struct Server {
     pub(crate) counting: Counting,
 }
 
-/// Where the messages of a topic name are stored.
+/// The Kafka topic and the partition key under which the messages of a topic name are stored.
 pub struct Location<'a> {
     topic: &'a str,
     pub partition_key: &'a str,
@@ -59,9 +61,10 @@ pub struct Location<'a> {
 pub struct Target {
     pub topic: Topic,
     pub partition: usize,
-    /// `None` unless the cluster's routes have chosen the partition.
+    /// The inputs that determined the partition, or `None` if the cluster's routes did not choose
+    /// it.
     pub placement: Option<Placement>,
-    /// The version of the layout at that time.
+    /// The version of the layout when the partition was chosen.
     pub layout: Option<u64>,
 }
 
@@ -76,7 +79,7 @@ impl Target {
     }
 }
 
-/// A publish that is authorized, and where it goes.
+/// A publish that has been authorized, with the partition that it goes to.
 pub struct Routed {
     pub target: Target,
     pub message: Message,
@@ -104,14 +107,15 @@ impl Server {
         })
     }
 
-    /// The periodic work of a broker with MQTT listeners. Never returns.
+    /// Runs the periodic work of a broker with MQTT listeners. The future never resolves.
     pub fn maintain(self: Arc<Server>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             tokio::join!(self.record_routes(), self.follow_retained());
         })
     }
 
-    /// Makes this broker's routes those of the cluster, and closes the earlier ones.
+    /// Makes this broker's routes those of the cluster, and closes the earlier generations when
+    /// that is due.
     async fn record_routes(&self) {
         loop {
             let recorded = match self.layouts.adopt().await {
@@ -125,7 +129,7 @@ impl Server {
         }
     }
 
-    /// Keeps the retained messages close to the ends of the routes' topics.
+    /// Keeps the views of retained messages close to the ends of the routed topics.
     async fn follow_retained(&self) {
         loop {
             sleep(RETAINED_INTERVAL).await;
@@ -143,7 +147,7 @@ impl Server {
         }
     }
 
-    /// Whether the user sees the whole Kafka topic, and not only a subtree.
+    /// Returns whether the user sees the whole Kafka topic, and not only a subtree.
     pub(crate) fn is_unconfined(&self, routes: &Routes, user: &User, topic: &str) -> bool {
         !routes.confines(topic) || self.core.administers_topic(user, topic)
     }
@@ -197,8 +201,8 @@ impl Server {
         })
     }
 
-    /// Authorizes a write of the name, and chooses its partition. [`Server::complete`] must follow the
-    /// commit.
+    /// Authorizes a write of the name, and chooses its partition. The caller must call
+    /// [`Server::complete`] after the commit.
     pub(crate) async fn place(
         &self,
         client: &Client,
@@ -231,7 +235,8 @@ impl Server {
         }
     }
 
-    /// Does what must precede the acknowledgement of the records before `end`.
+    /// Confirms the placement of the committed records before `end`, and advances the view if they
+    /// are retained. The caller must not acknowledge the records before this method returns.
     pub(crate) async fn complete(
         &self,
         target: &Target,
@@ -250,8 +255,8 @@ impl Server {
         Ok(())
     }
 
-    /// Whether the name is a bridge's report of its state, and has no route. A bridge could not connect if
-    /// such a message or will were refused, so the broker accepts and discards it.
+    /// Returns whether the name is a bridge's report of its state, and has no route. A bridge could
+    /// not connect if such a message or will were rejected, so the broker accepts and discards it.
     pub(crate) fn discards(&self, name: &str) -> bool {
         is_bridge_state(name) && is_name(name) && self.layouts.current().routes().of(name).is_none()
     }

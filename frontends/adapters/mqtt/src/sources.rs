@@ -1,4 +1,4 @@
-//! Which Kafka topics a subscription reads, and which of their records it gets.
+//! Decides which Kafka topics a subscription reads, and which of their records it gets.
 
 use crate::codec::{Options, Reason};
 use crate::envelope::Envelope;
@@ -11,10 +11,11 @@ use crate::topic::literal_path;
 use std::collections::BTreeSet;
 use tidelog_messaging::{Client, Selection, Topic, TopicAccess, User};
 
-/// With more filters, sending them with each scan costs more than the records that they exclude.
+/// The maximum number of filters in the selection of a scan. With more filters, sending them with
+/// each scan costs more than reading the records that they exclude.
 const SELECTED_PATHS_MAX: usize = 1000;
 
-/// The session that a record may be for.
+/// The session for which records are selected.
 #[derive(Clone, Copy)]
 pub struct Subscriber<'a> {
     pub user: &'a User,
@@ -22,7 +23,8 @@ pub struct Subscriber<'a> {
     pub layout: &'a Layout,
 }
 
-/// What a scan of the log must return for these filters on keys.
+/// Returns the selection with which a scan of the log finds every record whose key one of the
+/// filters may match.
 pub fn selection<'a>(filters: impl Iterator<Item = &'a str>) -> Selection {
     let paths = filters
         .take(SELECTED_PATHS_MAX + 1)
@@ -34,8 +36,9 @@ pub fn selection<'a>(filters: impl Iterator<Item = &'a str>) -> Selection {
 }
 
 impl Server {
-    /// The Kafka topics that a subscription reads under the current routes, and that the user may read.
-    /// Only a subscription to the broker's own values can have none.
+    /// Returns the Kafka topics that a subscription reads under the current routes, and that the
+    /// user may read. The result is empty only for a subscription to the broker's own values under
+    /// `$SYS`.
     pub(crate) async fn sources(
         &self,
         client: &Client,
@@ -105,7 +108,7 @@ impl Server {
         }
     }
 
-    /// Whether a subscription gets a record of one of its Kafka topics.
+    /// Returns whether a subscription gets a record of one of its Kafka topics.
     pub(crate) fn selects(
         &self,
         Subscriber {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio::time::Instant;
 
-/// Where a Mosquitto bridge reports whether it is connected.
+/// The prefix of the names under which a Mosquitto bridge reports whether it is connected.
 const BRIDGE_STATES: &str = "$SYS/broker/connection/";
 
 pub struct Value {
@@ -46,8 +46,8 @@ pub static VALUES: [Value; 10] = [
     counter!("bytes/sent", bytes_sent),
 ];
 
-/// Whether the filter matches one of the [`VALUES`], or is below `$SYS/broker/`. As in Mosquitto, a
-/// subscription to a value that does not exist is granted.
+/// Returns whether the filter matches one of the [`VALUES`], or is below `$SYS/broker/`. As in
+/// Mosquitto, a subscription to a value that does not exist is granted.
 pub fn is_system_filter(filter: &str) -> bool {
     filter.starts_with("$SYS/")
         && (filter.starts_with("$SYS/broker/")
@@ -85,7 +85,7 @@ impl Statistics {
     }
 }
 
-/// Counts a client as connected until it is dropped.
+/// A guard that counts a client as connected until the guard is dropped.
 pub struct Connected(Arc<Statistics>);
 
 impl Connected {

@@ -1,4 +1,4 @@
-//! Topic names and filters (section 4.7).
+//! Validates and matches topic names and topic filters (section 4.7).
 
 use crate::codec::is_text;
 use std::collections::{HashMap, HashSet};
@@ -23,12 +23,14 @@ pub fn is_filter(text: &str) -> bool {
     is_within_limits(text) && text.rsplit('/').enumerate().all(is_level)
 }
 
-/// Whether the filter matches all that `inner` does, which is a name or a filter.
+/// Returns whether the filter matches every name that `inner` matches. `inner` is a name or a
+/// filter.
 pub fn covers(filter: &str, inner: &str) -> bool {
     !hides(filter, inner) && covers_levels(filter, inner)
 }
 
-/// Like [`covers`], without the rule for names that begin with `$`.
+/// Compares like [`covers`], but without the rule that a leading wildcard does not match names that
+/// begin with `$`.
 pub fn covers_levels(filter: &str, inner: &str) -> bool {
     let mut rest = inner.split('/');
     for level in filter.split('/') {
@@ -42,7 +44,7 @@ pub fn covers_levels(filter: &str, inner: &str) -> bool {
     rest.next().is_none()
 }
 
-/// Whether some name matches both filters.
+/// Returns whether some name matches both filters.
 pub fn overlaps(one: &str, other: &str) -> bool {
     let (mut left, mut right) = (one.split('/'), other.split('/'));
     loop {
@@ -60,7 +62,7 @@ fn hides(filter: &str, name: &str) -> bool {
     name.starts_with('$') && filter.starts_with(WILDCARDS)
 }
 
-/// The levels before the first wildcard, unless they are empty.
+/// Returns the levels of the filter before its first wildcard, or `None` if that prefix is empty.
 pub fn literal_path(filter: &str) -> Option<&str> {
     let end = filter
         .find(WILDCARDS)
@@ -68,7 +70,8 @@ pub fn literal_path(filter: &str) -> Option<&str> {
     Some(&filter[..end]).filter(|path| !path.is_empty())
 }
 
-/// Finds the subscribers of a name, as [`covers_levels`] would. Each node is a level of some filters.
+/// An index that finds the subscribers of a name, as [`covers_levels`] would. Each node is one
+/// level of one or more filters.
 #[derive(Debug, Clone)]
 pub struct Trie<T = u64> {
     children: HashMap<Box<str>, Box<Trie<T>>>,

@@ -1,17 +1,20 @@
-//! Parses packets.
+//! Decodes MQTT packets from the bytes that a client has sent.
 
 use super::properties::Place;
 use super::wire::{Reader, require, varint};
 use super::{AckKind, BRIDGE_FLAG, Connect, Options, Packet, Properties, Publish, Reason, Version};
 use bytes::BytesMut;
 
-/// The most filters in one packet.
+/// The maximum number of topic filters in one SUBSCRIBE or UNSUBSCRIBE packet.
 const FILTERS_MAX: usize = 2048;
 
-/// Takes the next packet from the input, if it is complete. A CONNECT states its own version.
+/// Takes the next packet from `input`, or returns `None` if the packet is incomplete. A CONNECT
+/// packet is decoded with the version that it states, not with `version`.
 ///
 /// # Errors
-/// The reason with which to disconnect. A packet that is too large fails as soon as its header has come.
+///
+/// Returns the reason code with which to disconnect the client. A packet of more than `bytes_max`
+/// bytes fails as soon as its fixed header has arrived.
 pub fn decode(
     input: &mut BytesMut,
     version: Version,
@@ -72,7 +75,8 @@ impl Body {
                 let (reason, properties) = self.outcome(Place::Disconnect)?;
                 Packet::Disconnect(reason, properties)
             }
-            // AUTH, without an authentication method.
+            // This is an AUTH packet, which is only allowed if the connection uses an
+            // authentication method.
             0xf0 => return Err(Reason::PROTOCOL_ERROR),
             _ => return Err(Reason::MALFORMED),
         })
@@ -91,7 +95,7 @@ impl Body {
         }
     }
 
-    /// A reason code and properties, which may both be omitted.
+    /// Reads the reason code and the properties at the end of a packet. The sender may omit both.
     fn outcome(&mut self, place: Place) -> Result<(Reason, Properties), Reason> {
         Ok(match (self.version, self.reader.0.len()) {
             (Version::V31 | Version::V311, _) | (_, 0) => (Reason::SUCCESS, Properties::default()),
@@ -165,7 +169,8 @@ impl Body {
                 qos == 0 && !is_retained
             }
             && (has_user || !has_password || self.version == Version::V5);
-        // Version 3.1 ignores unused flags, and lets the packet end before the credentials that it announces.
+        // Version 3.1 ignores unused flags, and allows the packet to end before the credentials
+        // that its flags announce.
         let is_lenient = self.version == Version::V31;
         require(
             is_valid || is_lenient && !(has_will && qos == 3),

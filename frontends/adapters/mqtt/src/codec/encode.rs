@@ -1,10 +1,11 @@
-//! Writes packets.
+//! Encodes MQTT packets.
 
 use super::wire::{insert_length, put_binary};
 use super::{BRIDGE_FLAG, Connect, Packet, Properties, Publish, Reason, Version};
 
 impl Packet {
-    /// Appends the packet. Its strings must satisfy [`is_text`](super::is_text).
+    /// Appends the encoded packet to `out`. The packet's strings must satisfy
+    /// [`is_text`](super::is_text).
     pub fn encode(&self, version: Version, out: &mut Vec<u8>) {
         let start = out.len();
         out.push(0);
@@ -12,7 +13,8 @@ impl Packet {
         insert_length(start + 1, out);
     }
 
-    /// Returns the packet's first byte.
+    /// Appends the variable header and the payload to `out`, and returns the first byte of the
+    /// fixed header.
     fn put_body(&self, version: Version, out: &mut Vec<u8>) -> u8 {
         let (is_v5, none) = (version == Version::V5, Properties::default());
         let mut put_header = |id: &u16, properties: &Properties| {

@@ -1,4 +1,5 @@
-//! The packets of MQTT 3.1, 3.1.1 and 5. The versions before 5 omit properties, and most reason codes.
+//! The packets of MQTT 3.1, 3.1.1 and 5. The versions before 5 omit properties, and most reason
+//! codes.
 
 mod decode;
 mod encode;
@@ -22,7 +23,7 @@ pub enum Version {
 }
 
 impl Version {
-    /// The protocol name of a CONNECT.
+    /// Returns the protocol name that a CONNECT packet of this version carries.
     fn protocol_name(self) -> &'static str {
         match self {
             Version::V31 => "MQIsdp",
@@ -31,20 +32,20 @@ impl Version {
     }
 }
 
-/// A Mosquitto bridge adds this to the protocol level of the versions before 5.
+/// The bit that a Mosquitto bridge sets in the protocol level of the versions before 5.
 const BRIDGE_FLAG: u8 = 0x80;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Packet {
     Connect(Box<Connect>),
-    /// Before version 5, `reason` is the return code of those versions.
+    /// A CONNACK packet. Before version 5, `reason` holds the return code of those versions.
     ConnAck {
         has_session: bool,
         reason: Reason,
         properties: Properties,
     },
     Publish(Publish),
-    /// With the packet id.
+    /// A PUBACK, PUBREC, PUBREL or PUBCOMP packet, with its packet id and its reason code.
     Ack(AckKind, u16, Reason),
     Subscribe {
         id: u16,
@@ -70,7 +71,8 @@ pub enum AckKind {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Connect {
     pub version: Version,
-    /// The client is another broker, whose subscriptions have No Local and Retain As Published.
+    /// Whether the client is another broker, whose subscriptions get the options No Local and
+    /// Retain As Published.
     pub is_bridge: bool,
     pub client_id: String,
     pub is_clean: bool,
@@ -84,7 +86,7 @@ pub struct Connect {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Publish {
     pub topic: String,
-    /// 0 at QoS 0.
+    /// The packet id, which is 0 at QoS 0.
     pub id: u16,
     pub qos: u8,
     pub is_retained: bool,
@@ -93,12 +95,12 @@ pub struct Publish {
     pub payload: Bytes,
 }
 
-/// The options of a subscription, as they are encoded.
+/// The options of a subscription, as the byte that a SUBSCRIBE packet carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options(pub u8);
 
 impl Options {
-    /// Adds No Local and Retain As Published.
+    /// Returns these options with No Local and Retain As Published set, as a bridge needs them.
     #[must_use]
     pub fn for_bridge(self) -> Options {
         Options(self.0 | 4 | 8)

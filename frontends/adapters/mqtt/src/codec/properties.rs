@@ -3,7 +3,8 @@
 use super::wire::{Reader, Reason, insert_length, put_binary, put_varint, require};
 use bytes::Bytes;
 
-/// A decoded property takes several times the memory of an encoded one.
+/// The maximum number of properties in one list. It is limited because a decoded property takes
+/// several times the memory of an encoded one.
 const PROPERTIES_MAX: usize = 2048;
 
 /// The identifiers of properties.
@@ -30,7 +31,7 @@ pub mod id {
     pub const MAXIMUM_PACKET_SIZE: u8 = 0x27;
 }
 
-/// Where a list of properties is.
+/// The packet, or the part of a packet, that contains a list of properties.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Place {
     Connect,
@@ -45,7 +46,7 @@ pub enum Place {
 
 enum Kind {
     Flag,
-    /// With the width in bytes, and the lowest value.
+    /// An integer of fixed size, with its width in bytes and its lowest valid value.
     Integer(usize, u32),
     Varint,
     Text,
@@ -53,7 +54,8 @@ enum Kind {
     Pair,
 }
 
-/// Properties that only other servers send are allowed nowhere.
+/// Returns the type of a property and the places where it is allowed. A property that only other
+/// servers send is allowed nowhere.
 fn definition(property: u8) -> (Kind, &'static [Place]) {
     use Place::*;
     match property {
@@ -101,7 +103,7 @@ pub enum Property {
     Pair(String, String),
 }
 
-/// In the order of the packet, each with its [`id`].
+/// A list of properties in the order of the packet, each with its [`id`].
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Properties(pub Vec<(u8, Property)>);
 

@@ -1,3 +1,5 @@
+//! Tests the decoding and encoding of packets.
+
 use super::*;
 use bytes::BytesMut;
 use proptest::collection::vec;

@@ -1,8 +1,8 @@
-//! Reason codes, integers and strings.
+//! The basic types of the wire format: reason codes, integers and strings.
 
 use bytes::Bytes;
 
-/// A reason code of MQTT 5. In a SUBACK, the lowest three are the granted QoS.
+/// A reason code of MQTT 5. In a SUBACK, the codes 0 to 2 state the granted QoS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reason(pub u8);
 
@@ -36,7 +36,7 @@ impl Reason {
         self.0 >= 0x80
     }
 
-    /// The return code of a CONNACK in version 3.1.1.
+    /// Converts the reason code to the return code of a CONNACK before version 5.
     pub fn return_code(self) -> Reason {
         Reason(match self {
             Reason::SUCCESS => 0,
@@ -49,8 +49,9 @@ impl Reason {
     }
 }
 
-/// Whether MQTT can carry the string. A receiver may disconnect for control characters and
-/// non-characters, so a message with one could block a subscriber's session for good.
+/// Returns whether MQTT can carry the string. A receiver may disconnect when it sees a control
+/// character or a non-character, so a message that contains one could block a subscriber's session
+/// permanently.
 pub fn is_text(text: &str) -> bool {
     let is_disallowed = |c: char| {
         c.is_control() || matches!(c, '\u{fdd0}'..='\u{fdef}') || c as u32 & 0xfffe == 0xfffe
@@ -62,7 +63,8 @@ pub fn require(condition: bool, otherwise: Reason) -> Result<(), Reason> {
     condition.then_some(()).ok_or(otherwise)
 }
 
-/// The value and the length of a variable byte integer, or `None` if it is incomplete.
+/// Decodes a variable byte integer. Returns its value and its length in bytes, or `None` if it is
+/// incomplete.
 pub fn varint(bytes: &[u8]) -> Result<Option<(usize, usize)>, Reason> {
     let mut value = 0;
     for (index, byte) in bytes.iter().take(4).enumerate() {
@@ -74,7 +76,7 @@ pub fn varint(bytes: &[u8]) -> Result<Option<(usize, usize)>, Reason> {
     require(bytes.len() < 4, Reason::MALFORMED).map(|()| None)
 }
 
-/// The rest of a packet.
+/// A reader of the bytes of a packet that have not been decoded yet.
 pub struct Reader(pub Bytes);
 
 impl Reader {
@@ -122,13 +124,13 @@ pub fn put_varint(mut value: usize, out: &mut Vec<u8>) {
     out.push(value as u8);
 }
 
-/// The bytes must be fewer than 65,536.
+/// Appends `bytes` with a length prefix of two bytes. The caller must pass fewer than 65,536 bytes.
 pub fn put_binary(bytes: impl AsRef<[u8]>, out: &mut Vec<u8>) {
     out.extend((bytes.as_ref().len() as u16).to_be_bytes());
     out.extend_from_slice(bytes.as_ref());
 }
 
-/// Inserts, at `start`, the length of what follows it.
+/// Inserts the length of `out[start..]` at `start`, as a variable byte integer.
 pub fn insert_length(start: usize, out: &mut Vec<u8>) {
     let end = out.len();
     put_varint(end - start, out);

@@ -1,5 +1,7 @@
-//! Decides which backlog a session must read before anything else: that before a cut, and that before the
-//! start of a subscription whose retained messages are due.
+//! Finds the backlog that a session must deliver before any other record.
+//!
+//! There are two such backlogs: the records before a cut of the layout, and the records before the
+//! start of a subscription whose retained messages have yet to be sent.
 
 use crate::layout::history::{Cut, offsets_of};
 use crate::session::state::{Offsets, Progress};
@@ -7,14 +9,16 @@ use std::ops::Range;
 
 #[derive(Debug, PartialEq)]
 pub struct Gap {
-    /// The index of the topic's cursors.
+    /// The index of the topic in [`Progress::cursors`].
     pub cursors: usize,
     pub partition: usize,
     pub offsets: Range<i64>,
 }
 
-/// `surviving` applies forced recoveries to the offsets of a cut. No gap reaches beyond the start of a
-/// replay, because the records there are newer than its retained messages.
+/// Returns the next range of offsets that the session must read first, if there is one.
+///
+/// `surviving` lowers the offsets of a cut after a forced recovery. No gap reaches beyond the start
+/// of a replay, because the records there are newer than the replay's retained messages.
 pub fn next_gap(
     cuts: &[Cut],
     progress: &Progress,
@@ -79,7 +83,8 @@ mod tests {
         }
     }
 
-    /// Moves the cursors over every gap, and returns the topic, the partition and the offsets of each.
+    /// Moves the cursors over every gap, and returns the topic, the partition and the offsets of
+    /// each.
     fn gaps(cuts: &[Cut], progress: &mut Progress) -> Vec<(usize, usize, Range<i64>)> {
         let mut all = Vec::new();
         while let Some(gap) = next_gap(cuts, progress, Offsets::clone) {

@@ -1,4 +1,7 @@
-//! Reads what the feeds do not have. A connection runs one load at a time, as a task.
+//! Reads the messages that a session cannot take from a feed: a backlog in the log, retained
+//! messages, and deliveries that must be sent again.
+//!
+//! A connection runs one such catch-up read at a time, as a task of its own.
 
 use super::link::Link;
 use crate::envelope::Envelope;
@@ -17,24 +20,25 @@ use tidelog_messaging::{Client, Error, LogRecord, Selection, Topic, TopicAccess}
 use tokio::task::JoinHandle;
 
 pub enum CatchUpResult {
-    /// The records from a cursor to `end`.
+    /// The selected records of a partition, from the session's cursor up to `end`.
     Backlog {
         topic: Arc<Topic>,
         partition: usize,
         records: VecDeque<LogRecord>,
         end: i64,
     },
-    /// A page for the session's first replay.
+    /// A page of retained messages for the session's first pending replay.
     Retained {
         topic: Arc<Topic>,
         messages: VecDeque<Envelope>,
         has_more: bool,
     },
-    /// The message of a packet id, unless it is a retained message that was replaced or has expired.
+    /// A packet id and the message to send again. The message is `None` if it is a retained message
+    /// that was replaced or has expired.
     Resend(u32, Option<Box<(Topic, Envelope)>>),
-    /// The record of this packet id was deleted, or the user may no longer read it.
+    /// A packet id whose record was deleted, or whose topic the user may no longer read.
     Unrepeatable(u32),
-    /// Records that the session needs were deleted from this topic.
+    /// The name of a topic from which records that the session needs were deleted.
     Lost(String),
 }
 
@@ -63,7 +67,8 @@ impl Drop for CatchUpRead {
 }
 
 impl CatchUpRead {
-    /// `read` is repeated if the user has no memory for its result at first.
+    /// Spawns a task that runs `read` once the user's delivery quota allows it. The task repeats
+    /// `read` if the user has no memory for its result at first.
     fn start(
         link: &Link,
         read: impl Fn() -> BoxFuture<'static, Result<CatchUpResult>> + Send + 'static,

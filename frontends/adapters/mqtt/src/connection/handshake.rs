@@ -1,4 +1,5 @@
-//! From CONNECT to CONNACK: authenticates the client, takes over its session and stores its will.
+//! The handshake from CONNECT to CONNACK, which authenticates the client, takes over its session
+//! and stores its will.
 
 use super::link::{ALIASES_MAX, Link, RECEIVE_MAX, Status};
 use super::outbound::Outbound;
@@ -21,10 +22,11 @@ use tidelog_values::clock::now_ms;
 use tokio::time::timeout;
 
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The largest will fits, with an OAuth token.
+/// The maximum size of a CONNECT packet, which is enough for the largest will and an OAuth token.
 const CONNECT_BYTES_MAX: usize = 128 << 10;
 const CLIENT_ID_BYTES_MAX: usize = 256;
-/// With a client id, this names the group whose ACLs decide who may use the id.
+/// The prefix that turns a client id into the name of a group, whose ACLs decide which users may
+/// use the id.
 const CLIENT_ID_GROUP_PREFIX: &str = "mqtt-client.";
 const KEEP_ALIVE_SECONDS_MAX: u16 = 3600;
 
@@ -89,7 +91,7 @@ pub async fn open(server: Arc<Server>, accepted: Accepted) -> Option<Box<Task>> 
     match begin(&mut link, &connect, will).await {
         Ok((has_session, outbound)) => {
             if !link.socket.send(&Packet::ConnAck {
-                // Version 3.1 reserves this flag.
+                // Version 3.1 has no Session Present flag, and reserves its bit.
                 has_session: has_session && connect.version != Version::V31,
                 reason: Reason::SUCCESS,
                 properties,
@@ -133,7 +135,7 @@ async fn refuse(
     tracing::debug!("refused MQTT client {}: {}", transport.peer(), failure.text);
     let reason = match (socket.version, failure.reason) {
         (Version::V31 | Version::V311, reason) => reason.return_code(),
-        // A CONNACK cannot have this code.
+        // The reason code "Session taken over" is not allowed in a CONNACK.
         (Version::V5, Reason::TAKEN_OVER) => Reason::BUSY,
         (Version::V5, reason) => reason,
     };
@@ -146,7 +148,8 @@ async fn refuse(
     None
 }
 
-/// Applies the server's limits. Returns the session's expiry, and the properties of the CONNACK.
+/// Applies the server's limits to a CONNECT packet. Returns the session expiry interval in seconds,
+/// and the properties of the CONNACK.
 fn negotiate(server: &Server, connect: &mut Connect) -> (u32, Properties) {
     let (is_v5, mut properties) = (connect.version == Version::V5, Properties::default());
     properties.add_number(id::RECEIVE_MAXIMUM, RECEIVE_MAX as u32);

@@ -1,4 +1,5 @@
-//! The client's publishes. Each is acknowledged after its commit, in the order of arrival.
+//! Handles the client's PUBLISH and PUBREL packets. The broker acknowledges each publish after its
+//! commit, in the order of arrival.
 
 use super::intents::{follow_former_attempt, record_intents};
 use super::link::{ALIASES_MAX, Link, RECEIVE_MAX};
@@ -25,20 +26,24 @@ struct Pending {
 #[derive(Default)]
 pub struct Inbound {
     pending: VecDeque<Pending>,
-    /// Consecutive publishes with QoS 2 of a persistent session, which share their commits.
+    /// Consecutive QoS 2 publishes of a persistent session, which are collected so that they share
+    /// their commits.
     gathered: Vec<(u16, Routed)>,
-    /// The packet ids with QoS 2 of this connection that the client has not released.
+    /// The packet ids of this connection's QoS 2 publishes for which the client has not sent
+    /// PUBREL.
     unreleased: HashSet<u16>,
     aliases: HashMap<u32, (String, Charge)>,
-    /// The version of the layout that has placed the publishes above.
+    /// The version of the layout under which the pending and the gathered publishes were routed.
     layout: Option<u64>,
     pub throttled_until: Option<Instant>,
 }
 
 impl Inbound {
-    /// Whether the broker has stopped reading, for its own reasons.
+    /// Returns whether the broker has stopped handling packets, because too many publishes are
+    /// pending or the client is throttled.
     pub fn is_paused(&self) -> bool {
-        // One more than a client may send, so that the pings of a client within its limit are read.
+        // The broker accepts one more publish than a client may send, so that it still reads the
+        // pings of a client that stays within its limit.
         self.pending.len() > RECEIVE_MAX || self.throttled_until.is_some()
     }
 
@@ -81,7 +86,8 @@ impl Inbound {
             }
         };
         if routed.target.layout != self.layout {
-            // The name may have moved, and only one partition keeps writes in order.
+            // The new layout may have moved the name, and writes only keep their order within one
+            // partition, so the earlier publishes must be committed first.
             self.drain(link).boxed().await?;
             self.layout = routed.target.layout;
         }
@@ -116,10 +122,10 @@ impl Inbound {
         self.pending.push_back(Pending { qos, id, outcome });
     }
 
-    /// Whether the log has the publish with QoS 2 and this packet id already.
+    /// Returns whether the log already has the QoS 2 publish with this packet id.
     async fn is_repeated(&mut self, link: &mut Link, id: u16) -> Result<bool> {
         if self.unreleased.contains(&id) {
-            // The first attempt may still be refused.
+            // The first attempt may still be rejected, so its outcome must be known first.
             self.drain(link).await?;
         }
         let is_known = !self.unreleased.insert(id);
@@ -169,7 +175,8 @@ impl Inbound {
         Ok(())
     }
 
-    /// Queues the refusal, or fails if the client cannot be told in an acknowledgement.
+    /// Queues an acknowledgement that rejects the publish. Fails if no acknowledgement can report
+    /// the failure to this client.
     fn refuse(&mut self, link: &mut Link, qos: u8, id: u16, failure: Failure) -> Result<()> {
         check_reportable(link, qos, &failure)?;
         if qos == 2 {
@@ -179,7 +186,7 @@ impl Inbound {
         Ok(())
     }
 
-    /// Handles PUBREL.
+    /// Handles a PUBREL packet, and responds with PUBCOMP.
     pub fn release(&mut self, link: &mut Link, id: u16) -> Result<()> {
         if self.gathered.iter().any(|(other, _)| *other == id) {
             return Err(Failure::new(
@@ -213,7 +220,8 @@ impl Inbound {
         for run in gathered.chunk_by(|(_, a), (_, b)| partition(a) == partition(b)) {
             match self.append_run(link, run).await {
                 Err(failure) if failure.is_refusal() => {
-                    // Only the messages that the topic rejects on their own are refused.
+                    // The messages are appended again one by one, so that only those fail that the
+                    // topic rejects on their own.
                     for single in run.chunks(1) {
                         if let Err(failure) = self.append_run(link, single).await {
                             self.refuse(link, 2, single[0].0, failure)?;
@@ -226,7 +234,8 @@ impl Inbound {
         Ok(())
     }
 
-    /// Appends publishes for one partition, whose intents are committed.
+    /// Appends QoS 2 publishes that go to the same partition. Their intents must already be
+    /// committed.
     async fn append_run(&mut self, link: &mut Link, run: &[(u16, Routed)]) -> Result<()> {
         let (session, target) = (&mut link.session, &run[0].1.target);
         let since = run
@@ -266,7 +275,7 @@ impl Inbound {
         Ok(())
     }
 
-    /// Acknowledges the publishes that are committed. Ready when none is pending.
+    /// Acknowledges the publishes that are committed. Returns `Ready` when no publish is pending.
     pub fn poll_responses(&mut self, link: &mut Link, context: &mut Context) -> Poll<Result<()>> {
         while let Some(first) = self.pending.front_mut() {
             let (qos, id, outcome) = (
@@ -294,13 +303,14 @@ impl Inbound {
         Poll::Ready(Ok(()))
     }
 
-    /// Waits until all publishes so far are acknowledged.
+    /// Waits until all publishes that have arrived so far are acknowledged.
     pub async fn drain(&mut self, link: &mut Link) -> Result<()> {
         self.append_gathered(link).await?;
         poll_fn(|context| self.poll_responses(link, context)).await
     }
 
-    /// Waits for the publishes of a connection that has ended, so that its will follows them.
+    /// Waits for the pending publishes of a connection that has ended, so that its will is appended
+    /// after them.
     pub async fn finish(self) {
         for pending in self.pending {
             if pending
@@ -321,7 +331,8 @@ fn check_reportable(link: &Link, qos: u8, failure: &Failure) -> Result<()> {
     }
 }
 
-/// The client may use the packet id again after the next response, which therefore waits for a save.
+/// Removes the receipt of a QoS 2 publish, and returns whether it existed. The client may reuse the
+/// packet id after the next response, so that response is held until the session is saved.
 fn forget_receipt(link: &mut Link, id: u16) -> bool {
     let existed = link.session.state.receipts.remove(&id).is_some();
     if existed {

@@ -1,5 +1,7 @@
-//! Makes every attempt of a publish with QoS 2 go to the partition of the first, where the leader finds
-//! a record that is there already.
+//! Sends every attempt of a QoS 2 publish to the partition of the first attempt, whose leader can
+//! detect that it already has the record.
+//!
+//! The session stores an [`Intent`] for each such publish before the first attempt.
 
 use super::link::Link;
 use crate::envelope::name_of;
@@ -11,7 +13,7 @@ use crate::session::state::{Intent, Part};
 use std::collections::HashMap;
 use tidelog_messaging::{Error, Selection};
 
-/// Gives each publish an intent, or the one of its earlier attempt.
+/// Records an intent for each publish, or reuses the intent of its earlier attempt.
 pub async fn record_intents(link: &mut Link, gathered: &mut [(u16, Routed)]) -> Result<()> {
     let (session, mut ends) = (&mut link.session, HashMap::new());
     for (id, routed) in gathered {
@@ -45,8 +47,11 @@ pub async fn record_intents(link: &mut Link, gathered: &mut [(u16, Routed)]) -> 
     Ok(())
 }
 
-/// Handles an earlier attempt that other routes have sent to another topic. While those routes are open,
-/// this attempt goes there too. Afterwards, returns whether the earlier one is a message in that topic.
+/// Handles a publish whose earlier attempt went to another topic under earlier routes.
+///
+/// While those routes are open, this function redirects the new attempt to the same topic. Once
+/// they are closed, it searches that topic, and returns `true` if the earlier attempt became a
+/// message there.
 pub async fn follow_former_attempt(link: &mut Link, id: u16, routed: &mut Routed) -> Result<bool> {
     let (core, target) = (&link.server.core, &mut routed.target);
     let intent = link.session.state.receipts.get(&id);

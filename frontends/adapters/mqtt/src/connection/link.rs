@@ -1,4 +1,5 @@
-//! What the parts of a connection share, and what other tasks see of it.
+//! The state that the parts of a connection share, and the status that other tasks see of the
+//! connection.
 
 use super::socket::Socket;
 use crate::codec::Reason;
@@ -15,27 +16,28 @@ use tidelog_messaging::budget::Charge;
 use tidelog_messaging::{Client, Connection, ConnectionInfo, MqttDiscard};
 use tokio::sync::Notify;
 
-/// The limits that a CONNACK announces.
+/// The Receive Maximum that a CONNACK announces.
 pub const RECEIVE_MAX: usize = 256;
+/// The Topic Alias Maximum that a CONNACK announces.
 pub const ALIASES_MAX: usize = 16;
 
 pub struct Link {
     pub server: Arc<Server>,
     pub client: Client,
     pub session: Session,
-    /// The version that the session's subscriptions have followed.
+    /// The version of the layout that the session's subscriptions follow.
     pub layout: Arc<Layout>,
-    /// The session expiry of the CONNACK.
+    /// The session expiry interval that the handshake has granted.
     pub expiry_seconds: u32,
     pub is_bridge: bool,
     pub socket: Socket,
     pub status: Arc<Status>,
-    /// For the state of the session.
+    /// The memory that is charged to the user for the state of the session.
     pub memory: Charge,
 }
 
 impl Link {
-    /// Saves the session, and frees the output that has waited for that.
+    /// Saves the session, and releases the output that was held until the save.
     pub async fn commit(&mut self) -> Result<()> {
         self.memory.set(self.session.state.memory_bytes());
         self.session.save().await?;
@@ -55,7 +57,7 @@ impl Link {
         }
     }
 
-    /// Adds the user to a persistent session, once the cluster can store that.
+    /// Records the user in a persistent session, if the cluster's `metadata.version` can store it.
     pub fn store_user(&mut self) {
         let session = &mut self.session;
         if self.layout.version.is_some()
@@ -67,7 +69,8 @@ impl Link {
         }
     }
 
-    /// Ends a session that would otherwise skip messages silently.
+    /// Expires a session that would otherwise skip messages of `source` silently, and returns the
+    /// failure that ends its connection.
     pub fn lose_session(&mut self, source: &str) -> Failure {
         let text =
             format!("unread messages of '{source}' were deleted, or are no longer accessible");
@@ -84,7 +87,7 @@ impl Link {
 
 pub struct Status {
     pub info: Mutex<ConnectionInfo>,
-    /// Why the connection has been asked to close.
+    /// The reason for which the connection has been asked to close.
     pub closing: OnceLock<Failure>,
     pub wake: Arc<Notify>,
 }

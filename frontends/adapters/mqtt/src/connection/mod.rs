@@ -1,4 +1,4 @@
-//! The life of a connection.
+//! Serves a connection from its handshake until its session is released.
 
 mod catch_up;
 mod catch_up_reads;
@@ -24,7 +24,8 @@ use tidelog_messaging::Accepted;
 use tidelog_websocket::Endpoint;
 use tokio::time::timeout;
 
-/// Some clients use the root path unless they are given another.
+/// The WebSocket endpoint. It includes the root path, because some clients use that path unless
+/// they are given another.
 const ENDPOINT: Endpoint = Endpoint {
     paths: &["/mqtt", "/"],
     subprotocols: &["mqtt", "mqttv3.1"],
@@ -35,7 +36,8 @@ const ENDPOINT: Endpoint = Endpoint {
 pub fn serve(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let transport = accepted.session.clone();
-        // Each phase is boxed, so that an idle connection has only the memory of its own phase.
+        // Each phase is boxed, so that an idle connection only holds the memory of its current
+        // phase.
         if let Some(mut task) = handshake::open(server, accepted).boxed().await {
             let ending = task.run(&*transport).boxed().await;
             task.finish(ending).boxed().await;
@@ -43,7 +45,7 @@ pub fn serve(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> 
     })
 }
 
-/// Like [`serve`], after the WebSocket handshake.
+/// Performs the WebSocket handshake, and then serves the connection like [`serve`].
 pub fn serve_websocket(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let upgrade = tidelog_websocket::accept(accepted.reader, accepted.writer, &ENDPOINT);

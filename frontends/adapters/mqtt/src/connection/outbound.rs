@@ -1,5 +1,9 @@
-//! Chooses the next delivery: first those to repeat, then a backlog that later messages must not overtake,
-//! then retained messages, then the records at the cursors, which take turns with shared subscriptions.
+//! Chooses the next message to deliver to the client, in this order:
+//!
+//! 1. Deliveries of an earlier connection that must be sent again.
+//! 2. A backlog that later messages must not overtake.
+//! 3. Retained messages.
+//! 4. The records at the session's cursors, which take turns with shared subscriptions.
 
 use super::catch_up::next_gap;
 use super::catch_up_reads::{CatchUpRead, CatchUpResult};
@@ -20,15 +24,17 @@ use tidelog_messaging::budget::{Charge, SMALL_BYTES_MAX};
 use tidelog_messaging::{MqttDiscard, Outcome, Topic};
 use tokio::time::Instant;
 
-/// Deliveries wait while this much output is queued.
+/// The amount of queued output at which deliveries pause.
 const OUTPUT_BYTES: usize = 64 << 10;
-/// The steps of one turn, after which the connection reads again.
+/// The maximum number of delivery steps in one iteration, after which the connection reads its
+/// input again.
 const STEPS_MAX: usize = 1024;
 
 /// A Kafka topic that the session has cursors in.
 pub struct Source {
     pub tap: Tap,
-    /// Earlier records are not delivered at QoS 0, because another connection may have sent them.
+    /// The end offsets of the partitions when this connection began to read the topic. Earlier
+    /// records are not delivered at QoS 0, because another connection may have sent them.
     pub connected_at: Vec<i64>,
 }
 
@@ -40,7 +46,8 @@ pub struct Outbound {
     pub is_past_cuts: bool,
     catch_up_read: Option<CatchUpRead>,
     catch_up_result: Option<(CatchUpResult, Charge)>,
-    /// While the user is short of memory, its connections take turns to send one message each.
+    /// The wait for memory. While the user is short of memory, its connections take turns to send
+    /// one message each.
     room: RoomWait,
     turn: Option<Charge>,
     rotation: usize,
@@ -96,7 +103,8 @@ impl Outbound {
             .find(|source| source.tap.topic().id == topic_id)
     }
 
-    /// Forgets what was read for subscriptions that have changed. The session's state says what to read.
+    /// Cancels the catch-up read and discards its result, because the subscriptions have changed.
+    /// Nothing is lost, since the session's state determines what is read next.
     pub fn discard_catch_up_read(&mut self) {
         (self.catch_up_read, self.catch_up_result) = (None, None);
     }
@@ -109,7 +117,8 @@ impl Outbound {
         link.session.touch_moved_cursors();
     }
 
-    /// The cursors that may have messages after them, apart from those that are only now arriving.
+    /// Returns the cursors that may have undelivered messages after them. Records that the feed has
+    /// not read yet do not count.
     pub fn lagging_cursors(&self, link: &mut Link) -> Vec<Offsets> {
         self.skip_unselected(link);
         let is_lagging = |cursors: &&Offsets| {
@@ -120,7 +129,8 @@ impl Outbound {
         all.filter(is_lagging).cloned().collect()
     }
 
-    /// Returns whether there is something new to deliver.
+    /// Polls the wait for memory, the catch-up read and the shared subscriptions. Returns whether
+    /// there is something new to deliver.
     pub fn poll_events(&mut self, context: &mut Context) -> Result<bool> {
         if let Poll::Ready(Some(turn)) = self.room.poll(context) {
             self.turn = Some(turn);
@@ -155,11 +165,13 @@ impl Outbound {
         Ok(())
     }
 
-    /// Without room, it starts to wait for a turn.
+    /// Returns whether the user's memory allows another delivery. If it does not, the connection
+    /// starts to wait for its turn.
     fn has_room(&mut self, link: &Link) -> bool {
         let account = &link.client.account;
         let has_subscriptions = !link.session.state.subscriptions.is_empty();
-        // Sending what is in memory already is what releases it.
+        // Messages that are already in memory may always be sent, because sending them releases
+        // their memory.
         let has_messages = self.catch_up_result.is_some()
             || self.memberships.as_ref().is_some_and(|m| m.has_ready());
         if !has_subscriptions || has_messages || account.has_room() {
@@ -217,7 +229,8 @@ impl Outbound {
             self.is_past_cuts = !has_replays;
             return None;
         };
-        // The feed may not have noticed a new partition yet.
+        // The feed may not have noticed a new partition yet, so the partition may still lack a
+        // cursor.
         let cursors = &mut progress.cursors[gap.cursors];
         let partitions = cursors.offsets.len().max(gap.partition + 1);
         cursors.offsets.resize(partitions, 0);
@@ -239,7 +252,8 @@ impl Outbound {
             }
             Some(Next::Record(record)) => {
                 if let Err(failure) = self.send_record(link, &topic, &record.envelope) {
-                    // The feed no longer has the record, and must not move the cursor over it.
+                    // The record has left the feed without being sent, so the feed must not move
+                    // the cursor over it.
                     self.sources.clear();
                     return Err(failure);
                 }
@@ -258,7 +272,8 @@ impl Outbound {
                     return Err(link.lose_session(&topic.name));
                 }
             }
-            // The session goes back when the client connects again.
+            // The connection ends, and the session's cursors are rewound when the client connects
+            // again.
             Some(Next::Ended(End::TopicRecovered)) => {
                 let text = format!("'{}' has been through a forced recovery", topic.name);
                 return Err(Failure::new(Reason::UNAVAILABLE, text));
@@ -267,7 +282,7 @@ impl Outbound {
         Ok(true)
     }
 
-    /// Returns what remains.
+    /// Handles the next message of a finished catch-up read, and returns the rest of its result.
     fn step_catch_up_result(
         &mut self,
         link: &mut Link,
@@ -314,7 +329,7 @@ impl Outbound {
                 );
             }
             CatchUpResult::Unrepeatable(id) => {
-                // The client may have acknowledged the message during the load.
+                // The client may have acknowledged the message during the catch-up read.
                 let flight = self.window.first_unsent(link);
                 if let Some(flight) = flight.filter(|flight| flight.id == *id).cloned() {
                     return Err(link.lose_session(&flight.topic));
@@ -399,7 +414,8 @@ impl Outbound {
                 self.window
                     .send(link, (topic, &envelope), flight, Some(lease))?;
             }
-            // The queue's filter is coarser than the subscription's, which all members have in common.
+            // The queue's filter is coarser than the subscription's. All members have the same
+            // subscription filter, so none of them wants this message.
             Some(_) => {
                 member.check_confinement(link)?;
                 lease.settle(Outcome::Accept);
@@ -409,7 +425,7 @@ impl Outbound {
         Ok(true)
     }
 
-    /// Returns the unacknowledged messages of shared subscriptions.
+    /// Returns the unacknowledged messages of shared subscriptions to their queues.
     pub async fn close(self) {
         if let Some(memberships) = self.memberships {
             memberships.close().await;

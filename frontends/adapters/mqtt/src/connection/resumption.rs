@@ -1,4 +1,4 @@
-//! Continues the subscriptions of a session: on a new connection, and under new routes.
+//! Resumes the subscriptions of a session on a new connection, and after a change of the routes.
 
 use super::link::Link;
 use super::outbound::Outbound;
@@ -16,13 +16,15 @@ use tidelog_messaging::{Topic, TopicAccess};
 struct Addition {
     filter: String,
     topic: Topic,
-    /// The generation that has routed the filter there, and its starts. `None` if the user has only
-    /// gained a permission, so that the subscription begins at the end.
+    /// The generation that first routed the filter to the topic, with its start offsets. It is
+    /// `None` if the user has only gained a permission, in which case the subscription begins at
+    /// the end of the topic.
     start: Option<(u64, Offsets)>,
 }
 
-/// Continues the stored subscriptions. If the session cannot continue without skipping messages,
-/// because they were deleted or the user may no longer read them, returns where they were.
+/// Resumes the stored subscriptions. If the session cannot continue without skipping messages,
+/// because they were deleted or the user may no longer read them, returns the topic or the filter
+/// of those messages.
 pub async fn resume(link: &mut Link, outbound: &mut Outbound) -> Result<Option<String>> {
     let (server, mut logs) = (link.server.clone(), Logs::default());
     for part in rewind(&mut link.session.state, &*server.core) {
@@ -48,7 +50,7 @@ pub async fn resume(link: &mut Link, outbound: &mut Outbound) -> Result<Option<S
             .iter()
             .filter(|it| it.topic_id == topic.id && !it.is_released && it.retained_name.is_none());
         let needed = needed.map(|flight| (flight.partition as usize, flight.offset));
-        // The cursor of a partition that was added later is 0.
+        // A partition that was added later has the cursor 0, so it is checked too.
         let positions = (0..offsets.len()).map(|partition| (partition, cursors.of(partition)));
         if positions.chain(needed).any(is_deleted) {
             return Ok(Some(topic.name));
@@ -73,13 +75,15 @@ pub async fn follow_layout(link: &mut Link, outbound: &mut Outbound) -> Result<(
         Ok(Some(source)) => link.lose_session(&source),
         Err(failure) => failure,
     };
-    // The feeds must not move the cursors over the records of the filters that they still lack.
+    // The session keeps the previous layout, so that the feeds do not move its cursors over the
+    // records of filters that were not attached.
     link.layout = previous;
     Err(failure)
 }
 
-/// Makes every subscription read the topics of the session's layout. With `is_connected`, it has
-/// those of an earlier layout already. Returns a source that the user may no longer read.
+/// Attaches every subscription to its topics under the session's layout. With `is_connected`, the
+/// subscriptions are already attached to the topics of an earlier layout. Returns the filter or the
+/// topic that the user may no longer read, if there is one.
 async fn attach_all(
     link: &mut Link,
     outbound: &mut Outbound,
@@ -91,7 +95,8 @@ async fn attach_all(
     for (filter, subscription) in HashMap::clone(&link.session.state.subscriptions) {
         let address = Address::of(&filter);
         let mut topics = match server.sources(&link.client, &layout, address).await {
-            // The filter has lost its routes, and may still have a backlog.
+            // No current route matches the filter, but it may still have a backlog under earlier
+            // routes.
             Err(failure) if failure.reason == Reason::INVALID_FILTER && layout.has_former() => {
                 Vec::new()
             }
@@ -179,8 +184,8 @@ async fn add_topic(
     Ok(())
 }
 
-/// Stops reading the topics of earlier routes where they have nothing more for a subscription, so that
-/// their retention or their deletion does not end the session.
+/// Detaches each subscription from the topics of earlier routes that have no more records for it,
+/// so that the retention or the deletion of those topics does not end the session.
 pub fn release_former_topics(link: &mut Link, outbound: &mut Outbound) {
     let (layout, state) = (&link.layout, &mut link.session.state);
     if !layout.has_former() {

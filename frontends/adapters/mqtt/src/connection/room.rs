@@ -5,7 +5,8 @@ use futures_util::future::{BoxFuture, pending};
 use std::task::{Context, Poll, ready};
 use tidelog_messaging::budget::Charge;
 
-/// A wait never ends if the budget closes the account, which ends the connection.
+/// A wait for memory. If the budget closes the account, the wait never ends, because the connection
+/// ends instead.
 #[derive(Default)]
 pub struct RoomWait(Option<BoxFuture<'static, Charge>>);
 
@@ -14,7 +15,7 @@ impl RoomWait {
         self.0.is_some()
     }
 
-    /// Waits until the user's requests are admitted and `charge` has grown to `bytes`.
+    /// Starts to wait until the user's requests are admitted and `charge` has grown to `bytes`.
     pub fn start(&mut self, mut charge: Charge, bytes: usize) {
         self.0 = Some(Box::pin(async move {
             let is_open = charge.account().admit().await.is_ok();
@@ -25,7 +26,7 @@ impl RoomWait {
         }));
     }
 
-    /// `None` if no wait has been started.
+    /// Polls the wait, and yields the grown charge. Yields `None` if no wait has been started.
     pub fn poll(&mut self, context: &mut Context) -> Poll<Option<Charge>> {
         let Some(wait) = &mut self.0 else {
             return Poll::Ready(None);

@@ -1,4 +1,5 @@
-//! Shared subscriptions. Each is a queue on each of its Kafka topics, and a connection is a consumer.
+//! Consumes shared subscriptions. A shared subscription is one queue on each of its Kafka topics,
+//! and each subscribed connection is a consumer of those queues.
 
 use super::link::Link;
 use crate::codec::Reason;
@@ -20,28 +21,32 @@ use tidelog_messaging::{
 };
 use tokio::sync::mpsc;
 
-/// Only this many memberships of a session prefetch much, so that a thousand take about 20 MiB.
+/// The number of a session's memberships that get a large prefetch. The others get a small one, so
+/// that a thousand memberships take about 20 MiB.
 const LARGE_PREFETCHES_MAX: usize = 4;
 const LARGE_PREFETCH_BYTES: u64 = 1 << 20;
 const SMALL_PREFETCH_BYTES: u64 = 16 << 10;
-/// A group of clean sessions outlasts the failure of their broker by this time.
+/// The minimum time for which a shared subscription survives without consumers. A group of clean
+/// sessions therefore outlasts the failure of their broker by this time.
 const IDLE_EXPIRY_SECONDS_MIN: u32 = 60;
-/// The attribute of a queue that has the generation of the routes at its creation.
+/// The queue attribute that records the generation of the routes in which the queue was created.
 const GENERATION: &str = "mqtt.generation";
-/// A queue starts this much earlier than its route, because other clocks give the records their times.
+/// The time by which a queue starts earlier than its route, because the timestamps of the records
+/// come from other clocks.
 const CLOCK_MARGIN_MS: i64 = 60_000;
 
 pub struct Member {
     pub filter: String,
     pub topic: Topic,
     is_unconfined: bool,
-    /// After an UNSUBSCRIBE, which may also delete the queue.
+    /// Whether the client has unsubscribed, which may also delete the queue.
     has_left: AtomicBool,
     consumer: Box<dyn Consumer>,
 }
 
 impl Member {
-    /// Returns the deliveries that wait for the client's window to the group.
+    /// Returns to the queue those deliveries of this member that still wait for the client's
+    /// window.
     fn return_unsent(self: &Arc<Self>, ready: &mut VecDeque<(Arc<Member>, Delivery)>) {
         let mut outcomes = Vec::new();
         ready.retain(|(member, delivery)| {
@@ -54,7 +59,8 @@ impl Member {
         }
     }
 
-    /// A member that has come to see less than its group must not discard the others' messages.
+    /// Fails if the user's confinement to a subtree has changed since the member joined. A member
+    /// that sees fewer messages than its group must not discard the messages of the other members.
     pub fn check_confinement(&self, link: &Link) -> Result<()> {
         match is_unconfined(link, &self.topic.name) == self.is_unconfined {
             true => Ok(()),
@@ -66,7 +72,8 @@ impl Member {
     }
 }
 
-/// A message that this connection holds. It keeps the consumer open after an UNSUBSCRIBE.
+/// A message of a shared subscription that this connection holds. The lease keeps the consumer open
+/// after an UNSUBSCRIBE.
 pub struct Lease {
     pub member: Arc<Member>,
     id: DeliveryId,
@@ -75,7 +82,7 @@ pub struct Lease {
 
 impl Lease {
     pub fn settle(self, outcome: Outcome) {
-        // If the outcome is lost, the message is delivered again.
+        // The result is not awaited, because a lost outcome only causes a redelivery.
         drop(self.member.consumer.settle(vec![(self.id, outcome)]));
         self.member.consumer.grant(Credit {
             messages: 1,
@@ -85,7 +92,7 @@ impl Lease {
 }
 
 pub struct Memberships {
-    /// By token.
+    /// The members, by the token of their consumer.
     members: HashMap<u64, Arc<Member>>,
     last_token: u64,
     sender: ConsumerEvents,
@@ -106,7 +113,7 @@ impl Default for Memberships {
     }
 }
 
-/// A selector for at least the keys that the filter matches.
+/// Builds a selector that matches at least the keys that the topic filter `keys` matches.
 fn selector(keys: &str) -> Option<Filter> {
     let escaped = |text: &str| {
         text.replace('!', "!!")
@@ -118,7 +125,8 @@ fn selector(keys: &str) -> Option<Filter> {
         |pattern: String| Filter::parse(&format!("sys.Key LIKE '{pattern}' ESCAPE '!'")).ok();
     match keys {
         "" | "#" => None,
-        // The number of characters after a pattern's first wildcard is limited.
+        // A LIKE pattern may only have a limited number of characters after its first wildcard, so
+        // a longer filter falls back to its literal prefix.
         _ => like(escaped(keys).replace("/#", "%").replace('+', "%"))
             .or_else(|| like(escaped(literal_path(keys)?) + "%")),
     }
@@ -128,7 +136,7 @@ fn is_unconfined(link: &Link, topic: &str) -> bool {
     !link.layout.has_confined(topic) || link.server.core.administers_topic(&link.client.user, topic)
 }
 
-/// The generation of the routes in which a queue was created.
+/// Returns the generation of the routes in which a queue was created.
 fn generation_of(queue: &Queue) -> u64 {
     let mut attributes = queue.definition.attributes.iter();
     match attributes.find(|(name, _)| name == GENERATION) {
@@ -137,8 +145,8 @@ fn generation_of(queue: &Queue) -> u64 {
     }
 }
 
-/// Makes the session a member of the group's queue on each topic. A topic that the routes have led to
-/// since the group began gets a queue that starts where its route did.
+/// Makes the session a member of the group's queue on each topic. If the routes have led to a topic
+/// only since the group began, the topic's queue starts where its route started.
 async fn enrol(
     link: &mut Link,
     (filter, subscription): (&str, &Subscription),
@@ -205,7 +213,8 @@ impl Memberships {
         !self.ready.is_empty()
     }
 
-    /// Starts a consumer on all the topics that lack one, or on none.
+    /// Starts a consumer on each of the topics that lacks one. Either all of these consumers start,
+    /// or none does.
     pub async fn join(
         &mut self,
         link: &mut Link,
@@ -265,7 +274,7 @@ impl Memberships {
         }
     }
 
-    /// Returns whether deliveries have come.
+    /// Handles the events of the consumers, and returns whether deliveries have arrived.
     pub fn poll_events(&mut self, context: &mut Context) -> Result<bool> {
         let mut has_deliveries = false;
         while let Poll::Ready(Some((token, event))) = self.events.poll_recv(context) {

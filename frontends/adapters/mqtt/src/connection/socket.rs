@@ -1,4 +1,4 @@
-//! A connection's buffers. An idle connection has none.
+//! Reads and writes the packets of a connection. An idle connection holds no buffers.
 
 use super::room::RoomWait;
 use crate::codec::{self, Packet, Properties, Reason, Version, id};
@@ -19,7 +19,8 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::time::{Instant, timeout};
 
 const READ_BYTES: usize = 32 << 10;
-/// A buffer of this size is part of the cost of an idle connection.
+/// The buffer size that is not charged to the user, because it is part of the cost of an idle
+/// connection.
 const UNCHARGED_BYTES: usize = 1 << 10;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -27,18 +28,19 @@ pub struct Socket {
     reader: Box<dyn AsyncRead + Send + Unpin>,
     writer: Box<dyn AsyncWrite + Send + Unpin>,
     input: BytesMut,
-    /// Changes only at the next read, so it also covers the packets that are being handled.
+    /// The memory that is charged for the input. It changes only at the next read, so it also
+    /// covers the packets that are being handled.
     input_charge: Charge,
     input_room: RoomWait,
     upload: UploadWatch,
-    /// When a large packet that is incomplete must have grown.
+    /// The deadline by which a large, incomplete packet must have grown.
     pub stalled_at: Option<Instant>,
     output: Vec<u8>,
     output_charge: Charge,
     written: usize,
-    /// The output from here on depends on state that is not committed yet.
+    /// The position from which the output depends on session state that is not committed yet.
     held_from: Option<usize>,
-    /// A write has failed. The client's last packets are still read.
+    /// Whether a write has failed. The broker still reads the client's last packets after that.
     pub is_broken: bool,
     pub version: Version,
     /// The client's Maximum Packet Size.
@@ -76,14 +78,16 @@ impl Socket {
         }
     }
 
-    /// Whether the broker has stopped reading, because of the user's memory or its quota of time.
+    /// Returns whether the broker has stopped reading, because the user has exceeded its memory or
+    /// its quota of time.
     pub fn is_paused(&self) -> bool {
         self.input_room.is_waiting()
     }
 
     fn poll_input_room(&mut self, context: &mut Context) -> Poll<()> {
         if !self.is_paused() {
-            // The rest of a read would keep the buffer of the earlier packets alive.
+            // A small remainder is copied, because it would otherwise keep the whole buffer of the
+            // earlier packets alive.
             if self.input.len() < self.input_charge.bytes() / 4 {
                 self.input = BytesMut::from(&self.input[..]);
             }
@@ -120,7 +124,7 @@ impl Socket {
         Poll::Ready(result.is_ok() && !buffer.filled().is_empty())
     }
 
-    /// Reads more input. `false` if it has ended.
+    /// Reads more input, and yields `false` if the input has ended.
     pub fn poll_fill(&mut self, context: &mut Context) -> Poll<bool> {
         ready!(self.poll_input_room(context));
         let is_open = ready!(self.poll_read(context));
@@ -157,7 +161,7 @@ impl Socket {
         })
     }
 
-    /// Queues the packet, unless it is too large for the client.
+    /// Queues the packet, unless it is too large for the client. Returns whether it was queued.
     pub fn send(&mut self, packet: &Packet) -> bool {
         let start = self.output.len();
         packet.encode(self.version, &mut self.output);
@@ -176,7 +180,8 @@ impl Socket {
         fits
     }
 
-    /// Sends a packet with a reason string, if that fits.
+    /// Queues a packet with `text` as its reason string, or without the string if the packet cannot
+    /// carry it.
     pub fn send_explained(&mut self, text: &str, packet: impl Fn(Properties) -> Packet) {
         let mut properties = Properties::default();
         properties.add_text(id::REASON_STRING, text);
@@ -189,7 +194,7 @@ impl Socket {
         self.output.len()
     }
 
-    /// The packets that follow must not be written before the session is saved.
+    /// Holds back the packets that are queued from now on, until the session is saved.
     pub fn hold(&mut self) {
         self.held_from.get_or_insert(self.output.len());
     }
@@ -207,7 +212,7 @@ impl Socket {
             .truncate(self.held_from.take().unwrap_or(usize::MAX));
     }
 
-    /// Ready when the output is empty.
+    /// Writes the queued output, and returns `Ready` when none is left.
     pub fn poll_flush(&mut self, context: &mut Context) -> Poll<()> {
         assert!(
             !self.is_held(),
@@ -237,8 +242,8 @@ impl Socket {
         Pin::new(&mut self.writer).poll_flush(context)
     }
 
-    /// Reads until the client closes too, because unread input would reset the connection, and the
-    /// client could lose the last packets.
+    /// Flushes the output and closes the socket. It reads until the client closes too, because
+    /// unread input would reset the connection, and the client could then lose the last packets.
     pub async fn close(mut self) {
         (self.input, self.input_room) = (BytesMut::new(), RoomWait::default());
         self.input_charge.set(0);

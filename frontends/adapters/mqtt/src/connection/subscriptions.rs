@@ -17,14 +17,17 @@ use std::collections::hash_map::Entry;
 use std::ops::Range;
 use tidelog_messaging::{MqttDiscard, Topic};
 
-/// Each shared subscription is a queue of the catalog, with a consumer.
+/// The maximum number of shared subscriptions of a session. It is limited because each of them is a
+/// queue in the catalog, with a consumer.
 const SHARED_MAX: usize = 1000;
-/// The limit on all the filters of a session, which keeps its state within one request to the store.
+/// The maximum total size of a session's filters, which keeps its state within one request to the
+/// keyed store.
 const FILTER_BYTES_MAX: usize = 2 << 20;
-/// A session may grow to this size without asking the store.
+/// The size to which a session may grow without a check of the user's limit in the keyed store.
 const UNCHECKED_BYTES: usize = 4 << 10;
 
-/// The offsets of the topics' partitions, which are requested once for each packet.
+/// A cache of the offset ranges of partitions by topic id, so that they are requested only once for
+/// each packet.
 #[derive(Default)]
 pub struct Logs(HashMap<[u8; 16], Vec<Range<i64>>>);
 
@@ -49,7 +52,7 @@ impl Logs {
         ))
     }
 
-    /// Pairs each topic with its ends.
+    /// Pairs each topic with the end offsets of its partitions.
     async fn ends(&mut self, core: &dyn Core, topics: Vec<Topic>) -> Result<Vec<(Topic, Offsets)>> {
         let mut all = Vec::new();
         for topic in topics {
@@ -60,7 +63,8 @@ impl Logs {
     }
 }
 
-/// Whether the user may store more. The store is asked at most once for each packet.
+/// Whether the user may store more session state. The keyed store is asked at most once for each
+/// packet.
 enum Growth {
     Unchecked,
     Allowed,
@@ -88,7 +92,7 @@ impl Growth {
     }
 }
 
-/// Returns the reason codes of the SUBACK.
+/// Adds the subscriptions of a SUBSCRIBE packet, and returns the reason codes for the SUBACK.
 pub async fn subscribe(
     link: &mut Link,
     outbound: &mut Outbound,
@@ -206,7 +210,8 @@ async fn add(
     } else if is_new
         && let Err(failure) = join(link, outbound, (filter, &subscription), topics).await
     {
-        // The session may have become a member on some of the topics.
+        // The session may already have become a member on some of the topics, so it must either
+        // leave them or keep the subscription.
         if failure.is_refusal() {
             let member = link.session.member(&subscription);
             groups::leave(&server, &link.client.user.name, filter, member).await?;
@@ -221,7 +226,8 @@ async fn add(
 
 pub fn store(link: &mut Link, filter: &str, subscription: Subscription) {
     let session = &mut link.session;
-    // Brokers that predate the layouts would end a session with a subscription to their own values.
+    // A subscription to `$SYS` values is only stored once the cluster has layouts, because a broker
+    // without them would end a session that has such a subscription.
     if link.layout.version.is_some()
         || !subscription.starts.is_empty()
         || !Address::of(filter).is_system()
@@ -246,8 +252,8 @@ pub async fn join(
         .await
 }
 
-/// Adds a filter to the topic's feed. A topic that the session has not read yet begins at `starts`, and
-/// its records count as live from `ends` on.
+/// Adds a filter to the topic's feed. A topic that the session has not read yet begins at `starts`,
+/// and its records count as live from `ends` on.
 pub fn attach(
     link: &mut Link,
     outbound: &mut Outbound,
@@ -257,7 +263,8 @@ pub fn attach(
 ) {
     let cursors = &mut link.session.state.progress.cursors;
     if cursors.iter().all(|cursors| cursors.topic_id != topic.id) {
-        // Most sessions read one topic, and idle ones should be small.
+        // Only one element is reserved, because most sessions read one topic, and idle sessions
+        // should be small.
         cursors.reserve_exact(1);
         cursors.push(starts.clone());
         link.session.touch(Part::Progress);
@@ -279,7 +286,8 @@ pub fn attach(
     }
 }
 
-/// Returns the reason codes of the UNSUBACK.
+/// Removes the subscriptions of an UNSUBSCRIBE packet, and returns the reason codes for the
+/// UNSUBACK.
 pub async fn unsubscribe(
     link: &mut Link,
     outbound: &mut Outbound,
@@ -300,7 +308,8 @@ pub async fn unsubscribe(
             let member = link.session.member(&subscription);
             let user = &link.client.user.name;
             if let Err(failure) = groups::leave(&link.server, user, &filter, member).await {
-                // The session is saved without the subscriptions that have ended so far.
+                // The session will be saved without the subscriptions that have ended so far, so
+                // their cursors must be removed too.
                 remove_unused(link, outbound);
                 return Err(failure);
             }

@@ -1,4 +1,5 @@
-//! Sends the values under `$SYS` that a session subscribes to. They are not stored, and have QoS 0.
+//! Sends the values under `$SYS` that a session subscribes to. These messages are not stored, and
+//! have QoS 0.
 
 use super::link::Link;
 use crate::codec::{Packet, Publish, id};
@@ -7,14 +8,15 @@ use crate::topic::covers;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The default of Mosquitto's `sys_interval`.
+/// The interval between updates, which is the default of Mosquitto's `sys_interval`.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// A client that is this far behind misses an update, and gets the values of a later one.
+/// The amount of queued output at which a client misses an update. The client gets the values of a
+/// later update instead.
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
 
 pub struct SystemUpdates {
     pub due_at: Instant,
-    /// What the client has last got of each value.
+    /// The text of each value that was last sent to the client.
     sent: [String; VALUES.len()],
 }
 
@@ -35,7 +37,7 @@ impl SystemUpdates {
         }
     }
 
-    /// Sends the values that have changed.
+    /// Sends the values that have changed, if an update is due.
     pub fn send_if_due(&mut self, link: &mut Link, now: Instant) {
         if now >= self.due_at {
             self.due_at = now + INTERVAL;

@@ -1,5 +1,5 @@
-//! The loop of an open connection. Each turn handles the buffered packets, delivers what it can, saves
-//! the session if the output depends on that, and then waits.
+//! The loop of an open connection. Each iteration handles the buffered packets, delivers as many
+//! messages as possible, saves the session if the output depends on its state, and then waits.
 
 use super::inbound::Inbound;
 use super::link::Link;
@@ -23,16 +23,17 @@ use tokio::time::{Instant, sleep_until};
 const SAVE_DELAY: Duration = Duration::from_secs(1);
 /// How often the cursors of a session without deliveries are saved.
 const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(60);
-/// The broker stops reading from a client that does not read its responses.
+/// The amount of queued output at which the broker stops reading from a client, because the client
+/// does not read its responses.
 const OUTPUT_BYTES_MAX: usize = 2 << 20;
-/// What [`Transport::ended`] reports when the broker stops.
+/// The text that [`Transport::ended`] reports when the broker stops.
 const SHUTDOWN: &str = "broker shutdown";
 
 pub struct Task {
     link: Link,
     inbound: Inbound,
     outbound: Outbound,
-    /// Set once the session has subscribed to the broker's own values.
+    /// The updates of the `$SYS` values, once the session has subscribed to any of them.
     system: Option<Box<SystemUpdates>>,
     registration: Registration,
     connected: Connected,
@@ -68,7 +69,7 @@ impl Task {
         })
     }
 
-    /// Succeeds if the client has ended the connection.
+    /// Runs the connection until it ends. Returns `Ok` if the client has ended it.
     pub async fn run(&mut self, transport: &dyn Transport) -> Result<()> {
         let status = self.link.status.clone();
         let (mut ended, mut timer) = (transport.ended(), pin!(sleep_until(self.save_at)));
@@ -92,7 +93,8 @@ impl Task {
             }
             self.save_if_due(now).await?;
             let deadline = self.deadline();
-            // A timer that fires early costs one turn, which is less than moving it in every turn.
+            // The timer is only moved to an earlier time. A timer that fires early costs one
+            // iteration, which is cheaper than resetting it in every iteration.
             if timer.is_elapsed() || deadline < timer.deadline() {
                 timer.as_mut().reset(deadline);
             }
@@ -121,7 +123,8 @@ impl Task {
         }
     }
 
-    /// Returns whether another turn is needed.
+    /// Polls the socket, the pending publishes and the sources of deliveries. Returns whether
+    /// another iteration is needed.
     fn poll_events(&mut self, context: &mut Context) -> Result<bool> {
         let now = Instant::now();
         let was_paused = self.inbound.is_paused();
@@ -140,7 +143,8 @@ impl Task {
         {
             (self.heard_at, self.has_input_ended, has_work) = (now, !is_open, true);
         }
-        // The pings of a client that is receiving a large message are not read.
+        // The broker does not read the pings of a client that is receiving a large message, so the
+        // progress of the output counts as a sign of life.
         let is_receiving =
             socket.queued_bytes() >= OUTPUT_BYTES_MAX && socket.sent_bytes > sent_bytes;
         if socket.is_paused() || is_receiving {
@@ -151,7 +155,8 @@ impl Task {
         } else if socket.stalled_at.is_some_and(|at| now >= at) && has_budget_remaining() {
             return Err(BudgetError::TooSlow.into());
         }
-        // Without a budget, the runtime reports no input although there may be some.
+        // Once the task has used up its Tokio budget, the runtime reports no input although there
+        // may be some, so the client is not timed out then.
         if self
             .silence_max
             .is_some_and(|max| now >= self.heard_at + max)
@@ -258,7 +263,8 @@ impl Task {
         self.outbound.skip_unselected(&mut self.link);
         resumption::release_former_topics(&mut self.link, &mut self.outbound);
         if !self.link.session.is_persistent() {
-            // The end of the session counts the messages after these cursors.
+            // Only the lagging cursors are kept, because the end of the session counts the messages
+            // after them as discarded.
             let lagging = self.outbound.lagging_cursors(&mut self.link);
             let state = &mut self.link.session.state;
             state.progress.cursors = lagging;
@@ -266,7 +272,8 @@ impl Task {
                 .as_ref()
                 .is_err_and(|failure| failure.reason == Reason::SHUTTING_DOWN)
             {
-                // As after a failure of the broker, the groups wait for their members to return.
+                // The session does not leave its shared subscriptions, so that they wait for their
+                // members to return, as they do after a failure of the broker.
                 state.subscriptions.remove_transient();
             }
         }
@@ -292,7 +299,7 @@ impl Task {
                 }
                 _ => tracing::info!("closing MQTT client {:?}: {text:?}", session.client_id),
             }
-            // A DISCONNECT cannot have the code for an unavailable server.
+            // The reason code "Server unavailable" is not allowed in a DISCONNECT.
             let reason = if reason == Reason::UNAVAILABLE {
                 Reason::BUSY
             } else {
@@ -311,7 +318,7 @@ impl Task {
     }
 }
 
-/// Handles a SUBSCRIBE. The broker's own values follow the SUBACK at once.
+/// Handles a SUBSCRIBE packet. The matching `$SYS` values are sent directly after the SUBACK.
 async fn subscribe(
     (link, outbound, system): (&mut Link, &mut Outbound, &mut Option<Box<SystemUpdates>>),
     id: u16,

@@ -1,4 +1,4 @@
-//! Sends PUBLISH packets, and follows them until the client has completed them.
+//! Sends PUBLISH packets, and tracks them until the client has completed their acknowledgement.
 
 use super::link::{ALIASES_MAX, Link};
 use super::shared::Lease;
@@ -16,18 +16,19 @@ const IN_FLIGHT_MAX: usize = 64;
 
 pub struct Window {
     size: usize,
-    /// The packet ids of an earlier connection that this one has yet to send again, in order.
+    /// The packet ids of an earlier connection that this connection has yet to send again, in
+    /// order.
     pub unsent: VecDeque<u32>,
-    /// The deliveries of shared subscriptions by packet id. They are not part of the session.
+    /// The deliveries of shared subscriptions, by packet id. They are not stored with the session.
     leases: Vec<(u32, Lease)>,
-    /// The first names that were sent have aliases.
+    /// The topic names that have aliases, which are the first names that were sent.
     aliases: Vec<String>,
     aliases_max: usize,
     pub throttled_until: Option<Instant>,
 }
 
 impl Window {
-    /// Takes the properties of the CONNECT.
+    /// Creates a window with the limits that the properties of the CONNECT packet state.
     pub fn new(properties: &Properties) -> Window {
         let number = |id, default| {
             properties
@@ -54,7 +55,8 @@ impl Window {
         used < self.size && self.throttled_until.is_none()
     }
 
-    /// Delivers a message for the first time. `flight` has the subscriptions' options.
+    /// Delivers a message for the first time. `flight` carries the combined options of the matching
+    /// subscriptions.
     pub fn send(
         &mut self,
         link: &mut Link,
@@ -108,7 +110,8 @@ impl Window {
         }
     }
 
-    /// `false` if the packet is too large for the client, which counts as a delivery (MQTT-3.1.2-25).
+    /// Queues a PUBLISH packet. Returns `false` if the packet is too large for the client, in which
+    /// case the message counts as delivered (MQTT-3.1.2-25).
     fn write(
         &mut self,
         link: &mut Link,
@@ -166,7 +169,7 @@ impl Window {
         true
     }
 
-    /// The delivery that must be sent again next.
+    /// Returns the next delivery that must be sent again.
     pub fn first_unsent<'a>(&self, link: &'a Link) -> Option<&'a InFlight> {
         let id = *self.unsent.front()?;
         link.session
@@ -177,8 +180,9 @@ impl Window {
             .find(|flight| flight.id == id)
     }
 
-    /// Repeats a delivery, unless the client has acknowledged it meanwhile. There is no message if the
-    /// client has sent PUBREC, or if a retained message is obsolete. The delivery then counts as received.
+    /// Sends a delivery again, unless the client has acknowledged it in the meantime. `message` is
+    /// `None` if the client has already sent PUBREC, or if a retained message is obsolete. The
+    /// delivery then counts as received.
     pub fn resend(&mut self, link: &mut Link, id: u32, message: Option<(&Topic, &Envelope)>) {
         let Some(flight) = self
             .first_unsent(link)
@@ -203,7 +207,7 @@ impl Window {
         }
     }
 
-    /// Handles PUBACK, PUBREC and PUBCOMP.
+    /// Handles a PUBACK, PUBREC or PUBCOMP packet.
     pub fn acknowledge(&mut self, link: &mut Link, kind: AckKind, id: u16, reason: Reason) {
         let is_it = |other: u32| other == u32::from(id);
         if kind == AckKind::PubAck

@@ -1,5 +1,7 @@
-//! Distributes the records of a topic's tail. The cost of a record does not depend on the subscribers
-//! that it does not match. A subscriber whose buffer overflows loses nothing: it reads the log instead.
+//! Distributes the newest records of a topic to its subscribers.
+//!
+//! The cost of a record does not depend on the number of subscribers that it does not match. A
+//! subscriber whose buffer overflows loses nothing, because it reads the log instead.
 
 use crate::envelope::{Envelope, name_of};
 use crate::sources::selection;
@@ -12,11 +14,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tidelog_messaging::{LogRecord, Scanned, Selection, record};
 use tokio::sync::Notify;
 
-/// The buffers of one subscriber for one partition, and of the whole broker.
+/// The maximum size of one subscriber's buffer for one partition.
 const LANE_BYTES_MAX: usize = 4 << 20;
+/// The maximum size of the buffered records of the whole broker.
 const BROKER_BYTES_MAX: usize = 128 << 20;
 
-/// A record that subscribers share. It counts towards the broker's budget until the last has sent it.
+/// A record that several subscribers share. It counts towards the broker's limit until the last of
+/// them has sent it.
 pub struct Buffered {
     pub envelope: Envelope,
     bytes: usize,
@@ -49,14 +53,15 @@ impl Drop for Buffered {
 
 pub enum Next {
     Record(Arc<Buffered>),
-    /// The subscriber must scan these offsets of the partition.
+    /// The feed does not have the records at these offsets of the partition, so the subscriber must
+    /// scan the log.
     Behind(usize, Range<i64>),
-    /// The subscriber must follow a newer layout first.
+    /// The subscriber must move to a newer layout before it takes more records.
     Outdated,
     Ended(End),
 }
 
-/// Why a feed has ended.
+/// The reason for which a feed has ended.
 #[derive(Clone, Copy)]
 pub enum End {
     TopicDeleted,
@@ -64,7 +69,8 @@ pub enum End {
     TopicRecovered,
 }
 
-/// Has every selected record from `complete_from` to the feed's position that was not taken yet.
+/// One subscriber's buffer for one partition. It holds every selected record from `complete_from`
+/// to the feed's position that the subscriber has not taken yet.
 #[derive(Default)]
 struct Lane {
     complete_from: i64,
@@ -102,7 +108,7 @@ impl Lane {
 
 struct Subscriber {
     wake: Arc<Notify>,
-    /// Once for each subscription.
+    /// The subscriber's filters. A filter appears once for each subscription that uses it.
     filters: Vec<String>,
     lanes: Vec<Lane>,
     last_partition: usize,
@@ -116,7 +122,8 @@ pub struct Fanout {
     subscribers: HashMap<u64, Subscriber>,
     last_id: u64,
     end: Option<End>,
-    /// No record before the positions was written under a later version of the layout.
+    /// A version of the layout such that no record before `positions` was written under a later
+    /// one.
     layout: Option<u64>,
     total: Arc<AtomicUsize>,
 }
@@ -132,7 +139,8 @@ impl Fanout {
         }
     }
 
-    /// The position of a partition. A new partition is read from its start.
+    /// Returns the feed's position in a partition. A partition that is new to the feed is read from
+    /// its start.
     pub fn open(&mut self, partition: usize) -> i64 {
         while self.positions.len() <= partition {
             self.positions.push(0);
@@ -223,7 +231,8 @@ impl Fanout {
 
     pub fn distribute(&mut self, partition: usize, scanned: Scanned) {
         if scanned.offsets.start > self.positions[partition] {
-            // Retention has overtaken the feed. Each subscriber's own scan finds that out.
+            // Retention has deleted records that the feed had not read. Each subscriber detects the
+            // loss when it scans the log itself.
             for subscriber in self.subscribers.values_mut() {
                 subscriber.lanes[partition] = Lane::starting_at(scanned.offsets.start);
                 subscriber.wake.notify_one();
@@ -267,7 +276,8 @@ impl Fanout {
         }
     }
 
-    /// The partitions take turns.
+    /// Returns the subscriber's next record or event. The partitions take turns, so that none of
+    /// them is starved.
     pub fn next(&mut self, id: u64, cursors: &mut Vec<i64>) -> Option<Next> {
         let count = self.positions.len();
         cursors.resize(cursors.len().max(count), 0);

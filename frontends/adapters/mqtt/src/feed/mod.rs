@@ -1,4 +1,5 @@
-//! Reads the tail of each Kafka topic that has subscribers at this broker, once for all of them.
+//! Feeds, which read the newest records of each Kafka topic that has subscribers at this broker. A
+//! topic is read once for all of its subscribers.
 
 mod fanout;
 
@@ -17,7 +18,8 @@ use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
-/// How often a feed looks for new partitions and a new layout, and retries a partition without a leader.
+/// How often a feed looks for new partitions and a new layout, and retries a partition without a
+/// leader.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Feeds {
@@ -26,7 +28,7 @@ pub struct Feeds {
     buffered_bytes: Arc<AtomicUsize>,
 }
 
-/// Ends with its last subscriber.
+/// The reader of one topic. Its task ends when its last subscriber leaves.
 struct Feed {
     topic: Arc<Topic>,
     fanout: Arc<Mutex<Fanout>>,
@@ -48,7 +50,8 @@ impl Feeds {
         })
     }
 
-    /// A new feed starts at `ends`. `wake` is notified whenever [`Tap::next`] has something new.
+    /// Subscribes to the topic's feed, and starts the feed at `ends` if there is none. `wake` is
+    /// notified whenever [`Tap::next`] has something new.
     pub fn tap(&self, topic: &Topic, ends: &[i64], wake: Arc<Notify>) -> Tap {
         let mut by_topic = self.by_topic.lock();
         let feed = by_topic
@@ -78,7 +81,8 @@ impl Feeds {
     }
 }
 
-/// Afterwards this broker has the layout that the records were written under.
+/// Reads the records of a partition from `position` on. It then waits for the metadata, so that
+/// this broker knows the layout under which the records were written.
 async fn read(core: &dyn Core, of: (&Topic, usize), position: i64) -> Result<Scanned> {
     let scanned = core.scan(of, position..i64::MAX, Selection::All).await?;
     if !scanned.records.is_empty() {
@@ -119,7 +123,7 @@ async fn follow(core: Arc<dyn Core>, topic: Arc<Topic>, fanout: Arc<Mutex<Fanout
     fanout.lock().close(End::TopicDeleted);
 }
 
-/// One session's place in a feed.
+/// One session's subscription to a feed.
 pub struct Tap {
     feed: Arc<Feed>,
     id: u64,
@@ -130,7 +134,7 @@ impl Tap {
         &self.feed.topic
     }
 
-    /// The filter selects records from `starts` on.
+    /// Adds a filter, which selects the records from the offsets `starts` on.
     pub fn add_filter(&self, filter: &str, starts: &[i64]) {
         self.feed.fanout.lock().add_filter(self.id, filter, starts);
     }
@@ -139,13 +143,14 @@ impl Tap {
         self.feed.fanout.lock().remove_filter(self.id, filter);
     }
 
-    /// What a scan of the log must return for the filters.
+    /// Returns the selection with which a scan of the log finds the records for this tap's filters.
     pub fn selection(&self) -> Selection {
         self.feed.fanout.lock().selection(self.id)
     }
 
     /// Moves each cursor over the records that no filter has selected. `layout` is the session's
-    /// version: under a later one, it may need other filters, or another order.
+    /// version of the layout. If the feed has seen a later version, the cursors stay where they
+    /// are, because the session may then need other filters or another order.
     pub fn skip(&self, cursors: &mut Vec<i64>, layout: Option<u64>) {
         let mut fanout = self.feed.fanout.lock();
         if layout >= fanout.layout() {
@@ -153,13 +158,13 @@ impl Tap {
         }
     }
 
-    /// Whether the cursors have passed all records that the feed has read.
+    /// Returns whether the cursors have passed all records that the feed has read.
     pub fn is_at_end(&self, cursors: &[i64]) -> bool {
         self.feed.fanout.lock().is_at_end(cursors)
     }
 
-    /// What follows the cursors. The caller must move the cursor over it before it calls again, or
-    /// calls [`Tap::skip`].
+    /// Returns the record or the event that follows the cursors. The caller must move the cursor
+    /// over a record before it calls this method again, or calls [`Tap::skip`].
     pub fn next(&self, cursors: &mut Vec<i64>, layout: Option<u64>) -> Option<Next> {
         let mut fanout = self.feed.fanout.lock();
         match layout >= fanout.layout() {

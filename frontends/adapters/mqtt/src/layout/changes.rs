@@ -18,26 +18,28 @@ use tidelog_messaging::{Document, Topic};
 use tidelog_values::clock::now_ms;
 use tokio::time::timeout;
 
-/// For how long earlier routes still apply to new records. A write that is later is not acknowledged.
+/// The time for which earlier routes still apply to new records. A write that arrives later is not
+/// acknowledged.
 const CLOSE_AFTER_MS: i64 = 60_000;
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What has decided the partition of a write.
+/// The inputs that have determined the partition of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Placement {
     pub generation: u64,
-    /// The number of partitions of the topic, or 0 if an earlier attempt has decided.
+    /// The number of partitions of the topic, or 0 if an earlier attempt has determined the
+    /// partition.
     pub partitions: usize,
 }
 
 enum Change {
     /// Makes this broker's routes those of the cluster.
     Adopt,
-    /// Closes the earlier generations, if that is due.
+    /// Closes the earlier generations, if they have been open for long enough.
     Close,
-    /// Makes a cut before writes to the topic.
+    /// Records a cut before this broker writes to the topic.
     CutBefore(Topic),
-    /// Makes a cut after the records of a partition up to this offset.
+    /// Records a cut after the records of a partition up to this offset.
     CutAfter(Topic, usize, i64),
 }
 
@@ -45,7 +47,8 @@ pub struct Layouts {
     core: Arc<dyn Core>,
     configured: Routes,
     cached: RwLock<Arc<Layout>>,
-    /// A broker imposes its routes only once, so that the one that has started last prevails.
+    /// Whether this broker has recorded its routes. It does so only once, so that the routes of the
+    /// broker that started last prevail.
     has_adopted: AtomicBool,
     /// The latest version that all live brokers are known to have.
     announced: AtomicU64,
@@ -83,7 +86,8 @@ impl Layouts {
         layout
     }
 
-    /// Records this broker's routes, once the cluster can. Only a broker with MQTT listeners calls this.
+    /// Records this broker's routes as those of the cluster, once the cluster can store a layout.
+    /// Only a broker with MQTT listeners calls this method.
     pub async fn adopt(self: &Arc<Self>) -> Result<()> {
         if !self.has_adopted.load(Ordering::Acquire) && self.current().version.is_some() {
             self.change(Change::Adopt).await?;
@@ -98,7 +102,8 @@ impl Layouts {
         Ok(())
     }
 
-    /// Whether a write may go to the topic now. Otherwise [`Layouts::prepare`] must come first.
+    /// Returns whether a write may go to the topic now. If not, the caller must first call
+    /// [`Layouts::prepare`].
     pub fn admits(&self, layout: &Layout, topic: &Topic) -> bool {
         let is_announced = || layout.version <= Some(self.announced.load(Ordering::Acquire));
         self.is_current(layout)
@@ -110,8 +115,12 @@ impl Layouts {
         self.change(Change::CutBefore(topic)).await
     }
 
-    /// Must follow the commit of the records before `end`, and precede their acknowledgement. A broker
-    /// that finds the placement unchanged here has committed them before any cut for a later one.
+    /// Checks that the placement of a write still applies, and records a cut after the write if it
+    /// does not.
+    ///
+    /// The caller must call this method after the records before `end` are committed, and before it
+    /// acknowledges them. If the placement is unchanged at that point, the records were committed
+    /// before any cut for a later placement.
     pub async fn confirm(
         self: &Arc<Self>,
         (topic, partition): (&Topic, usize),
@@ -159,10 +168,11 @@ impl Layouts {
         }
     }
 
-    /// Resolves when all live brokers have a layout that does not need the change.
+    /// Applies a change, and resolves when all live brokers have a layout that no longer needs it.
     async fn change(self: &Arc<Self>, change: Change) -> Result<()> {
         let this = self.clone();
-        // As a task, the holder of the lock makes progress while its connection waits for something else.
+        // The change runs as a task, so that the holder of the lock makes progress even while its
+        // connection waits for something else.
         let task = tokio::spawn(timeout(CHANGE_TIMEOUT, async move {
             let _turn = this.changing.lock().await;
             while !this.try_change(&change).await? {}
@@ -175,7 +185,8 @@ impl Layouts {
         changed.map_err(|failure| unavailable(&failure.text))
     }
 
-    /// Returns `false` if another broker has changed the layout first.
+    /// Makes one attempt to apply a change. Returns `false` if another broker has changed the
+    /// layout first.
     async fn try_change(&self, change: &Change) -> Result<bool> {
         self.core.await_metadata().await?;
         let layout = self.current();
@@ -188,7 +199,8 @@ impl Layouts {
             .into_iter()
             .filter_map(|name| self.core.find_topic(name))
             .collect();
-        // From here on, every live broker notices a write that has followed an earlier layout.
+        // After this wait, every live broker has this layout, and therefore notices a write that
+        // has followed an earlier one.
         self.core.await_live_brokers().await;
         let mut version = layout.version.unwrap_or(0);
         if self.needs(change, &layout) {

@@ -1,47 +1,49 @@
-//! The stored format of the layout: a document in the cluster's metadata.
+//! The stored format of the layout, which is a document in the cluster's metadata.
 
 use crate::session::state::Offsets;
 use prost::Message;
 
 const GENERATIONS_MAX: usize = 64;
 const CUTS_MAX: usize = 256;
-/// Every change writes the whole history to the metadata log.
+/// The maximum size of the encoded history. It is limited because every change writes the whole
+/// history to the metadata log.
 const BYTES_MAX: usize = 128 << 10;
 
 /// One value of `mqtt.routes`, and the records that it applies to.
 #[derive(Clone, PartialEq, Message)]
 pub struct Generation {
-    /// Counts the changes of the routes, from 0.
+    /// The number of changes of the routes before this generation.
     #[prost(uint64, tag = "1")]
     pub number: u64,
     #[prost(string, tag = "2")]
     pub routes: String,
     #[prost(int64, tag = "3")]
     pub started_ms: i64,
-    /// No record of this generation precedes these offsets.
+    /// The start offsets of the generation. None of its records precedes them.
     #[prost(message, repeated, tag = "4")]
     pub starts: Vec<Offsets>,
-    /// Once the generation is closed, its routes apply only to the records before these offsets.
+    /// The end offsets of a closed generation. Its routes apply only to the records before them.
     #[prost(message, repeated, tag = "5")]
     pub ends: Vec<Offsets>,
     #[prost(bool, tag = "6")]
     pub is_closed: bool,
 }
 
-/// The ends of all routed topics at one moment. A session delivers the records before a cut first.
+/// The end offsets of all routed topics at one moment. A session delivers all records before a cut
+/// before it delivers any record after it.
 #[derive(Clone, PartialEq, Message)]
 pub struct Cut {
-    /// From 1.
+    /// The sequence number of the cut, which starts at 1.
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// The generation that all live brokers had before the ends were read.
+    /// The generation that all live brokers had before the end offsets were read.
     #[prost(uint64, tag = "2")]
     pub generation: u64,
     #[prost(message, repeated, tag = "3")]
     pub ends: Vec<Offsets>,
 }
 
-/// Both lists begin with their oldest element.
+/// The generations and the cuts of the layout. Both lists begin with their oldest element.
 #[derive(Clone, PartialEq, Message)]
 pub struct History {
     #[prost(message, repeated, tag = "1")]
@@ -54,7 +56,8 @@ pub fn offsets_of<'a>(all: &'a [Offsets], topic_id: &[u8]) -> Option<&'a Offsets
     all.iter().find(|offsets| offsets.topic_id == topic_id)
 }
 
-/// 0 for a topic or a partition that did not exist yet.
+/// Returns the offset that `all` has for a partition, or 0 if the topic or the partition did not
+/// exist yet.
 pub fn offset_of(all: &[Offsets], topic_id: &[u8], partition: usize) -> i64 {
     offsets_of(all, topic_id).map_or(0, |offsets| offsets.of(partition))
 }
@@ -91,7 +94,7 @@ impl History {
         self.prune();
     }
 
-    /// Closes all generations but the last, with a cut.
+    /// Closes all generations but the last at `ends`, and records a cut there.
     pub fn close_generations(&mut self, ends: Vec<Offsets>) {
         for generation in self.generations.iter_mut().rev().skip(1) {
             if !generation.is_closed {
@@ -101,7 +104,8 @@ impl History {
         self.add_cut(ends);
     }
 
-    /// An old cut matters only to a session that is still before it, so cuts are removed first.
+    /// Removes the oldest cuts and closed generations until the history is within its limits. Cuts
+    /// are removed first, because an old cut matters only to a session that has not passed it yet.
     fn prune(&mut self) {
         while self.cuts.len() > CUTS_MAX || (self.cuts.len() > 1 && self.encoded_len() > BYTES_MAX)
         {

@@ -1,9 +1,12 @@
-//! Where names are stored, now and earlier. A name moves when the routes change or its topic grows.
+//! The layout, which records where the messages of each MQTT topic name are stored now and were
+//! stored earlier. A name moves when the routes change, or when its Kafka topic gets more
+//! partitions.
 //!
-//! Each value of the routes is a *generation*. Subscriptions read the topics of all generations that
-//! they have lived through, each from where its generation began. Before a broker writes a name to a new
-//! partition, it records a *cut*, and sessions deliver the records before a cut first. A write that was in
-//! flight meanwhile is followed by another cut before it is acknowledged. Decision 0034 has the reasons.
+//! Each value of the routes is a *generation*. A subscription reads the topics of all generations
+//! during which it has existed, each from the start of its generation. Before a broker writes a
+//! name to a new partition, it records a *cut*, and sessions deliver the records before a cut
+//! first. If a write was in flight during the change, the broker records another cut before it
+//! acknowledges the write. Decision 0034 gives the reasons.
 
 mod changes;
 pub mod history;
@@ -19,15 +22,16 @@ use prost::Message as _;
 use std::collections::BTreeSet;
 use tidelog_messaging::{Document, Topic};
 
-/// The name of the document.
+/// The name of the document that stores the layout.
 pub const DOCUMENT: &str = "mqtt-layout";
 
 /// One version of the history.
 pub struct Layout {
-    /// That of the document. `None` below `metadata.version` 8.
+    /// The version of the document, or `None` below `metadata.version` 8.
     pub version: Option<u64>,
     history: History,
-    /// Those of each generation. Without a history, only this broker's own.
+    /// The parsed routes of each generation. Without a history, the list has only this broker's own
+    /// routes.
     routes: Vec<Routes>,
 }
 
@@ -49,12 +53,13 @@ impl Layout {
         }
     }
 
-    /// Whether the cluster has a history. Otherwise each broker uses its own routes, without cuts.
+    /// Returns whether the cluster has a history. Without one, each broker uses its own routes, and
+    /// records no cuts.
     pub fn is_recorded(&self) -> bool {
         !self.history.generations.is_empty()
     }
 
-    /// The routes for new messages.
+    /// Returns the routes for new messages.
     pub fn routes(&self) -> &Routes {
         self.routes.last().expect("a layout has routes")
     }
@@ -71,7 +76,7 @@ impl Layout {
         self.routes.len() > 1
     }
 
-    /// The generations before the current one, newest first.
+    /// Returns the generations before the current one, newest first.
     pub fn former(&self) -> impl Iterator<Item = (&Generation, &Routes)> {
         self.history
             .generations
@@ -81,7 +86,7 @@ impl Layout {
             .skip(1)
     }
 
-    /// The routes that a write may still follow.
+    /// Returns the routes that a write may still follow.
     fn open_routes(&self) -> impl Iterator<Item = &Routes> {
         let open = self
             .former()
@@ -89,23 +94,24 @@ impl Layout {
         open.map(|(_, routes)| routes).chain([self.routes()])
     }
 
-    /// The topics that a write may still go to.
+    /// Returns the topics that a write may still go to.
     pub fn open_topics(&self) -> BTreeSet<&str> {
         self.open_routes().flat_map(Routes::topics).collect()
     }
 
-    /// Whether a write of a name that the filter matches may still go to the topic.
+    /// Returns whether a write of a name that the filter matches may still go to the topic.
     pub fn is_open(&self, filter: &str, topic: &str) -> bool {
         self.open_routes()
             .any(|routes| routes.reaches(filter, topic))
     }
 
-    /// The topics of all generations.
+    /// Returns the topics of all generations.
     pub fn topics(&self) -> BTreeSet<&str> {
         self.routes.iter().flat_map(Routes::topics).collect()
     }
 
-    /// The topics that the filter reaches in any generation, beginning with those of the oldest.
+    /// Returns the topics that the filter reaches in any generation, beginning with those of the
+    /// oldest generation.
     pub fn topics_reached_by(&self, filter: &str) -> Vec<&str> {
         let mut topics = Vec::new();
         for route in self
@@ -120,21 +126,23 @@ impl Layout {
         topics
     }
 
-    /// Whether the newest routes that have the topic confine users to their subtrees of it.
+    /// Returns whether the newest routes that lead to the topic confine users to their subtrees of
+    /// it.
     pub fn has_confined(&self, topic: &str) -> bool {
         let mut all = self.routes.iter().rev();
         let newest = all.find(|routes| routes.topics().any(|other| other == topic));
         newest.is_some_and(|routes| routes.confines(topic))
     }
 
-    /// Whether any generation stores the name in the topic.
+    /// Returns whether any generation stores the name in the topic.
     pub fn has_routed(&self, name: &str, topic: &str) -> bool {
         let mut routes = self.routes.iter().filter_map(|routes| routes.of(name));
         routes.any(|route| route.topic == topic)
     }
 
-    /// The route that makes a record with this key a message of that name. Without one, a user who may
-    /// write to one topic could forge the names of another.
+    /// Returns the route under which the record at `offset` is a message of the topic name `name`.
+    /// A record without such a route is not a message of that name, because a user who may write to
+    /// one Kafka topic could otherwise forge the names of another.
     pub fn route_of(
         &self,
         name: &str,
@@ -152,15 +160,15 @@ impl Layout {
         routes.find(|route| route.topic == topic.name)
     }
 
-    /// The first generation after `since` in which the filter reaches the topic.
+    /// Returns the first generation after `since` in which the filter reaches the topic.
     pub fn first_reaching(&self, since: u64, filter: &str, topic: &str) -> Option<&Generation> {
         let mut all = self.history.generations.iter().zip(&self.routes);
         let found = all.find(|(it, routes)| it.number > since && routes.reaches(filter, topic));
         found.map(|(generation, _)| generation)
     }
 
-    /// Whether the filter reaches the topic of `cursors` only in closed generations, whose records they
-    /// have passed.
+    /// Returns whether the filter reaches the topic of `cursors` only in closed generations, and
+    /// the cursors have passed all records of those generations.
     pub fn has_finished(&self, filter: &str, cursors: &Offsets) -> bool {
         let mut reaching = self
             .former()
@@ -172,8 +180,8 @@ impl Layout {
             })
     }
 
-    /// Whether a cut precedes every write to the topic's partitions under the current routes, or no name
-    /// can have moved.
+    /// Returns whether new writes to the topic keep the order of their names. They do if the last
+    /// cut covers the current routes and all partitions of the topic, or if no name can have moved.
     fn orders(&self, topic: &Topic) -> bool {
         let last = self.cuts().last();
         let ends = last.and_then(|cut| offsets_of(&cut.ends, &topic.id));
@@ -181,13 +189,14 @@ impl Layout {
         last.map_or(0, |cut| cut.generation) == self.generation() && partitions >= topic.partitions
     }
 
-    /// Whether a cut follows the records before `end`.
+    /// Returns whether a cut follows the partition's records before `end`.
     fn has_cut_after(&self, (topic, partition): (&Topic, usize), end: i64) -> bool {
         let mut cuts = self.cuts().iter().rev();
         cuts.any(|cut| offset_of(&cut.ends, &topic.id, partition) >= end)
     }
 
-    /// The number of the first cut after a record, which may be the next one to be made.
+    /// Returns the number of the first cut after a record. If no cut follows the record yet, this
+    /// is the number that the next cut will get.
     pub fn rank(&self, (topic, partition): (&Topic, usize), offset: i64) -> u64 {
         let mut cuts = self.cuts().iter();
         let first = cuts.find(|cut| offset < offset_of(&cut.ends, &topic.id, partition));

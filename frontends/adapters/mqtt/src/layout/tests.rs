@@ -1,3 +1,5 @@
+//! Tests the generations and cuts of the layout.
+
 use super::*;
 
 fn topic(name: &str, partitions: usize) -> Topic {
@@ -21,7 +23,8 @@ fn layout(history: &History) -> Layout {
     Layout::new(Some(document), &Routes::default())
 }
 
-/// The default routes, and then one for alarms.
+/// Returns a history with the default routes, followed by a generation that adds a route for
+/// alarms.
 fn rerouted() -> History {
     let mut history = History::default();
     history.add_generation("#=mqtt".to_owned(), Vec::new(), 0);

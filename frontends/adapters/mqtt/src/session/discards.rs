@@ -1,5 +1,5 @@
-//! Counts the messages that subscriptions had yet to deliver when they ended. A session is only cursors,
-//! so this needs a scan of the log, which runs in the background and has a budget.
+//! Counts the messages that subscriptions had not delivered when they ended. A session stores only
+//! cursors, so counting needs a scan of the log, which runs in the background and has a budget.
 
 use super::state::{Offsets, State, Subscriptions};
 use crate::envelope::Envelope;
@@ -11,13 +11,14 @@ use std::sync::Arc;
 use tidelog_messaging::{MqttDiscard, MqttSkip, Topic, User};
 use tokio::sync::Semaphore;
 
-/// The memory of the backlogs that wait for their scans.
+/// The maximum memory of the backlogs that wait to be scanned.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 const BACKLOG_OVERHEAD_BYTES: usize = 2 << 10;
-/// For one backlog.
+/// The maximum number of scans for one backlog.
 const SCANS_MAX: usize = 64;
 
-/// Lets a broker count one backlog at a time.
+/// The limits that let a broker count one backlog at a time, and bound the memory of those that
+/// wait.
 pub struct Counting {
     waiting_bytes: Semaphore,
     turn: Semaphore,
@@ -32,7 +33,8 @@ impl Default for Counting {
     }
 }
 
-/// The records from `cursors` on that one of `ended` selects, and none of `kept`.
+/// The records from `cursors` on that a subscription in `ended` selects, and that no subscription
+/// in `kept` selects.
 pub struct Backlog {
     pub reason: MqttDiscard,
     pub client_id: String,
@@ -102,7 +104,8 @@ impl Backlog {
         BACKLOG_OVERHEAD_BYTES + self.ended.memory_bytes() + self.kept.memory_bytes()
     }
 
-    /// The offsets after the cursors that the log still has. Counts those that it has deleted.
+    /// Returns the ranges of offsets after the cursors that the log still has. Records that
+    /// retention has already deleted are counted as skipped.
     async fn unread(&self, server: &Server) -> Vec<(Topic, usize, Range<i64>)> {
         let mut all = Vec::new();
         for cursors in &self.cursors {
@@ -126,7 +129,8 @@ impl Backlog {
         all
     }
 
-    /// Counts the messages in the first part of `offsets`, and returns where that ends.
+    /// Counts the messages in the first part of `offsets`, and returns the offset at which that
+    /// part ends.
     async fn scan(
         &self,
         server: &Server,

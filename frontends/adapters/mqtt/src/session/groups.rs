@@ -9,7 +9,8 @@ use std::collections::HashMap;
 use tidelog_messaging::SharingMember;
 use tidelog_messaging::catalog::ConnectionId;
 
-/// `mqtt-share.GROUP.HASH`. Users who are confined to their subtrees do not share a queue.
+/// Returns the name of a shared subscription's queue, which is `mqtt-share.GROUP.HASH`. The hash
+/// includes `confined_user`, so that users who are confined to their subtrees do not share a queue.
 pub fn queue_name(filter: &str, topic: &str, confined_user: Option<&str>) -> String {
     let group = Address::of(filter)
         .group
@@ -38,7 +39,8 @@ pub fn queue_name(filter: &str, topic: &str, confined_user: Option<&str>) -> Str
     format!("mqtt-share.{group}.{hash}")
 }
 
-/// `connection` is set for a [transient](Subscription::is_transient) subscription.
+/// Returns the identity of a session as a member of a shared subscription. `connection` is set for
+/// a [transient](Subscription::is_transient) subscription.
 pub fn member(client_id: &str, connection: Option<ConnectionId>) -> SharingMember {
     let hash = digest(&SHA256, client_id.as_bytes());
     let first = hash.as_ref().first_chunk().expect("a hash has 32 bytes");
@@ -56,7 +58,8 @@ pub fn shared(
 }
 
 /// Leaves the group on every topic that it may have a queue on. The oldest queue is deleted first,
-/// because a new member would take it for a group that has missed a change of the routes.
+/// because a new member that found only this queue would conclude that the group had missed a
+/// change of the routes.
 pub async fn leave(server: &Server, user: &str, filter: &str, member: SharingMember) -> Result<()> {
     let (layout, address) = (server.layouts.current(), Address::of(filter));
     let topics = match address.direct {

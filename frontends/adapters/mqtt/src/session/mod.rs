@@ -1,4 +1,5 @@
-//! A session, at its one owner: a connection, or a broker that acts for a connection that has ended.
+//! MQTT sessions and their stored state. A session has one owner at a time, which is either a
+//! connection or a broker that acts for a connection that has ended.
 
 pub mod discards;
 pub mod groups;

@@ -1,4 +1,5 @@
-//! Saves a session, publishes its will, and releases it.
+//! The operations of a session's owner, which saves the session, publishes its will, and releases
+//! it.
 
 use super::state::{Intent, Part, State, Subscription, Will};
 use super::{discards, groups};
@@ -29,22 +30,26 @@ pub fn key(client_id: &str) -> EntryKey<'_> {
 pub struct Session {
     server: Arc<Server>,
     pub client_id: String,
-    /// Empty if a broker acts for a session that does not store its user.
+    /// The name of the session's user. It is empty if a broker acts for a session that does not
+    /// store its user.
     pub user: String,
     pub state: State,
-    /// How the messages count that the end of the session discards.
+    /// The reason under which the messages are counted that the end of the session discards.
     pub end_reason: MqttDiscard,
     owner: ConnectionId,
     sequence: u64,
     unsaved: HashSet<Part>,
-    /// Cursors only advance, so their sum shows whether any has moved.
+    /// The sum of the cursors at the last check. Cursors only advance, so the sum shows whether any
+    /// of them has moved.
     cursor_sum: i64,
-    /// The claim has created the entry, and nothing has been written to it.
+    /// Whether the claim has created the entry in the keyed store, and nothing has been written to
+    /// it yet.
     pub(super) is_blank: bool,
 }
 
 impl Session {
-    /// If the previous owner has failed, its connection counts as ending now.
+    /// Decodes a session that `owner` has claimed. If the previous owner has failed, its connection
+    /// counts as ending now.
     pub(super) fn claimed(
         server: &Arc<Server>,
         client_id: &str,
@@ -73,19 +78,21 @@ impl Session {
         })
     }
 
-    /// Whether the session outlives its connection. Otherwise only its will is stored.
+    /// Returns whether the session outlives its connection. If it does not, only its will is
+    /// stored.
     pub fn is_persistent(&self) -> bool {
         self.state.lifetime.expiry_seconds > 0
     }
 
-    /// Includes a part in the next save.
+    /// Marks a part of the state as changed, so that the next save includes it.
     pub fn touch(&mut self, part: Part) {
         if self.is_persistent() || matches!(part, Part::Lifetime | Part::Will) {
             self.unsaved.insert(part);
         }
     }
 
-    /// Cursors that pass only records for others are saved rarely, through this call.
+    /// Marks the progress as changed if a cursor has moved. Cursors that only pass records for
+    /// other sessions are saved through this method, and therefore rarely.
     pub fn touch_moved_cursors(&mut self) {
         let sum = self
             .state
@@ -103,7 +110,7 @@ impl Session {
         !self.unsaved.is_empty()
     }
 
-    /// Commits the parts that were touched, atomically.
+    /// Commits the changed parts of the state atomically.
     pub async fn save(&mut self) -> Result<()> {
         if self.is_blank && !self.is_persistent() && self.state.will.is_none() {
             self.unsaved = HashSet::new();
@@ -140,13 +147,13 @@ impl Session {
         Ok(())
     }
 
-    /// Ends the session as soon as it has no connection.
+    /// Makes the session end as soon as it has no connection.
     pub fn expire(&mut self) {
         self.state.lifetime.expiry_seconds = 0;
         self.touch(Part::Lifetime);
     }
 
-    /// The session as a member of a shared subscription.
+    /// Returns the identity of this session as a member of a shared subscription.
     pub fn member(&self, subscription: &Subscription) -> SharingMember {
         groups::member(
             &self.client_id,
@@ -159,7 +166,8 @@ impl Session {
         self.touch(Part::Will);
     }
 
-    /// Does what is due without a connection: publishes the will, and empties a session that has expired.
+    /// Performs the work that is due for a session without a connection: it publishes the will, and
+    /// empties the session if it has expired.
     pub async fn settle(&mut self) -> Result<()> {
         let now_ms = now_ms();
         let is_due = self
@@ -185,7 +193,8 @@ impl Session {
         Ok(())
     }
 
-    /// Leaves the shared subscriptions, empties the state, and counts the messages that it had.
+    /// Leaves the shared subscriptions, empties the state, and counts the undelivered messages as
+    /// discarded.
     async fn end(&mut self) -> Result<()> {
         let memberships: Vec<_> = groups::shared(&self.state.subscriptions)
             .map(|(filter, subscription)| (filter.clone(), self.member(subscription)))
@@ -194,7 +203,8 @@ impl Session {
             .iter()
             .any(|(_, member)| member.connection.is_none())
         {
-            // An owner that has been fenced must not end the memberships of its successor.
+            // The save fails if this owner has been fenced, and such an owner must not end the
+            // memberships of its successor.
             self.touch(Part::Lifetime);
             self.save().await?;
         }
@@ -274,7 +284,8 @@ impl Session {
         server.complete(&target, is_retained, end).await
     }
 
-    /// Leaves the session to the store, which reports it when its will or its expiry is due.
+    /// Releases the session to the keyed store, which reports it when its will or its expiry is
+    /// due. A session that is not persistent is deleted instead.
     pub async fn release(&mut self) {
         self.state
             .lifetime

@@ -1,5 +1,5 @@
-//! Passes a session from one owner to the next. The store fences the previous owner, so waiting for it
-//! only avoids repeated deliveries.
+//! Passes a session from one owner to the next. The keyed store fences the previous owner, so the
+//! new owner waits for it only to avoid repeated deliveries.
 
 use super::owned::{RETRY_DELAY, Session, key};
 use super::state::State;
@@ -18,14 +18,15 @@ use tidelog_messaging::catalog::ConnectionId;
 use tidelog_messaging::{Claim, Claimed, MQTT_SESSIONS, MqttDiscard};
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The call that closes a connection. Any other call only shows that it exists.
+/// The call that tells a connection to close. Any other call only checks that the connection
+/// exists.
 pub const TAKE_OVER: Bytes = Bytes::from_static(b"mqtt-take-over");
-/// How long a connection has to save and release its session.
+/// The time that a connection has to save and release its session when it is taken over.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDOVER_POLL_MAX: Duration = Duration::from_millis(100);
 const CONCURRENT_REAPS: usize = 256;
 
-/// Makes a new connection the owner, and closes the previous one.
+/// Makes a new connection the owner of the session, and closes the previous connection.
 pub async fn take_over(
     server: &Arc<Server>,
     client_id: &str,
@@ -69,22 +70,24 @@ pub async fn take_over(
     }
 }
 
-/// Ends at the latest with the run of the connection's broker.
+/// Repeats the call that closes a connection until the call succeeds. This ends at the latest when
+/// the broker session of that connection ends.
 async fn close_when_reachable(server: Arc<Server>, connection: ConnectionId) {
     while server.core.call(connection, TAKE_OVER).await.is_err() {
         sleep(RETRY_DELAY).await;
     }
 }
 
-/// Publishes delayed wills and those of failed brokers' clients, and deletes expired sessions. Every
-/// broker must run this, also one without MQTT listeners.
+/// Publishes delayed wills and the wills of failed brokers' clients, and deletes expired sessions.
+/// Every broker must run this future, even if it has no MQTT listeners.
 pub fn reap_sessions(server: Arc<Server>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         tokio::join!(reap_due(server.clone()), follow_deletions(server));
     })
 }
 
-/// Finishes the sessions that the broker has deleted without their owners.
+/// Cleans up after the sessions that the broker has deleted without their owners: it leaves their
+/// shared subscriptions, and counts their undelivered messages.
 async fn follow_deletions(server: Arc<Server>) {
     let mut deleted = server.core.deleted_entries(MQTT_SESSIONS);
     while let Some((client_id, fields)) = deleted.recv().await {
@@ -98,7 +101,8 @@ async fn follow_deletions(server: Arc<Server>) {
         let shared = groups::shared(&state.subscriptions);
         let filters: Vec<String> = shared.map(|(filter, _)| filter.clone()).collect();
         for filter in filters {
-            // After a failure, the shared subscription ends when it is idle.
+            // A failure is ignored, because the shared subscription also ends when it has been idle
+            // for long enough.
             let _ = groups::leave(&server, &user, &filter, member).await;
         }
         let names = (client_id.as_str(), user.as_str());

@@ -1,10 +1,12 @@
-//! Moves a stored session back over the records that a forced recovery has lost. New records have their
-//! offsets, so the session would otherwise skip those, or repeat a delivery with another message.
+//! Moves a stored session back over the records that a forced recovery has lost. New records reuse
+//! the offsets of the lost ones, so the session would otherwise skip new records, or repeat a
+//! delivery with a different message.
 
 use super::state::{InFlight, Offsets, Part, State};
 use tidelog_messaging::{Topic, Topics};
 
-/// Returns the parts that have changed.
+/// Rewinds the offsets of the session, drops its deliveries of lost records, and returns the parts
+/// of the state that have changed.
 pub fn rewind(state: &mut State, topics: &dyn Topics) -> Vec<Part> {
     let mut changed = Vec::new();
     state.subscriptions.change_all(|filter, subscription| {
@@ -19,7 +21,8 @@ pub fn rewind(state: &mut State, topics: &dyn Topics) -> Vec<Part> {
         if flight.is_released || !is_lost(flight, topics) {
             return true;
         }
-        // At QoS 2 the client may hold the packet id until it gets PUBREL.
+        // At QoS 2 the client may hold the packet id until it gets PUBREL, so the delivery is kept
+        // as released.
         (has_moved, flight.is_released) = (true, flight.qos == 2);
         flight.is_released
     });
@@ -27,20 +30,21 @@ pub fn rewind(state: &mut State, topics: &dyn Topics) -> Vec<Part> {
     changed
 }
 
-/// The offsets as they are after the recoveries of their topic.
+/// Returns the offsets as they are after the forced recoveries of their topic.
 pub fn surviving(offsets: &Offsets, topics: &dyn Topics) -> Offsets {
     let mut lowered = offsets.clone();
     lower_all([&mut lowered], topics);
     lowered
 }
 
-/// The topic, if it has been through a recovery after `since`.
+/// Returns the topic if it has been through a forced recovery after `since`.
 fn recovered(topics: &dyn Topics, (name, id): (&str, &[u8]), since: u64) -> Option<Topic> {
     let topic = topics.find_topic(name)?;
     (topic.id == id && topic.recovery > since).then_some(topic)
 }
 
-/// Returns whether any has changed.
+/// Lowers each of the offsets to the one that has survived its topic's recoveries, and returns
+/// whether any has changed.
 fn lower_all<'a>(all: impl IntoIterator<Item = &'a mut Offsets>, topics: &dyn Topics) -> bool {
     let mut has_changed = false;
     for stored in all {

@@ -1,4 +1,4 @@
-//! The stored format of a session: the fields of its entry in the keyed store.
+//! The stored format of a session, which consists of the fields of its entry in the keyed store.
 
 pub use super::subscriptions::{Offsets, Subscription, Subscriptions};
 
@@ -7,10 +7,10 @@ use prost::{DecodeError, Message};
 use std::collections::HashMap;
 use tidelog_messaging::{FieldChange, Topic};
 
-/// The memory of a receipt.
+/// The estimated memory of one receipt of a QoS 2 publish.
 const RECEIPT_BYTES: usize = 192;
 
-/// A field of the entry.
+/// A part of the session's state, which is stored as one field of the entry.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Part {
     Lifetime,
@@ -26,12 +26,14 @@ pub struct Lifetime {
     pub expiry_seconds: u32,
     #[prost(int64, optional, tag = "2")]
     pub disconnected_ms: Option<i64>,
-    /// For the broker that ends the session. Empty below `metadata.version` 8.
+    /// The name of the user, which the broker that ends the session needs. It is empty below
+    /// `metadata.version` 8.
     #[prost(string, tag = "3")]
     pub user: String,
 }
 
-/// Lets any later owner finish an append without repeating it. It is committed before the first attempt.
+/// A planned append, which is committed before the first attempt. It lets any later owner of the
+/// session finish the append without duplicating the record.
 #[derive(Clone, PartialEq, Message)]
 pub struct Intent {
     #[prost(string, tag = "1")]
@@ -42,7 +44,7 @@ pub struct Intent {
     pub partition: u32,
     #[prost(int64, tag = "4")]
     pub since: i64,
-    /// The append is known to be committed.
+    /// Whether the append is known to be committed.
     #[prost(bool, tag = "5")]
     pub is_done: bool,
 }
@@ -59,7 +61,8 @@ impl Intent {
     }
 }
 
-/// It is routed at CONNECT, so that a broker without the routes can publish it.
+/// A client's will. It is routed when the client connects, so that a broker that does not have the
+/// routes can publish it.
 #[derive(Clone, PartialEq, Message)]
 pub struct Will {
     #[prost(bytes = "vec", tag = "1")]
@@ -80,10 +83,12 @@ pub struct Will {
     pub listener: String,
     #[prost(message, optional, tag = "9")]
     pub intent: Option<Intent>,
-    /// When the user set it, in milliseconds since the Unix epoch, or 0 if that is unknown.
+    /// The time at which the user set the will, in milliseconds since the Unix epoch, or 0 if that
+    /// is unknown.
     #[prost(int64, tag = "10")]
     pub created_ms: i64,
-    /// The key is a name that the cluster's routes apply to, and they may have changed since.
+    /// Whether the record's key is a name that the cluster's routes apply to. Those routes may have
+    /// changed since the will was set.
     #[prost(bool, tag = "11")]
     pub is_routed: bool,
 }
@@ -95,7 +100,7 @@ pub struct InFlight {
     pub id: u32,
     #[prost(uint32, tag = "2")]
     pub qos: u32,
-    /// The client has sent PUBREC.
+    /// Whether the client has sent PUBREC.
     #[prost(bool, tag = "3")]
     pub is_released: bool,
     #[prost(string, tag = "4")]
@@ -104,19 +109,20 @@ pub struct InFlight {
     pub partition: u32,
     #[prost(int64, tag = "6")]
     pub offset: i64,
-    /// The name of a retained message, which the log may no longer have.
+    /// The topic name, if the message is a retained one. The log may no longer have the record of
+    /// such a message.
     #[prost(string, optional, tag = "7")]
     pub retained_name: Option<String>,
     #[prost(bool, tag = "8")]
     pub has_retain_flag: bool,
-    /// The name is under `$kafka/`.
+    /// Whether the message is delivered with its name under `$kafka/`.
     #[prost(bool, tag = "9")]
     pub is_direct: bool,
     #[prost(uint32, repeated, tag = "10")]
     pub subscription_ids: Vec<u32>,
     #[prost(bytes = "vec", tag = "11")]
     pub topic_id: Vec<u8>,
-    /// See [`Topic::recovery`].
+    /// The topic's [`Topic::recovery`] when the message was sent.
     #[prost(uint64, tag = "12")]
     pub recovery: u64,
 }
@@ -126,15 +132,17 @@ pub struct InFlight {
 pub struct Replay {
     #[prost(string, tag = "1")]
     pub filter: String,
-    /// Later records reach the subscription through the log.
+    /// The end offsets of the topic when the subscription was made. Later records reach the
+    /// subscription through the log.
     #[prost(message, required, tag = "2")]
     pub ends: Offsets,
-    /// The last name that was handled.
+    /// The last topic name that the replay has handled.
     #[prost(string, tag = "3")]
     pub after: String,
 }
 
-/// Every selected record before a cursor is acknowledged or in flight.
+/// The progress of a session's deliveries. Every selected record before a cursor is either
+/// acknowledged or in flight.
 #[derive(Clone, PartialEq, Message)]
 pub struct Progress {
     #[prost(message, repeated, tag = "1")]
@@ -153,7 +161,7 @@ pub struct State {
     pub will: Option<Box<Will>>,
     pub progress: Progress,
     pub subscriptions: Subscriptions,
-    /// The publishes with QoS 2 that the client has not released, by packet id.
+    /// The QoS 2 publishes for which the client has not sent PUBREL, by packet id.
     pub receipts: HashMap<u16, Intent>,
 }
 
@@ -202,7 +210,7 @@ impl State {
         }
     }
 
-    /// About the memory of the parts whose size the client decides.
+    /// Estimates the memory of the parts of the state whose size the client controls.
     pub fn memory_bytes(&self) -> usize {
         self.subscriptions.memory_bytes()
             + self.receipts.len() * RECEIPT_BYTES
@@ -218,7 +226,8 @@ impl State {
             .chain(receipts)
     }
 
-    /// Without a delay, this does not depend on the clock of the broker that saw the disconnection.
+    /// Returns the time `seconds` after the disconnection. Without a delay the result is 0, so that
+    /// it does not depend on the clock of the broker that saw the disconnection.
     fn after_disconnection_ms(&self, seconds: u32) -> i64 {
         match self.lifetime.disconnected_ms.filter(|_| seconds > 0) {
             Some(at_ms) => at_ms + i64::from(seconds) * 1000,
@@ -226,7 +235,7 @@ impl State {
         }
     }
 
-    /// Of a session whose connection has ended.
+    /// Returns the time at which the session expires. Its connection must have ended.
     pub fn expires_ms(&self) -> i64 {
         self.after_disconnection_ms(self.lifetime.expiry_seconds)
     }

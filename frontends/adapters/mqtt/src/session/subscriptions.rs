@@ -1,5 +1,5 @@
-//! The subscriptions of a session. A session may have many thousands, so neither a message nor a change
-//! visits them all.
+//! The subscriptions of a session. A session may have many thousands of them, so neither the
+//! delivery of a message nor a change of one subscription visits them all.
 
 use crate::routes::Address;
 use crate::topic::Trie;
@@ -9,13 +9,16 @@ use std::ops::{Deref, Range};
 use std::sync::Arc;
 use tidelog_messaging::Topic;
 
-/// The memory of a subscription, and of each level of its filter in a feed.
+/// The estimated memory of a subscription, without its filter.
 const SUBSCRIPTION_BYTES: usize = 256;
+/// The estimated memory of each level of a filter in a feed.
 const LEVEL_BYTES: usize = 128;
-/// Up to this many subscriptions are searched without an index, which keeps most sessions small.
+/// The number of subscriptions up to which they are searched without an index, which keeps most
+/// sessions small.
 const UNINDEXED_MAX: usize = 16;
 
-/// An offset for each partition of a Kafka topic. That of a later partition is 0.
+/// An offset for each partition of a Kafka topic. A partition that was added later has the
+/// offset 0.
 #[derive(Clone, PartialEq, Message)]
 pub struct Offsets {
     #[prost(string, tag = "1")]
@@ -24,7 +27,7 @@ pub struct Offsets {
     pub topic_id: Vec<u8>,
     #[prost(int64, repeated, tag = "3")]
     pub offsets: Vec<i64>,
-    /// See [`Topic::recovery`].
+    /// The [`Topic::recovery`] that these offsets refer to.
     #[prost(uint64, tag = "4")]
     pub recovery: u64,
 }
@@ -43,7 +46,8 @@ impl Offsets {
         self.offsets.get(partition).copied().unwrap_or(0)
     }
 
-    /// The first partition whose offset is before its end, and the offsets in between.
+    /// Returns the first partition whose offset is before its end in `ends`, and the range between
+    /// the two.
     pub fn first_gap(&self, ends: &[i64]) -> Option<(usize, Range<i64>)> {
         let ends = ends.iter().enumerate();
         let mut gaps = ends.map(|(partition, end)| (partition, self.of(partition)..*end));
@@ -57,13 +61,15 @@ pub struct Subscription {
     pub options: u32,
     #[prost(uint32, optional, tag = "2")]
     pub identifier: Option<u32>,
-    /// Empty for a shared subscription.
+    /// The offsets from which the subscription reads each of its topics. The list is empty for a
+    /// shared subscription.
     #[prost(message, repeated, tag = "3")]
     pub starts: Vec<Offsets>,
-    /// The generation of the routes whose topics the subscription has.
+    /// The generation of the routes whose topics the subscription reads.
     #[prost(uint64, tag = "4")]
     pub generation: u64,
-    /// A shared subscription of a session that is not stored, and therefore ends with its broker.
+    /// Whether this is a shared subscription of a session that is not stored. Such a subscription
+    /// ends with its broker.
     #[prost(bool, tag = "5")]
     pub is_transient: bool,
 }
@@ -76,7 +82,8 @@ impl Subscription {
     pub fn memory_bytes(&self, filter: &str) -> usize {
         let in_feed = 2 * filter.len() + LEVEL_BYTES * filter.split('/').count();
         let of_topic = |starts: &Offsets| in_feed + size_of_val(&starts.offsets[..]);
-        // The session's index takes as much as a feed.
+        // `in_feed` is added once more, because the session's index takes as much memory as a feed
+        // does.
         SUBSCRIPTION_BYTES
             + filter.len()
             + in_feed
@@ -84,11 +91,11 @@ impl Subscription {
     }
 }
 
-/// By filter.
+/// The subscriptions of a session, by filter.
 #[derive(Debug, Clone, Default)]
 pub struct Subscriptions {
     all: HashMap<String, Subscription>,
-    /// The filters, by the keys that they match.
+    /// An index that finds the filters that match a key.
     index: Option<Box<Trie<Arc<str>>>>,
     filter_bytes: usize,
     memory_bytes: usize,
@@ -154,7 +161,8 @@ impl Subscriptions {
         }
     }
 
-    /// The subscriptions that may match a record with this key. The caller checks each of them.
+    /// Returns the subscriptions that may match a record with this key. The caller must check each
+    /// of them.
     pub fn candidates(&self, key: &str) -> impl Iterator<Item = (&String, &Subscription)> {
         let mut found = Vec::new();
         if let Some(index) = &self.index {
@@ -175,7 +183,7 @@ impl Subscriptions {
         self.memory_bytes
     }
 
-    /// The number of shared subscriptions.
+    /// Returns the number of shared subscriptions.
     pub fn shared(&self) -> usize {
         self.shared
     }
