@@ -4,7 +4,7 @@ use crate::error::{Result, failure, syntax};
 use bytes::Bytes;
 use tidelog_messaging::EntryId;
 
-/// The arguments that have not been read.
+/// The arguments of a command that have not been read yet.
 #[derive(Clone, Copy)]
 pub struct Arguments<'a>(pub &'a [Bytes]);
 
@@ -13,7 +13,7 @@ impl<'a> Arguments<'a> {
         self.0.split_off_first().ok_or_else(syntax)
     }
 
-    /// Reads the next argument if it is this keyword.
+    /// Consumes the next argument if it is this keyword, and returns whether it was.
     pub fn accept(&mut self, keyword: &str) -> bool {
         self.0
             .first()
@@ -54,7 +54,8 @@ pub fn id(text: &[u8]) -> Result<EntryId> {
     id_or(text, 0)
 }
 
-/// The smallest id above this one. No entry has the largest.
+/// Returns the smallest id above this one. The largest id is returned unchanged, which is safe
+/// because no entry has it.
 pub fn after(id: EntryId) -> EntryId {
     id.step(1).unwrap_or(id)
 }
@@ -70,7 +71,7 @@ fn bound(text: &[u8], default_number: u64, inwards: i8, name: &str) -> Result<En
     }
 }
 
-/// The first id of an interval.
+/// Parses the id at which an interval starts.
 pub fn first_id(text: &[u8]) -> Result<EntryId> {
     bound(text, 0, 1, "start")
 }

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use tidelog_messaging::{Client, User};
 use tokio::time::Instant;
 
-/// Clients parse these fields as numbers, and Tidelog has nothing that corresponds to them.
+/// The fields of `CLIENT LIST` for which Tidelog has no value. They are still listed, because
+/// clients parse them as numbers.
 const UNUSED_FIELDS: &str =
     "sub=0 psub=0 ssub=0 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 obl=0 oll=0 omem=0 tot-mem=0";
 
-/// What the commands of a connection have changed.
+/// The state of a connection that its commands change.
 pub struct Activity {
     pub name: String,
     pub library: String,
@@ -22,7 +23,7 @@ pub struct Activity {
     pub last_command: &'static str,
     pub last_command_at: Instant,
     pub is_blocked: bool,
-    /// The number of commands in an open transaction.
+    /// The number of commands in the open transaction, if there is one.
     pub queued: Option<usize>,
 }
 
@@ -34,14 +35,15 @@ pub struct ClientRecord {
 }
 
 impl ClientRecord {
-    /// One line of `CLIENT LIST`.
+    /// Returns the connection's line in `CLIENT LIST`.
     pub fn describe(&self) -> String {
         let (id, address, age) = (
             self.id,
             self.user.address,
             self.connected_at.elapsed().as_secs(),
         );
-        // A certificate's name can have spaces, which separate the fields.
+        // Spaces are replaced, because they separate the fields, and the name in a certificate can
+        // contain them.
         let user = (self.user.name).replace(|character: char| !character.is_ascii_graphic(), "_");
         let activity = self.activity.lock();
         let flags = match (activity.is_blocked, activity.queued) {
@@ -91,7 +93,8 @@ impl Clients {
 
     pub fn remove(&self, record: &Arc<ClientRecord>) {
         let mut all = self.0.lock();
-        // The numbers of connections may begin again when the cluster has ended the broker's run.
+        // Only this record is removed, because connection numbers may start again after the cluster
+        // has ended the broker's session.
         if all
             .get(&record.id)
             .is_some_and(|listed| Arc::ptr_eq(listed, record))
@@ -100,7 +103,7 @@ impl Clients {
         }
     }
 
-    /// A user sees only its own connections.
+    /// Returns the connections of a user, who may see only its own.
     pub fn of_user(&self, user: &User) -> Vec<Arc<ClientRecord>> {
         let all = self.0.lock();
         all.values()

@@ -22,13 +22,14 @@ use tidelog_messaging::socket::{Input, RESPONSE_BACKLOG_BYTES};
 use tokio::time::{Instant, sleep, timeout};
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The broker stops reading while this many runs of `XADD`s, or `XACK`s and `XDEL`s, wait for their commits.
+/// The number of writes that may wait for their commits before the broker stops reading. A write is
+/// a run of `XADD`s, or an `XACK` or an `XDEL`.
 const WRITES_MAX: usize = 256;
-/// A run of `XADD`s ends at this size, so that it fits into a shared batch.
+/// The size at which a run of `XADD`s ends, so that it fits into a shared batch.
 const RUN_BYTES: usize = 16 << 10;
-/// An `XACK` or an `XDEL` that is larger runs alone.
+/// The size above which an `XACK` or an `XDEL` runs alone, instead of being pipelined.
 const PIPELINED_BYTES_MAX: usize = 16 << 10;
-/// A blocked connection reads this far ahead, to notice that the client has left.
+/// The number of bytes that a blocked connection reads ahead, to notice that the client has left.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 
 /// Serves a connection until it has ended.
@@ -49,7 +50,8 @@ pub fn serve(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> 
         let run = async {
             tokio::select! {
                 biased;
-                // A client would take an error for the reply to a write that may yet be committed.
+                // The connection closes without an error reply, because a client would take it for
+                // the reply to a write that may yet be committed.
                 reason = status.ended(&*transport) => tracing::debug!("closing Redis client {}: {reason:?}", transport.peer()),
                 () = connection.run() => {}
             }
@@ -63,10 +65,10 @@ struct Connection {
     session: ClientSession,
     input: Input,
     parser: Parser,
-    /// The latest commands, which have not been started.
+    /// The latest `XADD` commands, which have not been started yet.
     adds: Adds,
     writes: FuturesOrdered<BoxFuture<'static, Vec<Reply>>>,
-    /// Whether `writes` may have an `XADD`.
+    /// Whether `writes` may contain an `XADD`.
     has_started_adds: bool,
     has_started_deletions: bool,
     transaction: Option<Transaction>,
@@ -164,7 +166,8 @@ impl Connection {
         {
             let context = context.clone();
             let mut started = pin!(std::mem::take(&mut self.adds).start(&context, false));
-            // Earlier writes must be polled meanwhile: they may hold what this one waits for.
+            // Earlier writes must be polled in the meantime, because they may hold a resource that
+            // this write waits for.
             let committed = loop {
                 tokio::select! {
                     biased;
@@ -183,7 +186,7 @@ impl Connection {
         self.await_writes(0).await;
     }
 
-    /// `None` if the reply follows from `adds` or `writes`.
+    /// Executes a request. Returns `None` if its reply will follow from `adds` or `writes`.
     async fn execute(&mut self, request: &[Bytes]) -> Result<Option<Reply>> {
         let (command, arguments) = commands::find(request)?;
         match self.session.context() {
@@ -201,7 +204,8 @@ impl Connection {
             }
             (Action::Add, _) => {
                 let add = Add::parse(arguments)?;
-                // A trim that overtook a deletion would remove one more entry than it should.
+                // Earlier deletions finish first, because a trim that overtook a deletion would
+                // remove one more entry than it should.
                 if add.trims() && std::mem::take(&mut self.has_started_deletions) {
                     self.finish_writes().await;
                 }
@@ -233,12 +237,13 @@ impl Connection {
     }
 
     async fn start_call(&mut self, handler: Handler, arguments: Arguments<'_>) -> Result<()> {
-        // A worker that adds its result and then acknowledges its job relies on this order.
+        // Earlier `XADD`s are committed first, because a worker that adds its result and then
+        // acknowledges its job relies on this order.
         if !self.adds.is_empty() || self.has_started_adds {
             self.finish_writes().await;
             self.has_started_adds = false;
         }
-        // Slices would keep whole read buffers.
+        // The arguments are copied, because slices would keep whole read buffers alive.
         let words = Vec::from_iter(arguments.0.iter().map(|word| Bytes::copy_from_slice(word)));
         let context = self.session.context()?.clone();
         self.writes.push_back(Box::pin(async move {
@@ -261,7 +266,7 @@ impl Connection {
         self.finish_writes().await;
         let context = self.session.context()?;
         let mut reply = handler(context, arguments);
-        // Reading ahead would otherwise end the charge for the request.
+        // The request is charged separately, because reading ahead would otherwise end its charge.
         let request_bytes = std::mem::take(&mut self.input.held_bytes)
             + size_of_val(arguments.0)
             + self.input.allocated_bytes();
@@ -279,7 +284,8 @@ impl Connection {
                 .received_bytes
                 .fetch_add(bytes as u64, Relaxed);
         }
-        // The client has left, or could leave unnoticed.
+        // The command must stop blocking, because the client has left, or could now leave
+        // unnoticed.
         context.may_block.send_replace(false);
         let reply = reply.await;
         context.may_block.send_replace(true);

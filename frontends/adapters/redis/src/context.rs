@@ -1,4 +1,4 @@
-//! What the commands of one authenticated connection work with.
+//! The context that the commands of one authenticated connection work with.
 
 use crate::clients::{ClientRecord, Clients};
 use crate::database::Database;
@@ -15,12 +15,12 @@ use tidelog_messaging::catalog::{NAME_BYTES_MAX, QueueDefinition, QueueKind, RED
 use tidelog_messaging::{Client, Delivery, DeliveryId, EntryId, Messaging, Stream, StreamAccess};
 use tokio::sync::{Mutex, watch};
 
-/// The attribute with the name of a group.
+/// The attribute of a subscription that has the name of its consumer group.
 pub const GROUP_ATTRIBUTE: &str = "redis-group";
 const REPLY_BYTES_MAX: usize = 64 << 20;
-/// A command that may return fewer entries than requested stops at this size.
+/// The size of a reply at which a command stops, if it may return fewer entries than requested.
 const PARTIAL_REPLY_BYTES: usize = 16 << 20;
-/// The memory of an element of a reply, besides its strings.
+/// The estimated memory of an element of a reply, without its strings.
 const ELEMENT_BYTES: usize = 64;
 
 #[derive(Debug, Clone, Copy)]
@@ -29,12 +29,13 @@ pub struct Settings {
     pub streams_max: usize,
 }
 
-/// The adapter of one broker.
+/// The state that the Redis connections of one broker share.
 pub struct Server {
     pub(crate) core: Arc<dyn Messaging>,
     pub(crate) settings: Settings,
     pub(crate) clients: Clients,
-    /// Held from counting the streams until a new one exists.
+    /// A lock that is held from counting the streams until a new stream exists, so that concurrent
+    /// creations cannot exceed the limit at this broker.
     creating: Mutex<()>,
 }
 
@@ -53,7 +54,8 @@ pub struct Context {
     pub server: Arc<Server>,
     pub client: Arc<Client>,
     pub record: Arc<ClientRecord>,
-    /// False within `EXEC`, and once the client has closed its socket.
+    /// Whether a command may block. It may not within `EXEC`, or once the client has closed its
+    /// socket.
     pub may_block: watch::Sender<bool>,
     reply_bytes: AtomicUsize,
     reply_memory: parking_lot::Mutex<Charge>,
@@ -137,7 +139,8 @@ impl Context {
                 let creators = streams.iter().filter_map(|stream| stream.creator.as_ref());
                 creators.filter(|creator| **creator == user).count()
             }
-            // The catalog cannot tell anonymous clients apart.
+            // Anonymous clients have no count of their own, because the catalog cannot tell them
+            // apart.
             _ => 0,
         };
         let (max, of_all) = (self.server.settings.streams_max, streams.len());
@@ -156,7 +159,7 @@ impl Context {
         }
     }
 
-    /// The offsets of the entries from `first` on.
+    /// Returns the range of offsets of the entries from the id `first` on.
     pub async fn offsets_from(&self, stream: &Stream, first: EntryId) -> Result<Range<i64>> {
         Ok(self.core().locate(stream, first..EntryId::MAX).await?)
     }
@@ -188,7 +191,7 @@ impl Context {
         self.spend(out.len()).map(|()| Reply::Encoded(out))
     }
 
-    /// Counts one element of the reply.
+    /// Counts one element towards the size of the reply. Fails if the reply becomes too large.
     pub fn spend(&self, bytes: usize) -> Result<()> {
         let bytes = self.reply_bytes.fetch_add(bytes + ELEMENT_BYTES, Relaxed) + bytes;
         let charged_bytes = bytes.min(REPLY_BYTES_MAX) / SMALL_BYTES_MAX * SMALL_BYTES_MAX;
@@ -215,8 +218,8 @@ impl Context {
         }
     }
 
-    /// Before the first entry of a reply, waits for the throttle that the user's other connections have
-    /// incurred.
+    /// Waits for the throttle that the user's other connections have incurred, if the reply has no
+    /// entry yet.
     pub async fn await_quota(&self) {
         if self.reply_bytes.load(Relaxed) == 0 {
             self.core().await_delivery_quota(&self.client).await;

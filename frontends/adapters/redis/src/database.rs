@@ -1,14 +1,14 @@
-//! The numbered databases. The streams of database N have names that begin with `redis-dbN.`, except
-//! in database 0, where a key is the name itself and can therefore reach any topic.
+//! The numbered databases. The streams of database N have names that begin with `redis-dbN.`. In
+//! database 0, a key is the name itself, and can therefore reach any topic.
 
 use crate::error::{Result, failure};
 use std::borrow::Cow;
 use tidelog_messaging::catalog::{NAME_BYTES_MAX, Queue, REDIS_STREAM, Storage};
 use tidelog_messaging::{Table, Value};
 
-/// As in Redis's default configuration.
+/// The number of databases, as in Redis's default configuration.
 const DATABASES: u8 = 16;
-/// The attribute with a stream's database, unless that is 0.
+/// The attribute that has the number of a stream's database, unless that is 0.
 const DATABASE_ATTRIBUTE: &str = "redis-database";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,8 @@ impl Database {
             .ok_or_else(|| failure("DB index is out of range"))
     }
 
-    /// The database of a stream that a Redis client has created.
+    /// Returns the database of a stream that a Redis client has created, and `None` for any other
+    /// entry.
     pub fn of(queue: &Queue) -> Option<Database> {
         let definition = &queue.definition;
         definition
@@ -36,7 +37,8 @@ impl Database {
         Database::numbered(number.unwrap_or(0)).ok()
     }
 
-    /// The database that a stream's name belongs to, whichever database has created it.
+    /// Returns the database that a stream's name belongs to, whichever database the stream was
+    /// created in.
     pub fn of_name(name: &str) -> Database {
         let mut others = (1..DATABASES).map(Database);
         others
@@ -44,7 +46,7 @@ impl Database {
             .unwrap_or_default()
     }
 
-    /// The attributes of a new stream.
+    /// Returns the attributes of a new stream in this database.
     pub fn attributes(self) -> Table {
         let mut attributes = vec![(REDIS_STREAM.to_owned(), Value::Bool(true))];
         if self.0 != 0 {
@@ -60,7 +62,7 @@ impl Database {
         }
     }
 
-    /// The name of a key's stream.
+    /// Returns the name of a key's stream.
     pub fn stream_name(self, key: &[u8]) -> Result<Cow<'_, str>> {
         let prefix = self.prefix();
         let bytes_max = NAME_BYTES_MAX - prefix.len();
@@ -76,7 +78,7 @@ impl Database {
         }
     }
 
-    /// The key of one of this database's streams.
+    /// Returns the key of one of this database's streams.
     pub fn key_of(self, stream: &Queue) -> &str {
         let name = &stream.definition.name;
         name.strip_prefix(&self.prefix()).unwrap_or(name)

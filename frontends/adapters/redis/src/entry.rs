@@ -7,14 +7,17 @@ use serde::de::{MapAccess, Visitor};
 use std::collections::HashSet;
 use tidelog_messaging::{MESSAGE_BYTES_MAX, Message, Value, record};
 
-/// The header `tl.redis` names the format of the value.
+/// The name of the extension, stored as the header `tl.redis`, that states the format of the
+/// record's value.
 const EXTENSION: &str = "redis";
 const JSON: &[u8] = b"json";
 const RESP: &[u8] = b"resp";
-/// These fields are headers too, where the broker and other protocols expect them.
+/// The fields that are also stored as headers, where the broker and other protocols expect the
+/// trace context.
 const TRACE_FIELDS: [&str; 2] = ["traceparent", "tracestate"];
 
-/// `None` if a name repeats, a string is binary, or escapes make the object too large.
+/// Encodes the fields as a JSON object. Returns `None` if a name repeats, a string is binary, or
+/// escapes make the object too large.
 fn to_json(fields: &[Bytes]) -> Option<Vec<u8>> {
     let mut names = HashSet::new();
     if fields.len() > 2 && !fields.iter().step_by(2).all(|name| names.insert(&name[..])) {
@@ -29,7 +32,8 @@ fn to_json(fields: &[Bytes]) -> Option<Vec<u8>> {
     (json.len() <= MESSAGE_BYTES_MAX).then_some(json)
 }
 
-/// Encodes names and values, which alternate. There must be at least one pair.
+/// Encodes the fields of an entry as a record. Names and values alternate in `fields`, and there
+/// must be at least one pair.
 pub fn encode(fields: &[Bytes]) -> Bytes {
     let mut message = Message::default();
     if let [name, value] = fields
@@ -55,7 +59,7 @@ pub fn encode(fields: &[Bytes]) -> Bytes {
     record::encode(&message)
 }
 
-/// Keeps the order of an object's members.
+/// A visitor that reads the members of a JSON object in their order.
 struct Members;
 
 impl<'de> Visitor<'de> for Members {
@@ -96,7 +100,7 @@ fn own_fields(message: &Message) -> Option<Vec<Bytes>> {
     fields.filter(|fields| !fields.is_empty() && fields.len().is_multiple_of(2))
 }
 
-/// The names and values of the record `encoded`, and its message.
+/// Decodes a record. Returns the alternating names and values of its entry, and its message.
 pub fn decode(encoded: &Bytes) -> (Vec<Bytes>, Message) {
     let message = record::decode(encoded.clone());
     let fields = own_fields(&message).unwrap_or_else(|| {
@@ -108,7 +112,8 @@ pub fn decode(encoded: &Bytes) -> (Vec<Bytes>, Message) {
                 .flat_map(|key| ["key".into(), key.clone()]),
         );
         for (name, value) in record::headers(encoded) {
-            // Clients collect the fields in a map, where such a header would replace the body.
+            // Such a header is renamed, because clients collect the fields in a map, where it would
+            // replace the body or the key.
             let name = match name {
                 b"value" | b"key" => [b"tl.app.", name].concat().into(),
                 _ => encoded.slice_ref(name),

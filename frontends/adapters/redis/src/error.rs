@@ -1,4 +1,4 @@
-//! Error replies. Clients act on their first word.
+//! Error replies. Clients act on the first word of such a reply.
 
 use std::fmt::Display;
 use tidelog_messaging::Error;
@@ -6,7 +6,7 @@ use tidelog_messaging::budget::BudgetError;
 
 pub type Result<T> = std::result::Result<T, Failure>;
 
-/// The most bytes of a client's argument that an error repeats.
+/// The maximum number of bytes of a client's argument that an error repeats.
 const QUOTED_BYTES_MAX: usize = 128;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,6 +1,6 @@
-//! The patterns of `SCAN`: `*`, `?`, `[a-z]`, `[^a]` and `\`.
+//! Matches the patterns of `SCAN` and `KEYS`, which may contain `*`, `?`, `[a-z]`, `[^a]` and `\`.
 
-/// The rest of the pattern, if its first element matches the byte.
+/// Returns the rest of the pattern, if its first element matches the byte.
 fn step(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     let (is_negated, mut class) = match pattern {
         [] => return None,
@@ -24,7 +24,8 @@ fn step(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     }
 }
 
-/// Takes at most the product of both lengths in steps, because only the last `*` is tried again.
+/// Returns whether a text matches a pattern. The number of steps is at most the product of both
+/// lengths, because only the last `*` is tried again.
 pub fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     let mut retry: Option<(&[u8], &[u8])> = None;
     while let [byte, later @ ..] = text {

@@ -20,11 +20,11 @@ pub enum Reply {
     Null,
     NullArray,
     Array(Vec<Reply>),
-    /// A flat array in RESP2.
+    /// A map, which is a flat array in RESP2.
     Map(Vec<(&'static str, Reply)>),
-    /// A map in RESP3, and an array of pairs in RESP2.
+    /// The entries of several streams, which are a map in RESP3, and an array of pairs in RESP2.
     Streams(Vec<(Bytes, Reply)>),
-    /// Encoded already, and the same in both versions.
+    /// A reply that is already encoded, and is the same in both versions.
     Encoded(Vec<u8>),
 }
 

@@ -1,4 +1,4 @@
-//! Parses requests: arrays of bulk strings, or lines of words.
+//! Parses requests, which are arrays of bulk strings or lines of words.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
@@ -8,7 +8,7 @@ const LENGTH_LINE_BYTES_MAX: usize = 32;
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     pub arguments: usize,
-    /// Of all arguments together.
+    /// The maximum total size of the arguments.
     pub bytes: usize,
 }
 
@@ -23,20 +23,22 @@ impl Limits {
     };
 }
 
-/// Keeps the complete arguments of an incomplete request, so that parsing takes linear time.
+/// A parser of requests. It keeps the complete arguments of an incomplete request, so that parsing
+/// takes linear time.
 #[derive(Default)]
 pub struct Parser {
     arguments: Vec<Bytes>,
     missing: usize,
     bytes: usize,
-    /// The arguments that have been copied out of their read buffers.
+    /// The number of arguments that have been copied out of their read buffers.
     copied: usize,
 }
 
-/// `None` while the input is incomplete. After an error, the connection must end.
+/// The result of parsing, which is `None` while the input is incomplete. After an error, the
+/// connection must end.
 type Parsed<T> = Result<Option<T>, &'static str>;
 
-/// The number after the first byte, and the length of its line.
+/// Parses the number after the first byte. Returns it with the length of its line.
 fn length(input: &[u8], max: usize, error: &'static str) -> Parsed<(usize, usize)> {
     let mut value = 0;
     for at in 1..LENGTH_LINE_BYTES_MAX {
@@ -64,7 +66,8 @@ fn inline(input: &mut BytesMut) -> Parsed<Vec<Bytes>> {
         .split(u8::is_ascii_whitespace)
         .filter(|word| !word.is_empty());
     let words: Vec<_> = words.map(|word| line.slice_ref(word)).collect();
-    // Otherwise, a web page could make a browser send commands as the body of a request.
+    // HTTP is rejected, because a web page could otherwise make a browser send commands as the body
+    // of a request.
     if words.first().is_some_and(|word| {
         word.eq_ignore_ascii_case(b"post") || word.eq_ignore_ascii_case(b"host:")
     }) {
@@ -77,8 +80,8 @@ fn inline(input: &mut BytesMut) -> Parsed<Vec<Bytes>> {
 }
 
 impl Parser {
-    /// Copies the arguments of the incomplete request, which would keep their read buffers alive, and
-    /// returns their memory.
+    /// Copies the arguments of the incomplete request, because they would otherwise keep their read
+    /// buffers alive. Returns their memory.
     pub fn detach(&mut self) -> usize {
         if self.arguments.is_empty() {
             return 0;

@@ -1,4 +1,5 @@
-//! The user, protocol version and name of a connection: `HELLO`, `AUTH`, `CLIENT` and `QUIT`.
+//! Keeps the user, the protocol version and the name of a connection, and executes `HELLO`, `AUTH`,
+//! `CLIENT` and `QUIT`.
 
 use crate::arguments::Arguments;
 use crate::commands::REDIS_VERSION;
@@ -10,7 +11,7 @@ use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
 use tidelog_messaging::status::{Negotiated, Status};
 use tidelog_messaging::{Registration, Session};
 
-/// The user of an `AUTH` that names none.
+/// The user of an `AUTH` command that names no user.
 const DEFAULT_USER: &[u8] = b"default";
 const LIBRARY_BYTES_MAX: usize = 128;
 
@@ -20,11 +21,11 @@ pub struct ClientSession {
     pub status: Arc<Status>,
     login: Option<(Arc<Context>, Registration)>,
     pub version: Version,
-    /// The connection ends after the current reply.
+    /// Whether the connection ends after the current reply.
     pub is_closing: bool,
 }
 
-/// What `CLIENT LIST` shows of a library's name or version.
+/// Returns a library's name or version as `CLIENT LIST` shows it.
 fn shown(text: &[u8]) -> String {
     let graphic = |byte: &u8| {
         if byte.is_ascii_graphic() {
@@ -66,7 +67,8 @@ impl ClientSession {
         let user = user.ok_or_else(|| {
             Failure("WRONGPASS invalid username-password pair or user is disabled.".to_owned())
         })?;
-        // The broker now watches the new credentials, so the connection cannot continue after a failure.
+        // The broker now watches the new credentials, so the connection must close if one of the
+        // following steps fails.
         self.is_closing = true;
         if !self.is_authenticated() {
             let negotiated = Negotiated {

@@ -1,9 +1,10 @@
-//! The commands between `MULTI` and `EXEC`.
+//! Queues and executes the commands between `MULTI` and `EXEC`.
 //!
-//! Streams and groups have different leaders, so a transaction is neither isolated nor atomic as a whole.
-//! Its order of execution ensures instead that a failure loses no work. Of consecutive `XADD`s, `XACK`s
-//! and `XDEL`s, the entries are added first, as one atomic batch for each stream. If one cannot be added,
-//! no further command runs, so a job is never acknowledged without its result.
+//! Streams and groups have different leaders, so a transaction is neither isolated nor atomic as a
+//! whole. Instead, its order of execution ensures that a failure loses no work. Among consecutive
+//! `XADD`s, `XACK`s and `XDEL`s, the entries are added first, as one atomic batch for each stream.
+//! If an entry cannot be added, no further command runs, so a job is never acknowledged without its
+//! result.
 
 use crate::arguments::Arguments;
 use crate::commands::add::{Add, Adds};
@@ -21,17 +22,17 @@ use std::sync::Arc;
 use tidelog_messaging::StreamAccess;
 use tidelog_messaging::budget::{Account, Charge};
 
-/// The memory of a queued argument or command, besides its bytes.
+/// The memory of a queued argument or command, in addition to its bytes.
 const OVERHEAD_BYTES: usize = size_of::<Bytes>();
-/// The batches, or the `XACK`s and `XDEL`s, that are in flight together.
+/// The maximum number of batches, or of `XACK`s and `XDEL`s, that are in flight together.
 const CONCURRENT_WRITES_MAX: usize = 256;
 
-/// By the position of the command.
+/// The replies of a transaction, by the position of their command.
 type Replies = BTreeMap<usize, Reply>;
 
-/// A command other than `XADD`.
+/// A queued command other than `XADD`.
 struct Call {
-    /// The position of the reply.
+    /// The position of the command's reply.
     index: usize,
     handler: Handler,
     words: Vec<Bytes>,
@@ -45,7 +46,7 @@ impl Call {
     }
 }
 
-/// Consecutive `XADD`s, `XACK`s and `XDEL`s.
+/// Consecutive `XADD`s, `XACK`s and `XDEL`s of a transaction.
 #[derive(Default)]
 struct Writes {
     /// The entries of each stream, with the positions of their replies.
@@ -54,8 +55,8 @@ struct Writes {
     deletions: Vec<Call>,
     /// The streams that `deletions` name.
     deleted_keys: BTreeSet<Bytes>,
-    /// The streams whose trims follow a deletion, and must therefore wait for it. A trim that overtook a
-    /// deletion would remove one more entry than it should.
+    /// The streams whose trims follow a deletion, and must therefore wait for it. A trim that
+    /// overtook a deletion would remove one more entry than it should.
     late_trims: BTreeSet<Bytes>,
 }
 
@@ -68,8 +69,9 @@ pub struct Transaction {
     steps: Vec<Step>,
     writes: Writes,
     pub commands: usize,
-    /// The size of the requests, and that of the records which they have become.
+    /// The total size of the queued requests.
     request_bytes: usize,
+    /// The total size of the records that the queued `XADD`s have become.
     record_bytes: usize,
     memory: Charge,
     pub is_aborted: bool,
@@ -100,7 +102,7 @@ impl Transaction {
         let call = |handler| Call {
             index,
             handler,
-            // Slices would keep whole read buffers.
+            // The arguments are copied, because slices would keep whole read buffers alive.
             words: arguments
                 .0
                 .iter()
@@ -185,7 +187,8 @@ impl Transaction {
 }
 
 impl Writes {
-    /// Returns false if an entry could not be added.
+    /// Executes the writes, and adds their replies to `replies`. Returns `false` if an entry could
+    /// not be added.
     async fn run(mut self, context: &Arc<Context>, replies: &mut Replies) -> bool {
         let first = replies.last_key_value().map_or(0, |(last, _)| last + 1);
         let mut late_trims = Vec::new();
@@ -214,7 +217,7 @@ impl Writes {
         let run = |call: Call| call.run(context).map(|reply| vec![reply]).boxed();
         run_together(calls, run, replies).await;
         for (key, trims, indexes) in late_trims {
-            // A stream that has been deleted meanwhile needs no trim.
+            // A stream that has been deleted in the meantime needs no trim.
             if let Ok(Some(stream)) = context.open(&key, StreamAccess::Delete).await {
                 let mut added =
                     Vec::from_iter(indexes.iter().filter_map(|index| replies.remove(index)));

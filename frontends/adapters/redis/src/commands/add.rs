@@ -1,4 +1,5 @@
-//! `XADD`. Consecutive commands for one stream are authorized, appended and trimmed together.
+//! The command `XADD`. Consecutive commands for one stream are authorized, appended and trimmed
+//! together.
 
 use super::trim::Trimming;
 use crate::arguments::Arguments;
@@ -52,12 +53,14 @@ impl<'a> Add<'a> {
     }
 }
 
-/// The options of consecutive commands, with the number of those commands.
+/// The trimming options of consecutive commands, each with the number of commands that have those
+/// options.
 #[derive(Default)]
 pub struct Trims(Vec<(Trimming, usize)>);
 
 impl Trims {
-    /// Trims for the commands that have added their entries. `replies` has one reply for each command.
+    /// Trims the stream for the commands that have added their entries. `replies` has one reply for
+    /// each command.
     pub async fn apply(self, context: &Context, stream: &Stream, replies: &mut [Reply]) {
         let mut done = 0;
         for (trimming, count) in self.0 {
@@ -76,15 +79,15 @@ impl Trims {
     }
 }
 
-/// Commands for one stream.
+/// Consecutive `XADD` commands for one stream.
 #[derive(Default)]
 pub struct Adds {
     key: Bytes,
     records: Vec<Bytes>,
-    /// The number of commands with `NOMKSTREAM` before the first without.
+    /// The number of commands with `NOMKSTREAM` that precede the first command without it.
     conditional: usize,
     trims: Trims,
-    /// Whether any command trims, which needs a further permission.
+    /// Whether any of the commands trims the stream, which needs an additional permission.
     has_trim: bool,
     pub bytes: usize,
 }
@@ -94,12 +97,13 @@ impl Adds {
         self.records.is_empty()
     }
 
-    /// Whether the command needs the same permissions as these.
+    /// Returns whether a command can join these commands, because it names the same stream and
+    /// needs the same permissions.
     pub fn is_like(&self, add: &Add) -> bool {
         self.is_empty() || (self.key == add.key && self.has_trim == add.trims())
     }
 
-    /// Leaves the trims to the caller.
+    /// Removes the trims, so that the caller can apply them later.
     pub fn take_trims(&mut self) -> Trims {
         std::mem::take(&mut self.trims)
     }
@@ -118,7 +122,8 @@ impl Adds {
         self.records.push(add.record);
     }
 
-    /// Queues the records. The result resolves after their commit, with a reply for each command.
+    /// Queues the records for their append. The returned future resolves after their commit, with a
+    /// reply for each command.
     pub async fn start(
         self,
         context: &Arc<Context>,

@@ -1,4 +1,4 @@
-//! `CLIENT LIST` and `CLIENT INFO`.
+//! The commands `CLIENT LIST` and `CLIENT INFO`.
 
 use crate::arguments::Arguments;
 use crate::context::Context;
@@ -6,7 +6,7 @@ use crate::error::{Result, failure, quoted};
 use crate::reply::Reply;
 use std::collections::BTreeSet;
 
-/// The types of Redis's clients that Tidelog never has.
+/// The client types of Redis that Tidelog never has.
 const OTHER_TYPES: [&str; 4] = ["master", "replica", "slave", "pubsub"];
 
 pub async fn own(context: &Context, _: Arguments<'_>) -> Result<Reply> {

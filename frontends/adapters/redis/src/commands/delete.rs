@@ -1,4 +1,4 @@
-//! `XDEL`.
+//! The command `XDEL`.
 
 use crate::arguments::{Arguments, id};
 use crate::context::Context;

@@ -1,4 +1,4 @@
-//! Consumer groups as subscriptions, and `XGROUP`.
+//! Maps consumer groups to the core's subscriptions, and executes `XGROUP`.
 
 use super::range;
 use crate::arguments::{Arguments, after, id};
@@ -12,16 +12,17 @@ use tidelog_messaging::{
     StreamAccess, Value,
 };
 
-/// A group that need not exist.
+/// A consumer group, which may not exist.
 pub struct Group<'a> {
     context: &'a Context,
     pub stream: Stream,
     pub subscription: String,
-    /// The error if it does not.
+    /// The error to reply with if the group does not exist.
     missing: Failure,
 }
 
-/// `redis.TOPIC.GROUP`. Escapes keep the names of different topics and partitions apart.
+/// Returns the name of a group's subscription, which is `redis.TOPIC.GROUP`. The group's name is
+/// escaped, so that the names for different topics and partitions cannot collide.
 fn subscription(stream: &Stream, group: &str) -> String {
     let group = group
         .replace('%', "%25")
@@ -33,7 +34,7 @@ fn subscription(stream: &Stream, group: &str) -> String {
     }
 }
 
-/// The sorted names of a stream's groups.
+/// Returns the sorted names of a stream's groups.
 pub fn names(context: &Context, stream: &Stream) -> Vec<String> {
     let all = context
         .core()
@@ -71,7 +72,8 @@ impl<'a> Group<'a> {
         })
     }
 
-    /// For the commands that have one error, which ends with `suffix`, for a missing key or group.
+    /// Opens a group for a command that has the same error for a missing key and a missing group.
+    /// That error ends with `suffix`.
     pub async fn open(
         context: &'a Context,
         key: &[u8],
@@ -94,7 +96,7 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// `None` if the group does not exist.
+    /// Makes a call to the group, and returns `None` if the group does not exist.
     pub async fn try_call(&self, call: NamedCall) -> tidelog_messaging::Result<Option<NamedReply>> {
         match self
             .context
@@ -130,7 +132,7 @@ impl<'a> Group<'a> {
         entries.collect::<Result<_>>().map(Reply::Array)
     }
 
-    /// `None` stands for `$`.
+    /// Returns a cursor after the entry `last`. `None` stands for `$`, the end of the stream.
     async fn cursor(&self, last: Option<EntryId>, entries_read: Option<i64>) -> Result<Cursor> {
         let offsets = self
             .context
@@ -169,7 +171,8 @@ async fn target<'a>(
     Group::of(context, stream, key, group)
 }
 
-/// Reads the arguments of `CREATE` or `SETID`.
+/// Reads the arguments of `XGROUP CREATE` or `XGROUP SETID`, and returns the group and its new
+/// cursor.
 async fn positioned<'a>(
     context: &'a Context,
     mut arguments: Arguments<'_>,
@@ -215,7 +218,8 @@ pub async fn create(context: &Context, arguments: Arguments<'_>) -> Result<Reply
         ],
         ..QueueDefinition::default()
     };
-    // Workers create their group at every start, and may lack the permission to.
+    // An existing group is detected first, because workers try to create their group at every
+    // start, and may lack the permission to create one.
     if group.try_call(NamedCall::Describe(())).await?.is_some()
         || !context
             .core()
@@ -227,7 +231,8 @@ pub async fn create(context: &Context, arguments: Arguments<'_>) -> Result<Reply
             "BUSYGROUP Consumer Group name already exists".to_owned(),
         ));
     }
-    // From its first call on, the subscription delivers to no other protocol.
+    // This first call claims the subscription for Redis, after which it delivers to no other
+    // protocol.
     group.call(NamedCall::Describe(())).await.map(|_| OK)
 }
 

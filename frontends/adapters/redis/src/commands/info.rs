@@ -1,4 +1,4 @@
-//! `XINFO`.
+//! The command `XINFO`.
 
 use super::groups::{Group, names};
 use super::pending::list;
@@ -12,12 +12,13 @@ use tidelog_messaging::{
     Cursor, EntryId, Error, LeaseRange, NamedCall, NamedReply, PendingEntry, Stream, StreamAccess,
 };
 
-/// The size of the description of a group or a consumer, at most.
+/// The maximum size of the description of a group or a consumer.
 const DESCRIPTION_BYTES: usize = 512;
 
 type Fields = Vec<(&'static str, Reply)>;
 
-/// `deleted` is the number of deleted entries after the cursor, which the group will not read.
+/// Returns the fields that describe a group's position. `deleted` is the number of deleted entries
+/// after the cursor, which the group will not read.
 fn position(cursor: Cursor, offsets: &Range<i64>, deleted: i64) -> Fields {
     let read = match cursor.offset <= offsets.start || offsets.is_empty() {
         true => offsets.start,
@@ -33,7 +34,8 @@ fn position(cursor: Cursor, offsets: &Range<i64>, deleted: i64) -> Fields {
     ]
 }
 
-/// Up to `count` pending entries of the group, and of each consumer.
+/// Describes the consumers of a group, with up to `count` pending entries of the group and of each
+/// consumer.
 async fn details(
     context: &Context,
     group: &Group<'_>,
@@ -81,7 +83,8 @@ async fn details(
     ])
 }
 
-/// The groups that the user may read. `full` is the count of `XINFO STREAM FULL`.
+/// Describes the groups that the user may read. `full` is the count of `XINFO STREAM FULL`, if the
+/// command has that option.
 async fn describe_groups(
     context: &Context,
     stream: &Stream,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tidelog_messaging::StreamAccess;
 use tidelog_messaging::catalog::Queue;
 
-/// The streams of the connection's database that the user may describe, sorted by name.
+/// Returns the streams of the connection's database that the user may describe, sorted by name.
 fn streams(context: &Context) -> Vec<Arc<Queue>> {
     let (mut all, database) = (context.core().queues(&context.client), context.database());
     all.retain(|queue| Database::of(queue) == Some(database));
@@ -63,7 +63,8 @@ pub async fn kind(context: &Context, mut arguments: Arguments<'_>) -> Result<Rep
     Ok(Reply::Status(stream.map_or("none", |_| "stream")))
 }
 
-/// The cursor is a queue id, so a scan finds each lasting stream once, on any broker.
+/// Executes `SCAN`. The cursor is a queue id, so a scan finds each stream that exists throughout it
+/// exactly once, on any broker.
 pub async fn scan(context: &Context, mut arguments: Arguments<'_>) -> Result<Reply> {
     let cursor = arguments.integer_or("invalid cursor")? as u64;
     let (mut pattern, mut count, mut wants_streams) = ("*", 10, true);
@@ -99,7 +100,8 @@ pub async fn count(context: &Context, _: Arguments<'_>) -> Result<Reply> {
     Ok(Reply::Integer(streams(context).len() as i64))
 }
 
-/// No key expires, so the reply only tells whether the key exists.
+/// Executes `TTL` and the related commands. No key expires, so the reply only says whether the key
+/// exists.
 pub async fn expiry(context: &Context, mut arguments: Arguments<'_>) -> Result<Reply> {
     let stream = context
         .open(arguments.take()?, StreamAccess::Describe)

@@ -26,22 +26,24 @@ pub type Handler = for<'a> fn(&'a Context, Arguments<'a>) -> BoxFuture<'a, Resul
 #[derive(Clone, Copy)]
 pub enum Action {
     Add,
-    /// `XACK` and `XDEL` end the work on entries. Several of them can be in flight together.
+    /// The command is `XACK` or `XDEL`, which finish the work on entries. Several of them can be in
+    /// flight together.
     Acknowledge(Handler),
     Delete(Handler),
     Read(Handler),
     Write(Handler),
-    /// Changes the state of the connection.
+    /// The command changes the state of the connection.
     Session,
     Transaction,
 }
 
 pub struct Command {
-    /// A subcommand follows a `|`.
+    /// The name of the command, followed by `|` and the name of the subcommand if it has one.
     pub name: &'static str,
-    /// The number of words with the name, or the negated minimum.
+    /// The number of words of a request, including the command's name. A negative value is the
+    /// negated minimum.
     arity: i64,
-    /// The position of the first key, or 0.
+    /// The position of the first key, or 0 if the command has none.
     key: i64,
     pub action: Action,
 }

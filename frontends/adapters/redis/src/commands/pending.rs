@@ -1,4 +1,4 @@
-//! `XACK`, `XPENDING`, `XCLAIM` and `XAUTOCLAIM`.
+//! The commands `XACK`, `XPENDING`, `XCLAIM` and `XAUTOCLAIM`.
 
 use super::groups::Group;
 use crate::arguments::{Arguments, first_id, id, last_id};
@@ -25,7 +25,7 @@ pub async fn acknowledge(context: &Context, mut arguments: Arguments<'_>) -> Res
     Ok(Reply::Integer(reply.map_or(0, |reply| reply.count)))
 }
 
-/// Renders the leases of a range. `render` also gets the leader's time.
+/// Renders the pending entries in a range. `render` gets each entry and the leader's current time.
 pub(super) async fn list(
     context: &Context,
     group: &Group<'_>,

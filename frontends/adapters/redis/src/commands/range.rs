@@ -1,4 +1,4 @@
-//! `XLEN`, `XRANGE` and `XREVRANGE`.
+//! The commands `XLEN`, `XRANGE` and `XREVRANGE`.
 
 use crate::arguments::{Arguments, after, first_id, last_id};
 use crate::context::Context;
@@ -7,14 +7,14 @@ use crate::reply::Reply;
 use std::ops::Range;
 use tidelog_messaging::{EntryId, LogRecord, Selection, Stream, StreamAccess};
 
-/// The most offsets that a backward read examines at once.
+/// The maximum number of offsets that a backward read examines at once.
 const WINDOW_MAX: usize = 1 << 16;
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Order {
     Forwards,
     Backwards,
-    /// Forwards, but a large reply ends early.
+    /// The read goes forwards, but ends early if the reply becomes large.
     Partial,
 }
 
@@ -39,14 +39,14 @@ async fn scan(
                 return Ok(());
             }
         }
-        // Compaction and transactions leave offsets without records.
+        // The window grows, because compaction and transactions leave offsets without records.
         (offsets.start, window) = (scanned.offsets.end, window.saturating_mul(2));
         tokio::task::coop::consume_budget().await;
     }
     Ok(())
 }
 
-/// The first or last `count` records within `offsets`, in the order of the read.
+/// Returns the first or the last `count` entries within `offsets`, in the order of the read.
 pub async fn entries(
     context: &Context,
     stream: &Stream,
@@ -92,8 +92,8 @@ pub fn listed(entries: Vec<(EntryId, Reply)>) -> Reply {
     Reply::array(entries.into_iter().map(|(_, entry)| entry))
 }
 
-/// The id of the last entry that was added, and the last remaining entry. The time of a trimmed entry is
-/// unknown.
+/// Returns the id of the last entry that was added, and the last remaining entry. If the last entry
+/// was trimmed, its id has the time 0, because its time is unknown.
 pub async fn last(
     context: &Context,
     stream: &Stream,

@@ -1,7 +1,7 @@
-//! `XREAD` and `XREADGROUP`.
+//! The commands `XREAD` and `XREADGROUP`.
 //!
-//! A blocked command waits for the logs to grow and then reads again. It takes nothing while it waits,
-//! so a timeout or a closed connection strands no entry.
+//! A blocked command waits for the logs to grow, and then reads again. It takes no entry while it
+//! waits, so a timeout or a closed connection leaves no entry pending.
 
 use super::groups::Group;
 use super::range::{Order, entries, listed};
@@ -19,23 +19,25 @@ use tidelog_messaging::{
 use tokio::time::{Instant, sleep};
 
 const STREAMS_MAX: usize = 1000;
-/// Redis creates a stream together with its first entry, which a reader that repeats `$` must not miss.
-/// Here the entry follows later, so a read that has seen the creation waits at least this long for it.
+/// The minimum time for which a read that has seen the creation of a stream waits for its first
+/// entry. Redis creates a stream together with that entry, which a reader that repeats `$` must not
+/// miss, but here the entry follows later.
 const FIRST_ENTRY_WAIT: Duration = Duration::from_secs(2);
 const NO_GROUP_SUFFIX: &str = " in XREADGROUP with GROUP option";
 
 #[derive(Clone, Copy)]
 enum Start {
     After(EntryId),
-    /// `$` or `>`.
+    /// The read asks for new entries, with `$` or `>`.
     New,
-    /// What `$` meant in the topic with this id.
+    /// The id of a topic, and the offset that `$` stood for in it.
     Offset([u8; 16], i64),
 }
 
 enum Found {
     Entries(Reply),
-    /// The next entry will have at least this offset. A group's read also has its subscription.
+    /// The stream has no new entry, and its next entry will have at least this offset. A group's
+    /// read also has the name of its subscription.
     Nothing(Stream, i64, Option<String>),
     NoStream,
 }
@@ -44,7 +46,7 @@ enum Found {
 struct Options<'a> {
     count: usize,
     block: Duration,
-    /// With the consumer.
+    /// The names of the group and of the consumer, for `XREADGROUP`.
     group: Option<(&'a Bytes, &'a Bytes)>,
     is_settled: bool,
 }
@@ -118,7 +120,8 @@ pub async fn read_group(context: &Context, arguments: Arguments<'_>) -> Result<R
     if let Some((name, _)) = options.group
         && streams.len() > 1
     {
-        // A missing group must fail the command before another one has delivered.
+        // Each group is checked first, because a missing group must fail the command before another
+        // group has delivered entries.
         for (key, _) in &streams {
             let group = Group::open(context, key, name, NO_GROUP_SUFFIX).await?;
             group
@@ -147,7 +150,8 @@ async fn serve(
             match found {
                 Ok(Found::Entries(entries)) => replies.push(((*key).clone(), entries)),
                 Ok(found) => waits.push(wait(context, key, found)),
-                // The client must get what has become pending.
+                // The error is dropped, because the client must get the entries that have already
+                // become pending.
                 Err(_) if options.group.is_some() && !replies.is_empty() => break,
                 Err(failure) => return Err(failure),
             }
@@ -165,7 +169,8 @@ async fn serve(
         let reads_again = tokio::select! {
             biased;
             _ = may_block.wait_for(|may| !may) => false,
-            // A client that repeats `$` would miss an entry that has arrived since the last read.
+            // `XREAD` reads once more at its timeout, because a client that repeats `$` would miss
+            // an entry that has arrived since the last read.
             () = sleep(left) => options.group.is_none(),
             _ = waits.next() => true,
         };
@@ -176,8 +181,8 @@ async fn serve(
     }
 }
 
-/// Ends when there may be an entry, or when the stream or the group has been created or deleted. The next
-/// read reports any error.
+/// Waits until there may be a new entry, or until the stream or the group has been created or
+/// deleted. It ignores errors, because the next read reports them.
 async fn wait(context: &Context, key: &[u8], found: Found) {
     let (core, client) = (context.core(), &*context.client);
     let Ok(name) = context.database().stream_name(key) else {
@@ -187,7 +192,8 @@ async fn wait(context: &Context, key: &[u8], found: Found) {
         return core.await_replacement(client, &name, None, None).await;
     };
     tokio::select! {
-        // The leader responds every few seconds, so a revoked permission is noticed.
+        // The leader responds to this scan every few seconds, so the next read notices a revoked
+        // permission.
         _ = core.scan(stream.log(), end..end, Selection::All) => {}
         () = core.await_replacement(client, &name, Some(&stream), subscription.as_deref()) => {}
     }

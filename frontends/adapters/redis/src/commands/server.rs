@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// The version whose replies clients can expect.
+/// The Redis version whose replies clients can expect.
 pub const REDIS_VERSION: &str = "7.2.0";
-/// The size of a reply to `INFO`, or of one command's description, at most.
+/// The maximum size of a reply to `INFO`, or of one command's description.
 const DESCRIPTION_BYTES: usize = 1024;
 
 pub async fn ping(_: &Context, arguments: Arguments<'_>) -> Result<Reply> {
@@ -38,7 +38,8 @@ pub async fn time(_: &Context, _: Arguments<'_>) -> Result<Reply> {
     ]))
 }
 
-/// Every broker accepts writes, so each one is a master without replicas.
+/// Executes `ROLE`. Every broker accepts writes, so each one reports that it is a master without
+/// replicas.
 pub async fn role(_: &Context, _: Arguments<'_>) -> Result<Reply> {
     Ok(Reply::array([
         Reply::text("master"),
@@ -47,7 +48,8 @@ pub async fn role(_: &Context, _: Arguments<'_>) -> Result<Reply> {
     ]))
 }
 
-/// One line for each database with streams that the user may describe.
+/// Returns the section `keyspace` of `INFO`, which has one line for each database with streams that
+/// the user may describe.
 fn keyspace(context: &Context) -> String {
     let (mut counts, mut lines) = (BTreeMap::<Database, usize>::new(), String::new());
     for queue in context.core().queues(&context.client) {
@@ -120,7 +122,7 @@ fn describe(command: &Command) -> Reply {
         Reply::array([Reply::Status(flag)]),
     ];
     parts.extend([command.key, last_key, command.key.min(1)].map(Reply::Integer));
-    // ACL categories, tips, key specifications and subcommands.
+    // The ACL categories, the tips, the key specifications and the subcommands are left empty.
     parts.resize(10, Reply::array([]));
     Reply::Array(parts)
 }
@@ -144,7 +146,7 @@ pub async fn command(context: &Context, mut arguments: Arguments<'_>) -> Result<
             .finish()
             .map(|()| Reply::Integer(all.len() as i64))
     } else {
-        // Without `COMMAND DOCS`, redis-cli uses its built-in help.
+        // `COMMAND DOCS` is not needed, because redis-cli uses its built-in help without it.
         Err(failure(format!(
             "unknown subcommand {}",
             quoted(arguments.take()?)

@@ -1,4 +1,4 @@
-//! `XTRIM`, and the same options of `XADD`.
+//! The command `XTRIM`, and the trimming options that `XADD` shares with it.
 
 use crate::arguments::{Arguments, id};
 use crate::context::Context;
@@ -6,7 +6,8 @@ use crate::error::{Result, failure};
 use crate::reply::Reply;
 use tidelog_messaging::{EntryId, Stream, StreamAccess, Trim};
 
-/// `~` trims in steps of this many entries, the default size of a node in Redis.
+/// The number of entries in each step of an approximate trim (`~`), which is the default size of a
+/// node in Redis.
 const NODE_ENTRIES: i64 = 100;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -29,7 +30,7 @@ fn non_negative(arguments: &mut Arguments, option: &str) -> Result<i64> {
 }
 
 impl Trimming {
-    /// Reads the next option if it is about trimming.
+    /// Reads the next option if it is a trimming option, and returns whether it was.
     pub fn accept(&mut self, arguments: &mut Arguments) -> Result<bool> {
         let is_length = arguments.accept("maxlen");
         if is_length || arguments.accept("minid") {
@@ -66,8 +67,8 @@ impl Trimming {
         self.threshold.is_some()
     }
 
-    /// Trims for a number of equal commands, as if the stream ended at the offset `end`. Returns the
-    /// number of removed entries.
+    /// Trims the stream for a number of equal commands, as if it ended at the offset `end`. Returns
+    /// the number of removed entries.
     pub async fn apply(
         self,
         context: &Context,
