@@ -19,9 +19,9 @@ pub struct RequestBody {
     incoming: Incoming,
     pub connection: Arc<Connection>,
     buffer: BytesMut,
-    /// Covers the buffer and the last message.
+    /// The memory that is charged for the buffer and the last message.
     upload: Upload,
-    /// Between the messages of a stream, no deadline applies.
+    /// Whether a stream is between two of its messages, where no deadline applies.
     is_between_messages: bool,
 }
 
@@ -36,7 +36,7 @@ impl RequestBody {
         }
     }
 
-    /// Holds the budget for the buffer and this many bytes more.
+    /// Waits until the user's budget covers the buffer and `more` additional bytes.
     pub async fn reserve(&mut self, more: usize) -> Result<()> {
         let bytes = self.buffer.capacity() + more;
         if !self.upload.resize_if_free(bytes) {
@@ -46,12 +46,13 @@ impl RequestBody {
         Ok(())
     }
 
-    /// Like [`RequestBody::reserve`], for bytes that are allocated already.
+    /// Charges like [`RequestBody::reserve`], but without waiting, for bytes that are already
+    /// allocated.
     pub fn charge(&mut self, more: usize) -> Result<()> {
         Ok(self.upload.try_resize(self.buffer.capacity() + more)?)
     }
 
-    /// Returns false at the end of the body.
+    /// Reads more of the body into the buffer. Returns `false` at the end of the body.
     async fn fill(&mut self) -> Result<bool> {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
@@ -87,7 +88,7 @@ impl RequestBody {
         Ok(std::mem::take(&mut self.buffer).freeze())
     }
 
-    /// The next gRPC message.
+    /// Reads the next gRPC message, or returns `None` at the end of the body.
     pub async fn next_message(&mut self, bytes_max: usize) -> Result<Option<Bytes>> {
         loop {
             let (buffer, account) = (&mut self.buffer, self.connection.account());
@@ -106,10 +107,11 @@ impl RequestBody {
         }
     }
 
-    /// The message of a unary call.
+    /// Reads the only message of a unary call.
     pub async fn only_message(&mut self, bytes_max: usize) -> Result<Bytes> {
         let message = self.next_message(bytes_max).await?;
-        // A response before the end of the request would reset the HTTP/2 stream.
+        // The request is read to its end, because an earlier response would reset the HTTP/2
+        // stream.
         self.is_between_messages = false;
         while self.buffer.is_empty() && self.read_frame().await? {}
         require(
@@ -120,7 +122,7 @@ impl RequestBody {
     }
 }
 
-/// The header's value, or the empty string.
+/// Returns the value of a header, or the empty string if it is absent.
 pub fn header<'a>(head: &'a hyper::http::request::Parts, name: &str) -> &'a str {
     head.headers
         .get(name)

@@ -1,4 +1,4 @@
-//! What every method works with: the broker, the settings and the caller.
+//! The context that every method works with: the broker, the settings and the caller.
 
 use crate::oidc::Issuer;
 use crate::schema::Cache;
@@ -13,13 +13,13 @@ use tidelog_messaging::{Client, Messaging, Throttles, User};
 pub struct Config {
     /// The project that stands for the default namespace.
     pub default_project: String,
-    /// A connection without a call is closed after this time.
+    /// The time after which a connection without a call is closed.
     pub idle_timeout: Duration,
-    /// The issuer of the tokens for push, as a URL without a final slash.
+    /// The issuer of the tokens that push subscriptions send, as a URL without a final slash.
     pub oidc_issuer: Option<String>,
 }
 
-/// What all connections share.
+/// The state that all connections share.
 pub struct Context {
     pub core: Arc<dyn Messaging>,
     pub config: Config,
@@ -35,7 +35,7 @@ pub struct Call {
     pub user: User,
     pub listener: String,
     pub account: Account,
-    /// How long the caller waits for the response.
+    /// The time for which the caller waits for the response.
     pub timeout: Option<Duration>,
 }
 
@@ -44,7 +44,8 @@ impl Call {
         &*self.context.core
     }
 
-    /// Fails while brokers of an earlier release may run, because they would ignore the feature.
+    /// Fails below `metadata.version` 8, because the cluster may then have brokers that would
+    /// ignore the feature.
     pub fn require_version_8(&self, feature: &str) -> Result<()> {
         match self.core().cluster().metadata_version >= 8 {
             true => Ok(()),

@@ -1,5 +1,7 @@
-//! Stores resources in the catalog. An entry has its resource as an attribute, with ids in place of
-//! its own name and that of a topic in the same project.
+//! Stores Pub/Sub's resources in the catalog.
+//!
+//! An entry has its encoded resource as an attribute. The stored resource has a bare id in place of
+//! its own full name, and in place of the name of a topic in the same project.
 
 use crate::call::Call;
 use crate::name::{self, Collection, Name};
@@ -10,10 +12,11 @@ use std::sync::Arc;
 use tidelog_messaging::catalog::{Queue, QueueDefinition, QueueSettings, Storage};
 use tidelog_messaging::{DeleteConditions, Table, Value};
 
-/// How often a change is tried while others change the same entry.
+/// The maximum number of attempts to change an entry while other callers change it.
 pub const UPDATE_ATTEMPTS_MAX: usize = 32;
 const PAGE_SIZE_MAX: usize = 1000;
-/// Clients accept responses of 4 MiB.
+/// The size at which a page ends. It leaves a margin, because clients accept responses of up to 4
+/// MiB.
 const PAGE_BYTES_MAX: usize = 3 << 20;
 const ATTRIBUTE_PREFIX: &str = tidelog_messaging::catalog::PUBSUB_PREFIX;
 
@@ -21,7 +24,7 @@ fn holds(attribute: &str, collection: Collection) -> bool {
     attribute.strip_prefix(ATTRIBUTE_PREFIX) == Some(collection.as_str())
 }
 
-/// Whether the entry is a resource of this collection.
+/// Returns whether the entry is a resource of this collection.
 pub fn has(entry: &Queue, collection: Collection) -> bool {
     entry
         .definition
@@ -42,7 +45,8 @@ pub fn stored<M: Message + Default>(entry: &Queue, collection: Collection) -> Op
     }
 }
 
-/// The resource of an entry that was found by `name`. The entry may be another protocol's.
+/// Decodes the resource of an entry that was found by `name`. Fails with NOT_FOUND if the entry is
+/// another protocol's.
 pub fn resource<M: Message + Default>(entry: &Queue, name: Name) -> Result<M> {
     let found = stored::<NameRequest>(entry, name.collection).filter(|found| found.name == name.id);
     found
@@ -77,7 +81,8 @@ pub fn full_name(project: &str, collection: Collection, id: &str) -> String {
     .to_string()
 }
 
-/// How a subscription or snapshot of `project` stores the name of its topic.
+/// Returns the form in which a subscription or a snapshot of `project` stores the name of its
+/// topic.
 pub fn topic_reference(project: &str, topic: Name) -> String {
     match topic.project == project {
         true => topic.id.to_owned(),
@@ -85,7 +90,7 @@ pub fn topic_reference(project: &str, topic: Name) -> String {
     }
 }
 
-/// The inverse of [`topic_reference`].
+/// Returns the topic that a stored reference names, as the inverse of [`topic_reference`].
 pub fn referenced_topic<'a>(project: &'a str, reference: &'a str) -> Name<'a> {
     let collection = Collection::Topics;
     collection.parse(reference).unwrap_or(Name {
@@ -95,7 +100,7 @@ pub fn referenced_topic<'a>(project: &'a str, reference: &'a str) -> Name<'a> {
     })
 }
 
-/// The name of the topic of a subscription or snapshot.
+/// Returns the name of the topic of a subscription or a snapshot, as clients see it.
 pub fn topic_name(entry: &Queue, project: &str, reference: &str) -> String {
     match is_orphan(entry) {
         true => "_deleted-topic_".to_owned(),
@@ -120,7 +125,8 @@ pub fn immutable(path: &str) -> Status {
     ))
 }
 
-/// The requested page of resources, which come with their sort keys, and the next page's token.
+/// Returns the requested page of resources, and the token of the next page. `sorted` yields each
+/// resource with its sort key.
 pub fn page<M: Message>(
     request: &ListRequest,
     sorted: &mut dyn Iterator<Item = (&str, M)>,
@@ -155,7 +161,7 @@ impl Call {
         found.map_err(|error| name.failure(error))
     }
 
-    /// Like [`Call::entry`], with the permissions of a consumer.
+    /// Finds an entry like [`Call::entry`], but with the permissions of a consumer.
     pub async fn consumed_entry(&self, name: Name<'_>) -> Result<Arc<Queue>> {
         let found = self
             .core()
@@ -164,10 +170,10 @@ impl Call {
         found.map_err(|error| name.failure(error))
     }
 
-    /// The project's entries from the requested page on, sorted by name.
+    /// Returns the project's entries from the requested page on, sorted by name.
     pub async fn entries(&self, project: &str, request: &ListRequest) -> Result<Vec<Arc<Queue>>> {
         let client = self.client(project);
-        // Listing alone does not wait for fresh metadata.
+        // This call waits for current metadata, which listing the queues alone would not do.
         self.core().has_namespace(&client.namespace).await?;
         let mut all = self.core().queues(&client);
         all.retain(|entry| entry.definition.name >= request.page_token);
@@ -204,7 +210,8 @@ impl Call {
             .ok_or_else(|| name.already_exists())
     }
 
-    /// Returns false if the entry has changed meanwhile.
+    /// Replaces the settings and the resource of an entry. Returns `false` if the entry has changed
+    /// in the meantime.
     pub async fn replace(
         &self,
         name: Name<'_>,

@@ -6,10 +6,10 @@
 use crate::status::{Result, Status, invalid, require};
 use tidelog_messaging::Filter;
 
-/// It also bounds the parser's recursion.
+/// The maximum length of a filter, which also bounds the parser's recursion.
 const BYTES_MAX: usize = 256;
 
-/// `None` for the empty filter, which matches everything.
+/// Parses a filter. Returns `None` for the empty filter, which matches every message.
 pub fn parse(text: &str) -> Result<Option<Filter>> {
     require(
         text.len() <= BYTES_MAX,
@@ -112,7 +112,7 @@ impl Parser<'_> {
         Ok(format!("{negation}({key} IS NOT NULL AND {key} = {value})"))
     }
 
-    /// The selector's name for an attribute.
+    /// Reads the key of an attribute, and returns the name that the selector uses for it.
     fn key(&mut self) -> Result<String> {
         let text = self.rest.trim_start();
         self.rest = text.trim_start_matches(is_in_word);
@@ -157,7 +157,7 @@ impl Parser<'_> {
             'x' => (0, 2, 16),
             'u' => (0, 4, 16),
             'U' => (0, 8, 16),
-            // The control characters from 7 to 13.
+            // These letters stand for the control characters from 7 to 13.
             c => return "abtnvfr".find(c).map(|at| char::from(7 + at as u8)),
         };
         let digit = |code, _| Some(code * radix + self.next()?.to_digit(radix)?);
@@ -187,7 +187,7 @@ mod tests {
         filter.matches(&message::to_core(message).expect("valid"))
     }
 
-    /// A filter, and whether it matches the attributes.
+    /// Generates a filter, together with whether it matches the attributes.
     fn filter(attributes: Attributes) -> impl Strategy<Value = (String, bool)> {
         let comparison = (0..4, KEY, VALUE).prop_map(move |(kind, key, value)| {
             let found = attributes.get(&key);

@@ -19,9 +19,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%').add(b' ');
-/// In base64 and with the other trailers, this stays below gRPC's default limit of 8 KiB.
+/// The maximum size of the list of failed ack ids. In Base64 and with the other trailers, a list of
+/// this size stays below gRPC's default limit of 8 KiB.
 const FAILED_ACK_IDS_BYTES_MAX: usize = 5 << 10;
-/// What protobuf adds to an entry of a map, at most.
+/// The maximum number of bytes that Protobuf adds to an entry of a map.
 const ENTRY_OVERHEAD_BYTES: usize = 8;
 
 pub async fn serve(
@@ -47,8 +48,8 @@ pub async fn serve(
     ))
 }
 
-/// The stream has a task of its own, so that it reads acknowledgements while the client does not
-/// read responses. Dropping the response aborts the task.
+/// Opens a `StreamingPull`. The stream has a task of its own, so that it reads acknowledgements
+/// even while the client does not read responses. Dropping the response aborts the task.
 fn open_stream(call: Call, login: Login, mut body: RequestBody) -> Frames {
     let ((sender, responses), mut task) = (mpsc::channel(1), JoinSet::new());
     let account = call.account.clone();
@@ -84,9 +85,12 @@ fn open_stream(call: Call, login: Login, mut body: RequestBody) -> Frames {
     }))
 }
 
-/// A client discards trailers above its limit, and Python's then reports that all ack ids succeeded.
-/// Unlisted ids count as successful too, so a long list is omitted as a whole, which fails every id.
-/// Java's client always gets the list, because some of its releases report success without one.
+/// Builds the response to a failed call.
+///
+/// A client discards trailers above its limit, and Python's client then reports that all ack ids
+/// succeeded. Unlisted ids count as successful too, so a long list of failed ids is omitted as a
+/// whole, which fails every id. Java's client always gets the list, because some of its releases
+/// report success without one.
 pub fn failure(mut status: Status, user_agent: &str) -> Response<Frames> {
     let sizes = status
         .failed_ack_ids
@@ -98,7 +102,7 @@ pub fn failure(mut status: Status, user_agent: &str) -> Response<Frames> {
             .iter()
             .any(|(_, reason)| reason.starts_with("TRANSIENT"))
         {
-            // The client repeats the whole call.
+            // This code makes the client repeat the whole call.
             status.code = Code::Unavailable;
         }
     }
@@ -150,7 +154,8 @@ fn trailers(failure: Option<Status>) -> Frame<bytes::Bytes> {
                 value: info.encode_to_vec(),
             });
         }
-        // Python's subscriber takes a failed acknowledgement without this trailer as a success.
+        // The details are always sent, because Python's subscriber takes a failed acknowledgement
+        // without this trailer as a success.
         let details = StatusDetails {
             code,
             message,
@@ -171,7 +176,7 @@ mod tests {
     use crate::status::invalid;
     use futures_util::FutureExt as _;
 
-    /// The size of the trailers as HTTP/2 counts it, and the number of ids that they list.
+    /// Returns the size of the trailers as HTTP/2 counts it, and the number of ids that they list.
     fn report(ids: usize, user_agent: &str) -> (usize, usize) {
         let mut status = invalid("some ack ids are invalid or have expired");
         let reason = "PERMANENT_FAILURE_INVALID_ACK_ID";

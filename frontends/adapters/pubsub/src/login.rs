@@ -6,12 +6,13 @@ use tidelog_messaging::budget::{Account, Charge};
 use tidelog_messaging::{HttpConnection, User};
 use tokio::sync::Mutex;
 
-/// What HTTP/2 lets a client send that no call has read.
+/// The size of the HTTP/2 window, which is how much a client may send that no call has read yet.
 pub const WINDOW_BYTES: u32 = 1 << 20;
 
 pub struct Connection {
     pub http: HttpConnection,
-    /// The last accepted header. The session ends when its credentials do, so it needs no new check.
+    /// The last accepted `authorization` header, and its user. The same header needs no new check,
+    /// because the session ends when its credentials do.
     accepted: Mutex<Option<(String, User)>>,
     window: parking_lot::Mutex<Weak<Charge>>,
 }
@@ -78,8 +79,8 @@ impl Login {
         Ok(user)
     }
 
-    /// Checks the credentials of a stream, which other calls may have replaced in the session. After
-    /// a failure, the client opens another stream with its current token.
+    /// Checks the credentials of a stream again, because other calls may have replaced them in the
+    /// session. After a failure, the client opens another stream with its current token.
     pub async fn renew(&self) -> Result<()> {
         let ended = |_| Code::Unavailable.because("the credentials of the stream have ended");
         self.user().await.map(drop).map_err(ended)

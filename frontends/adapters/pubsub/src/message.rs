@@ -8,13 +8,16 @@ use tidelog_messaging::{Delivery, Message, Value};
 
 const CONTENT_TYPE: &str = "content-type";
 const CONTENT_ENCODING: &str = "content-encoding";
-/// Google's clients send their trace context under the first name, and all others read the second.
+/// The attribute in which Google's clients send their trace context.
 const CLIENT_TRACEPARENT: &str = "googclient_traceparent";
+/// The header from which the clients of all other protocols read the trace context.
 const TRACEPARENT: &str = "traceparent";
-/// Marks a message whose `traceparent` is the adapter's copy.
+/// The extension that marks a message whose `traceparent` the adapter has copied from the
+/// attribute.
 const EXTENSION: &str = "pubsub";
 
-/// The partition, followed by the offset in 15 digits. Both count from 1.
+/// Returns a message id, which is the partition followed by the offset in 15 digits. Both count
+/// from 1.
 pub fn id(partition: i32, offset: i64) -> String {
     format!("{}{:015}", partition + 1, offset + 1)
 }

@@ -50,7 +50,7 @@ impl Collection {
     }
 }
 
-/// `projects/PROJECT/COLLECTION/ID`.
+/// The name of a resource, which has the form `projects/PROJECT/COLLECTION/ID`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Name<'a> {
     pub project: &'a str,
@@ -74,13 +74,13 @@ pub fn is_id(text: &str) -> bool {
         && consists_of(text, "-_.~+%")
 }
 
-/// The id in `projects/PROJECT`.
+/// Returns the id in a name of the form `projects/PROJECT`.
 pub fn project(text: &str) -> Result<&str> {
     let id = text.strip_prefix("projects/").filter(|id| is_project(id));
     id.ok_or_else(|| invalid(format!("expected projects/PROJECT; got {text:?}")))
 }
 
-/// The project that stands for a namespace.
+/// Returns the project that stands for a namespace.
 pub fn project_of<'a>(namespace: &'a str, default_project: &'a str) -> &'a str {
     match namespace {
         DEFAULT_NAMESPACE => default_project,
@@ -89,7 +89,8 @@ pub fn project_of<'a>(namespace: &'a str, default_project: &'a str) -> &'a str {
 }
 
 impl Name<'_> {
-    /// The name in the project's namespace, which all collections share.
+    /// Returns the name of the resource's entry in the project's namespace. A prefix keeps the
+    /// collections apart, because they all share that namespace.
     pub fn entry(&self) -> String {
         let prefix = match self.collection {
             Collection::Topics => "",
@@ -112,7 +113,7 @@ impl Name<'_> {
         Code::AlreadyExists.because(format!("{self} already exists"))
     }
 
-    /// The status of a failed operation on this resource.
+    /// Returns the status for a failed operation on this resource.
     pub fn failure(&self, error: Error) -> Status {
         match error {
             Error::NotFound { .. } => self.not_found(),

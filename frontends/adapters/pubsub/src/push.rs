@@ -21,9 +21,10 @@ use tidelog_messaging::{
 use tidelog_push::{Request, Sender};
 use tidelog_values::date_time::rfc3339;
 
-/// The bounds of the backoff without a retry policy.
+/// The shortest and the longest backoff for a subscription without a retry policy.
 const BACKOFF_MS: (u64, u64) = (100, 60_000);
-/// A publisher must not control how a request is framed, routed or authenticated.
+/// The headers that a message's attributes cannot set, because a publisher must not control how a
+/// request is framed, routed or authenticated.
 const RESERVED_HEADERS: [&str; 12] = [
     "authorization",
     "connection",
@@ -49,7 +50,8 @@ pub struct Pusher {
 }
 
 impl Pusher {
-    /// The subscription's token, as long as its owner may act as the service account.
+    /// Returns the token to send, if the subscription has one. Fails if the subscription's owner
+    /// may no longer act as the service account.
     async fn token(
         &self,
         entry: &Queue,

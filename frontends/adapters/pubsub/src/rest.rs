@@ -1,4 +1,4 @@
-//! Serves REST calls by converting them to those of gRPC.
+//! Serves REST calls by converting them to gRPC calls.
 
 use crate::body::{Frames, RequestBody, header};
 use crate::call::Call;
@@ -15,7 +15,8 @@ use prost::Message as _;
 use serde_json::json;
 use std::time::Duration;
 
-/// The method, and the name of the resource or parent that the path addresses.
+/// Returns the method for a verb and a path, and the name of the resource or parent that the path
+/// addresses.
 fn route(verb: &str, path: &str) -> Result<(&'static Method, Vec<u8>)> {
     let unknown = || Code::NotFound.because(format!("there is no method {verb} {path}"));
     let (project, rest) = path
@@ -47,13 +48,14 @@ pub async fn serve(
     head: &Parts,
     mut body: RequestBody,
 ) -> Result<Response<Frames>> {
-    // Any web page could otherwise publish to a listener without authentication.
+    // Requests from web pages are rejected, because any page could otherwise publish to a listener
+    // without authentication.
     if head.headers.contains_key("origin") {
         return Err(Code::PermissionDenied.because("requests from web pages are refused"));
     }
     let seconds = header(head, "x-server-timeout").parse().ok();
     call.timeout = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    // Java's HTTP client cannot send PATCH.
+    // The override is supported because Java's HTTP client cannot send PATCH.
     let verb = match (head.method.as_str(), header(head, "x-http-method-override")) {
         ("POST", "PATCH") => "PATCH",
         (verb, _) => verb,
@@ -76,8 +78,9 @@ pub async fn serve(
     if request.len() > method.request_bytes_max {
         return Err(too_large(method.request_bytes_max));
     }
-    // The name is field 1 of the request, or of an update's field 1, and the last value counts.
-    // Encoding bytes as a message wraps them in a field 1.
+    // The name from the path is appended to the request, because the last value of a field applies.
+    // The name is field 1 of the request, or field 1 of an update's field 1, and encoding bytes as
+    // a message wraps them in a field 1.
     let name = name.encode_to_vec();
     request.extend(if verb == "PATCH" {
         name.encode_to_vec()

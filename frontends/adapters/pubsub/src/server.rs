@@ -24,16 +24,17 @@ use tidelog_net::{Activity, ConnectionLimiter};
 
 const HEADER_BYTES_MAX: u32 = 64 << 10;
 const CALLS_MAX: u32 = 1000;
-/// The memory of a call besides its headers and its messages.
+/// The estimated memory of a call, without its headers and its messages.
 const CALL_BYTES: usize = 4 << 10;
-/// Pings find the streams of a client that has vanished.
+/// The interval of HTTP/2 pings, which detect the streams of a client that has vanished.
 const PING_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct Server(Arc<Context>);
 
 impl Server {
-    /// Registers the forwarder of push subscriptions, which every broker needs.
+    /// Creates the server, and registers the forwarder of push subscriptions, which every broker
+    /// needs.
     pub fn start(
         core: Arc<dyn Messaging>,
         documents: Arc<dyn Documents>,
@@ -63,7 +64,8 @@ impl Server {
         }))
     }
 
-    /// Clients take a connection that ends during a call as UNAVAILABLE.
+    /// Serves a connection until it has ended. If it ends during a call, clients report
+    /// UNAVAILABLE.
     pub fn serve(&self, accepted: Accepted) -> BoxFuture<'static, ()> {
         let (server, session) = (self.clone(), accepted.session);
         let stream = TokioIo::new(tokio::io::join(accepted.reader, accepted.writer));
@@ -77,7 +79,8 @@ impl Server {
             let (closed, activity) = (http.closed(), slot.activity());
             let connection = Arc::new(Connection::new(http));
             let service = service_fn(move |request: Request<Incoming>| {
-                // Only HTTP/2 runs a call outside the connection's task, whose time is measured already.
+                // Only a call over HTTP/2 is metered here, because it runs outside the connection's
+                // task, whose time is already measured.
                 let has_own_task = request.version() == Version::HTTP_2;
                 let call = (server.clone()).handle(connection.clone(), activity.clone(), request);
                 let call = call.never_error().boxed();
@@ -104,7 +107,8 @@ impl Server {
         })
     }
 
-    /// The receivers of pushes have no credentials, and these documents are public.
+    /// Serves the discovery document or the key set without authentication, because the receivers
+    /// of pushes have no credentials, and these documents are public.
     async fn describe_issuer(
         &self,
         head: &Parts,

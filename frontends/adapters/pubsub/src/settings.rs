@@ -1,4 +1,5 @@
-//! Validates the settings of topics and subscriptions, and translates them to a queue's.
+//! Validates the settings of topics and subscriptions, and translates them to the settings of a
+//! queue.
 
 use crate::name::Name;
 use crate::status::{Result, invalid, refuse, require};
@@ -61,7 +62,7 @@ fn check_token(token: &OidcToken) -> Result<()> {
     )
 }
 
-/// The URL in the parameters of a push subscription's forwarding, and the text after it.
+/// Splits the parameters of a push subscription's forwarding into the URL and the text after it.
 pub fn split_parameters(parameters: &str) -> (&str, &str) {
     parameters.split_at(parameters.find(' ').unwrap_or(parameters.len()))
 }
@@ -177,8 +178,8 @@ impl Subscription {
         Ok(())
     }
 
-    /// The wait after a failed delivery, which doubles with each one. `default_ms` has the bounds
-    /// without a retry policy.
+    /// Returns the wait after a failed delivery, which doubles with each delivery. `default_ms` has
+    /// the bounds for a subscription without a retry policy.
     pub(crate) fn backoff(&self, deliveries: u16, default_ms: (u64, u64)) -> std::time::Duration {
         let (min_ms, max_ms) = self.backoff_ms().unwrap_or(default_ms);
         std::time::Duration::from_millis(max_ms.min(min_ms << deliveries.saturating_sub(1).min(20)))
@@ -189,8 +190,8 @@ impl Subscription {
         ms(policy.minimum_backoff).zip(ms(policy.maximum_backoff))
     }
 
-    /// The settings of a normalized subscription, apart from dead letters. They include the topic's
-    /// retention unless that `is_inherited`.
+    /// Returns the queue settings of a normalized subscription, apart from those for dead letters.
+    /// They include the topic's retention, unless `is_inherited` says that the catalog applies it.
     pub(crate) fn settings(&self, is_inherited: bool) -> QueueSettings {
         let topic_retention_ms =
             ms(self.topic_message_retention_duration).filter(|_| !is_inherited);
@@ -201,7 +202,8 @@ impl Subscription {
             .filter(|_| !self.detached)
             .map(|url| Forwarding {
                 handler: PUSH_HANDLER.to_owned(),
-                // The user who changes the parameters becomes the owner, whose permissions apply.
+                // The parameters name the service account, because the user who changes the
+                // parameters becomes the owner, whose permissions apply.
                 parameters: match self.oidc_token() {
                     Some(token) => format!("{url} as {}", token.service_account_email),
                     None => url.to_owned(),
@@ -226,7 +228,8 @@ impl Subscription {
     }
 }
 
-/// Sends the messages of `source` to a topic of `namespace` once `attempts` deliveries have failed.
+/// Changes `settings` so that a message of the subscription `source` goes to a topic of `namespace`
+/// once `attempts` deliveries have failed.
 pub fn add_dead_letters(
     settings: &mut QueueSettings,
     source: Name,

@@ -1,4 +1,4 @@
-//! Why a call failed, in gRPC's terms.
+//! The status of a failed call, in gRPC's terms.
 
 use std::collections::BTreeMap;
 use tidelog_messaging::budget::BudgetError;
@@ -6,7 +6,8 @@ use tidelog_messaging::{Error, Throttled};
 
 pub type Result<T> = std::result::Result<T, Status>;
 
-/// A message may quote the request, and travels in a header.
+/// The maximum length of an error message. It is limited because a message may quote the request,
+/// and travels in a header.
 const MESSAGE_BYTES_MAX: usize = 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +35,7 @@ impl Code {
         }
     }
 
-    /// The HTTP status, and the code's name.
+    /// Returns the HTTP status and the name of the code, as REST reports them.
     pub fn in_rest(self) -> (u16, &'static str) {
         match self {
             Code::InvalidArgument => (400, "INVALID_ARGUMENT"),
@@ -55,7 +56,8 @@ impl Code {
 pub struct Status {
     pub code: Code,
     pub message: String,
-    /// With exactly-once delivery, the metadata of an `ErrorInfo`.
+    /// The ack ids that have failed with exactly-once delivery, each with its reason. They become
+    /// the metadata of an `ErrorInfo`.
     pub failed_ack_ids: BTreeMap<String, String>,
 }
 
@@ -88,7 +90,7 @@ pub fn needs_version_8(feature: &str) -> Status {
     Code::FailedPrecondition.because(format!("{feature} need metadata.version 8"))
 }
 
-/// Turns NOT_FOUND into `None`.
+/// Converts the status NOT_FOUND into `None`.
 pub fn optional<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(status) if status.code == Code::NotFound => Ok(None),

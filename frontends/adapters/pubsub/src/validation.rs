@@ -23,7 +23,7 @@ const ATTRIBUTES: [&str; 3] = [
     "googclient_schemaname",
     "googclient_schemarevisionid",
 ];
-/// After this time, the validation of a request lets others have the worker.
+/// The time after which the validation of a request yields its worker to other requests.
 const TURN: Duration = Duration::from_millis(10);
 
 /// Parsed revisions with their ids, the newest first.
@@ -33,7 +33,8 @@ pub struct Candidates {
 }
 
 impl Candidates {
-    /// The id of the first revision that the data matches, or why it does not match the newest.
+    /// Returns the id of the first revision that the data matches, or else the reason why it does
+    /// not match the newest.
     fn first_match(&self, encoding: Encoding, data: &[u8]) -> std::result::Result<&str, String> {
         let mut first_reason = None;
         for (id, schema) in &self.all {
@@ -45,7 +46,8 @@ impl Candidates {
         Err(first_reason.unwrap_or_default())
     }
 
-    /// The id of the revision for each of the bodies. Fails if one of them matches none.
+    /// Returns the id of the matching revision for each of the bodies. Fails if a body matches no
+    /// revision.
     pub async fn matches(
         &self,
         account: &Account,
@@ -62,7 +64,8 @@ impl Candidates {
         }
         let mut ids = Vec::with_capacity(bodies.len());
         while ids.len() < bodies.len() {
-            // Even a few bytes can take long, for example as an Avro array of a million nulls.
+            // The validation always runs on a worker, because even a few bytes can take a long
+            // time, for example as an Avro array of a million nulls.
             let turn = || {
                 let began = Instant::now();
                 for body in &bodies[ids.len()..] {
@@ -86,7 +89,7 @@ impl Candidates {
 }
 
 impl Call {
-    /// Parses those of the revisions that this broker has not used lately.
+    /// Returns the revisions in parsed form, and parses those that are not in this broker's cache.
     pub async fn candidates(
         &self,
         (entry, schema): (QueueId, &Revisions),
@@ -131,7 +134,8 @@ impl Call {
         Ok(())
     }
 
-    /// The name and the entry of a topic's schema. Using the topic needs no permission on the schema.
+    /// Returns the name, the entry's id and the revisions of a topic's schema. It checks no ACL,
+    /// because using the topic needs no permission on the schema.
     fn attached_schema<'a>(
         &self,
         stored: &'a SchemaSettings,
@@ -155,7 +159,8 @@ impl Call {
         }
     }
 
-    /// Validates the messages for a topic, and adds the attributes that tell subscribers how to read them.
+    /// Validates the messages for a topic, and adds the attributes that tell subscribers how to
+    /// read them.
     pub async fn validate(&self, stored: &SchemaSettings, messages: &mut [Message]) -> Result<()> {
         let deleted = |what: &str| {
             Code::FailedPrecondition.because(format!(
@@ -190,7 +195,7 @@ impl Call {
         Ok(())
     }
 
-    /// A schema that is not stored. Its only candidate has the empty id.
+    /// Parses a schema that is not stored. The result has one candidate, whose id is empty.
     pub async fn parse_schema(&self, schema: &crate::wire::Schema) -> Result<Candidates> {
         let mut memory = self.account.upload();
         memory

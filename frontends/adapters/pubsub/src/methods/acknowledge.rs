@@ -1,4 +1,4 @@
-//! `Acknowledge` and `ModifyAckDeadline`. An ack id is the token of a lease.
+//! The methods `Acknowledge` and `ModifyAckDeadline`. An ack id is the token of a lease.
 
 use super::subscriptions;
 use crate::call::Call;
@@ -17,7 +17,8 @@ const ACK_ID_BYTES_MAX: usize = 256;
 /// An ack id with its new deadline in seconds, or with `None` to acknowledge it.
 pub type Change = (String, Option<i32>);
 
-/// Commits the changes. Only exactly-once delivery reports failures for single ids.
+/// Applies the changes, and waits for their commit. Only a subscription with exactly-once delivery
+/// reports failures for single ids.
 pub async fn apply(
     call: &Call,
     name: Name<'_>,
@@ -85,7 +86,8 @@ async fn change(call: &Call, name: &str, ids: Vec<String>, seconds: Option<i32>)
     let (permanent, transient) = (outcome.invalid_ack_ids, outcome.temporary_failed_ack_ids);
     match (permanent.is_empty(), transient.is_empty()) {
         (true, true) => Ok(Empty {}),
-        // The whole request can be repeated, which saves a large trailer.
+        // The error lists no ids, because the client can repeat the whole request, which saves a
+        // large trailer.
         (true, false) => Err(Code::Unavailable.because(format!("{name} has no leader"))),
         (false, _) => {
             let mut status = invalid("some ack ids are invalid or have expired");

@@ -1,5 +1,6 @@
-//! The methods of IAM. Only ACLs grant access. A policy can only allow, so storing it without effect
-//! gives no principal more access than its author has intended.
+//! The methods of IAM. Only ACLs grant access, so a policy is stored without effect. That is safe
+//! because a policy can only allow: no principal gets more access than the policy's author has
+//! intended.
 
 use super::topics::{self, Found};
 use crate::call::Call;
@@ -27,7 +28,7 @@ fn parse(text: &str) -> Result<Name<'_>> {
     })
 }
 
-/// The name that ACLs apply to, if the caller may describe the resource.
+/// Returns the name that ACLs apply to. Fails unless the caller may describe the resource.
 async fn describe(call: &Call, name: Name<'_>) -> Result<String> {
     Ok(match name.collection {
         Collection::Topics => topics::find(call, name).await?.resource().to_owned(),
@@ -42,7 +43,7 @@ fn if_allowed<T>(result: Result<T>) -> Result<Option<T>> {
     }
 }
 
-/// The resource's entry, unless it is a topic of another protocol.
+/// Returns the resource's entry, or `None` if it is a topic of another protocol.
 async fn own_entry(call: &Call, name: Name<'_>) -> Result<Option<Arc<Queue>>> {
     if name.collection == Collection::Topics {
         let found = topics::find(call, name).await?;
@@ -55,7 +56,7 @@ async fn own_entry(call: &Call, name: Name<'_>) -> Result<Option<Arc<Queue>>> {
     resource::<NameRequest>(&entry, name).map(|_| Some(entry))
 }
 
-/// The etag counts the changes.
+/// Builds a policy whose etag is the number of its changes.
 fn policy_with(bindings: Vec<RoleBinding>, changes: u64) -> Policy {
     let has_conditions = bindings.iter().any(|binding| binding.condition.is_some());
     Policy {

@@ -17,9 +17,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 
-/// For every request except a publish.
+/// The maximum size of every request except a publish.
 pub const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// Such a request takes up to this many times its size once it is decoded.
+/// The factor by which such a request may grow when it is decoded.
 pub const DECODED_GROWTH: usize = 16;
 
 /// A method with one request and one response.
@@ -28,11 +28,12 @@ pub struct Method {
     pub grpc: &'static str,
     /// The HTTP method, and the path after `/v1/projects/*/`. A lone `*` stands for any resource.
     pub rest: &'static str,
-    /// The names of the messages.
+    /// The name of the request's message type.
     pub request: &'static str,
+    /// The name of the response's message type.
     pub response: &'static str,
     pub request_bytes_max: usize,
-    /// The memory of the request for each of its bytes.
+    /// The bytes of memory that a decoded request takes for each of its encoded bytes.
     pub decoded_growth: usize,
     pub run: fn(&Call, Bytes) -> BoxFuture<'_, Result<Vec<u8>>>,
 }
@@ -62,7 +63,7 @@ const PUBLISH: Method = Method {
     request: "PublishRequest",
     response: "PublishResponse",
     request_bytes_max: 10_000_000,
-    // The method charges its attributes itself.
+    // No growth is reserved here, because the method charges the memory of its attributes itself.
     decoded_growth: 1,
     run: |call, request| Box::pin(publish::publish(call, request)),
 };

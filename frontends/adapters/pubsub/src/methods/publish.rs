@@ -1,4 +1,4 @@
-//! `Publish`.
+//! The method `Publish`.
 
 use super::topics::{self, Found};
 use crate::call::Call;
@@ -24,7 +24,8 @@ fn decode(request: Bytes) -> Result<Vec<Message>> {
     messages.into_iter().map(message::to_core).collect()
 }
 
-/// Decodes the messages only for a user who may see the topic.
+/// Publishes the messages of a request. It decodes them only after it has checked that the user may
+/// see the topic.
 pub async fn publish(call: &Call, request: Bytes) -> Result<Vec<u8>> {
     let (account, encoded) = (&call.account, &request[..]);
     let outline = account

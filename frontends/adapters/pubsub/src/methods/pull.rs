@@ -1,4 +1,4 @@
-//! `Pull`, and the receive that it shares with streams.
+//! The method `Pull`, and the receive operation that it shares with `StreamingPull`.
 
 use super::subscriptions;
 use crate::call::Call;
@@ -10,10 +10,12 @@ use prost::Message as _;
 use std::time::Duration;
 use tidelog_messaging::{LeaseChange, LeaseToken, Outcome, ReceiveOptions, Strictness};
 
-/// Clients accept responses of 4 MiB. The rest is for the framing of the messages.
+/// The maximum size of the messages in a response. Clients accept responses of up to 4 MiB, and the
+/// rest of that is left for the framing of the messages.
 const RESPONSE_BYTES_MAX: usize = (4 << 20) - (16 << 10);
 
-/// The most that one receive takes and waits.
+/// Returns the options with the most messages, the most bytes and the longest wait that one receive
+/// may have.
 pub fn options(lease_seconds: i32) -> ReceiveOptions {
     ReceiveOptions {
         messages: 1000,
@@ -25,7 +27,7 @@ pub fn options(lease_seconds: i32) -> ReceiveOptions {
     }
 }
 
-/// A subscription that the caller may pull from.
+/// Finds a subscription that the caller may pull from.
 pub async fn find(call: &Call, name: Name<'_>) -> Result<Subscription> {
     let (_, subscription) = subscriptions::attached(call, name).await?;
     match subscription.push_endpoint() {
@@ -34,7 +36,8 @@ pub async fn find(call: &Call, name: Name<'_>) -> Result<Subscription> {
     }
 }
 
-/// Returns messages that the client has not seen. If that fails, their leases end in time.
+/// Returns messages that the client has not seen to the subscription. A failure is ignored, because
+/// their leases also end by themselves.
 async fn release(call: &Call, name: Name<'_>, tokens: &[LeaseToken]) {
     if !tokens.is_empty() {
         let changes = tokens
@@ -112,7 +115,7 @@ pub async fn pull(call: &Call, request: PullRequest) -> Result<PullResponse> {
             .await?;
         Ok(receive(call, name, options).await?.0)
     };
-    // An election delays a receive beyond its wait.
+    // The call has its own timeout, because an election can delay a receive beyond its wait.
     let pulled = tokio::time::timeout(patience / 10 * 9, pulled).await;
     pulled.unwrap_or_else(|_| Ok(PullResponse::default()))
 }

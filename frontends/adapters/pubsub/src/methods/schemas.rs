@@ -1,4 +1,5 @@
-//! The methods of `SchemaService`. A schema is a stream without messages, whose entry has the revisions.
+//! The methods of `SchemaService`. A schema is stored as a stream without messages, whose entry in
+//! the catalog has the revisions.
 
 use super::topics;
 use crate::call::Call;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use tidelog_messaging::catalog::Queue;
 use tidelog_values::clock::now_ms;
 
-/// The schema and the revision in `NAME` or `NAME@REVISION`.
+/// Parses `NAME` or `NAME@REVISION` into the schema's name and the id of the revision.
 fn parse(text: &str) -> Result<(Name<'_>, Option<&str>)> {
     let (name, id) = text
         .split_once('@')
@@ -47,7 +48,7 @@ fn shown(
     })
 }
 
-/// The newest revision, under the name that addresses it.
+/// Describes the newest revision, under the name that addresses that revision.
 fn shown_newest(name: Name, schema: &Revisions) -> Result<Schema> {
     let newest = schema.get(None)?;
     shown(
@@ -58,7 +59,8 @@ fn shown_newest(name: Name, schema: &Revisions) -> Result<Schema> {
     )
 }
 
-/// Returns false if the entry has changed meanwhile.
+/// Stores the revisions in the schema's entry. Returns `false` if the entry has changed in the
+/// meantime.
 async fn replace(call: &Call, name: Name<'_>, entry: &Queue, schema: &Revisions) -> Result<bool> {
     call.replace(
         name,
@@ -126,7 +128,7 @@ pub async fn list(call: &Call, request: SchemaViewRequest) -> Result<SchemaPage>
     })
 }
 
-/// The newest revision is first.
+/// Lists the revisions of a schema, the newest first.
 pub async fn list_revisions(call: &Call, request: SchemaViewRequest) -> Result<SchemaPage> {
     let (name, paging) = (Schemas.parse(&request.name)?, paging(&request));
     let (_, schema) = find(call, name).await?;
@@ -184,7 +186,7 @@ pub async fn commit(call: &Call, request: SchemaRequest) -> Result<Schema> {
     Err(entries::contended())
 }
 
-/// Returns the newest revision after the change.
+/// Applies `edit` to the revisions of a schema, and returns the newest revision after the change.
 async fn change(
     call: &Call,
     name: Name<'_>,
@@ -200,7 +202,8 @@ async fn change(
     Err(entries::contended())
 }
 
-/// The copy needs no check, because all revisions are compatible with each other.
+/// Adds a copy of an earlier revision as the newest. The copy needs no check, because all revisions
+/// are compatible with each other.
 pub async fn roll_back(call: &Call, request: RevisionRequest) -> Result<Schema> {
     change(call, Schemas.parse(&request.name)?, &|schema| {
         let definition = schema.get(Some(&request.revision_id))?.definition()?;

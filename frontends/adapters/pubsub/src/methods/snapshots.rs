@@ -1,7 +1,8 @@
-//! Snapshots and `Seek`.
+//! The methods for snapshots, and `Seek`.
 //!
-//! A snapshot is a subscription that no client consumes. It gets its expiry time after its state has
-//! been copied, so that an interrupted creation leaves nothing that a client could seek to.
+//! A snapshot is a subscription that no client consumes. It gets its expiry time only after its
+//! state has been copied, so that an interrupted creation leaves nothing that a client could seek
+//! to.
 
 use super::{subscriptions, topics};
 use crate::call::Call;
@@ -67,7 +68,8 @@ fn settings() -> QueueSettings {
     }
 }
 
-/// A refusal of the last step of a creation would leave a hidden entry that retains messages.
+/// Checks in advance that the user may perform the last step of a creation. A rejection of that
+/// step would leave a hidden entry that retains messages.
 fn check_completion(call: &Call, name: Name) -> Result<()> {
     let resource = resource_name(&call.client(name.project).namespace, &name.entry());
     match call.core().may_alter(&call.user, &resource) {
@@ -204,7 +206,8 @@ pub async fn list_of_topic(call: &Call, request: ListRequest) -> Result<Snapshot
     })
 }
 
-/// A seek to a time reaches only the messages that the topic or the subscription has retained.
+/// Returns the target of a seek to a time, which reaches only the messages that the topic or the
+/// subscription has retained.
 async fn retained(
     call: &Call,
     name: Name<'_>,

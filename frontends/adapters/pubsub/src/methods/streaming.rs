@@ -1,4 +1,4 @@
-//! `StreamingPull`.
+//! The method `StreamingPull`.
 //!
 //! A stream is a series of receives that share a [`Window`]. The leader counts the window's leases,
 //! so an acknowledgement through any broker, an expiry and a seek all free credit.
@@ -19,10 +19,12 @@ use tidelog_messaging::budget::Charge;
 use tidelog_messaging::{Credit, LEASE_CHANGES_MAX, Throttled, Window};
 use tokio::sync::mpsc;
 
-/// Pings are answered while this many requests with acknowledgements wait for a leader.
+/// The number of requests with acknowledgements that may wait for a leader while the stream still
+/// answers pings.
 const PENDING_REQUESTS_MAX: usize = 8;
-/// With exactly-once, clients extend the leases of a response in one call, and drop the messages that
-/// its error lists. The ids of this many messages fit in that list.
+/// The maximum number of messages in a response with exactly-once delivery. Clients extend the
+/// leases of a response in one call, and drop the messages that its error lists, so the ids of all
+/// messages must fit in that list.
 const EXACTLY_ONCE_MESSAGES_MAX: usize = 50;
 
 struct Stream<'a> {
@@ -33,7 +35,8 @@ struct Stream<'a> {
     lease_seconds: AtomicI32,
 }
 
-/// Runs until the client has ended its requests, and their acknowledgements are committed.
+/// Serves a stream until the client has ended its requests, and their acknowledgements are
+/// committed.
 pub async fn run(
     call: &Call,
     login: &Login,
@@ -173,7 +176,8 @@ impl Stream<'_> {
             {
                 tokio::time::sleep(left).await;
             }
-            // A client that does not read gets no more leases.
+            // The stream waits for space in the channel first, so that a client that does not read
+            // gets no more leases.
             drop(self.responses.reserve().await);
             unsent.set(0);
             let mut options = pull::options(self.lease_seconds.load(Ordering::Relaxed));

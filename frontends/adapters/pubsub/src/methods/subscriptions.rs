@@ -16,12 +16,14 @@ use std::sync::Arc;
 use tidelog_messaging::catalog::{self, Queue, QueueDefinition, QueueSettings};
 use tidelog_messaging::{SEALED_URL_REFUSAL, is_sealed_url};
 
-/// From this `metadata.version` on, the catalog applies the retention of a topic to its subscriptions.
+/// The `metadata.version` from which the catalog applies the retention of a topic to its
+/// subscriptions.
 const FIRST_WITH_INHERITED_RETENTION: u32 = 8;
 
 type Edit<'a> = dyn Fn(&mut Subscription) -> Result<()> + Sync + 'a;
 
-/// Only a user who may change the subscription sees the query of its URL.
+/// Returns the subscription as the caller may see it. Only a user who may change the subscription
+/// sees the query of its URL.
 fn shown(call: &Call, entry: &Queue, project: &str, mut stored: Subscription) -> Subscription {
     let (core, is_push) = (call.core(), stored.push_endpoint().is_some());
     let may_alter = is_push && core.may_alter(&call.user, &entry.resource);
@@ -33,7 +35,7 @@ fn shown(call: &Call, entry: &Queue, project: &str, mut stored: Subscription) ->
     }
 }
 
-/// A subscription whose messages the caller may read.
+/// Finds a subscription whose messages the caller may read. Fails if it is detached.
 pub async fn attached(call: &Call, name: Name<'_>) -> Result<(Arc<Queue>, Subscription)> {
     let entry = call.consumed_entry(name).await?;
     let subscription: Subscription = resource(&entry, name)?;
@@ -43,7 +45,8 @@ pub async fn attached(call: &Call, name: Name<'_>) -> Result<(Arc<Queue>, Subscr
     }
 }
 
-/// Normalizes the subscription, and checks the targets that `earlier` did not have.
+/// Normalizes the subscription, checks the targets that `earlier` did not have, and returns the
+/// settings for its queue.
 async fn prepare(
     call: &Call,
     name: Name<'_>,
@@ -53,7 +56,8 @@ async fn prepare(
     subscription.normalize()?;
     let is_same_target = (subscription.push_endpoint(), subscription.oidc_token())
         == (earlier.push_endpoint(), earlier.oidc_token());
-    // A user who chooses the endpoint or the audience gets the tokens.
+    // A new target needs authorization, because a user who chooses the endpoint or the audience
+    // gets the tokens.
     if let Some(token) = subscription.oidc_token().filter(|_| !is_same_target) {
         call.require_version_8("OIDC tokens")?;
         oidc::authorize(call.core(), &call.user, token)?;
@@ -83,7 +87,8 @@ async fn prepare(
     if earlier.dead_letter_policy.as_ref() != Some(policy)
         && let Found::Plain(_) = topics::find(call, target).await?
     {
-        // The broker forwards only to entries of the catalog.
+        // A plain topic gets an entry here, because the broker forwards only to entries of the
+        // catalog.
         let stream = QueueDefinition {
             name: target.entry(),
             ..topics::definition()
@@ -146,7 +151,8 @@ pub async fn get(call: &Call, request: NameRequest) -> Result<Subscription> {
     Ok(shown(call, &entry, name.project, resource(&entry, name)?))
 }
 
-/// A paused push subscription resumes only if the request `sets_push`.
+/// Applies `edit` to a subscription. A paused push subscription resumes only if `sets_push` says
+/// that the request sets its push configuration.
 async fn change(
     call: &Call,
     name: &str,
@@ -166,7 +172,8 @@ async fn change(
         }
         let mut settings = prepare(call, name, &mut subscription, &earlier).await?;
         if entry.settings.idle_expiry_ms.is_some() {
-            // An update is a use of the subscription. Without a leader it cannot expire either.
+            // An update counts as a use of the subscription, which delays its expiry. A failure is
+            // ignored, because a subscription without a leader cannot expire either.
             let _ = call.core().count(&entry, true).await;
         }
         let current = entry.definition.settings.forwarding.as_ref();
@@ -189,7 +196,8 @@ async fn change(
 }
 
 fn copy_field(to: &mut Subscription, from: Subscription, path: &str) -> Result<()> {
-    // Celery names the filter in every update, although it cannot change.
+    // An unchanged filter is accepted, because Celery names the filter in every update, although it
+    // cannot change.
     if path == "filter" && to.filter == from.filter {
         return Ok(());
     }

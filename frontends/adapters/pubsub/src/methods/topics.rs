@@ -1,4 +1,5 @@
-//! Topics. One that Pub/Sub creates is a stream; those of other protocols can be used, but not changed.
+//! The methods for topics. A topic that Pub/Sub creates is a stream in the catalog. The topics of
+//! other protocols can be used, but not changed.
 
 use crate::call::Call;
 use crate::entries::{self, UPDATE_ATTEMPTS_MAX, full_name, stored};
@@ -24,7 +25,7 @@ pub enum Found {
 }
 
 impl Found {
-    /// The name of the Kafka topic.
+    /// Returns the name of the Kafka topic.
     pub fn resource(&self) -> &str {
         match self {
             Found::Entry(entry) => &entry.resource,
@@ -130,7 +131,8 @@ fn is_of_schema(path: &str) -> bool {
     path.starts_with("schema_settings")
 }
 
-/// Empty settings detach the schema.
+/// Returns the schema settings after an update of the fields in `paths`. Empty settings detach the
+/// schema.
 fn updated_schema_settings(
     current: Option<SchemaSettings>,
     new: &Topic,
@@ -246,7 +248,7 @@ pub async fn list(call: &Call, request: ListRequest) -> Result<TopicPage> {
     })
 }
 
-/// A page of the names that `name_of` gives the entries on the requested topic.
+/// Returns a page of the names that `name_of` gives to the entries that read the requested topic.
 pub async fn list_readers(
     call: &Call,
     request: &ListRequest,
@@ -255,7 +257,7 @@ pub async fn list_readers(
     let name = Topics.parse(&request.parent)?;
     let topic = find(call, name).await?;
     let readers = call.core().subscriptions(&call.user, topic.resource());
-    // Names are unique only within a project.
+    // The pages are keyed by id, because names are unique only within a project.
     let keys = Vec::from_iter(readers.iter().map(|entry| format!("id{:016x}", entry.id.0)));
     let rest = keys
         .iter()

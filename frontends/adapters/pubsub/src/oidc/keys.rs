@@ -23,7 +23,7 @@ const DOCUMENT: &str = "pubsub.oidc-keys";
 const KEYS_MAX: usize = 8;
 const ATTEMPTS_MAX: usize = 8;
 
-/// The oldest key is first.
+/// The stored keys, the oldest first.
 #[derive(Clone, PartialEq, Message)]
 struct StoredKeys {
     #[prost(message, repeated, tag = "1")]
@@ -32,10 +32,11 @@ struct StoredKeys {
 
 #[derive(Clone, PartialEq, Message)]
 struct StoredKey {
-    /// An uncompressed point of P-256: the byte 4, and both coordinates.
+    /// The public key as an uncompressed point of P-256, which is the byte 4 followed by both
+    /// coordinates.
     #[prost(bytes = "vec", tag = "1")]
     public: Vec<u8>,
-    /// PKCS #8 in Base64, as the vault has sealed it.
+    /// The private key as PKCS #8 in Base64, as the vault has sealed it.
     #[prost(string, tag = "2")]
     private: String,
     #[prost(int64, tag = "3")]
@@ -78,7 +79,7 @@ pub struct Keys {
     vault: Arc<dyn Vault>,
     /// The key that this broker signs with, and the version of the document that has it.
     current: Mutex<Option<(u64, Arc<SigningKey>)>>,
-    /// Concurrent pushes propose only one key.
+    /// A lock that makes concurrent pushes propose only one new key.
     loading: tokio::sync::Mutex<()>,
 }
 
@@ -98,7 +99,8 @@ impl Keys {
         Ok((document.version, StoredKeys::decode(document.value)?))
     }
 
-    /// A key that is stored without encryption is no longer used once the cluster has a secret.
+    /// Decrypts a stored key, if this broker can. A key that is stored without encryption is no
+    /// longer used once the cluster has a secret.
     fn open(&self, key: &StoredKey) -> Option<SigningKey> {
         let text = Some(&key.private).filter(|text| self.vault.seal(text, DOCUMENT) == **text)?;
         let pkcs8 = BASE64.decode(self.vault.open(text, DOCUMENT)?).ok()?;
@@ -123,7 +125,8 @@ impl Keys {
         (self.documents.document_version(DOCUMENT) == Some(version)).then_some(key)
     }
 
-    /// The newest key that this broker can decrypt. It needs a quorum only if there is none.
+    /// Returns the newest key that this broker can decrypt. If there is none, it stores a new key,
+    /// and only that needs a quorum.
     pub async fn current(&self) -> Result<Arc<SigningKey>> {
         if let Some(key) = self.cached() {
             return Ok(key);
@@ -148,7 +151,8 @@ impl Keys {
         Err(Code::Unavailable.because("concurrent changes have prevented storing a signing key"))
     }
 
-    /// The public keys as JWKs. A replaced key stays until the tokens that it has signed have expired.
+    /// Returns the public keys as JWKs. A replaced key stays in the list until the tokens that it
+    /// has signed have expired.
     pub async fn published(&self, now_ms: i64) -> Result<Vec<Json>> {
         let (current, (_, keys)) = (self.current().await?, self.read()?);
         let successors = keys.all.iter().skip(1).map(Some).chain([None]);
@@ -197,7 +201,7 @@ mod tests {
         }
     }
 
-    /// Seals a text by putting the secret and a period before it.
+    /// A vault that seals a text by putting the secret and a period before it.
     struct Secret(&'static str);
 
     impl Vault for Secret {

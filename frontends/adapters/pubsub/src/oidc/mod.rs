@@ -14,7 +14,8 @@ use tidelog_values::clock::now_ms;
 
 pub const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 pub const KEYS_PATH: &str = "/.well-known/jwks.json";
-/// With an email address, the name of the topic whose ACLs stand for those of the service account.
+/// The prefix that turns an email address into the name of a topic, whose ACLs stand for those of
+/// the service account.
 const ACCOUNT_PREFIX: &str = "pubsub-service-account.";
 
 /// Checks that the user may have tokens issued in the name of the service account.
@@ -56,7 +57,8 @@ impl Issuer {
             .unwrap_or_else(|| format!("urn:tidelog:{}", self.core.cluster().id))
     }
 
-    /// A signed JWT with the claims of Google's tokens. The default audience is the endpoint.
+    /// Returns a signed JWT with the claims of Google's tokens. The default audience is the
+    /// endpoint.
     pub async fn token(&self, settings: &OidcToken, endpoint: &str) -> Result<String> {
         let (key, now) = (self.keys.current().await?, now_ms() / 1000);
         let email = &settings.service_account_email;
@@ -80,7 +82,8 @@ impl Issuer {
         ))
     }
 
-    /// The document at [`DISCOVERY_PATH`]. `origin` is the scheme and the host of the request.
+    /// Returns the document at [`DISCOVERY_PATH`]. `origin` is the scheme and the host of the
+    /// request.
     pub fn discovery(&self, origin: &str) -> Json {
         json!({
             "issuer": self.name(),
@@ -91,7 +94,7 @@ impl Issuer {
         })
     }
 
-    /// The document at [`KEYS_PATH`].
+    /// Returns the document at [`KEYS_PATH`].
     pub async fn key_set(&self) -> Result<Json> {
         Ok(json!({ "keys": self.keys.published(now_ms()).await? }))
     }

@@ -1,4 +1,4 @@
-//! Keeps parsed revisions, which never change.
+//! Caches parsed revisions, which never change.
 
 use super::{Revision, parse};
 use crate::status::Result;
@@ -9,9 +9,9 @@ use std::sync::Arc;
 use tidelog_messaging::catalog::QueueId;
 use tidelog_schemas::Schema;
 
-/// The cache starts again when its definitions exceed this size.
+/// The total size of the cached definitions at which the cache is emptied.
 const TEXT_BYTES_MAX: usize = 2 << 20;
-/// What a revision counts besides its text.
+/// The size that a revision counts in addition to its text.
 const REVISION_BYTES: usize = 256;
 
 #[derive(Default)]
@@ -24,7 +24,8 @@ struct Parsed {
 }
 
 impl Cache {
-    /// `entry` is the schema's entry in the catalog.
+    /// Returns a revision if it is in the cache. `entry` is the id of the schema's entry in the
+    /// catalog.
     pub fn get(&self, entry: QueueId, revision: &Revision) -> Option<Arc<Schema>> {
         self.0
             .lock()
@@ -33,7 +34,8 @@ impl Cache {
             .cloned()
     }
 
-    /// Like [`Cache::get`], and parses a missing revision, which may take long.
+    /// Returns a revision like [`Cache::get`], but parses it if it is missing, which may take a
+    /// long time.
     pub fn load(
         &self,
         entry: QueueId,

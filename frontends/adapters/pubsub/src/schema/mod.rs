@@ -1,4 +1,5 @@
-//! Schemas: what a definition must be, which revisions may follow it, and which messages match it.
+//! Checks schemas: whether a definition is valid, which revisions may follow it, and which messages
+//! match it.
 
 mod cache;
 mod revisions;
@@ -11,7 +12,7 @@ use crate::wire::{Encoding, SchemaType};
 use tidelog_schemas::{Format, Incompatibility, Schema};
 
 const DEFINITION_BYTES_MAX: usize = 300 << 10;
-/// A parsed schema takes about this many times the bytes of its definition.
+/// The estimated factor by which a parsed schema is larger than its definition.
 pub const PARSED_GROWTH: usize = 32;
 
 pub fn parse(kind: SchemaType, definition: &str) -> Result<Schema> {
@@ -43,7 +44,8 @@ pub fn parse(kind: SchemaType, definition: &str) -> Result<Schema> {
                 .count()
         };
         require(
-            // The registry's parser also takes a descriptor in Base64, which has no braces.
+            // The check for a brace is needed because the registry's parser also accepts a
+            // descriptor in Base64, which has no braces.
             prefix.map(outside) == Some(1) && definition.contains('{'),
             "a Protocol Buffer definition must be text with exactly one top-level message",
         )?;
@@ -51,9 +53,10 @@ pub fn parse(kind: SchemaType, definition: &str) -> Result<Schema> {
     Ok(schema)
 }
 
-/// Fails unless each of the schemas reads what the other writes.
+/// Fails unless each of the two schemas can read what the other writes.
 pub fn check_compatible(new: &Schema, earlier: &Schema, earlier_id: &str) -> Result<()> {
-    // Only the top-level message is ever published, so nested types may come and go with their fields.
+    // Only the top-level message is ever published, so nested types may come and go with their
+    // fields.
     let matters =
         |found: &Incompatibility| found.kind != "MESSAGE_REMOVED" || !found.path.contains('.');
     for (reader, writer, role) in [(new, earlier, "reader"), (earlier, new, "writer")] {
@@ -76,7 +79,7 @@ pub fn check_encoding(encoding: Encoding) -> Result<()> {
     )
 }
 
-/// Why the data of a message does not match the schema.
+/// Returns the reason why the data of a message does not match the schema, or `None` if it matches.
 pub fn mismatch(schema: &Schema, encoding: Encoding, data: &[u8]) -> Option<String> {
     let checked = match encoding {
         Encoding::Json => match str::from_utf8(data) {

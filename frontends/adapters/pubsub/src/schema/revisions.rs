@@ -1,7 +1,8 @@
 //! A schema as the catalog stores it.
 //!
-//! The ids of its revisions are consecutive numbers in eight hexadecimal digits, from a random start.
-//! They therefore sort by age, so a topic's range of revisions keeps its meaning when an end is deleted.
+//! The ids of its revisions are consecutive numbers in eight hexadecimal digits, from a random
+//! start. They therefore sort by age, so a topic's range of revisions keeps its meaning when the
+//! revision at one of its ends is deleted.
 
 use crate::status::{Code, Result, invalid, require};
 use crate::wire::SchemaType;
@@ -13,7 +14,8 @@ use prost::Message;
 use std::io::Write as _;
 
 const REVISIONS_MAX: usize = 20;
-/// All revisions together. An entry of the catalog has 64 KiB, also for an IAM policy.
+/// The maximum compressed size of all revisions together. An entry of the catalog has 64 KiB, and
+/// must also hold an IAM policy.
 const COMPRESSED_BYTES_MAX: usize = 56 << 10;
 const TEXT_BYTES_MAX: usize = 1 << 20;
 
@@ -25,13 +27,14 @@ pub struct Revisions {
     pub name: String,
     #[prost(enumeration = "SchemaType", tag = "2")]
     pub kind: i32,
-    /// The number of the first revision, which also tells the schema from a deleted one of its name.
+    /// The number of the first revision, which also distinguishes the schema from a deleted one of
+    /// the same name.
     #[prost(uint32, tag = "3")]
     pub origin: u32,
-    /// How many revisions have been added, including the deleted ones.
+    /// The number of revisions that have been added, including the deleted ones.
     #[prost(uint32, tag = "4")]
     added: u32,
-    /// The oldest is first. A stored schema has at least one.
+    /// The revisions, the oldest first. A stored schema has at least one.
     #[prost(message, repeated, tag = "5")]
     pub all: Vec<Revision>,
 }
@@ -69,7 +72,7 @@ impl Revisions {
         }
     }
 
-    /// The revision with this id, or else the newest.
+    /// Returns the revision with this id, or the newest revision if `id` is `None`.
     pub fn get(&self, id: Option<&str>) -> Result<&Revision> {
         let mut all = self.all.iter().rev();
         all.find(|each| id.is_none_or(|id| each.id == id))
@@ -79,7 +82,8 @@ impl Revisions {
             })
     }
 
-    /// The revisions from `first` to `last`, the newest first. An empty id is no bound.
+    /// Returns the revisions from `first` to `last`, the newest first. An empty id leaves that end
+    /// unbounded.
     pub fn between(&self, first: &str, last: &str) -> Vec<&Revision> {
         let is_within =
             |each: &&Revision| *each.id >= *first && (last.is_empty() || *each.id <= *last);
@@ -136,7 +140,7 @@ mod tests {
         #[test]
         fn revisions_behave_as_a_list(origin in 0..1_u32 << 31, steps in prop::collection::vec(prop::option::weighted(0.2, 0..20_usize), 0..50)) {
             let mut revisions = Revisions { origin, ..Revisions::new("s", SchemaType::Avro) };
-            // Every revision that was added, and whether it still exists.
+            // The model has every revision that was added, and whether it still exists.
             let mut model: Vec<(String, String, bool)> = Vec::new();
             for (number, step) in steps.into_iter().enumerate() {
                 let live = model.iter().filter(|each| each.2).count();

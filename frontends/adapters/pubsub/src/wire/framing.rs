@@ -1,4 +1,5 @@
-//! gRPC's framing: each message follows a compression flag and a length of four bytes.
+//! The framing of gRPC, in which each message follows a compression flag and a length of four
+//! bytes.
 
 use crate::status::{Result, Status, invalid};
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -20,7 +21,7 @@ pub fn too_large(bytes_max: usize) -> Status {
     ))
 }
 
-/// Whether the first message of the buffer is complete and compressed.
+/// Returns whether the first message of the buffer is complete and compressed.
 pub fn has_compressed_message(buffer: &[u8]) -> bool {
     match buffer.split_first_chunk::<PREFIX_BYTES>() {
         Some((&[1, ref length @ ..], rest)) => rest.len() >= u32::from_be_bytes(*length) as usize,

@@ -11,7 +11,8 @@ use std::sync::LazyLock;
 use tidelog_messaging::json::{count_values, tree_bytes};
 
 const FILE: &str = "pubsub.proto";
-/// More than the largest publish has. Parsed values take far more memory than their text.
+/// The maximum number of JSON values in a request, which is more than the largest publish has. It
+/// is limited because parsed values take far more memory than their text.
 const VALUES_MAX: usize = 120_000;
 
 struct Source;
@@ -54,7 +55,7 @@ fn check_count(body: &[u8]) -> Result<()> {
     )
 }
 
-/// About the memory that [`to_protobuf`] needs, with the body itself.
+/// Estimates the memory that [`to_protobuf`] needs, including the body itself.
 pub fn memory_bytes(body: &[u8]) -> Result<usize> {
     check_count(body).map(|()| 2 * body.len() + tree_bytes(body))
 }
@@ -70,7 +71,7 @@ pub fn to_protobuf(message: &str, body: &[u8], query: &str) -> Result<Vec<u8>> {
         body => serde_json::from_slice(body).map_err(malformed)?,
     };
     if message == "CreateSchemaRequest" {
-        // Of this request, the body has only one field.
+        // The body of this request is only its field `schema`.
         fields = Map::from_iter([("schema".to_owned(), fields.into())]);
     }
     let descriptor = descriptor(message);

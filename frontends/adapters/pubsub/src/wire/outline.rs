@@ -1,5 +1,5 @@
-//! Measures a `PublishRequest` without decoding it. Decoded, an empty message or attribute takes
-//! sixty times its size.
+//! Measures a `PublishRequest` without decoding it, because an empty message or attribute takes
+//! sixty times its size once it is decoded.
 
 use crate::status::{Result, invalid, require};
 use prost::encoding::{WireType, decode_key, decode_varint};
@@ -9,14 +9,15 @@ const MESSAGES: u32 = 2;
 const ATTRIBUTES: u32 = 2;
 const MESSAGES_MAX: usize = 1000;
 const ATTRIBUTES_MAX: usize = 100;
-/// The memory of a decoded message and of an attribute, besides their bytes.
+/// The estimated memory of a decoded message, without its bytes.
 const MESSAGE_BYTES: usize = 1024;
+/// The estimated memory of a decoded attribute, without its bytes.
 const ATTRIBUTE_BYTES: usize = 192;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Outline<'a> {
     pub topic: &'a str,
-    /// What decoding allocates.
+    /// The number of bytes that decoding the request allocates.
     pub decoded_bytes: usize,
 }
 
@@ -47,7 +48,8 @@ fn each_field<'a>(
 }
 
 impl Outline<'_> {
-    /// Fails if the request has too many messages, or a message too many attributes.
+    /// Measures a request. Fails if it has too many messages, or if a message has too many
+    /// attributes.
     pub fn of(request: &[u8]) -> Result<Outline<'_>> {
         let count_rule = "a request must have 1 to 1000 messages";
         let (mut outline, mut messages) = (Outline::default(), 0);

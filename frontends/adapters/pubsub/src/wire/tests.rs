@@ -1,10 +1,13 @@
+//! Tests the generated messages and their encodings.
+
 use super::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use prost::Message as _;
 use std::io::Write as _;
 
-/// The code is committed, so that builds do not need the generator.
+/// The generated code is committed, so that builds do not need the generator. This test keeps it
+/// current.
 #[test]
 fn generated_code_matches_the_proto_file() -> std::io::Result<()> {
     let directory = tempfile::tempdir()?;
