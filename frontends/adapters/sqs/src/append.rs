@@ -1,4 +1,5 @@
-//! What sending to a queue and publishing to a topic share: groups, deduplication and the append.
+//! The steps that sending to a queue and publishing to a topic share: message groups, deduplication
+//! and the append.
 
 use crate::context::Call;
 use crate::error::{Error, Result};
@@ -17,12 +18,13 @@ pub fn is_fifo(entry: &Queue) -> bool {
     stored::is_on(entry, "FifoQueue") || stored::is_on(entry, "FifoTopic")
 }
 
-/// The numbers have 20 digits, so they sort alike as numbers and as text.
+/// Returns the sequence number of the message at an offset. It has 20 digits, so sequence numbers
+/// sort alike as numbers and as text.
 pub fn sequence_number(offset: i64) -> String {
     format!("1{offset:019}")
 }
 
-/// The id of a group, of a deduplication or of a receive attempt.
+/// Reads and validates the id of a message group, of a deduplication or of a receive attempt.
 pub fn identifier<'a>(input: Input<'a>, name: &str) -> Result<Option<&'a str>> {
     match input.text(name)? {
         Some(id)
@@ -39,7 +41,8 @@ pub fn identifier<'a>(input: Input<'a>, name: &str) -> Result<Option<&'a str>> {
     }
 }
 
-/// The id by which the core detects duplicates in `entry`. A client's id has no space.
+/// Returns the id by which the core detects duplicates in `entry`. If duplicates are detected per
+/// group, the group and a space precede the client's id, which cannot contain a space.
 pub fn scoped_dedup_id(entry: &Queue, group: &str, id: &str) -> String {
     let scope = stored::attribute(entry, "DeduplicationScope")
         .or_else(|| stored::attribute(entry, "FifoThroughputScope"));
@@ -49,13 +52,14 @@ pub fn scoped_dedup_id(entry: &Queue, group: &str, id: &str) -> String {
     }
 }
 
-/// The deduplication id as the client gave it.
+/// Returns the deduplication id as the client gave it.
 pub fn dedup_id_of(message: &Message) -> Option<&str> {
     message.dedup_id.as_ref()?.rsplit(' ').next()
 }
 
-/// The due time of a message without a delay of its own. It is stored with the message, because a later
-/// change of a standard queue's delay must not apply to it. That of a FIFO queue does.
+/// Returns the due time of a message that has no delay of its own. For a standard queue, the time
+/// is stored with the message, because a later change of the queue's delay must not apply to it.
+/// For a FIFO queue such a change does apply, so the result is `None`.
 pub fn default_due_ms(queue: &Queue) -> Option<i64> {
     let due_ms = (queue.settings.delay_ms).map_or(0, |ms| now_ms().saturating_add_unsigned(ms));
     (!is_fifo(queue)).then_some(due_ms)
@@ -67,7 +71,8 @@ pub struct Outgoing {
     pub response: Json,
 }
 
-/// The caller has checked that a FIFO message has a group, and an id unless its body stands for it.
+/// Builds the core's message from a request. The caller must have checked that a FIFO message has a
+/// group, and a deduplication id unless its body stands for one.
 pub fn message(entry: &Queue, input: Input, content: Content) -> Result<Message> {
     let group = identifier(input, "MessageGroupId")?;
     let id = identifier(input, "MessageDeduplicationId")?;
@@ -106,7 +111,8 @@ pub async fn append(
         return Ok(results);
     }
     call.throttles.send.admit(user).await?;
-    // A batch may have several groups, and each group must stay in one partition.
+    // A FIFO batch always goes to partition 0, because it may have several groups, and each group
+    // must stay in one partition.
     let partition = is_fifo.then_some(0);
     let sent = call
         .core

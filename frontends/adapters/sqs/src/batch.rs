@@ -6,7 +6,7 @@ use serde_json::{Value as Json, json};
 
 const ENTRIES_MAX: usize = 10;
 
-/// The entries of the operation, after checking their number and their ids.
+/// Returns the entries of a batch request, after checking their number and their ids.
 pub fn entries<'a>(api: Api, input: Input<'a>, operation: &str) -> Result<Vec<Input<'a>>> {
     let is_sqs = api == Api::Sqs;
     let all = input.list(if is_sqs {
@@ -63,7 +63,8 @@ pub fn check_size(bytes: usize, bytes_max: usize) -> Result<()> {
     }
 }
 
-/// Fails as a whole if the broker has failed every entry, because SDKs retry only whole requests.
+/// Builds the response to a batch request. If every entry has failed through the broker's fault,
+/// the request fails as a whole, because SDKs retry only whole requests.
 pub fn response(api: Api, entries: &[Input], results: Vec<Result<Json>>) -> Result<Json> {
     if results
         .iter()
@@ -91,7 +92,7 @@ pub fn response(api: Api, entries: &[Input], results: Vec<Result<Json>>) -> Resu
         .collect())
 }
 
-/// The result of a request that was run as a batch of one entry.
+/// Returns the result of a request that was run as a batch of one entry.
 pub fn single(mut results: Vec<Result<Json>>) -> Result<Json> {
     results.pop().expect("each entry has a result")
 }

@@ -1,4 +1,4 @@
-//! What every operation works with: the broker, the settings, and the request.
+//! The context that every operation works with: the broker, the settings, and the request.
 
 use crate::error::{Error, Result};
 use crate::stored::Stored;
@@ -9,22 +9,25 @@ use tidelog_messaging::budget::Account;
 use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Queue, QueueSettings};
 use tidelog_messaging::{Client, Messaging, Permission, Throttles, User};
 
-/// How often a change is tried while others change the same entry.
+/// The maximum number of attempts to change an entry while other callers change it.
 const UPDATE_ATTEMPTS_MAX: usize = 32;
 
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// The account and the region in URLs and ARNs.
+    /// The account id in URLs and ARNs.
     pub account: String,
+    /// The region in ARNs.
     pub region: String,
-    /// What URLs begin with, instead of the request's scheme and host.
+    /// The prefix of the URLs that the broker returns. If it is `None`, URLs have the request's
+    /// scheme and host.
     pub url: Option<String>,
-    /// Stores the attributes that ask for encryption, although nothing is encrypted.
+    /// Whether the attributes that ask for encryption are accepted and stored, although nothing is
+    /// encrypted.
     pub ignores_encryption: bool,
-    /// Stores the policies that demand TLS without enforcing them.
+    /// Whether the policies that demand TLS are stored without being enforced.
     pub ignores_tls_policies: bool,
-    /// The setting of a listener through which other protocols reach the broker over a network without
-    /// TLS. They would bypass such a policy.
+    /// The name of a setting with a listener through which other protocols reach the broker over a
+    /// network without TLS. Their clients would bypass a policy that demands TLS.
     pub plaintext_listener: Option<&'static str>,
 }
 
@@ -33,7 +36,8 @@ impl Config {
         format!("arn:aws:{service}:{}:{}:{name}", self.region, self.account)
     }
 
-    /// The resource of an ARN of this service and account, in any partition and region.
+    /// Returns the resource in an ARN of this service and account. The ARN's partition and region
+    /// are ignored.
     pub(crate) fn resource<'a>(&self, service: &str, arn: &'a str) -> Option<&'a str> {
         match arn.splitn(6, ':').collect::<Vec<_>>()[..] {
             ["arn", _, of, _, account, name] if of == service && account == self.account => {
@@ -53,7 +57,7 @@ impl Config {
     }
 }
 
-/// The AWS account is the default namespace.
+/// Returns the user as a client of the default namespace, which stands for the AWS account.
 pub fn client(user: User, listener: &str, account: Account) -> Client {
     Client {
         user,
@@ -88,7 +92,7 @@ pub struct Call<'a> {
     pub is_encrypted: bool,
     pub action: &'a str,
     pub input: Input<'a>,
-    /// What URLs begin with, such as `http://localhost:9324`.
+    /// The prefix of the URLs in the response, such as `http://localhost:9324`.
     pub origin: &'a str,
     pub path: &'a str,
 }
@@ -96,7 +100,8 @@ pub struct Call<'a> {
 pub type Edit<'a> = dyn Fn(&mut Stored, &mut QueueSettings) -> Result<()> + Sync + 'a;
 
 impl Call<'_> {
-    /// Changes an entry of the catalog. After a concurrent change, it edits the newer entry.
+    /// Changes an entry of the catalog. After a concurrent change, it applies the edit again to the
+    /// newer entry.
     pub async fn update(&self, mut entry: Arc<Queue>, edit: &Edit<'_>) -> Result<()> {
         let id = entry.id;
         for _ in 0..UPDATE_ATTEMPTS_MAX {
@@ -125,7 +130,7 @@ impl Call<'_> {
         ))
     }
 
-    /// Checks a right that the broker will later use in the client's place.
+    /// Checks a permission that the broker will later use on the client's behalf.
     pub fn require(&self, permission: Permission, resource: &str) -> Result<()> {
         match self
             .core
@@ -139,7 +144,8 @@ impl Call<'_> {
         }
     }
 
-    /// The entries after the request's `NextToken`, and the token of the next page or null.
+    /// Returns the entries after the request's `NextToken`, and the token of the next page, which
+    /// is null on the last page.
     pub fn page(
         &self,
         size: usize,

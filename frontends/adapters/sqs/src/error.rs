@@ -4,7 +4,7 @@ use tidelog_messaging::Error as CoreError;
 
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Messages quote the client's input, so they are cut to this length.
+/// The length to which error messages are cut, because they quote the client's input.
 const MESSAGE_BYTES_MAX: usize = 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub enum Api {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
-    /// The name in the JSON protocol of SQS, or the code of an error that only SNS has.
+    /// The error's name in the JSON protocol of SQS, or the code of an error that only SNS has.
     pub name: &'static str,
     pub message: String,
 }
@@ -32,7 +32,7 @@ impl Error {
         Error::new("InvalidParameterValue", message)
     }
 
-    /// An invalid parameter, as SQS words it.
+    /// Returns the error for an invalid parameter, as SQS words it.
     pub fn value(parameter: &str, value: &str, reason: &str) -> Error {
         let value = &value[..value.floor_char_boundary(MESSAGE_BYTES_MAX / 2)];
         Error::invalid(format!(
@@ -40,7 +40,7 @@ impl Error {
         ))
     }
 
-    /// An invalid parameter, as SNS words it.
+    /// Returns the error for an invalid parameter, as SNS words it.
     pub fn parameter(reason: &str) -> Error {
         Error::invalid(format!("Invalid parameter: {reason}"))
     }
@@ -69,7 +69,8 @@ impl Error {
         if self.is_not_found() { other } else { self }
     }
 
-    /// The code in the Query protocol, which SDKs also read from a header of JSON responses.
+    /// Returns the error's code in the Query protocol, which SDKs also read from a header of JSON
+    /// responses.
     pub fn code(&self, api: Api) -> String {
         let code = match (api, self.name) {
             (Api::Sqs, "QueueDoesNotExist") => "AWS.SimpleQueueService.NonExistentQueue",

@@ -1,7 +1,8 @@
 //! Translates bodies and message attributes to the core's messages and back.
 //!
-//! An attribute is a property of the nearest type. If that does not imply its `DataType`, the
-//! message's extension `sqs`, a JSON object, has it under `types`.
+//! An attribute becomes a property of the nearest type. If that type does not imply the attribute's
+//! `DataType`, the `DataType` is stored under `types` in the message's extension `sqs`, which is a
+//! JSON object.
 
 use crate::error::{Error, Result};
 use crate::wire::{Input, hex, object, xml};
@@ -17,25 +18,25 @@ use tidelog_messaging::{Delivery, Message, Value};
 
 pub const MESSAGE_BYTES_MAX: u32 = 1 << 20;
 const ATTRIBUTES_MAX: usize = 10;
-/// The most properties of another protocol's message that become attributes.
+/// The maximum number of properties of another protocol's message that become attributes.
 const PROPERTIES_MAX: usize = 1000;
 const EXTENSION: &str = "sqs";
 const EXTENSION_BYTES_MAX: usize = 64 << 10;
-/// The attribute that marks a body which SQS cannot carry.
+/// The attribute that marks a body which is encoded because SQS cannot carry it.
 const ENCODING: &str = "tidelog.encoding";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Attribute {
     pub data_type: String,
-    /// In UTF-8, unless the type is `Binary`.
+    /// The attribute's value, which is UTF-8 unless the type is `Binary`.
     pub value: Bytes,
 }
 
-/// Sorted by name, as the digest needs them.
+/// The attributes of a message, sorted by name as the digest needs them.
 pub type Attributes = BTreeMap<String, Attribute>;
 
 pub fn is_legal(text: &str) -> bool {
-    // Without a branch, the usual case is vectorized.
+    // The fold has no branch, so that the compiler vectorizes the usual case.
     let is_plain = text
         .bytes()
         .fold(true, |all, byte| all & (b' '..0xef).contains(&byte));
@@ -54,7 +55,7 @@ impl Attribute {
         }
     }
 
-    /// The type without its custom suffix.
+    /// Returns the data type without its custom suffix.
     pub fn base_type(&self) -> &str {
         self.data_type.split('.').next().unwrap_or_default()
     }
@@ -63,7 +64,7 @@ impl Attribute {
         self.base_type() == "Binary"
     }
 
-    /// The value as both wire formats carry it.
+    /// Returns the value as both wire formats carry it.
     pub fn text(&self) -> String {
         match self.is_binary() {
             true => BASE64.encode(&self.value),
@@ -115,7 +116,8 @@ impl Attribute {
         }
     }
 
-    /// A number is typed only if that keeps its text, which the digest covers.
+    /// Converts the attribute to a property. A number gets a numeric type only if that keeps its
+    /// text, because the digest covers the text.
     fn to_property(&self) -> Value {
         match self.base_type() {
             "Binary" => Value::Binary(self.value.clone()),
@@ -137,7 +139,8 @@ impl Attribute {
         }
     }
 
-    /// `None` for a null or empty value, which SQS does not have.
+    /// Converts a property to an attribute. Returns `None` for a null or empty value, which SQS
+    /// does not have.
     fn of(name: &str, property: &Value) -> Option<Attribute> {
         let number = |text: String| {
             let is_finite = text.parse().is_ok_and(f64::is_finite);
@@ -198,7 +201,8 @@ pub fn md5_hex(text: &str) -> String {
     hex(&Md5::digest(text))
 }
 
-/// The digest that SDKs verify. There is none without attributes.
+/// Returns the MD5 digest of the attributes, which SDKs verify, or `None` if there are no
+/// attributes.
 pub fn digest(attributes: &Attributes) -> Option<String> {
     let mut md5 = Md5::new();
     let put = |md5: &mut Md5, bytes: &[u8]| {
@@ -214,19 +218,19 @@ pub fn digest(attributes: &Attributes) -> Option<String> {
     (!attributes.is_empty()).then(|| hex(&md5.finalize()))
 }
 
-/// What a client sends and receives.
+/// The content of a message as a client sends and receives it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Content {
     pub body: String,
     pub attributes: Attributes,
     /// The system attribute `AWSTraceHeader`.
     pub trace_header: Option<String>,
-    /// The body is a JSON object with a text for each protocol of SNS.
+    /// Whether the body is a JSON object with a text for each protocol of SNS.
     pub is_structured: bool,
 }
 
 impl Content {
-    /// The bytes that count towards the limits.
+    /// Returns the number of bytes that count towards the size limits.
     pub fn size(&self) -> usize {
         let sizes = self
             .attributes
@@ -258,12 +262,13 @@ impl Content {
         message
     }
 
-    /// Accepts the messages of all protocols.
+    /// Converts a message of any protocol to the content that an SQS client receives.
     pub fn of(message: &Message) -> Content {
         Content::with_body(message, as_legal(&message.body))
     }
 
-    /// Unlike SQS, SNS carries all of Unicode.
+    /// Converts a message to the content of an SNS notification. Unlike SQS, SNS carries all of
+    /// Unicode.
     pub fn of_notification(message: &Message) -> Content {
         Content::with_body(message, str::from_utf8(&message.body).ok())
     }
@@ -311,7 +316,8 @@ impl Content {
         }
     }
 
-    /// Keeps the attributes that a receive names, and the mark of an encoded body.
+    /// Keeps only the attributes that a receive asks for, and the attribute that marks an encoded
+    /// body.
     pub fn select_attributes(&mut self, patterns: &[&str]) {
         let matches = |pattern: &str, name: &str| match pattern.strip_suffix('*') {
             Some(prefix) => name.starts_with(prefix.strip_suffix('.').unwrap_or(prefix)),
@@ -323,7 +329,7 @@ impl Content {
     }
 }
 
-/// A UUID that depends only on the parts.
+/// Returns a UUID that depends only on `parts`.
 pub fn derived_id(parts: &[&[u8]]) -> String {
     let hash = ring::digest::digest(&ring::digest::SHA256, &parts.join(&0));
     let bytes = *hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
@@ -332,8 +338,8 @@ pub fn derived_id(parts: &[&[u8]]) -> String {
         .to_string()
 }
 
-/// The sender's id, or one that is derived from the message's position. SDKs use it as the id of a
-/// batch entry, so it must be valid as one.
+/// Returns the id of a message, which is the sender's id or is derived from the message's position.
+/// SDKs use it as the id of a batch entry, so a sender's id is only kept if it is valid as one.
 pub fn id_of(queue: &Queue, delivery: &Delivery) -> String {
     let (at, own) = (delivery.id, delivery.message.id.clone());
     let own = own.filter(|id| crate::wire::is_name(id, 80));

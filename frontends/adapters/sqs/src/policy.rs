@@ -1,4 +1,5 @@
-//! The JSON documents in attributes. Access policies are stored, but only ACLs grant access.
+//! Parses and edits the JSON documents in attributes. Access policies are stored, but only ACLs
+//! grant access.
 
 use crate::error::{Error, Result};
 use serde_json::{Value as Json, json};
@@ -13,7 +14,7 @@ pub fn document(attribute: &str, text: &str) -> Result<Json> {
     })
 }
 
-/// Whether two values of an attribute are equal, apart from the formatting of JSON.
+/// Returns whether two values of an attribute are equal, apart from the formatting of JSON.
 pub fn is_same(a: &str, b: &str) -> bool {
     a == b || document("", a).is_ok_and(|a| document("", b) == Ok(a))
 }
@@ -30,14 +31,14 @@ pub fn statements(policy: &Json) -> Vec<Json> {
 pub struct Permission<'a> {
     pub label: &'a str,
     pub accounts: Vec<&'a str>,
-    /// `SQS` or `SNS`.
+    /// The prefix of the actions, which is `SQS` or `SNS`.
     pub service: &'a str,
     pub actions: Vec<&'a str>,
     pub resource: &'a str,
 }
 
 impl Permission<'_> {
-    /// `None` if the policy has the label already.
+    /// Returns the policy with this statement added, or `None` if the policy already has the label.
     pub fn added_to(&self, mut policy: Json) -> Option<String> {
         let mut all = statements(&policy);
         if all.iter().any(|each| each["Sid"] == self.label) {
@@ -70,7 +71,8 @@ impl Permission<'_> {
     }
 }
 
-/// `None` if the policy lacks the label.
+/// Returns the policy without the statement that has this label, or `None` if there is no such
+/// statement.
 pub fn without(mut policy: Json, label: &str) -> Option<String> {
     let mut all = statements(&policy);
     all.remove(all.iter().position(|each| each["Sid"] == label)?);

@@ -13,21 +13,23 @@ use tidelog_messaging::budget::{BodyError, BudgetError, Upload};
 use tidelog_messaging::{Credentials, Session, User};
 use tidelog_values::clock::now_ms;
 
-/// Escapes can make a message of 1 MiB six times as long.
+/// The maximum size of a request's body. Escapes can make a message of 1 MiB six times as long.
 const BODY_BYTES_MAX: usize = 7 << 20;
-/// On a listener with SASL, only `ConfirmSubscription` needs no signature.
+/// The maximum size of the body of an unsigned request on a listener with SASL, where only
+/// `ConfirmSubscription` needs no signature.
 const UNSIGNED_BODY_BYTES_MAX: usize = 64 << 10;
 const HOST_BYTES_MAX: usize = 261;
 const TARGET: &str = "x-amz-target";
 
-/// How to respond, as far as the request has been understood.
+/// The format of the response, as far as the request has been understood.
 #[derive(Clone, Copy)]
 pub struct Format {
     pub api: Api,
     pub is_json: bool,
 }
 
-/// It has no reference to the connection's buffer, which a long poll would keep allocated.
+/// A parsed request. It has no reference to the connection's buffer, because a long poll would keep
+/// that buffer allocated.
 pub struct Request {
     pub user: Result<User>,
     pub action: String,
@@ -58,7 +60,8 @@ async fn read_body(body: Body, upload: &mut Upload, bytes_max: usize) -> Result<
     })
 }
 
-/// The listener decides: one without SASL accepts any signature, and none.
+/// Authenticates a request by its signature. A listener without SASL accepts any signature, and
+/// also a request without one.
 async fn authenticate(
     session: &dyn Session,
     signature: Result<Signature<'_>>,
@@ -82,7 +85,8 @@ async fn authenticate(
     user.ok_or_else(|| signature.err().unwrap_or_else(wrong))
 }
 
-/// The links in notifications have no version.
+/// Returns the API that a Query request is for. The version decides if there is one, but the links
+/// in notifications have none.
 fn api_of(pairs: &[(String, String)]) -> Api {
     let names_topic = || {
         find(pairs, "TopicArn")
@@ -110,7 +114,8 @@ fn origin(head: &Parts, session: &dyn Session) -> String {
     [scheme, host.unwrap_or("localhost")].concat()
 }
 
-/// A web page can post a form to any address, also to an open listener on the browser's machine.
+/// Rejects an unsigned request from a web page. A page can post a form to any address, including an
+/// unsecured listener on the browser's machine.
 fn check_site(head: &Parts) -> Result<()> {
     let site = head.headers.get("sec-fetch-site");
     let is_from_page =

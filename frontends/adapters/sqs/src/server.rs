@@ -50,7 +50,8 @@ pub fn start(
 }
 
 impl Server {
-    /// What a long poll no longer needs while it waits is boxed, to keep this future small.
+    /// Handles a request. The parts that a long poll no longer needs while it waits are boxed, to
+    /// keep this future small.
     async fn handle(
         self: Arc<Self>,
         mut request: Box<Request>,
@@ -84,7 +85,7 @@ impl Server {
     ) -> Result<Json> {
         let (action, input) = (&*request.action, Input(&request.input));
         let user = match (api, action) {
-            // The endpoint has no access key. Its token stands for the user who subscribed it.
+            // The endpoint has no access key, so its token stands for the user who subscribed it.
             (Api::Sns, "ConfirmSubscription") => sns::claimed_subscriber(input)?,
             _ => {
                 let user = request.user.clone()?;

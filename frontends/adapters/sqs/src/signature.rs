@@ -17,7 +17,7 @@ pub struct Signature<'a> {
     pub key_id: &'a str,
     head: &'a Parts,
     query: &'a [(String, String)],
-    /// `DATE/REGION/SERVICE/aws4_request`.
+    /// The credential scope, which has the form `DATE/REGION/SERVICE/aws4_request`.
     scope: &'a str,
     time: &'a str,
     signed_headers: &'a str,
@@ -96,7 +96,8 @@ impl<'a> Signature<'a> {
         Ok(signature)
     }
 
-    /// A signature must not be usable for another day, service, host or operation.
+    /// Checks that the signature covers enough of the request, so that it cannot be used for
+    /// another day, service, host or operation.
     fn check_coverage(&self) -> Result<()> {
         let scope: Vec<_> = self.scope.splitn(4, '/').collect();
         if !matches!(scope[..], [date, _, "sqs" | "sns" | "sts", "aws4_request"] if self.time.get(..8) == Some(date))
@@ -152,7 +153,8 @@ impl<'a> Signature<'a> {
         text
     }
 
-    /// Whether the request with this body was signed with the secret. Compares in constant time.
+    /// Returns whether the request with this body was signed with the secret. The comparison takes
+    /// constant time.
     pub fn is_made_with(&self, secret: &str, body: &[u8]) -> bool {
         let key_of = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
         let mut key = key_of(format!("AWS4{secret}").as_bytes());
@@ -173,7 +175,7 @@ mod tests {
     use axum::http::Request;
     use proptest::prelude::*;
 
-    /// botocore has made these signatures at this time, with the secret `secret`.
+    /// The time at which botocore made the signatures below, with the secret `secret`.
     const SIGNED_MS: i64 = 1_767_225_600_000;
     const HEADER: &str = "AWS4-HMAC-SHA256 Credential=KEY/20260101/eu-west-9/sqs/aws4_request, \
         SignedHeaders=host;x-amz-date;x-amz-target, \

@@ -1,4 +1,5 @@
-//! What the adapter keeps in the catalog entry of a queue, a topic or a subscription.
+//! The attributes, tags and state that the adapter keeps in the catalog entry of a queue, a topic
+//! or a subscription.
 
 use crate::error::{Error, Result};
 use std::collections::BTreeMap;
@@ -14,10 +15,10 @@ pub type Texts = BTreeMap<String, String>;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Stored {
-    /// As clients have set them.
+    /// The attributes as clients have set them.
     pub attributes: Texts,
     pub tags: Texts,
-    /// Never shown to clients.
+    /// The adapter's own state, which is never shown to clients.
     pub state: Texts,
 }
 
@@ -31,7 +32,7 @@ fn section<'a>(attributes: &'a Table, name: &str) -> impl Iterator<Item = (&'a s
         .filter_map(|(key, value)| Some((&**key, value.as_str()?)))
 }
 
-/// One attribute, without a copy of the others.
+/// Returns one attribute of an entry, without copying the others.
 pub fn attribute<'a>(entry: &'a Queue, name: &str) -> Option<&'a str> {
     attribute_in(&entry.definition.attributes, name)
 }
@@ -56,7 +57,7 @@ pub fn is_on(entry: &Queue, name: &str) -> bool {
     attribute(entry, name) == Some("true")
 }
 
-/// The canonical form of a boolean attribute.
+/// Returns the canonical form of a boolean attribute, or `None` if the value is not a boolean.
 pub fn boolean(value: &str) -> Option<String> {
     Some(value.to_ascii_lowercase()).filter(|value| value == "true" || value == "false")
 }
@@ -75,7 +76,8 @@ impl Stored {
         }
     }
 
-    /// Keeps what other adapters have stored in `table`.
+    /// Returns `table` with these attributes, tags and state. The values that other adapters have
+    /// stored in it are kept.
     pub fn merged_into(self, table: &[(String, Value)]) -> Table {
         let mut table = table.to_vec();
         for (name, texts) in [
@@ -94,7 +96,7 @@ impl Stored {
         table
     }
 
-    /// An attribute, or the empty text.
+    /// Returns an attribute, or the empty text if it is not set.
     pub fn get(&self, name: &str) -> &str {
         self.attributes.get(name).map_or("", |value| value)
     }

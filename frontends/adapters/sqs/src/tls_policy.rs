@@ -9,9 +9,10 @@ use crate::stored::{self, Stored};
 use serde_json::Value as Json;
 use tidelog_messaging::catalog::Queue;
 
-/// In an entry's state: the patterns of the actions that need TLS, in lower case and between spaces.
+/// The key in an entry's state that has the patterns of the actions that need TLS, in lower case
+/// and separated by spaces.
 const TLS_ACTIONS: &str = "TlsActions";
-/// The brokers of an earlier `metadata.version` may not enforce the statement.
+/// The first `metadata.version` at which every broker enforces the statement.
 const FIRST_WITH_TLS_POLICIES: u32 = 8;
 const PATTERN_BYTES_MAX: usize = 64;
 const PATTERNS_MAX: usize = 64;
@@ -23,8 +24,10 @@ const MEMBERS: [&str; 6] = [
     "Resource",
     "Condition",
 ];
-/// The conditions that hold for every plaintext request. The broker's own deliveries are no requests.
+/// The condition key that is false for every request without TLS.
 const SECURE_TRANSPORT: &str = "aws:SecureTransport";
+/// The condition key that is false for every request, because the broker's own deliveries are not
+/// requests.
 const IS_SERVICE: &str = "aws:PrincipalIsAWSService";
 
 #[derive(Clone, Copy)]
@@ -41,7 +44,7 @@ impl Service {
         }
     }
 
-    /// The actions that read and change a policy.
+    /// Returns the actions that read and change a policy.
     fn policy_actions(self) -> [&'static str; 2] {
         match self {
             Service::Sqs => ["GetQueueAttributes", "SetQueueAttributes"],
@@ -50,7 +53,7 @@ impl Service {
     }
 }
 
-/// A policy may have one value in place of a list.
+/// Returns the elements of a list. A policy may have a single value in place of a list.
 fn values(json: &Json) -> &[Json] {
     json.as_array()
         .map_or(std::slice::from_ref(json), |all| all)
@@ -80,7 +83,8 @@ fn selects_plaintext(condition: &Json) -> Option<bool> {
     Some(has_transport)
 }
 
-/// The actions of a `Deny`, if it denies them to all principals, and only without TLS.
+/// Returns the actions of a `Deny` statement, if it denies them to all principals, and only without
+/// TLS.
 fn actions_of(statement: &Json) -> Option<Vec<String>> {
     let principal = &statement["Principal"];
     let is_everyone = *principal == "*" || values(&principal["AWS"]).iter().any(|each| each == "*");
@@ -101,7 +105,8 @@ fn actions_of(statement: &Json) -> Option<Vec<String>> {
     is_enforceable.then(|| patterns.collect())?
 }
 
-/// The value of [`TLS_ACTIONS`]. Any other `Deny` is refused, because its author would rely on it.
+/// Returns the value of [`TLS_ACTIONS`] for a policy. Fails if the policy has any other `Deny`,
+/// because its author would rely on a statement that is not enforced.
 pub fn denied_actions(policy: &str) -> Result<String> {
     let denies = |each: &&Json| {
         let effect = each["Effect"].as_str();
@@ -127,9 +132,10 @@ pub fn denied_actions(policy: &str) -> Result<String> {
     }
 }
 
-/// In the pattern, `*` stands for any text, and `?` for one character.
+/// Returns whether a text matches a pattern, in which `*` stands for any text, and `?` for one
+/// character.
 fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    // Whether the pattern so far matches the text's prefix of each length.
+    // `reached[n]` says whether the pattern so far matches the first `n` bytes of the text.
     let mut reached = vec![false; text.len() + 1];
     reached[0] = true;
     for &symbol in pattern {
@@ -145,7 +151,8 @@ fn matches(pattern: &[u8], text: &[u8]) -> bool {
     reached[text.len()]
 }
 
-/// As in AWS, a batch needs the permission for its single operation.
+/// Returns whether one of the patterns matches an action. As in AWS, a batch needs the permission
+/// for its single operation.
 fn covers(patterns: &str, service: Service, action: &str) -> bool {
     let single = action.strip_suffix("Batch").unwrap_or(action);
     let name = format!("{}:{single}", service.prefix()).to_ascii_lowercase();
@@ -159,7 +166,7 @@ impl Call<'_> {
         !self.is_encrypted && !self.config.ignores_tls_policies
     }
 
-    /// Refuses a plaintext request that the policy of the queue or topic denies.
+    /// Rejects a plaintext request that the policy of the queue or topic denies.
     pub fn check_transport(&self, service: Service, entry: &Queue) -> Result<()> {
         let denies = |patterns| covers(patterns, service, self.action);
         match self.is_restricted() && stored::state(entry, TLS_ACTIONS).is_some_and(denies) {
@@ -174,8 +181,9 @@ impl Call<'_> {
         }
     }
 
-    /// Derives the state from the attribute `Policy`. Fails if the policy newly demands TLS, and the
-    /// broker could not uphold that, or the caller could no longer read or change the policy.
+    /// Derives the entry's state from the attribute `Policy`. If the policy newly demands TLS, this
+    /// fails when the broker could not enforce it, or when the caller could no longer read or
+    /// change the policy.
     pub fn apply_policy(&self, service: Service, stored: &mut Stored) -> Result<()> {
         let patterns = match stored.get("Policy") {
             "" => String::new(),

@@ -1,4 +1,4 @@
-//! The conditions on one value.
+//! Parses and evaluates the conditions that a filter policy puts on one value.
 
 use crate::error::{Error, Result};
 use serde_json::Value as Json;
@@ -20,12 +20,12 @@ const OPERATORS: [&str; 8] = [
 ];
 
 pub enum Condition {
-    /// A string, a boolean or null.
+    /// The value equals this string, boolean or null.
     Equal(Json),
     Range(Bound<f64>, Bound<f64>),
     Prefix(String),
     Suffix(String),
-    /// In lower case.
+    /// The value equals this string in any case. The string is stored in lower case.
     EqualIgnoringCase(String),
     Wildcard(Pattern),
     Network(String),
@@ -96,7 +96,7 @@ impl Condition {
         }
     }
 
-    /// How many of the policy's combinations the condition is.
+    /// Returns how many of the policy's combinations the condition counts as.
     pub fn weight(&self) -> usize {
         match self {
             Condition::AnythingBut(_, others) => others.len().max(1),
@@ -104,7 +104,8 @@ impl Condition {
         }
     }
 
-    /// `None` is an absent value, which differs from null.
+    /// Returns whether a value meets the condition. `None` is an absent value, which differs from
+    /// null.
     pub fn matches(&self, value: Option<&Json>) -> bool {
         let Some(value) = value else {
             return matches!(self, Condition::Exists(false));
@@ -131,7 +132,8 @@ impl Condition {
     }
 }
 
-/// SNS compares five decimal places. Integers stay exact.
+/// Returns a number rounded to five decimal places, which is the precision that SNS compares.
+/// Integers stay exact.
 fn number_of(value: &Json) -> Option<f64> {
     value
         .as_f64()
@@ -189,7 +191,8 @@ fn anything_but(operand: &Json) -> Result<Condition> {
     Ok(Condition::AnythingBut(texts, others))
 }
 
-/// One comparison, or a lower and then an upper bound.
+/// Parses a numeric condition, which is either one comparison, or a lower bound followed by an
+/// upper bound.
 fn numeric(terms: &[Json]) -> Result<Condition> {
     let bounds = |term: &[Json]| {
         let number = number_of(term.get(1)?)?;

@@ -1,5 +1,8 @@
-//! The filter policies of SNS. A policy is matched against a JSON document: the message's body, or
-//! its attributes. Each of at most 150 conditions reads each part of the document at most once.
+//! The filter policies of SNS.
+//!
+//! A policy is matched against a JSON document, which is either the message's body or its
+//! attributes. A policy has at most 150 conditions, and each of them reads each part of the
+//! document at most once.
 
 mod condition;
 #[cfg(test)]
@@ -21,7 +24,7 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// The scope for a value of `FilterPolicyScope`.
+    /// Returns the scope for a value of `FilterPolicyScope`.
     pub fn named(name: &str) -> Scope {
         if name == "MessageBody" {
             Scope::Body
@@ -36,9 +39,9 @@ pub struct FilterPolicy {
     rules: Vec<Rule>,
 }
 
-/// An object of a policy matches if all its rules do.
+/// One rule of an object in a policy. The object matches if all of its rules do.
 enum Rule {
-    /// The member meets one of the conditions.
+    /// The member with this name meets one of the conditions.
     Key(String, Vec<Condition>),
     Nested(String, Vec<Rule>),
     Or(Vec<Vec<Rule>>),
@@ -72,12 +75,14 @@ impl FilterPolicy {
     }
 }
 
-/// Other protocols can publish far larger messages than SNS, whose trees would be too large.
+/// Parses a text as JSON, unless it is larger than SNS allows. Other protocols can publish far
+/// larger messages, whose trees would take too much memory.
 fn parse_document(text: &str) -> Option<Json> {
     (text.len() <= MESSAGE_BYTES_MAX as usize).then(|| serde_json::from_str(text).ok())?
 }
 
-/// SNS ignores binary attributes.
+/// Returns the value of an attribute for matching, or `None` for a binary attribute, which SNS
+/// ignores.
 fn value_of(attribute: &Attribute) -> Option<Json> {
     match attribute.base_type() {
         "Binary" => None,
@@ -117,7 +122,8 @@ fn parse_rules(scope: Scope, object: &Json) -> Result<Vec<Rule>> {
         .collect()
 }
 
-/// The keys of the largest alternative, and the combinations. A nested value counts once per level.
+/// Returns the number of keys of the largest alternative, and the number of combinations. A nested
+/// value counts once for each level.
 fn cost(rules: &[Rule], depth: usize) -> (usize, usize) {
     let of_rule = |rule: &Rule| match rule {
         Rule::Key(_, conditions) => (
@@ -136,7 +142,8 @@ fn cost(rules: &[Rule], depth: usize) -> (usize, usize) {
         .fold((0, 1), |a, b| (a.0 + b.0, b.1.saturating_mul(a.1)))
 }
 
-/// An array matches if one of its elements does, and an empty one is like an absent member.
+/// Applies `test` to a value. An array matches if one of its elements does, and an empty array is
+/// like an absent member.
 fn any_element(value: Option<&Json>, test: &dyn Fn(Option<&Json>) -> bool) -> bool {
     match value {
         Some(Json::Array(all)) if all.is_empty() => test(None),

@@ -1,3 +1,5 @@
+//! Tests the parsing and matching of filter policies.
+
 use super::*;
 use proptest::collection::vec;
 use proptest::prelude::*;

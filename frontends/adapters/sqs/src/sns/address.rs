@@ -1,4 +1,5 @@
-//! The catalog entries of topics and subscriptions: `sns.TOPIC` and `sns.TOPIC.ID`.
+//! Names and finds the catalog entries of topics and subscriptions, which are `sns.TOPIC` and
+//! `sns.TOPIC.ID`.
 
 use crate::context::{Call, Config};
 use crate::error::{Error, Result};
@@ -11,14 +12,15 @@ use tidelog_messaging::catalog::{Queue, QueueKind};
 pub const HANDLER: &str = "sns";
 pub const PREFIX: &str = "sns.";
 pub const PAGE_SIZE: usize = 100;
-/// The state of both kinds of entry has the name of the SNS topic.
+/// The key in the state of both kinds of entry that has the name of the SNS topic.
 pub const TOPIC: &str = "Topic";
-/// In a subscription's state: the URL at which its subscriber reached the broker.
+/// The key in a subscription's state that has the URL at which its subscriber reached the broker.
 pub const ORIGIN: &str = "Origin";
-/// In the state of a subscription that its endpoint has not confirmed.
+/// The key that is in a subscription's state until its endpoint has confirmed it.
 pub const PENDING: &str = "Pending";
 const ID_BYTES: usize = 36;
-/// A longer name is shortened, so that those of its subscriptions are valid in Kafka.
+/// The length above which a topic's name is shortened, so that the names of its subscriptions are
+/// valid in Kafka.
 const PLAIN_BYTES_MAX: usize = 200;
 
 pub fn topic_entry(topic: &str) -> String {
@@ -55,7 +57,7 @@ pub fn is_pending(subscription: &Queue) -> bool {
     stored::state(subscription, PENDING).is_some()
 }
 
-/// The ARN of a topic, or of a subscription's topic.
+/// Returns the ARN of a topic, or of a subscription's topic.
 pub fn topic_arn(config: &Config, entry: &Queue) -> String {
     config.arn("sns", topic_name(entry))
 }
@@ -89,7 +91,7 @@ async fn find(
     }
 }
 
-/// The topic whose ARN is in the parameter.
+/// Finds the topic whose ARN is in the parameter.
 pub async fn topic(call: &Call<'_>, parameter: &str) -> Result<Arc<Queue>> {
     let name = call.config.resource("sns", call.input.required(parameter)?);
     let topic = find(call, "Topic", name.map(topic_entry), is_topic).await?;

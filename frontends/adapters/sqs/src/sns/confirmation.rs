@@ -28,7 +28,7 @@ fn invalid() -> Error {
     Error::parameter("Token")
 }
 
-/// The subscription's id and the subscriber.
+/// Returns the subscription's id and the subscriber that a token claims, without verifying them.
 fn claims(input: Input) -> Option<(String, User)> {
     let token = input
         .required("Token")
@@ -46,7 +46,8 @@ fn claims(input: Input) -> Option<(String, User)> {
     ))
 }
 
-/// The user for [`confirm`], and for nothing else: only that verifies the claim.
+/// Returns the user that a token claims. The user must only be used for [`confirm`], because only
+/// that function verifies the claim.
 pub fn claimed_subscriber(input: Input) -> Result<User> {
     claims(input).map(|(_, user)| user).ok_or_else(invalid)
 }
@@ -57,7 +58,8 @@ pub async fn confirm(call: &Call<'_>) -> Result<Json> {
         .config
         .resource("sns", call.input.required("TopicArn")?);
     let name = address::subscription_entry(topic.ok_or_else(invalid)?, &id);
-    // A forged claim reveals nothing, and leaves no entry under its user in the audit log.
+    // This check comes first, so that a forged claim reveals nothing, and leaves no entry under its
+    // user in the audit log.
     call.require(Permission::Configure, &name)
         .map_err(|_| invalid())?;
     let found = call
@@ -72,7 +74,7 @@ pub async fn confirm(call: &Call<'_>) -> Result<Json> {
             error
         }
     })?;
-    // The time to compare digests tells nothing about the token.
+    // Digests are compared, so that the time of the comparison reveals nothing about the token.
     let [given, expected] = [call.input.required("Token")?, token_of(&subscription)]
         .map(|token| sha256_hex(token.as_bytes()));
     if given != expected || !address::is_subscription(&subscription) {

@@ -1,4 +1,5 @@
-//! `DeliveryPolicy`: the retries, the rate and the content type for an HTTP endpoint.
+//! The attribute `DeliveryPolicy`, which sets the retries, the rate and the content type for an
+//! HTTP endpoint.
 
 use crate::error::{Error, Result};
 use crate::policy;
@@ -6,7 +7,7 @@ use crate::wire::Input;
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 
-/// The names of the sections in the policies of a subscription and of a topic.
+/// The name of each section in the policy of a subscription, and in that of a topic.
 const SECTIONS: [(&str, &str); 3] = [
     ("healthyRetryPolicy", "defaultHealthyRetryPolicy"),
     ("throttlePolicy", "defaultThrottlePolicy"),
@@ -15,7 +16,7 @@ const SECTIONS: [(&str, &str); 3] = [
 const NO_OVERRIDES: &str = "disableSubscriptionOverrides";
 
 pub struct DeliveryPolicy {
-    /// As a subscription's `EffectiveDeliveryPolicy`.
+    /// The policy as a subscription's `EffectiveDeliveryPolicy` shows it.
     pub document: Json,
     /// The delay before each retry.
     pub delays: Vec<Duration>,
@@ -65,7 +66,7 @@ pub fn effective(topic: &str, subscription: &str) -> Result<DeliveryPolicy> {
     })
 }
 
-/// A topic's `EffectiveDeliveryPolicy`.
+/// Returns the `EffectiveDeliveryPolicy` of a topic.
 pub fn of_topic(text: &str) -> Result<Json> {
     let document = effective(text, "")?.document;
     let mut http: Json = SECTIONS
@@ -76,7 +77,8 @@ pub fn of_topic(text: &str) -> Result<Json> {
     Ok(json!({ "http": http }))
 }
 
-/// The four phases: no delay, the least delay, a rising delay, and the longest.
+/// Returns the delay before each retry. The retries have four phases: no delay, the shortest delay,
+/// a rising delay, and the longest delay.
 fn delays(policy: Input) -> Result<Vec<Duration>> {
     let number = |name, range| policy.number(name, range).map(Option::unwrap_or_default);
     let low = number("minDelayTarget", 1..=3600)?;

@@ -1,4 +1,4 @@
-//! The JSON documents that subscribers receive.
+//! Builds the JSON documents that subscribers receive.
 
 use super::address::{ORIGIN, subscription_arn, topic_arn};
 use crate::append::sequence_number;
@@ -13,7 +13,7 @@ use tidelog_values::clock::now_ms;
 use tidelog_values::date_time::rfc3339;
 use uuid::Uuid;
 
-/// The text for a protocol in a message with `MessageStructure=json`.
+/// Returns the text for a protocol in a message with `MessageStructure=json`.
 pub fn text_for(protocol: &str, body: &str) -> Option<String> {
     let texts = parse_json(body.as_bytes()).ok()?;
     texts[protocol]
@@ -22,7 +22,7 @@ pub fn text_for(protocol: &str, body: &str) -> Option<String> {
         .map(str::to_owned)
 }
 
-/// What the links for a subscriber begin with.
+/// Returns the prefix of the links that a subscriber gets.
 pub fn origin<'a>(config: &'a Config, subscription: &'a Queue) -> &'a str {
     config
         .url

@@ -69,7 +69,8 @@ pub async fn list_tags(call: &Call<'_>) -> Result<Json> {
     Ok(json!({ "Tags": tags }))
 }
 
-/// Tools expect every topic to have a policy.
+/// Returns the policy of a topic that has none of its own, because tools expect every topic to have
+/// a policy.
 pub fn default_policy(config: &Config, topic: &Queue) -> Json {
     json!({
         "Version": "2008-10-17",

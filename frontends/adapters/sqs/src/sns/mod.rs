@@ -1,5 +1,5 @@
-//! The operations of SNS. A topic is a stream, and a subscription is one of the core's, which the
-//! [`Notifier`] forwards.
+//! The operations of SNS. A topic is a stream in the catalog, and an SNS subscription is a
+//! subscription of the core, whose messages the [`Notifier`] forwards.
 
 mod address;
 mod confirmation;
@@ -24,7 +24,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value as Json;
 use std::sync::Arc;
 
-/// `None` if the operation is not supported.
+/// Starts the operation `action`, or returns `None` if it is not supported.
 pub fn run<'a>(
     action: &str,
     call: &'a Call<'a>,

@@ -1,5 +1,5 @@
-//! Delivers the messages of subscriptions: filters and renders each, and has it copied to a queue
-//! or posts it to an HTTP endpoint.
+//! Delivers the messages of subscriptions. It filters and renders each message, and then either has
+//! it copied to a queue or posts it to an HTTP endpoint.
 
 use super::address::{self, subscription_arn, topic_arn};
 use super::delivery_policy::{self, DeliveryPolicy};
@@ -26,11 +26,12 @@ use tidelog_push::{Request, Sender, jitter};
 use tokio::task::{JoinSet, spawn_blocking};
 
 const CACHED_FILTERS_MAX: usize = 1024;
-/// A filter takes about as long as parsing its message this many times.
+/// The estimated cost of a filter, which takes about as long as parsing its message this many
+/// times.
 const FILTER_PASSES: usize = 16;
 const CONFIRMATIONS_MAX: usize = 1024;
 const CONFIRMATION_DELAYS_SECONDS: [u64; 4] = [0, 1, 5, 20];
-/// The pause while the broker cannot read the catalog.
+/// The delay before a retry while the broker cannot read the catalog.
 const UNAVAILABLE_DELAY: Duration = Duration::from_secs(1);
 
 type Filters = HashMap<(Scope, String), Arc<FilterPolicy>>;
@@ -128,7 +129,8 @@ impl Notifier {
             .map_err(|error| Error::parameter(&format!("Endpoint Reason: {error}")))
     }
 
-    /// Sends the token in the background, because the endpoint may be waiting for its `Subscribe`.
+    /// Sends the confirmation token to the endpoint. It does so in the background, because the
+    /// endpoint may be waiting for the response to its own `Subscribe`.
     pub fn request_confirmation(self: &Arc<Self>, subscription: Arc<Queue>) -> Result<()> {
         let mut tasks = self.confirmations.lock();
         while tasks.try_join_next().is_some() {}
@@ -188,7 +190,7 @@ impl Notifier {
         url.ok_or_else(|| Error::invalid(Forwarding::UNREADABLE))
     }
 
-    /// Finds an entry of the catalog in the subscriber's name.
+    /// Finds an entry of the catalog on behalf of the subscriber.
     async fn find(&self, subscription: &Queue, name: &str) -> Result<Arc<Queue>> {
         find_for_owner(&*self.core, subscription, name).await
     }
@@ -226,7 +228,8 @@ impl Notifier {
         Ok(Some(filter))
     }
 
-    /// As in SNS, the messages of FIFO topics have no signature.
+    /// Signs an envelope if the broker has a key, and returns its text. As in SNS, the messages of
+    /// FIFO topics have no signature.
     async fn sign(&self, subscription: &Queue, envelope: Json) -> Result<String> {
         let Some(signer) = self
             .signer
@@ -240,7 +243,7 @@ impl Notifier {
         signed.map_err(|_| Error::new("ServiceUnavailable", "the broker is stopping"))
     }
 
-    /// What the subscriber gets, unless its filter excludes the message.
+    /// Returns the content that the subscriber gets, or `None` if its filter excludes the message.
     async fn render(&self, subscription: &Queue, delivery: &Delivery) -> Result<Option<Content>> {
         let mut content = Content::of_notification(&delivery.message);
         if std::mem::take(&mut content.is_structured) {
@@ -286,7 +289,7 @@ impl Notifier {
             _ => self.post(subscription, delivery, &content.body).await,
         };
         match (attempt, &subscription.settings.dead_letter_routing_key) {
-            // The dead letter is what the endpoint would have received.
+            // The dead letter has the content that the endpoint would have received.
             (Err(error), Some(name)) if error.is_sender_fault() => {
                 self.copy(subscription, delivery, name, content).await
             }
@@ -302,7 +305,8 @@ impl Notifier {
         content: Content,
     ) -> Result<ForwardResult> {
         let queue = self.find(subscription, name).await?;
-        // A copy to the stream of a topic could come back for ever.
+        // Only queues are allowed, because a copy to the stream of a topic could be delivered again
+        // without end.
         if !sqs::address::is_served(&queue) {
             return Err(Error::no_queue());
         }
@@ -340,7 +344,8 @@ impl Notifier {
             .header("x-amz-sns-topic-arn", topic_arn(&self.config, subscription))
     }
 
-    /// Fails if the endpoint refuses the message, or no retry is left.
+    /// Posts a message to the endpoint. Fails if the endpoint rejects the message, or if no retry
+    /// is left.
     async fn post(
         &self,
         subscription: &Queue,

@@ -1,4 +1,4 @@
-//! `Publish` and `PublishBatch`. They are answered once the topic has the messages.
+//! The operations `Publish` and `PublishBatch`, which respond once the topic has the messages.
 
 use super::{address, envelope};
 use crate::append::{self, Outgoing, append, is_fifo};
@@ -16,7 +16,8 @@ fn bytes_max(topic: &Queue) -> usize {
     stored::number(topic, "MaximumMessageSize").unwrap_or(256 << 10) as usize
 }
 
-/// In a batch, these errors fail the whole request, so that no message overtakes a failed one.
+/// Checks the FIFO parameters of a message. In a batch, these errors fail the whole request, so
+/// that no message overtakes a failed one.
 fn check_fifo(topic: &Queue, input: Input) -> Result<()> {
     let has_id = input.text("MessageDeduplicationId")?.is_some();
     Err(Error::parameter(match is_fifo(topic) {

@@ -8,7 +8,7 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value as Json;
 
-/// Where a listener serves the certificate, without authentication.
+/// The path at which a listener serves the certificate, without authentication.
 pub const CERTIFICATE_PATH: &str = "/SimpleNotificationService.pem";
 /// The members that are signed if they are present, in this order.
 const SIGNED: [&str; 8] = [
@@ -51,7 +51,7 @@ impl Signer {
         })
     }
 
-    /// The certificate alone, in PEM.
+    /// Returns the certificate in PEM, without the key.
     pub(crate) fn certificate(&self) -> String {
         let lines: Vec<_> = self
             .certificate
@@ -64,7 +64,8 @@ impl Signer {
         )
     }
 
-    /// Takes about a millisecond.
+    /// Adds the signature and the URL of the certificate to an envelope. Signing takes about a
+    /// millisecond.
     pub(crate) fn sign(&self, mut envelope: Json, origin: &str) -> Json {
         let members = SIGNED
             .iter()

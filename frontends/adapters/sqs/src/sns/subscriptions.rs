@@ -21,8 +21,9 @@ use tidelog_messaging::catalog::{
 use tidelog_messaging::{DeleteConditions, Permission};
 use tidelog_messaging::{SEALED_URL_REFUSAL, is_sealed_url, masked_url};
 
-/// The deliveries in flight to a queue, and to an HTTP endpoint.
+/// The number of deliveries that may be in flight to a queue.
 const QUEUE_PARALLELISM: u32 = 256;
+/// The number of deliveries that may be in flight to an HTTP endpoint.
 const HTTP_PARALLELISM: u32 = 16;
 
 fn queue_name<'a>(config: &Config, arn: &'a str) -> Option<&'a str> {
@@ -59,7 +60,8 @@ fn apply(
     if let Some(text) = stored.attributes.get("FilterPolicy") {
         FilterPolicy::parse(Scope::named(stored.get("FilterPolicyScope")), text)?;
     }
-    // The subscription's policy must be valid also while the topic overrides it.
+    // The subscription's policy is checked on its own, because it must be valid even while the
+    // topic overrides it.
     delivery_policy::effective("", stored.get("DeliveryPolicy"))?;
     if let Some(forwarding) = settings
         .forwarding
@@ -85,7 +87,8 @@ fn dead_letter_queue(config: &Config, topic: &Queue, text: &str) -> Result<Strin
         .as_str()
         .and_then(|arn| queue_name(config, arn));
     let name = name.filter(|name| is_fifo(topic) || !name.ends_with(".fifo"));
-    // A dead letter in a topic could come back for ever. `sns.fifo` is a valid name of a queue.
+    // A topic is not allowed as the target, because a dead letter in a topic could be delivered
+    // again without end. `sns.fifo` is a valid name of a queue.
     let name = name.filter(|name| !name.starts_with(address::PREFIX) || *name == "sns.fifo");
     name.map(str::to_owned).ok_or_else(|| {
         Error::parameter(
@@ -94,7 +97,8 @@ fn dead_letter_queue(config: &Config, topic: &Queue, text: &str) -> Result<Strin
     })
 }
 
-/// As in SNS, a queue need not exist yet.
+/// Checks that a queue can be subscribed to the topic, and that the user may write to it. As in
+/// SNS, the queue need not exist yet.
 async fn check_queue(call: &Call<'_>, topic: &Queue, arn: &str) -> Result<()> {
     let name = queue_name(call.config, arn).ok_or_else(|| Error::parameter("SQS endpoint ARN"))?;
     if name.ends_with(".fifo") && !is_fifo(topic) {
@@ -117,7 +121,8 @@ pub async fn subscribe(call: &Call<'_>, notifier: &Arc<Notifier>) -> Result<Json
         call.input.required("Protocol")?,
         call.input.required("Endpoint")?,
     );
-    // Concurrent requests for one endpoint declare the same entry.
+    // The id is derived from the endpoint, so that concurrent requests for one endpoint declare the
+    // same entry.
     let id = derived_id(&[&topic.topic_id, endpoint.as_bytes()]);
     let name = paused_entry(call, &topic, endpoint)
         .unwrap_or_else(|| address::subscription_entry(address::topic_name(&topic), &id));
@@ -183,7 +188,8 @@ pub async fn subscribe(call: &Call<'_>, notifier: &Arc<Notifier>) -> Result<Json
         .await?
         .entry;
     let existing = configured(&subscription);
-    // The name of the entry has matched the endpoint, whose encrypted form may differ.
+    // The endpoint is not compared, because the name of the entry has already matched it, and its
+    // encrypted form may differ.
     let is_same = |(name, value): (&String, &String)| {
         name == "Endpoint" || policy::is_same(existing.get(name), value)
     };
@@ -210,8 +216,9 @@ pub async fn subscribe(call: &Call<'_>, notifier: &Arc<Notifier>) -> Result<Json
     Ok(json!({ "SubscriptionArn": arn }))
 }
 
-/// The name of a paused subscription of this endpoint. After a restore, it no longer follows from the
-/// topic's id, and the query of its URL may be unreadable.
+/// Returns the entry name of a paused subscription of this endpoint. It must be searched for,
+/// because after a restore the name no longer follows from the topic's id, and the query of the
+/// subscription's URL may be unreadable.
 fn paused_entry(call: &Call<'_>, topic: &Queue, endpoint: &str) -> Option<String> {
     let vault = call.core.vault();
     let is_match = |entry: &Arc<Queue>| {
@@ -231,7 +238,8 @@ fn paused_entry(call: &Call<'_>, topic: &Queue, endpoint: &str) -> Option<String
     found.map(|entry| entry.definition.name.clone())
 }
 
-/// Subscribing again ends a pause. If the owner was removed, the subscriber takes its place.
+/// Resumes a paused subscription when its endpoint subscribes again. If the owner was removed, the
+/// subscriber becomes the new owner.
 async fn resume(call: &Call<'_>, subscription: Arc<Queue>, endpoint: &str) -> Result<Arc<Queue>> {
     let name = subscription.definition.name.clone();
     call.update(subscription, &|stored, settings| {
@@ -243,7 +251,8 @@ async fn resume(call: &Call<'_>, subscription: Arc<Queue>, endpoint: &str) -> Re
     Ok(call.core.queue(&call.client, &name).await?)
 }
 
-/// Only a user who may change the subscription sees the query of its URL.
+/// Returns the endpoint as the caller may see it. Only a user who may change the subscription sees
+/// the query of its URL.
 fn shown_endpoint(call: &Call<'_>, subscription: &Queue) -> String {
     let endpoint = stored::attribute(subscription, "Endpoint").unwrap_or_default();
     let may_alter = call

@@ -15,7 +15,7 @@ use tidelog_messaging::DeleteConditions;
 use tidelog_messaging::catalog::{Queue, QueueDefinition, QueueKind, QueueSettings};
 
 const NAME_LENGTH_MAX: usize = 256;
-/// How long the log keeps messages, for Kafka consumers and for subscriptions that lag.
+/// The time for which the log keeps messages, for Kafka consumers and for subscriptions that lag.
 const RETENTION_MS: u64 = 4 * 24 * 60 * 60 * 1000;
 
 fn check_name(name: &str, is_fifo: bool) -> Result<()> {
@@ -34,7 +34,8 @@ fn check_name(name: &str, is_fifo: bool) -> Result<()> {
     )))
 }
 
-/// The value as it is stored. The empty text removes the attribute.
+/// Validates an attribute, and returns its value as it is stored. The empty text removes the
+/// attribute.
 fn canonical(config: &Config, is_fifo: bool, name: &str, value: &str) -> Result<String> {
     let valid_if = |is_valid: bool| is_valid.then(|| value.to_owned());
     let is_feedback = ["FeedbackRoleArn", "FeedbackSampleRate"]
@@ -186,8 +187,9 @@ pub async fn list(call: &Call<'_>) -> Result<Json> {
     Ok(json!({ "Topics": topics, "NextToken": token }))
 }
 
-/// The topic goes first, which authorizes the request and stops new subscriptions. After a failure,
-/// a repeated request finds the remaining subscriptions by the topic's name.
+/// Deletes a topic and its subscriptions. The topic is deleted first, which authorizes the request
+/// and stops new subscriptions. After a failure, a repeated request finds the remaining
+/// subscriptions by the topic's name.
 pub async fn delete(call: &Call<'_>) -> Result<Json> {
     let name = call
         .config

@@ -8,8 +8,8 @@ use percent_encoding::percent_decode_str;
 use std::sync::Arc;
 use tidelog_messaging::catalog::{NAME_BYTES_MAX, Queue, QueueKind};
 
-/// SQS serves the queues of all protocols, but not streams, exclusive queues, and the subscriptions
-/// that the broker consumes.
+/// Returns whether SQS serves a queue. It serves the queues of all protocols, but not streams,
+/// exclusive queues, and the subscriptions that the broker consumes.
 pub fn is_served(queue: &Queue) -> bool {
     let definition = &queue.definition;
     let is_forwarded =
@@ -47,7 +47,8 @@ pub async fn by_arn(call: &Call<'_>, arn: &str) -> Result<Arc<Queue>> {
     .await
 }
 
-/// The queue of the parameter `QueueUrl`, which may be a bare name, or else of the request's path.
+/// Finds the queue that the parameter `QueueUrl` names, which may be a bare name. Without that
+/// parameter, the request's path names the queue.
 pub async fn of_request(call: &Call<'_>) -> Result<Arc<Queue>> {
     let url = call.input.text("QueueUrl")?.unwrap_or(call.path);
     let mut parts = url.trim_end_matches('/').rsplit('/');

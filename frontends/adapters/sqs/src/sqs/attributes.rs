@@ -1,4 +1,5 @@
-//! The attributes of queues. Those that the core acts on are also its settings.
+//! Reads and changes the attributes of queues. The attributes that the core acts on are also stored
+//! as the queue's settings.
 
 use super::address;
 use super::redrive::{self, RedrivePolicy};
@@ -50,7 +51,8 @@ fn invalid(name: &str) -> Error {
     )
 }
 
-/// The value as it is stored. The empty text removes the attribute.
+/// Validates an attribute, and returns its value as it is stored. The empty text removes the
+/// attribute.
 fn canonical(config: &Config, is_fifo: bool, name: &str, value: &str) -> Result<String> {
     let number = |low: u32, high: u32| {
         let number = value
@@ -89,7 +91,7 @@ fn canonical(config: &Config, is_fifo: bool, name: &str, value: &str) -> Result<
     value.ok_or_else(|| invalid(name))
 }
 
-/// The valid attributes of the request for this queue.
+/// Validates the attributes that the request sets for this queue, and returns them.
 pub async fn requested(call: &Call<'_>, queue: &str, is_fifo: bool) -> Result<Texts> {
     let mut all = Texts::new();
     for (name, value) in call.input.text_map("Attributes")? {
@@ -140,7 +142,8 @@ pub fn apply(
     Ok(())
 }
 
-/// The attributes with their defaults, also for a queue that another protocol has declared.
+/// Returns the attributes of a queue with their defaults, even for a queue that another protocol
+/// has declared.
 pub fn configured(queue: &Queue) -> Stored {
     let (mut stored, settings) = (Stored::of(queue), &queue.definition.settings);
     let seconds =

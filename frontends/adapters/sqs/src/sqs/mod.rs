@@ -16,7 +16,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde_json::Value as Json;
 
-/// `None` if SQS has no such operation.
+/// Starts the operation `action`, or returns `None` if SQS has no such operation.
 pub fn run<'a>(action: &str, call: &'a Call<'a>) -> Option<BoxFuture<'a, Result<Json>>> {
     Some(match action {
         "AddPermission" => labels::add_permission(call).boxed(),

@@ -1,5 +1,5 @@
-//! Message move tasks. A running task is the forwarding of a dead-letter queue, which the core
-//! removes at the end. The queue's entry also has the history of its tasks.
+//! Message move tasks. A running task is a forwarder on a dead-letter queue, which the core removes
+//! when the task is complete. The queue's entry also stores the history of its tasks.
 
 use super::{address, redrive};
 use crate::append::is_fifo;
@@ -23,14 +23,15 @@ pub const HANDLER: &str = "sqs-move";
 const HISTORY: &str = "MoveTasks";
 const HISTORY_MAX: u32 = 10;
 const PARALLELISM: u32 = 64;
-/// The pause while the broker cannot read the catalog.
+/// The delay before a retry while the broker cannot read the catalog.
 const UNAVAILABLE_DELAY: Duration = Duration::from_secs(1);
 const MOVED: &str = "ApproximateNumberOfMessagesMoved";
 const TO_MOVE: &str = "ApproximateNumberOfMessagesToMove";
-/// The queue's count of acknowledgements when its latest task began.
+/// The key in a queue's state that has its count of acknowledgements when its latest task began.
 const BASE_COUNT: &str = "MoveBaseCount";
 
-/// The parameters are the task's id, a colon, and the name of any destination.
+/// The forwarder of move tasks. Its parameters are the task's id, a colon, and the name of the
+/// destination if there is one.
 pub struct Mover(pub Arc<dyn Messaging>);
 
 fn named_destination(forwarding: &Forwarding) -> Option<&str> {
@@ -60,8 +61,9 @@ impl Forwarder for Mover {
 }
 
 impl Mover {
-    /// Any producer can forge a message's history, so a message returns only to a queue whose redrive
-    /// policy names this dead-letter queue.
+    /// Returns the queue to which a message is moved. Any producer can forge a message's history,
+    /// so without a named destination, a message returns only to a queue whose redrive policy names
+    /// this dead-letter queue.
     async fn destination(&self, queue: &Queue, delivery: &Delivery) -> Result<String> {
         let forwarding = queue.settings.forwarding.as_deref();
         if let Some(name) = forwarding.and_then(named_destination) {
@@ -90,9 +92,11 @@ fn copy(queue: &Queue, delivery: Delivery, destination: String) -> ForwardResult
         queue: destination,
         message: Box::new(Message {
             id: Some(id_of(queue, &delivery)),
-            // The copy is no duplicate of the original, but a repeated copy is one of the first.
+            // The copy gets a new deduplication id, so that it is not a duplicate of the original,
+            // but a repeated copy is a duplicate of the first copy.
             dedup_id: is_fifo(queue).then(|| derived_id(&position)),
-            // With its history, the next death of the message would look like a cycle.
+            // The history is cleared, because the message would otherwise look like part of a cycle
+            // when it is dead-lettered again.
             deaths: Vec::new(),
             due_ms: None,
             exchange: None,
@@ -102,7 +106,7 @@ fn copy(queue: &Queue, delivery: Delivery, destination: String) -> ForwardResult
     }
 }
 
-/// The tasks as `ListMessageMoveTasks` shows them, the latest first.
+/// Returns the tasks as `ListMessageMoveTasks` shows them, the latest first.
 fn history(stored: &Stored, settings: &QueueSettings, acknowledged: u64) -> Vec<Json> {
     let all = stored
         .state
@@ -153,7 +157,7 @@ async fn queue_of(call: &Call<'_>, parameter: &str) -> Result<Arc<Queue>> {
     })
 }
 
-/// The name of the destination, or the empty text if each message returns to its source.
+/// Returns the name of the destination, or the empty text if each message returns to its source.
 async fn destination(call: &Call<'_>, source: &Queue) -> Result<String> {
     if call.input.text("DestinationArn")?.is_none_or(str::is_empty) {
         return Ok(String::new());

@@ -52,7 +52,7 @@ pub async fn create(call: &Call<'_>) -> Result<Json> {
     let mut stored = Stored::default();
     stored.set("CreatedTimestamp", &(now_ms() / 1000).to_string());
     attributes::apply(call, &requested, &mut stored, &mut settings)?;
-    // The member has a capital only in the Query protocol.
+    // The member begins with a capital letter only in the Query protocol.
     for parameter in ["tags", "Tags"] {
         stored.add_tags(
             &call.input.text_map(parameter)?,
@@ -101,7 +101,8 @@ pub async fn get_url(call: &Call<'_>) -> Result<Json> {
     Ok(json!({ "QueueUrl": address::url(call, &queue) }))
 }
 
-/// As in SQS, only a request with `MaxResults` gets a token.
+/// Returns a page of queue URLs, and the token of the next page. As in SQS, only a request with
+/// `MaxResults` gets a token.
 fn urls(call: &Call, is_listed: &dyn Fn(&Queue) -> bool) -> Result<(Json, Json)> {
     let size = call.input.number("MaxResults", 1..=PAGE_MAX)?;
     let (page, token) = call.page(size.unwrap_or(PAGE_MAX) as usize, &|queue| {
@@ -125,7 +126,8 @@ pub async fn list_sources(call: &Call<'_>) -> Result<Json> {
     Ok(response)
 }
 
-/// Unlike the core's purge, a seek also removes the messages in flight.
+/// Purges a queue with a seek to its end. Unlike the core's purge, a seek also removes the messages
+/// in flight.
 pub async fn purge(call: &Call<'_>) -> Result<Json> {
     let queue = address::of_request(call).await?;
     call.core

@@ -1,4 +1,5 @@
-//! Receipt handles, and the operations that take them: deleting, and changing the visibility.
+//! Receipt handles, and the operations that take them, which delete a message or change its
+//! visibility.
 
 use super::address;
 use super::attributes::VISIBILITY_MAX_SECONDS;
@@ -16,8 +17,9 @@ use tidelog_values::clock::now_ms;
 
 pub struct Receipt {
     pub token: LeaseToken,
-    /// Starts the 12 hours for which a message may stay invisible. Absent after a receive with an
-    /// attempt id, whose repetition must return the same handles.
+    /// The time of the receive, which starts the 12 hours for which a message may stay invisible.
+    /// It is absent after a receive with an attempt id, because a repetition of that receive must
+    /// return the same handles.
     pub received_ms: Option<i64>,
 }
 
@@ -103,7 +105,8 @@ async fn apply(
         let reason = match (outcomes.next().expect("each change has an outcome"), change) {
             (Ok(()), _) => return Ok(Json::Null),
             (Err(LeaseError::Failed(error)), _) => return Err(error.into()),
-            // The message has left the queue, by a purge or as a dead letter.
+            // The deletion succeeds, because the message has already left the queue, through a
+            // purge or as a dead letter.
             (_, Change::Delete) if strictness == Strictness::Lenient => return Ok(Json::Null),
             (_, Change::Delete) => "The receipt handle has expired.",
             (_, Change::Visibility) => {

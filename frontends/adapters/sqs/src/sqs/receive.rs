@@ -1,4 +1,4 @@
-//! `ReceiveMessage`.
+//! The operation `ReceiveMessage`.
 
 use super::address;
 use super::attributes::{VISIBILITY_DEFAULT_SECONDS, VISIBILITY_MAX_SECONDS, WAIT_MAX_SECONDS};

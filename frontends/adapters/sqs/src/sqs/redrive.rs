@@ -1,5 +1,5 @@
-//! `RedrivePolicy`, which names a dead-letter queue, and `RedriveAllowPolicy`, by which that queue
-//! chooses its sources.
+//! The attribute `RedrivePolicy`, which names a dead-letter queue, and the attribute
+//! `RedriveAllowPolicy`, by which that queue chooses its sources.
 
 use super::address;
 use crate::append::is_fifo;
@@ -10,7 +10,7 @@ use crate::{policy, stored};
 use tidelog_messaging::catalog::{Queue, QueueSettings};
 
 pub struct RedrivePolicy {
-    /// As SQS returns it, with the count as a number.
+    /// The policy as SQS returns it, with the count as a number.
     pub text: String,
     target_arn: String,
     receives_max: u16,
@@ -68,7 +68,7 @@ impl RedrivePolicy {
     }
 }
 
-/// The empty text removes the policy.
+/// Applies a redrive policy to the settings of a queue. The empty text removes the policy.
 pub fn apply(text: &str, settings: &mut QueueSettings) -> Result<()> {
     let policy = (!text.is_empty())
         .then(|| RedrivePolicy::parse(text))
@@ -78,7 +78,8 @@ pub fn apply(text: &str, settings: &mut QueueSettings) -> Result<()> {
         .and_then(|policy| policy.target_arn.splitn(6, ':').last());
     settings.dead_letter_exchange = target.map(|_| String::new());
     settings.dead_letter_routing_key = target.map(str::to_owned);
-    // The core's limit is the number of failed deliveries that are followed by another.
+    // The core's limit is one lower, because it counts the failed deliveries that are followed by
+    // another.
     settings.delivery_limit = policy.map(|policy| policy.receives_max - 1);
     Ok(())
 }
@@ -99,7 +100,7 @@ pub fn check_allow_policy(text: &str) -> Result<()> {
     }
 }
 
-/// Whether the dead letters of `queue` go to `target`.
+/// Returns whether the dead letters of `queue` go to `target`.
 pub fn is_source(queue: &Queue, target: &Queue) -> bool {
     let settings = &queue.settings;
     settings.dead_letter_exchange.as_deref() == Some("")

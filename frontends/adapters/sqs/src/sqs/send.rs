@@ -1,4 +1,4 @@
-//! `SendMessage` and `SendMessageBatch`.
+//! The operations `SendMessage` and `SendMessageBatch`.
 
 use super::address;
 use super::attributes::DELAY_MAX_SECONDS;
@@ -16,7 +16,8 @@ const TRACE_HEADER_BYTES_MAX: usize = 4096;
 const WRONG_QUEUE_TYPE: &str =
     "The request include parameter that is not valid for this queue type.";
 
-/// In a batch, these errors fail the whole request, so that no message overtakes a failed one.
+/// Checks the FIFO parameters of a message. In a batch, these errors fail the whole request, so
+/// that no message overtakes a failed one.
 fn check_fifo(queue: &Queue, input: Input) -> Result<()> {
     if !is_fifo(queue) {
         return Ok(());

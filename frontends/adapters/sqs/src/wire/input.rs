@@ -4,8 +4,8 @@ use crate::error::{Error, Result};
 use serde_json::Value as Json;
 use std::ops::RangeInclusive;
 
-/// A request, or a structure in it. The Query protocol has only text: for numbers, and the empty
-/// text for an empty collection.
+/// The parameters of a request, or a structure among them. The Query protocol has only text, so
+/// text is also accepted for a number, and the empty text for an empty collection.
 #[derive(Clone, Copy)]
 pub struct Input<'a>(pub &'a Json);
 

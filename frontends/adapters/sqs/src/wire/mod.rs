@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use serde_json::Value as Json;
 use tidelog_messaging::json::count_values;
 
-/// The most parameters of a request.
+/// The maximum number of parameters of a request.
 const PARAMETERS_MAX: usize = 2000;
 
 /// Parses the body of a JSON request.
@@ -21,7 +21,8 @@ pub fn parse_json(body: &[u8]) -> Result<Json> {
     if body.is_empty() {
         return Ok(Json::Null);
     }
-    // A value takes far more memory than its text.
+    // The values are counted before they are parsed, because a value takes far more memory than its
+    // text.
     if body.len() > 8 * PARAMETERS_MAX && count_values(body) > PARAMETERS_MAX {
         return Err(too_many_parameters());
     }
@@ -34,9 +35,9 @@ pub fn parse_json(body: &[u8]) -> Result<Json> {
     })
 }
 
-/// About the memory of a parsed request.
+/// Estimates the memory of a parsed request.
 pub fn memory_bytes(value: &Json) -> usize {
-    /// A node of an object's tree, which has up to eleven members.
+    /// The memory of one node of an object's B-tree, which has up to eleven members.
     const NODE_BYTES: usize = 640;
     let of_member = |(name, value): (&String, &Json)| name.len() + memory_bytes(value);
     size_of::<Json>()
@@ -54,7 +55,8 @@ fn too_many_parameters() -> Error {
     ))
 }
 
-/// An object with the members that are neither null nor empty collections, which AWS omits.
+/// Builds an object from the members that are neither null nor empty collections, because AWS omits
+/// those.
 pub fn object<const N: usize>(members: [(&str, Json); N]) -> Json {
     let is_present = |value: &Json| match value {
         Json::Null => false,
@@ -86,7 +88,7 @@ pub fn sha256_hex(bytes: &[u8]) -> String {
     hex(ring::digest::digest(&ring::digest::SHA256, bytes).as_ref())
 }
 
-/// Whether the text has 1 to `length_max` letters, digits, hyphens and underscores.
+/// Returns whether the text consists of 1 to `length_max` letters, digits, hyphens and underscores.
 pub fn is_name(text: &str, length_max: usize) -> bool {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     (1..=length_max).contains(&text.len()) && text.bytes().all(is_legal)

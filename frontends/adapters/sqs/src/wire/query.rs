@@ -5,7 +5,8 @@ use crate::error::{Api, Error, Result};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 use serde_json::Value as Json;
 
-/// The most parts of a parameter's name. Those of `PublishBatch` have eight.
+/// The maximum number of parts of a parameter's name. The longest names, those of `PublishBatch`,
+/// have eight.
 const DEPTH_MAX: usize = 8;
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -80,7 +81,8 @@ pub fn to_json(api: Api, pairs: Pairs) -> Result<Json> {
     reshape(api, root)
 }
 
-/// SNS wraps collections in `member` or `entry`. SQS names them after their elements.
+/// Converts the collections in a tree of parameters to their JSON form. SNS wraps a collection in
+/// `member` or `entry`, and SQS names it after its elements.
 fn reshape(api: Api, node: Json) -> Result<Json> {
     let Json::Object(members) = node else {
         return Ok(node);
@@ -112,7 +114,7 @@ fn reshape(api: Api, node: Json) -> Result<Json> {
     Ok(shaped.into())
 }
 
-/// A single element needs no index.
+/// Converts numbered parameters to a list. A single element needs no index.
 fn list(api: Api, node: Json) -> Result<Vec<Json>> {
     match node {
         Json::Object(all) if all.keys().all(|index| index.parse::<u32>().is_ok()) => {

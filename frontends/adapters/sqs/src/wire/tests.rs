@@ -1,3 +1,5 @@
+//! Tests the wire formats of requests and responses.
+
 use super::query::{encode, pairs, to_json};
 use super::*;
 use crate::error::Api;

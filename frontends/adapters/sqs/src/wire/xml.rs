@@ -3,12 +3,12 @@
 use crate::error::{Api, Error};
 use serde_json::{Value as Json, json};
 
-/// Whether XML can carry the character. SQS allows no others in messages.
+/// Returns whether XML can carry the character. SQS allows no other characters in messages.
 pub fn is_legal(character: char) -> bool {
     matches!(character, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..)
 }
 
-/// A null `result` is that of an operation without output.
+/// Writes the response to an operation. `result` is null for an operation without output.
 pub fn response(api: Api, action: &str, result: &Json, request_id: &str) -> String {
     let metadata = json!({ "RequestId": request_id });
     let children = [
@@ -47,7 +47,8 @@ fn document(api: Api, action: &str, children: [(&str, &Json); 2]) -> String {
     writer.out
 }
 
-/// The names of elements come from the adapter, never from a client: the keys of maps are text.
+/// A writer of XML elements. Their names need no escaping, because they come from the adapter and
+/// never from a client: the keys of maps are written as text.
 struct Writer<'a> {
     api: Api,
     action: &'a str,
